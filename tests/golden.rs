@@ -15,8 +15,7 @@ use crate::support::{data, wait_until};
 /// The releases that have golden files. The first one had no backups.
 const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
 /// Keeps the files for as long as possible, because they age while they are in the repository.
-const LONGEST_RETENTION: &str =
-    "--set storage.archive_retention_days=3650 --set storage.journal_retention_days=3650";
+const LONGEST_RETENTION: &str = "--set storage.journal_retention_days=3650";
 
 /// Commands, and what they print for the records that the services stored.
 const RECORDS: &[(&str, &[&str])] = &[
@@ -31,7 +30,7 @@ const RECORDS: &[(&str, &[&str])] = &[
     ("callback settings web-de", &["true"]),
     ("wallboard thresholds", &[" 42\n"]),
     ("playbook list", &["storm", "Bad weather"]),
-    ("attachment settings", &["3650 days"]),
+    ("attachment settings", &["image/png"]),
     ("audit list --limit 1000", &["CreateApiKey"]),
 ];
 

@@ -167,7 +167,7 @@ async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
     ensure!(keys["log.level"]["origin"] == "default", "{keys}");
     let schema = run(&["config", "schema"]).await?;
     let schema: serde_json::Value = serde_json::from_str(&schema.stdout)?;
-    ensure!(schema["properties"]["limits"]["properties"]["connections"]["default"] == 4_096);
+    ensure!(schema["properties"]["limits"]["properties"]["connections"]["default"] == 0);
     std::fs::write(&file, "[site]\nnmae = \"fra\"\n")?;
     let wrong = run(&["config", "check", "--config", path]).await?;
     ensure!(wrong.code == Some(1), "{wrong:?}");

@@ -119,6 +119,7 @@ fn env(handle: Handle, seed: u64) -> Env {
         raft: executor.clone(),
         edge: executor,
         compute: Compute::inline(),
+        disk_reads: Compute::inline(),
         network: Arc::new(Tcp),
         disk: Arc::new(MemoryDisk::default()),
         indexes: Arc::new(MemoryIndexes),

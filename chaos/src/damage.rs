@@ -12,17 +12,30 @@ use testkit::damage::{middle_data_byte, written_len};
 
 use crate::scenario::DataFile;
 
+/// A text in the events that the load adds to a cell's table.
+const STORED_EVENT: &[u8] = b"conversation.opened";
+
 /// Flips one bit near the middle of the written data in the newest file of the given kind.
+///
+/// A table does not show which of its pages are in use, so a bit is flipped in every copy of
+/// [`STORED_EVENT`]. The node then finds the damage only after it has started.
 ///
 /// # Errors
 /// Fails if there is no such file or the file is empty.
 pub fn flip_bit(data: &Path, kind: DataFile) -> anyhow::Result<()> {
     let path = newest_file(data, kind)?;
-    let mut bytes = std::fs::read(&path)?;
-    let at = middle_data_byte(&bytes).with_context(|| format!("{} is empty", path.display()))?;
-    bytes[at] ^= 0x10;
+    let bytes = std::fs::read(&path)?;
+    let offsets: Vec<usize> = match kind {
+        DataFile::Records => {
+            (0..bytes.len()).filter(|at| bytes[*at..].starts_with(STORED_EVENT)).collect()
+        }
+        _ => middle_data_byte(&bytes).into_iter().collect(),
+    };
+    ensure!(!offsets.is_empty(), "{} is empty", path.display());
     let file = File::options().write(true).open(&path)?;
-    file.write_all_at(&bytes[at..=at], at as u64)?;
+    for at in offsets {
+        file.write_all_at(&[bytes[at] ^ 0x10], at as u64)?;
+    }
     file.sync_all()?;
     Ok(())
 }
@@ -79,6 +92,7 @@ pub fn corruption_log_message(kind: DataFile) -> &'static str {
     match kind {
         DataFile::Log => "write-ahead log is damaged",
         DataFile::Snapshot => ".snap is damaged",
+        DataFile::Records => ".records is damaged",
         DataFile::Archive => "archived conversations are damaged",
     }
 }
@@ -88,6 +102,7 @@ fn newest_file(data: &Path, kind: DataFile) -> anyhow::Result<PathBuf> {
     let (folder, extension) = match kind {
         DataFile::Log => ("log", "wal"),
         DataFile::Snapshot => ("snapshots", "snap"),
+        DataFile::Records => ("snapshots", "records"),
         DataFile::Archive => ("archive", "seg"),
     };
     let mut found = Vec::new();

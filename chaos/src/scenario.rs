@@ -51,6 +51,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "disk-full",
     "corrupt-log",
     "corrupt-snapshot",
+    "corrupt-records",
     "corrupt-archive",
     "truncated-log",
     "disk-rollback",

@@ -27,6 +27,9 @@ impl ScenarioRun<'_> {
             return Ok(None);
         }
         let admin = Admin::new(self.network.observer.env(), &self.injector.cluster).await?;
+        let settings = json!({"ticketDays": 365, "fileDays": 365, "auditDays": 365});
+        let method = "retention.v1.RetentionService/SetRetentionSettings";
+        admin.change(method, json!({"settings": settings})).await?;
         let mut data = ExpiringData::default();
         let sites = self.scenario.sites.iter().cycle();
         let count = self.scenario.sites.len() * RECORDS_PER_SITE;

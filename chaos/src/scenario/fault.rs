@@ -253,6 +253,8 @@ pub enum DataFile {
     Log,
     /// Snapshots of Raft groups.
     Snapshot,
+    /// The tables that hold the records of cells.
+    Records,
     /// Archive segments, which store closed conversations.
     Archive,
 }

@@ -12,8 +12,8 @@ version=$("$antiphon" --version | cut -d ' ' -f 2)
 
 # Tiny segments and frequent snapshots fill the journal with little data. Retention is as long as possible.
 export ANTIPHON_LIMITS_LOG_SEGMENT_MIB=0 ANTIPHON_RAFT_SNAPSHOT_THRESHOLD_MIB=0 ANTIPHON_RAFT_TRAILING_ENTRIES=0
-export ANTIPHON_STORAGE_ARCHIVE_RETENTION_DAYS=3650 ANTIPHON_STORAGE_JOURNAL_RETENTION_DAYS=3650
-export ANTIPHON_AUDIT_RETENTION_DAYS=3650 ANTIPHON_WEBHOOKS_ALLOWED_NETWORKS=127.0.0.1/32
+export ANTIPHON_STORAGE_JOURNAL_RETENTION_DAYS=3650
+export ANTIPHON_WEBHOOKS_ALLOWED_NETWORKS=127.0.0.1/32
 source "$here/../../interop/three-nodes.sh"
 export ANTIPHON_ADDR=127.0.0.1:$port ANTIPHON_TOKEN=$admin_token
 cd "$work"
@@ -50,7 +50,8 @@ overflow = [{ after = "10m", any_agent = true }]
 when_isolated = "spool"
 TOML
     "$antiphon" routing apply routing.toml --yes
-    "$antiphon" attachment settings --retention-days 3650
+    "$antiphon" attachment settings --size-mib 20
+    "$antiphon" retention set --audit forever
 }
 
 # Stores records of the services, in the control group and in the cell of fra.
@@ -155,6 +156,6 @@ add_backups
 isolate_and_stop
 # Retention also deletes the oldest segments first. Two are enough, and keep the file small.
 printf '%s\n' golden/data/journal/*.wal | head -n -2 | xargs rm -f
-ls golden/data/{archive/1/*.seg,attachments/*,journal/*.wal} >/dev/null
+ls golden/data/{archive/1/*.seg,attachments/*/*/*,journal/*.wal} >/dev/null
 tar --create --directory golden --sort name --owner 0 --group 0 --numeric-owner . | gzip -9 >"$here/$version.tar.gz"
 echo "wrote $here/$version.tar.gz"

@@ -59,6 +59,8 @@ pub struct EdgeDeps {
     pub tracer: Tracer,
     /// The wall clock.
     pub clock: Arc<dyn WallClock>,
+    /// Runs work that takes too long for a thread that serves messages.
+    pub compute: platform::Compute,
 }
 
 /// The shared state of a node's public gRPC services. Cheap to clone.

@@ -166,9 +166,6 @@ struct SettingsArgs {
     /// The allowed media types, separated by commas. They replace the current ones.
     #[arg(long, value_name = "TYPES", value_delimiter = ',')]
     types: Option<Vec<String>>,
-    /// How many days new files are kept.
-    #[arg(long, value_name = "DAYS")]
-    retention_days: Option<u32>,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
 }
@@ -176,14 +173,13 @@ struct SettingsArgs {
 async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
     let read = || conn.client.call(api::GetAttachmentSettingsRequest {});
     let mut current = read().await?;
-    if args.size_mib.is_some() || args.types.is_some() || args.retention_days.is_some() {
+    if args.size_mib.is_some() || args.types.is_some() {
         let old = current.settings.unwrap_or_default();
         let request = api::SetAttachmentSettingsRequest {
             request_id: args.idempotency.request_id,
             settings: Some(api::AttachmentSettings {
                 size_bytes_max: args.size_mib.map_or(old.size_bytes_max, |mib| mib << 20),
                 allowed_types: args.types.unwrap_or(old.allowed_types),
-                retention_days: args.retention_days.unwrap_or(old.retention_days),
             }),
             revision: current.revision,
         };
@@ -198,7 +194,6 @@ async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliErr
         0 => outln!("size limit  0 (attachments are disabled)"),
         bytes => outln!("size limit  {:.1} MiB", bytes as f64 / f64::from(1 << 20)),
     }
-    outln!("retention   {} days", settings.retention_days);
     for (at, media_type) in settings.allowed_types.iter().enumerate() {
         outln!("{:12}{media_type}", if at == 0 { "types" } else { "" });
     }

@@ -31,6 +31,7 @@ mod playbook;
 mod quality;
 mod region;
 mod report;
+mod retention;
 mod schedule;
 mod search;
 mod secret;
@@ -103,8 +104,8 @@ sections! {
         webhook::COMMAND,
         event::COMMAND,
     ];
-    /// The commands for reports and the audit log.
-    Reports: [report::COMMAND, audit::COMMAND];
+    /// The commands for reports, the audit log and retention.
+    Reports: [report::COMMAND, audit::COMMAND, retention::COMMAND];
     /// The subcommands of `antiphon backup` that always call a cluster.
     Backups: [backup::CONFIGURE, backup::CREATE, backup::ROTATE_KEY, backup::RESUME];
     /// The subcommands of `antiphon conversation` that annotate it.

@@ -573,7 +573,7 @@ mod tests {
          forecast region schedule intraday quality coaching \
          conversation customer ticket knowledge bot assist survey search \
          canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget channel hotline callback webhook event config \
-         log whatif report audit support-bundle completion man version";
+         log whatif report audit retention support-bundle completion man version";
         assert_eq!(names.join(" "), expected);
     }
 

@@ -16,7 +16,7 @@ use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, Val
 use crate::v1::{ConfigEdit, EditRoutingConfigRequest, EditRoutingConfigResponse};
 
 /// Maximum size in bytes of the paths and values of all edits together.
-const EDITS_BYTES_MAX: usize = limits::ROUTING_CONFIG_BYTES_MAX;
+const EDITS_BYTES_MAX: usize = limits::RECEIVE_BYTES_MAX;
 /// New tables that are nested more deeply than this are inline.
 const HEADER_DEPTH_MAX: usize = 2;
 const VALUE_FIELD: &str = "edits.value_json";

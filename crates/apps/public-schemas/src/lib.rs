@@ -11,6 +11,7 @@ pub static SCHEMAS: &[&Schema] = &[
     &auth::v1::SCHEMA,
     &cluster_keys::v1::SCHEMA,
     &backup::v1::SCHEMA,
+    &retention::v1::SCHEMA,
     &audit::v1::SCHEMA,
     &webhooks::v1::SCHEMA,
     &wallboard::v1::SCHEMA,

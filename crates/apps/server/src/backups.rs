@@ -12,6 +12,7 @@ use bootstrap::restore::{GroupState, RestorePlan, check_empty};
 use cells::CellHost;
 use config::Config;
 use control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
+use futures::TryStreamExt as _;
 use platform::Env;
 use raft::{GroupHandle, RunningGroup};
 use service_kit::OutboundPause;
@@ -49,9 +50,9 @@ async fn export(group: &RunningGroup, is_archived: impl Fn() -> bool) -> io::Res
     };
     let exported = timeout(EXPORT_TIMEOUT, exporting).await.ok().flatten();
     let problem = "the replica is halted, or its archive is incomplete";
-    let raft::ExportedState { index, chunks } =
+    let raft::ExportedState { index, chunks, rows } =
         exported.ok_or_else(|| io::Error::other(problem))?;
-    Ok(ReplicaState { index, chunks })
+    Ok(ReplicaState { index, chunks, rows: Box::new(rows.into_iter().flatten()) })
 }
 
 #[async_trait::async_trait]
@@ -123,7 +124,8 @@ pub async fn restore(
     let (keyring, pause) = (backup.cluster_key()?, OutboundPause { backup_id }.to_txn());
     let mut restore = plan.begin((config, env), (&keyring, finished_wall_ms), pause).await?;
     for cell in cells {
-        restore.add_cell(cell, state(cell).await?).await?;
+        let rows = backup.rows(cell).await?.map_err(io::Error::other);
+        restore.add_cell(cell, state(cell).await?, rows).await?;
         backup.extract_files(cell, Path::new(&config.node.data_dir)).await?;
     }
     let identity = restore.finish(crate::archive_options(config)).await?;

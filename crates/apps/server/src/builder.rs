@@ -237,7 +237,8 @@ fn services(
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
     let handler = ControlHandler { proposer: proposer.clone(), cells: cells.clone() };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
-    let streams = StreamRegistry::new(requests::limits::STREAMS_MAX);
+    let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
+    let streams = StreamRegistry::new(requests::limits::client_streams(connections));
     let spool = spool(env, storage, control, (&forwarder, &cells), stop);
     let drills = DrillRegistry::default();
     let node_info = (deps, identity, addresses);
@@ -406,7 +407,8 @@ fn service_context(
         (Arc::new(control.group.clone()), control.state.clone()),
         inner.cells.clone(),
     );
-    let store = Store::new(Arc::new(records), keyring.clone(), config.clone());
+    let store =
+        Store::new(Arc::new(records), keyring.clone(), config.clone(), env.disk_reads.clone());
     let cluster = Arc::new(LocalCluster::new(
         types::ids::NodeId(storage.identity.node_id),
         control.state.clone(),
@@ -493,10 +495,11 @@ async fn serve_clients(
         rpc: rpc.clone(),
         tracer: env.tracer.clone(),
         clock: env.clock.clone(),
+        compute: env.compute.clone(),
     });
     let methods = method_table(&edge, features);
     let health = Health::new().await;
-    let connections = usize::try_from(config.limits.connections).unwrap_or(usize::MAX);
+    let connections = connection_limits(config, env.usage.memory_max_bytes()).connections;
     let age = Duration::from_secs(config.limits.connection_age_s);
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: Some(rpc.clone()),
@@ -694,6 +697,7 @@ fn spawn_tasks(
     let watching = aggregator.watch_peers(observations.clone(), token.clone());
     env.edge.spawn("peer monitor", watching).detach();
     spawn_conflict_watcher((config, env), running, guard);
+    spawn_damage_watcher(env, running);
     spawn_site_monitor(env, running, &reconciler.proposer, &node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
     let watcher_deps = (running.forwarder.clone(), (control_sync, observations));
@@ -733,7 +737,8 @@ async fn follow_profile(mut control: ControlStateWatch, host: Host) {
 /// Spawns the task that applies reloaded configuration to the running node.
 pub(crate) fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
     let stop = node.stop.token().clone();
-    let watcher = apply_config_changes(node.live.subscribe(), node.clone(), stop);
+    let memory_bytes = env.usage.memory_max_bytes();
+    let watcher = apply_config_changes(node.live.subscribe(), node.clone(), memory_bytes, stop);
     env.edge.spawn("config watcher", watcher).detach();
 }
 
@@ -755,6 +760,24 @@ fn spawn_conflict_watcher(
         running.failure.send_replace(Some(Arc::new(error)));
     };
     env.raft.spawn("conflict watcher", watcher).detach();
+}
+
+/// Spawns the task that fails the node if the table of one of its cells is damaged.
+fn spawn_damage_watcher(env: &Env, running: &Arc<RunningNode>) {
+    const POLL_INTERVAL: Duration = Duration::from_secs(1);
+    let running = running.clone();
+    let watcher = async move {
+        let stop = running.stop.token();
+        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
+            let cells = running.cells.all();
+            if let Some(error) = cells.iter().find_map(|cell| cell.group.table_damage()) {
+                tracing::error!(at_node = running.identity.node_name, %error, "the node must stop");
+                running.failure.send_replace(Some(Arc::new(error.into())));
+                return;
+            }
+        }
+    };
+    env.raft.spawn("damage watcher", watcher).detach();
 }
 
 /// Spawns the site health monitor, which is active while this node leads the control group.
@@ -853,10 +876,11 @@ fn spawn_control_watchers(
 async fn apply_config_changes(
     mut config: watch::Receiver<Config>,
     node: Arc<RunningNode>,
+    memory_bytes: Option<u64>,
     stop: CancellationToken,
 ) {
     loop {
-        let room = connection_limits(&config.borrow_and_update());
+        let room = connection_limits(&config.borrow_and_update(), memory_bytes);
         node.api.set_limits(room);
         tokio::select! {
             biased;
@@ -866,10 +890,10 @@ async fn apply_config_changes(
     }
 }
 
-/// Returns the client connection limits from the configuration.
-fn connection_limits(config: &Config) -> RuntimeLimits {
+/// Returns the client connection limits from the configuration and the process's memory limit.
+fn connection_limits(config: &Config, memory_bytes: Option<u64>) -> RuntimeLimits {
     RuntimeLimits {
-        connections: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
+        connections: requests::limits::client_connections(config.limits.connections, memory_bytes),
         max_age: Some(Duration::from_secs(config.limits.connection_age_s)),
     }
 }

@@ -53,6 +53,7 @@ pub(crate) async fn start(
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
     backup::register(context, &mut registry, replicas.clone());
+    retention::register(context, &mut registry);
     webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
     let widgets = widget::register(context, &mut registry, routing_config);
@@ -84,6 +85,7 @@ pub(crate) async fn start(
     search::register(context, &mut registry, replicas);
     incidents::register(context, &mut registry, staff);
     registry.check_links().map_err(NodeError::MissingLink)?;
+    service_kit::report_disk_room(context);
     Ok(Services {
         methods: registry.methods,
         api: context.api.clone(),

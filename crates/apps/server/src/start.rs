@@ -338,7 +338,7 @@ async fn start(
 }
 
 /// Fails if the open file limit is too low for a node, and warns if it is too low for
-/// `limits.connections`.
+/// `limits.connections`, or for its lowest default.
 fn check_open_file_limit(config: &Config, env: &Env) -> Result<(), NodeError> {
     let Some(limit) = env.usage.open_files_max() else {
         return Ok(());
@@ -348,7 +348,7 @@ fn check_open_file_limit(config: &Config, env: &Env) -> Result<(), NodeError> {
         return Err(NodeError::OpenFileLimit { limit, needed });
     }
     let connections = Port::Api.connections_max(limit);
-    if (connections as u64) < u64::from(config.limits.connections) {
+    if connections < requests::limits::client_connections(config.limits.connections, None) {
         tracing::warn!(
             open_file_limit = limit,
             connections,
@@ -488,11 +488,13 @@ fn group_options(config: &RaftConfig) -> GroupOptions {
     }
 }
 
-/// Returns the archive's retention limits from the configuration.
+/// Returns the archive's size limit from the configuration.
 pub fn archive_options(config: &Config) -> ArchiveOptions {
     ArchiveOptions {
-        archive_days: config.storage.archive_retention_days,
-        archive_max_bytes: u64::from(config.storage.archive_max_gib) << 30,
+        archive_max_bytes: match config.storage.archive_max_gib {
+            0 => u64::MAX,
+            gib => u64::from(gib) << 30,
+        },
         ..ArchiveOptions::default()
     }
 }

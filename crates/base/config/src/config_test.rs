@@ -151,7 +151,6 @@ fn reloadable_keys_are_marked_live_in_default_toml() {
         [
             "records.cell_quota_mib",
             "records.control_quota_mib",
-            "audit.retention_days",
             "limits.connections",
             "limits.connection_age_s",
             "drain.deadline_ms",
@@ -212,7 +211,7 @@ fn every_problem_is_reported_with_its_key() {
     let mut config = Config::default();
     config.cluster.profile = "moon".to_owned();
     config.cluster.join = vec!["nowhere".to_owned()];
-    config.limits.connections = 0;
+    config.limits.connections = u32::MAX;
     config.listen.peer = config.listen.api;
     let keys: Vec<String> = config.problems().into_iter().map(|problem| problem.key).collect();
     assert_eq!(

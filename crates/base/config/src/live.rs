@@ -216,7 +216,7 @@ mod tests {
         let (file, live) = running(BEFORE);
         *file.0.lock() = "[site]\nname = \"fra\"\n".to_owned();
         assert_eq!(keys(&live.reload().unwrap().applied), ["limits.connections"]);
-        assert_eq!(live.layered().config.limits.connections, 4_096);
+        assert_eq!(live.layered().config.limits.connections, 0);
         assert_eq!(
             live.layered().origin("limits.connections"),
             Some(&super::super::ConfigOrigin::Default)

@@ -140,17 +140,11 @@ crate::keys::declare! {
 
     /// The record store, which holds users, webhooks, the audit log and other business data.
     records: RecordsConfig {
-        /// The quota of each cell in MiB. Records are held in memory. Set the same value on every
-        /// node.
-        cell_quota_mib: u32 = 2_048, range(1, 65_536), live();
-        /// The quota of the control group in MiB.
-        control_quota_mib: u32 = 128, range(1, 4_096), live();
-    }
-
-    /// The audit log.
-    audit: AuditConfig {
-        /// How many days new audit entries are retained.
-        retention_days: u32 = 90, range(1, 3_650), live();
+        /// The quota of each cell in MiB, or 0 for as much as the disks of its replicas hold. Set
+        /// the same value on every node.
+        cell_quota_mib: u32 = 0, range(0, 100_000_000), live();
+        /// The quota of the control group in MiB. Its records are held in memory.
+        control_quota_mib: u32 = 1_024, range(1, 4_096), live();
     }
 
     /// Webhook delivery.
@@ -165,8 +159,9 @@ crate::keys::declare! {
 
     /// The storage of files in conversations. Set the same bucket on every node.
     attachments: AttachmentsConfig {
-        /// The most disk space that files may use on this node, in MiB.
-        local_quota_mib: u32 = 10_240, range(0, 16_777_216);
+        /// The most disk space that files may use on this node, in MiB. If 0, they may use four
+        /// fifths of the space that the log and the records leave.
+        local_quota_mib: u32 = 0, range(0, 16_777_216);
         /// The S3 bucket for new files, as `s3://BUCKET` or `s3://BUCKET/PREFIX`. If empty, files
         /// are stored on nodes of two sites.
         bucket: String = String::new();
@@ -196,10 +191,11 @@ crate::keys::declare! {
 
     /// Resource limits.
     limits: LimitsConfig {
-        /// The maximum number of concurrent client connections. The node allows fewer if its open
+        /// The maximum number of concurrent client connections. 0 allows 4,096 for each GiB of the
+        /// memory of the machine or container, and at least 4,096. The node allows fewer if its open
         /// file limit is too low. At the maximum, a new connection replaces one that has never made
         /// a call, or else is closed immediately.
-        connections: u32 = 4_096, range(1, 65_536), live();
+        connections: u32 = 0, range(0, 131_072), live();
         /// The connection age in seconds after which the node requests that the client reconnect.
         /// A change applies only to new connections.
         connection_age_s: u64 = 3_600, range(60, 86_400), live();
@@ -217,16 +213,12 @@ crate::keys::declare! {
         trailing_entries: u32 = 10_000, range(0, 1_000_000);
     }
 
-    /// Archive and journal retention.
+    /// The limits of the archive and the journal.
     storage: StorageConfig {
-        /// How many days ended conversations stay in the archive, counted from the day they were
-        /// evicted from memory. Set the same value on every node, because the value on a cell's
-        /// leader applies to all its replicas.
-        archive_retention_days: u32 = 90, range(1, 3_650);
-        /// The archive size limit in GiB. Above it, the oldest days are deleted even if their
-        /// retention period has not ended. The newest day is never deleted; if it exceeds the
-        /// limit, `antiphon status` reports by how much.
-        archive_max_gib: u32 = 64, range(1, 65_536);
+        /// The archive size limit in GiB, or 0 for none. Above it, the oldest days are deleted even
+        /// if their retention period has not ended. The newest day is never deleted; if it exceeds
+        /// the limit, `antiphon status` reports by how much.
+        archive_max_gib: u32 = 0, range(0, 65_536);
         /// How many days the audit journal retains log segments after they are compacted out of
         /// the log. 0 disables the journal. The journal contains every entry of this node's groups,
         /// including message text, so it is as confidential as the log itself.

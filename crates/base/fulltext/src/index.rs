@@ -2,11 +2,13 @@
 //!
 //! All methods block. Only a [`Writer`] has threads, so an index that is never written has none.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use tantivy::collector::TopDocs;
-use tantivy::directory::MmapDirectory;
-use tantivy::indexer::{IndexWriterOptions, LogMergePolicy};
+use tantivy::indexer::IndexWriterOptions;
 use tantivy::query::{
     BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, Occur, TermQuery,
 };
@@ -20,6 +22,7 @@ use tantivy::{
 };
 
 use crate::analysis::{Word, words};
+use crate::files::{BoundedMerges, Files, Unverified};
 
 /// The smallest buffer that tantivy accepts for an indexing thread is 15 MB.
 const WRITER_BYTES: usize = 32_000_000;
@@ -27,8 +30,12 @@ const WRITER_BYTES: usize = 32_000_000;
 const QUERY_WORDS_MAX: usize = 64;
 /// How much more a match in the title counts than one in the text.
 const TITLE_BOOST: f32 = 2.0;
-/// The share of deleted documents at which a segment is rewritten without them.
-const DELETED_SHARE_MAX: f32 = 0.2;
+/// How much [`Index::open`] verifies. A slow disk reads it in a few seconds.
+const OPEN_VERIFY_BYTES: usize = 256 << 20;
+/// How much each [`Index::maintain`] verifies.
+const MAINTAIN_VERIFY_BYTES: usize = 32 << 20;
+/// The number of searches after which [`Index::maintain`] unmaps the pages that they have read.
+const SEARCHES_PER_MAPPING: u32 = 16;
 /// The size of a block of stored IDs. Each hit reads one.
 const STORE_BLOCK_BYTES: usize = 512;
 const TOKENIZER: &str = "words";
@@ -111,35 +118,54 @@ pub struct Index {
     index: tantivy::Index,
     reader: IndexReader,
     fields: Fields,
+    unverified: Unverified,
+    /// The number of searches since the reader's files were mapped.
+    searches: Arc<AtomicU32>,
 }
 
 impl Index {
     /// Creates an empty index in memory.
     pub fn in_memory() -> Result<Self, Error> {
         let (builder, fields) = builder();
-        Self::new(builder.create_in_ram()?, fields)
+        Self::new(builder.create_in_ram()?, fields, Unverified::default())
     }
 
-    /// Opens the index in an existing directory, or creates one there. Reads all of its files.
+    /// Opens the index in an existing directory, or creates one there. Verifies the checksums of
+    /// about 256 MiB, and leaves the rest to [`Self::maintain`].
     ///
     /// # Errors
     /// Fails if a checksum does not match. The caller can then empty the directory and start again.
     pub fn open(directory: &Path) -> Result<Self, Error> {
         let (builder, fields) = builder();
-        let directory = MmapDirectory::open(directory).map_err(tantivy::TantivyError::from)?;
-        let index = builder.open_or_create(directory)?;
-        if !index.validate_checksum()?.is_empty() {
-            let damaged = "a file does not match its checksum".to_owned();
-            return Err(tantivy::TantivyError::InternalError(damaged).into());
-        }
-        Self::new(index, fields)
+        let index = builder.open_or_create(Files::open(directory)?)?;
+        let unverified = Unverified::all(&index)?;
+        unverified.verify(&index, OPEN_VERIFY_BYTES)?;
+        Self::new(index, fields, unverified)
     }
 
-    fn new(index: tantivy::Index, fields: Fields) -> Result<Self, Error> {
+    fn new(index: tantivy::Index, fields: Fields, unverified: Unverified) -> Result<Self, Error> {
         index.tokenizers().register(TOKENIZER, WordTokenizer);
         let reader = index.reader_builder().reload_policy(ReloadPolicy::Manual);
         let reader = reader.try_into()?;
-        Ok(Self { index, reader, fields })
+        Ok(Self { index, reader, fields, unverified, searches: Arc::default() })
+    }
+
+    /// Verifies some of the checksums that [`Self::open`] has left, and releases the memory of the
+    /// pages that searches have read. The owner of an index in a directory calls this regularly.
+    ///
+    /// # Errors
+    /// Fails if a checksum does not match.
+    pub fn maintain(&self) -> Result<(), Error> {
+        self.unverified.verify(&self.index, MAINTAIN_VERIFY_BYTES)?;
+        if self.searches.load(Ordering::Relaxed) >= SEARCHES_PER_MAPPING {
+            self.reload()?;
+        }
+        Ok(())
+    }
+
+    fn reload(&self) -> Result<(), Error> {
+        self.searches.store(0, Ordering::Relaxed);
+        Ok(self.reader.reload()?)
     }
 
     /// Returns the only writer.
@@ -150,9 +176,9 @@ impl Index {
         let options = IndexWriterOptions::builder().memory_budget_per_thread(WRITER_BYTES);
         let options = options.num_worker_threads(1).num_merge_threads(1).build();
         let writer: IndexWriter = self.index.writer_with_options(options)?;
-        let mut policy = LogMergePolicy::default();
-        policy.set_del_docs_ratio_before_merge(DELETED_SHARE_MAX);
-        writer.set_merge_policy(Box::new(policy));
+        writer.set_merge_policy(Box::new(BoundedMerges(self.unverified.clone())));
+        // A commit that a crash interrupted leaves files whose names the next one may need.
+        writer.garbage_collect_files().wait()?;
         Ok(Writer { writer, index: self.clone() })
     }
 
@@ -164,6 +190,29 @@ impl Index {
     /// Returns the number of committed documents.
     pub fn documents(&self) -> u64 {
         self.reader.searcher().num_docs()
+    }
+
+    /// Returns the first `limit` committed IDs above `after`, in ascending order. They can include
+    /// those of deleted documents.
+    pub fn ids_after(&self, after: &str, limit: usize) -> Result<Vec<String>, Error> {
+        let searcher = self.reader.searcher();
+        let mut ids = BTreeSet::<String>::new();
+        for segment in searcher.segment_readers() {
+            let inverted = segment.inverted_index(self.fields.id)?;
+            let terms = inverted.terms().range().gt(after).into_stream();
+            let mut terms = terms.map_err(tantivy::TantivyError::from)?;
+            while terms.advance() {
+                let id = String::from_utf8_lossy(terms.key()).into_owned();
+                if ids.len() >= limit && ids.last().is_none_or(|last| *last < id) {
+                    break;
+                }
+                ids.insert(id);
+                if ids.len() > limit {
+                    ids.pop_last();
+                }
+            }
+        }
+        Ok(Vec::from_iter(ids))
     }
 
     /// Returns the best matches among the committed documents, best first.
@@ -180,6 +229,7 @@ impl Index {
         let mut required = vec![(Occur::Must, self.text_query(&wanted, query.any_word))];
         required.extend(query.filters.iter().map(|terms| self.filter_clause(terms)));
         let searcher = self.reader.searcher();
+        self.searches.fetch_add(1, Ordering::Relaxed);
         let top = TopDocs::with_limit(query.limit).order_by_score();
         let mut hits = Vec::new();
         let required: BoxedQuery = match <[_; 1]>::try_from(required) {
@@ -278,7 +328,7 @@ impl Writer {
         let mut commit = self.writer.prepare_commit()?;
         commit.set_payload(checkpoint);
         commit.commit()?;
-        Ok(self.index.reader.reload()?)
+        self.index.reload()
     }
 }
 
@@ -360,6 +410,14 @@ mod tests {
         assert_eq!(found(&index, "Flug suitcase", false, &[]), "");
         assert_eq!(found(&index, "Flug unknown", true, &[]), "c");
         assert_eq!(found(&index, "replaced", true, &[]), "");
+    }
+
+    #[test]
+    fn ids_are_listed_in_pages() {
+        let index = Index::in_memory().unwrap();
+        fill(&index);
+        assert_eq!(index.ids_after("", 2).unwrap(), ["a", "b"]);
+        assert_eq!(index.ids_after("b", 2).unwrap(), ["c"]);
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //! ```
 
 mod analysis;
+mod files;
 mod index;
 
 pub use analysis::{Word, words};

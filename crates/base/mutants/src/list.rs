@@ -317,6 +317,12 @@ mutants! {
     /// A transaction may give a record a unique index key that another record already has.
     UniqueKeyUnchecked = "unique-key-unchecked"
         breaks "unique keys stay unique";
+    /// A deleted record is removed only from memory, so its copy on disk reappears.
+    DeleteLeavesNoTombstone = "delete-leaves-no-tombstone"
+        breaks "a replica's state equals the result of applying its log";
+    /// A checkpoint does not sync the table, although the next snapshot depends on it.
+    TableNotSynced = "table-not-synced"
+        breaks "the snapshot and the log together contain every entry";
     /// A worker's cursor advances past an event that the worker has not handled.
     CursorSkipsEvent = "cursor-skips-event"
         breaks "a worker sees every event at least once";

@@ -1,7 +1,7 @@
 //! A thread pool for CPU-bound work, separate from the async executors.
 //!
 //! At most [`QUEUED_JOBS_MAX`] jobs are queued. If a job panics, the panic resumes in the task that
-//! awaits it. Jobs should not wait for disks, peers or timers.
+//! awaits it. Jobs never wait for peers or timers, and short reads of the disk have pools of their own.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -51,6 +51,11 @@ impl Compute {
     /// simulation, which must control every thread.
     pub fn inline() -> Self {
         Self { pool: None }
+    }
+
+    /// Starts another pool, whose jobs never wait for those of this one. It is inline if this one is.
+    pub fn sibling(&self, threads: usize) -> io::Result<Self> {
+        if self.pool.is_some() { Self::threads(threads) } else { Ok(Self::inline()) }
     }
 
     /// Lowers the scheduling priority of a pool with one thread, and of the threads that its later

@@ -57,6 +57,15 @@ pub struct Commit {
     pub trailer: Bytes,
 }
 
+/// The space on a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// The bytes that this process can still write.
+    pub free_bytes: u64,
+    /// The size of the volume in bytes.
+    pub total_bytes: u64,
+}
+
 /// A file system.
 #[async_trait]
 pub trait Disk: Send + Sync + 'static {
@@ -88,8 +97,13 @@ pub trait Disk: Send + Sync + 'static {
     /// Makes creations, renames and removals in `dir` durable.
     async fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
+    /// Returns the size and the free space of the volume that contains `dir`.
+    async fn space(&self, dir: &Path) -> io::Result<DiskSpace>;
+
     /// Returns the free space, in bytes, on the volume that contains `dir`.
-    async fn free_space(&self, dir: &Path) -> io::Result<u64>;
+    async fn free_space(&self, dir: &Path) -> io::Result<u64> {
+        Ok(self.space(dir).await?.free_bytes)
+    }
 
     /// Takes an exclusive lock on the file at `path`, creating it if necessary. Fails with
     /// `WouldBlock` if any process or caller already holds the lock.
@@ -117,6 +131,29 @@ pub trait DiskFile: Send + Sync + 'static {
 
     /// Returns the file's length in bytes.
     async fn len(&self) -> io::Result<u64>;
+
+    /// Returns the same file for a library that does its own I/O.
+    fn blocking(&self) -> Arc<dyn BlockingFile>;
+}
+
+/// An open file whose operations bypass the [`DiskQueue`]s and block the calling thread.
+#[allow(clippy::len_without_is_empty, reason = "reading the length is a disk operation")]
+pub trait BlockingFile: Send + Sync + 'static {
+    /// Fills `buffer` from `offset` on, and returns the number of bytes. It is less only at the end
+    /// of the file.
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
+
+    /// Writes `bytes` at `offset`, extending the file if necessary.
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+
+    /// Truncates the file to `len` bytes, or extends it with zeros.
+    fn set_len(&self, len: u64) -> io::Result<()>;
+
+    /// Makes all previous writes to this file durable.
+    fn sync(&self) -> io::Result<()>;
+
+    /// Returns the file's length in bytes.
+    fn len(&self) -> io::Result<u64>;
 }
 
 /// A file lock that is released when dropped.

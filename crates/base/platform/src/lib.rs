@@ -35,7 +35,10 @@ use std::sync::Arc;
 
 pub use clock::{Certainty, WallClock};
 pub use compute::Compute;
-pub use disk::{Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, OpenFileOptions};
+pub use disk::{
+    BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,
+    OpenFileOptions,
+};
 pub use executor::{AbortOnDrop, Executor, Task, TaskError};
 pub use lock::YieldingRwLock;
 pub use network::{BoxConn, Conn, Listener, Network};
@@ -63,6 +66,8 @@ pub struct Env {
     pub edge: Executor,
     /// The thread pool for CPU-bound work such as serialization, hashing and compression.
     pub compute: Compute,
+    /// The thread pool for short reads that wait for the disk, such as those of records.
+    pub disk_reads: Compute,
     /// The network, for listening and dialing.
     pub network: Arc<dyn Network>,
     /// The file system.

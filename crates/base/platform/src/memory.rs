@@ -41,6 +41,7 @@ pub fn env(seed: u64) -> Env {
         raft: Executor::new("raft", Handle::current()),
         edge: Executor::new("edge", Handle::current()),
         compute: Compute::inline(),
+        disk_reads: Compute::inline(),
         network: Arc::new(MemoryNetwork::default()),
         disk: Arc::new(MemoryDisk::default()),
         indexes: Arc::new(MemoryIndexes),

@@ -21,6 +21,9 @@ pub use usage::{ProcessUsage, raise_open_file_limit};
 use crate::index::IndexFactory;
 use crate::{Compute, Env, Executor, Random, Tracer, WallClock};
 
+/// The number of reads of records that can wait for the disk at the same time.
+const DISK_READ_THREADS: usize = 8;
+
 /// The system's wall clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
@@ -78,6 +81,7 @@ impl Env {
             raft: Executor::new("raft", raft.handle().clone()),
             edge: Executor::new("edge", edge.handle().clone()),
             compute: Compute::threads(threads.compute)?,
+            disk_reads: Compute::threads(DISK_READ_THREADS)?,
             network: Arc::new(Tcp),
             disk: Arc::new(RealDisk::start()?),
             indexes,

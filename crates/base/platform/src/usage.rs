@@ -10,6 +10,10 @@ pub trait ResourceUsage: Send + Sync + 'static {
     /// Returns the resident memory in bytes.
     fn resident_bytes(&self) -> Option<u64>;
 
+    /// Returns the memory that the process may use, in bytes: the machine's, or the limit of its
+    /// control group (cgroup) if that is lower.
+    fn memory_max_bytes(&self) -> Option<u64>;
+
     /// Returns the number of open file descriptors.
     fn open_files(&self) -> Option<u64>;
 

@@ -31,10 +31,11 @@ pub use group::{
 };
 pub use hook::IntakeHook;
 pub use problems::{ProblemSource, Problems, Quota};
-pub use record_store::{RecordReplica, RecordStore};
+pub use record_store::{RecordReplica, RecordStore, read_records};
 pub use security::{AuditEvent, AuditLog, Authenticator, Caller};
 pub use state_machine::{
-    Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
+    DiskRecords, Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,
+    SnapshotView, StateMachine,
 };
 
 /// The interval between keepalive pings on connections between nodes.

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use platform::Compute;
 use proto_api::v1::Refusal;
-use records::{Query, QueryResult, Records, Txn, TxnResult};
+use records::{Query, QueryResult, ReadError, Records, Txn, TxnResult};
 use tokio::sync::watch;
 
 /// Reads and writes the record store of any Raft group. Group 0 is the control group, and any other
@@ -50,7 +51,8 @@ pub trait RecordStore: Send + Sync + 'static {
 
 /// This node's replica of a group's record store.
 pub trait RecordReplica: Send + Sync + 'static {
-    /// Returns a snapshot of the records in constant time. It may be stale.
+    /// Returns a snapshot of the records in constant time. It may be stale. Lookups in those of a
+    /// cell must use [`read_records`].
     fn records(&self) -> Records;
 
     /// Subscribes to changes of the store's revision.
@@ -58,4 +60,19 @@ pub trait RecordReplica: Send + Sync + 'static {
 
     /// Returns true if this node is the group's leader and has applied every entry of earlier terms.
     fn is_leader(&self) -> bool;
+}
+
+/// Runs lookups that may wait for the disk, on `pool`.
+///
+/// # Errors
+/// Fails if the disk cannot be read. `read` was then abandoned.
+pub async fn read_records<T: Send + 'static>(
+    pool: &Compute,
+    records: Records,
+    read: impl FnOnce(Records) -> T + Send + 'static,
+) -> Result<T, ReadError> {
+    match records.has_table() {
+        true => pool.run(move || records.read(read)).await,
+        false => records.read(read),
+    }
 }

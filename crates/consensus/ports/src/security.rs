@@ -32,8 +32,8 @@ pub trait Authenticator: Send + Sync + 'static {
 /// An action to record in the audit log. It must contain no message text and no secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AuditEvent {
-    /// The Raft group that stores the entry: the cell if the action concerns a conversation, and
-    /// otherwise 0, the control group.
+    /// The cell that stores the entry if the action concerns a conversation, and otherwise
+    /// [`Self::ANY_CELL`]. For an attachment, this is the Raft group that the call goes to.
     pub group: u32,
     /// The caller, as returned by `Principal::label`.
     pub principal: String,
@@ -50,6 +50,9 @@ pub struct AuditEvent {
 }
 
 impl AuditEvent {
+    /// The `group` of an entry that any cell may store, which is the default.
+    pub const ANY_CELL: u32 = 0;
+
     /// Returns the action for a gRPC path, such as `AuthService.SignIn`.
     pub fn action_of(path: &str) -> String {
         let name = path.rsplit('.').next().unwrap_or(path);

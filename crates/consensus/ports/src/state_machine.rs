@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use records::{ReadError, Sealed, Table};
 
 /// The position of an entry in its group's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,6 +78,12 @@ pub trait StateMachine: Send + 'static {
     /// method.
     fn set_log_chain(&mut self, _log: Arc<dyn LogChain>) {}
 
+    /// Returns a job that reads from the disk what applying the next entry needs, if it needs
+    /// anything. The caller runs the job, and asks again until one succeeds.
+    fn prefetch(&mut self, _at: LogPosition, _payload: &[u8]) -> Option<Prefetch> {
+        None
+    }
+
     /// Applies one committed entry. This cannot fail: a refusal is returned as an ordinary reply.
     fn apply(&mut self, at: LogPosition, payload: &[u8]) -> Self::Reply;
 
@@ -95,11 +102,38 @@ pub trait StateMachine: Send + 'static {
     /// Resets the state machine to its initial state, as if no entry had been applied.
     fn reset(&mut self);
 
-    /// Replaces the state with the contents of a snapshot.
+    /// Replaces the state with the contents of a snapshot, and of the table that it names.
     ///
     /// # Errors
-    /// Fails if the chunks are not a snapshot that this version can read.
-    fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError>;
+    /// Fails if the chunks are not a snapshot that this version can read, or do not fit the table.
+    fn restore(
+        &mut self,
+        chunks: Vec<Bytes>,
+        table: Option<Arc<dyn Table>>,
+    ) -> Result<(), RestoreError>;
+
+    /// Returns the state machine's records if they belong in a table.
+    fn on_disk(&mut self) -> Option<&mut dyn DiskRecords> {
+        None
+    }
+}
+
+/// A job that blocks on the disk. See [`StateMachine::prefetch`].
+pub type Prefetch = Box<dyn FnOnce() -> Result<(), ReadError> + Send>;
+
+/// The methods of [`records::Records`] with which a checkpoint moves writes to the table.
+pub trait DiskRecords {
+    /// Returns the approximate memory of the writes that the table lacks, in bytes.
+    fn unmerged_bytes(&self) -> u64;
+
+    /// Begins a checkpoint, and returns the writes to merge once the next snapshot is durable.
+    fn seal(&mut self) -> Sealed;
+
+    /// Provides the first, empty table, or a later view of the table.
+    ///
+    /// # Errors
+    /// Fails if the table does not fit the state.
+    fn set_table(&mut self, table: Arc<dyn Table>) -> Result<(), ReadError>;
 }
 
 /// A point-in-time view of a state machine, serialized chunk by chunk in a deterministic order.

@@ -7,7 +7,9 @@ use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ports::{LogChain, LogPosition, RestoreError, SnapshotView, StateMachine};
+use ports::{
+    DiskRecords, LogChain, LogPosition, Prefetch, RestoreError, SnapshotView, StateMachine,
+};
 
 /// A type-erased state machine reply.
 pub(crate) type AnyReply = Box<dyn Any + Send + Sync>;
@@ -22,6 +24,10 @@ impl<M: StateMachine> StateMachine for ErasedMachine<M> {
 
     fn set_log_chain(&mut self, log: Arc<dyn LogChain>) {
         self.0.set_log_chain(log);
+    }
+
+    fn prefetch(&mut self, at: LogPosition, payload: &[u8]) -> Option<Prefetch> {
+        self.0.prefetch(at, payload)
     }
 
     fn apply(&mut self, at: LogPosition, payload: &[u8]) -> AnyReply {
@@ -44,7 +50,15 @@ impl<M: StateMachine> StateMachine for ErasedMachine<M> {
         self.0.reset();
     }
 
-    fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
-        self.0.restore(chunks)
+    fn restore(
+        &mut self,
+        chunks: Vec<Bytes>,
+        table: Option<Arc<dyn records::Table>>,
+    ) -> Result<(), RestoreError> {
+        self.0.restore(chunks, table)
+    }
+
+    fn on_disk(&mut self) -> Option<&mut dyn DiskRecords> {
+        self.0.on_disk()
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use ports::SnapshotView;
 use prost::Message as _;
-use storage::{EntryId, GroupLog, SnapshotStore};
+use storage::{EntryId, GroupLog, SnapshotStore, Table, TableChunks};
 
 use crate::force_new_cluster::{force_new_cluster, sole_voter};
 use crate::log::to_log_id;
@@ -20,6 +20,8 @@ pub struct ExportedState {
     pub index: u64,
     /// The snapshot's chunks, which are serialized as they are read.
     pub chunks: Box<dyn SnapshotView>,
+    /// The table that completes the snapshot, if it has one.
+    pub rows: Option<TableChunks>,
 }
 
 impl Replica {
@@ -31,11 +33,12 @@ impl Replica {
         let frozen = self.freeze();
         shared.bytes_since_snapshot.fetch_max(due, Ordering::Relaxed);
         let frozen = frozen.filter(|frozen| frozen.chain.is_some())?;
-        Some(ExportedState { index: frozen.meta.last_log_id?.index, chunks: frozen.state })
+        let rows = frozen.rows.map(|view| view.chunks(Vec::new()));
+        Some(ExportedState { index: frozen.meta.last_log_id?.index, chunks: frozen.state, rows })
     }
 }
 
-/// Makes `chunks` the state of a stopped group whose only voter is `node`. The log drops its entries
+/// Makes `chunks` and `table` the state of a stopped group whose only voter is `node`. The log drops its entries
 /// and continues after `index`, which must be beyond its end.
 ///
 /// # Errors
@@ -45,6 +48,7 @@ pub async fn import_state(
     (node, member): (u64, Member),
     index: u64,
     chunks: impl Iterator<Item = Vec<u8>>,
+    table: Option<Table>,
 ) -> io::Result<()> {
     let end = log.last();
     let chain = end.and_then(|end| log.chain(end.index)).unwrap_or_default();
@@ -57,7 +61,7 @@ pub async fn import_state(
     });
     header.chain = Bytes::copy_from_slice(&chain.0);
     let begun = snapshots.begin(log.id(), header.encode_to_vec().into()).await;
-    let mut writer = begun.map_err(io::Error::other)?;
+    let mut writer = begun.map_err(io::Error::other)?.with_table(table);
     for chunk in chunks {
         writer.write(chunk.into()).await.map_err(io::Error::other)?;
     }

@@ -48,9 +48,9 @@ use crate::transport::PeerClientFactory;
 use crate::types::{Command, LeaderId, Member, ProposalResponder, Types};
 use crate::{election_priority, heartbeats, skip};
 
-/// Maximum command size: 2 MiB of payload plus its envelope. The largest command is a routing
-/// configuration, with up to 1 MiB each for its text and its encoded form.
-pub(crate) const COMMAND_BYTES_MAX: usize = 2 * 1024 * 1024 + 64 * 1024;
+/// Maximum command size: 12 MiB of payload plus its envelope. The largest command is a routing
+/// configuration, with up to 6 MiB each for its text and its encoded form.
+pub(crate) const COMMAND_BYTES_MAX: usize = 12 * 1024 * 1024 + 64 * 1024;
 
 /// Resource limits for a group.
 #[derive(Debug, Clone)]
@@ -106,7 +106,7 @@ pub struct RunningGroup {
     proposals: Arc<Semaphore>,
     leadership: watch::Receiver<Leadership>,
     maintenance: GroupMaintenance,
-    _tasks: [AbortOnDrop<()>; 4],
+    _tasks: [AbortOnDrop<()>; 5],
 }
 
 impl Host {
@@ -161,6 +161,7 @@ async fn start(
         store: spec.snapshots,
         log: log.clone(),
         compute: host.transport.env.compute.clone(),
+        prefetch_pool: host.prefetch_pool.clone(),
     };
     check_purged(&context).await?;
     let config = openraft_config(&identity.cluster_id, spec.options.trailing_entries);
@@ -181,6 +182,7 @@ async fn start(
         GroupRpcHandler::new(raft.clone(), context.clone(), Arc::clone(&shared), &host.transport);
     host.transport.register_group(spec.group.0, handler);
     let group_log = context.log.clone();
+    let table_task = crate::checkpoint::run_upkeep(raft.clone(), shared.clone(), context.clone());
     let maintenance =
         GroupMaintenance::new(&host, &raft, &shared, context, spec.wal, &spec.options);
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
@@ -195,6 +197,7 @@ async fn start(
         executor.spawn("raft-leadership", leadership_task),
         executor.spawn("raft-succession", election_task),
         executor.spawn("raft-heartbeats", heartbeat_task),
+        executor.spawn("raft-table", table_task),
         executor.spawn("raft-upkeep", maintenance.clone().run()),
     ];
     Ok(Arc::new(RunningGroup {
@@ -410,6 +413,12 @@ impl RunningGroup {
         self.shared.begin_shutdown();
         // A join error only means that openraft's core task had already exited.
         let _ = self.raft.shutdown().await;
+    }
+
+    /// Returns the damage that has been found in the replica's table. The node must then stop.
+    #[must_use]
+    pub fn table_damage(&self) -> Option<storage::SnapshotError> {
+        self.shared.damaged_table.get()?.damage()
     }
 
     /// Returns the error that permanently stopped the replica, such as a failure to store a

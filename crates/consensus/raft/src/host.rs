@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use grpc::raft::v1::raft_service_server::RaftServiceServer;
-use platform::Env;
+use platform::{Compute, Env};
 use storage::{GroupId, Wal};
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -19,6 +19,9 @@ use crate::rollback_guard::RollbackGuard;
 use crate::ticks::TickSchedule;
 use crate::transport::{Identity, Inbox, RECEIVE_BYTES_MAX, Transport};
 
+/// The number of replicas that can wait for the disk at the same time.
+const PREFETCH_THREADS: usize = 2;
+
 /// Hosts the Raft groups of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Host {
@@ -29,6 +32,8 @@ pub struct Host {
     /// Aligns the periodic openraft timer ticks of this node's replicas, so that one wakeup serves
     /// all of them.
     pub(crate) tick_schedule: TickSchedule,
+    /// See `ReplicaContext::prefetch_pool`.
+    pub(crate) prefetch_pool: Compute,
     stop: Arc<DropGuard>,
 }
 
@@ -39,10 +44,19 @@ impl Host {
     pub fn new(env: Env, identity: Identity, directory: Directory, guard: RollbackGuard) -> Self {
         let stop = Arc::new(CancellationToken::new().drop_guard());
         let tick_schedule = TickSchedule::with_random_phase(&env.random);
+        // Without threads of its own, `apply` shares those of the queries.
+        let prefetch_pool = env.disk_reads.sibling(PREFETCH_THREADS);
+        let prefetch_pool = prefetch_pool.unwrap_or_else(|_| env.disk_reads.clone());
         let transport = Transport::new(env, identity, directory, guard, stop.token().clone());
         let exchange = transport.clone().exchange_watermarks();
         transport.env.raft.spawn("raft-watermarks", exchange).detach();
-        Self { transport, snapshot_permit: Arc::new(Semaphore::new(1)), tick_schedule, stop }
+        Self {
+            transport,
+            snapshot_permit: Arc::new(Semaphore::new(1)),
+            tick_schedule,
+            prefetch_pool,
+            stop,
+        }
     }
 
     /// Returns the timing profile that the groups use.

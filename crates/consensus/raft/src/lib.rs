@@ -10,6 +10,7 @@
 //! here and are interpreted by a `ports::StateMachine`. Other crates decide which nodes host which
 //! groups.
 
+mod checkpoint;
 #[cfg(test)]
 mod cluster_test;
 mod directory;

@@ -25,7 +25,7 @@ use crate::types::{Body, Entry, LogId, Types, Vote};
 use crate::wire;
 
 /// Maximum bytes of entries in one append to a follower, unless it has only one entry. Must be
-/// below the 4 MiB receive limit.
+/// below the receive limit.
 pub(crate) const APPEND_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Maximum bytes of entries buffered while reading a long range.
 pub(crate) const READ_BYTES_MAX: usize = 1024 * 1024;

@@ -38,6 +38,12 @@ const HALTED_TRANSFER_INTERVAL: Duration = Duration::from_secs(10);
 /// shared log to free old segments. It is limited because other groups' writes wait behind the
 /// copy.
 const RELOCATED_BYTES_MAX: usize = 4 << 20;
+/// The memory of unmerged records at which a checkpoint is due, unless the routing state that it
+/// must also write is larger.
+const UNMERGED_BYTES_MAX: u64 = 48 << 20;
+/// The thresholds for each snapshot are lowered by up to this percentage, at random, so that the
+/// replicas of a group do not take theirs at the same moment.
+const EARLY_PERCENT_MAX: u64 = 30;
 /// How long to wait for openraft to register a snapshot that has been written.
 const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -369,25 +375,37 @@ impl GroupMaintenance {
 
     fn snapshot_if_due(&self, snapshots: &mut SnapshotTask) {
         let now = Instant::now();
-        if snapshots.busy(now) || !self.snapshot_due() {
+        let draw = || self.transport.env.random.below(EARLY_PERCENT_MAX + 1);
+        let early_percent = *snapshots.early_percent.get_or_insert_with(draw);
+        if snapshots.busy(now) || !self.snapshot_due(100 - early_percent) {
             return;
         }
-        snapshots.not_before = Some(now + SNAPSHOT_RETRY);
+        snapshots.early_percent = None;
+        let is_urgent = self.shared.unmerged_bytes.load(Ordering::Relaxed) > UNMERGED_BYTES_MAX / 2;
+        snapshots.not_before = (!is_urgent).then_some(now + SNAPSHOT_RETRY);
         let maintenance = self.clone();
         let taking = async move {
             if let Err(error) = maintenance.snapshot().await {
                 let group = &*maintenance.context.name;
                 tracing::warn!(group, reason = %error, "failed to take a snapshot; will retry");
+                tokio::time::sleep_until(now + SNAPSHOT_RETRY).await;
             }
         };
         snapshots.running = Some(self.executor.spawn("raft-snapshot", taking).abort_on_drop());
     }
 
-    fn snapshot_due(&self) -> bool {
+    /// Returns true if `percent` of a threshold has been reached.
+    fn snapshot_due(&self, percent: u64) -> bool {
         let since = self.shared.bytes_since_snapshot.load(Ordering::Relaxed);
+        let unmerged = self.shared.unmerged_bytes.load(Ordering::Relaxed);
         let last = self.shared.snapshot_bytes.load(Ordering::Relaxed);
-        let due = since > self.snapshot_log_bytes.max(2 * last);
-        due || self.pins_old_segments()
+        since > self.snapshot_log_bytes.max(2 * last) / 100 * percent
+            || unmerged > UNMERGED_BYTES_MAX.max(last) / 100 * percent
+            || (self.pins_old_segments() && !self.is_log_held())
+    }
+
+    fn is_log_held(&self) -> bool {
+        Arc::strong_count(&self.shared.log_holds) > 1
     }
 
     fn pins_old_segments(&self) -> bool {
@@ -417,13 +435,16 @@ impl GroupMaintenance {
         let weak_alive = Arc::downgrade(&alive);
         let freezing = self.raft.with_state_machine(move |replica| {
             // Skip the capture if the caller has already stopped waiting.
-            let frozen = weak_alive.upgrade().and_then(|_| replica.freeze());
-            Box::pin(async move { frozen })
+            let is_awaited = weak_alive.upgrade().is_some();
+            Box::pin(async move {
+                match is_awaited {
+                    true => replica.capture().await,
+                    false => Err(io::ErrorKind::Interrupted.into()),
+                }
+            })
         });
-        let frozen = self.shared.unless_blocked_on_disk(freezing).await?;
-        let Some(frozen) = frozen.map_err(io::Error::other)? else {
-            return Err(io::Error::other("the replica is halted"));
-        };
+        let captured = self.shared.unless_blocked_on_disk(freezing).await?;
+        let (frozen, checkpoint) = captured.map_err(io::Error::other)??;
         if frozen.chain.is_none() {
             return Err(io::Error::other("the local log has not yet written the applied entries"));
         }
@@ -431,8 +452,16 @@ impl GroupMaintenance {
             return Ok(());
         };
         let written = self.context.write_snapshot(frozen).await?;
-        let bytes = written.file.content_bytes();
+        let mut bytes = written.file.content_bytes();
+        if let Some(checkpoint) = checkpoint {
+            bytes = bytes.saturating_sub(checkpoint.bytes());
+            checkpoint.complete(&written.file, &self.raft, (&self.context, &self.shared)).await?;
+        }
         self.shared.snapshot_bytes.store(bytes, Ordering::Relaxed);
+        // openraft purges the log as soon as it knows of a snapshot.
+        if self.is_log_held() {
+            return Ok(());
+        }
         *self.shared.pending_snapshot.lock() = Some(written);
         self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         let wait = self.raft.wait(Some(SNAPSHOT_REGISTER_TIMEOUT));
@@ -453,6 +482,8 @@ impl GroupMaintenance {
 struct SnapshotTask {
     running: Option<AbortOnDrop<()>>,
     not_before: Option<Instant>,
+    /// See [`EARLY_PERCENT_MAX`].
+    early_percent: Option<u64>,
 }
 
 impl SnapshotTask {

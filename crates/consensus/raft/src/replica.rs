@@ -34,7 +34,7 @@ use platform::Compute;
 use ports::{Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, SnapshotView};
 use prost::Message;
 use proto_internal::raft::v1 as pb;
-use storage::{ChainHash, GroupId, GroupLog, SnapshotStore, SnapshotWriter};
+use storage::{ChainHash, GroupId, GroupLog, SnapshotStore, SnapshotWriter, TableView};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -77,8 +77,16 @@ pub(crate) struct ReplicaShared {
     pub(crate) halted: watch::Sender<Option<Arc<Halt>>>,
     /// The total [`entry_weight`] of the entries applied since the last snapshot, in bytes.
     pub(crate) bytes_since_snapshot: AtomicU64,
-    /// The size of the last snapshot in bytes.
+    /// The size of the last snapshot in bytes, without the writes that its checkpoint merged.
     pub(crate) snapshot_bytes: AtomicU64,
+    /// The approximate memory of the writes that the table lacks, in bytes.
+    pub(crate) unmerged_bytes: AtomicU64,
+    /// The state machine's view of its table, if it has one.
+    pub(crate) rows: Mutex<Option<TableView>>,
+    /// The table, once it has been found damaged and that has been recorded.
+    pub(crate) damaged_table: OnceLock<storage::Table>,
+    /// Each transfer of a large table holds a clone, to keep the log that its follower needs next.
+    pub(crate) log_holds: Arc<()>,
     /// The last index of the most recently installed snapshot and the log's running hash at that
     /// index. The log purge that follows needs them to continue the hash.
     pub(crate) installed: Mutex<Option<(u64, ChainHash)>>,
@@ -124,6 +132,10 @@ impl ReplicaShared {
             halted: watch::Sender::new(None),
             bytes_since_snapshot: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
+            unmerged_bytes: AtomicU64::new(0),
+            rows: Mutex::new(None),
+            damaged_table: OnceLock::new(),
+            log_holds: Arc::new(()),
             installed: Mutex::new(None),
             pending_snapshot: Mutex::new(None),
             last_leader_contact: Mutex::new(None),
@@ -216,11 +228,15 @@ pub(crate) struct ReplicaContext {
     pub(crate) store: SnapshotStore,
     pub(crate) log: GroupLog,
     pub(crate) compute: Compute,
+    /// Reads the disk for `apply`, which must not wait behind queries.
+    pub(crate) prefetch_pool: Compute,
 }
 
 /// A point-in-time view of the state machine, with its snapshot metadata.
 pub(crate) struct CapturedState {
     pub(crate) state: Box<dyn SnapshotView>,
+    /// The table that completes the state.
+    pub(crate) rows: Option<TableView>,
     pub(crate) meta: SnapshotMeta,
     /// The log's running hash at the view's last index, or `None` if the local log has not yet
     /// written that committed entry.
@@ -250,8 +266,9 @@ impl ReplicaContext {
         if current.is_some_and(|current| current.digest() == file.digest()) {
             return Ok(file);
         }
+        let table = file.table().await.map_err(io::Error::other)?;
         let begun = self.store.begin(self.group, file.meta().clone()).await;
-        let mut writer = begun.map_err(io::Error::other)?;
+        let mut writer = begun.map_err(io::Error::other)?.with_table(table);
         let mut reader = file.reader();
         while let Some(chunk) = reader.next_chunk().await.map_err(io::Error::other)? {
             writer.write(chunk).await.map_err(io::Error::other)?;
@@ -265,7 +282,8 @@ impl ReplicaContext {
         frozen: CapturedState,
     ) -> io::Result<WrittenSnapshot> {
         let begun = self.store.begin(self.group, frozen.header()).await;
-        let mut writer = begun.map_err(io::Error::other)?;
+        let table = frozen.rows.map(|view| view.table());
+        let mut writer = begun.map_err(io::Error::other)?.with_table(table);
         let mut state = frozen.state;
         loop {
             // After the last chunk, the view is also freed on the compute pool.
@@ -310,6 +328,8 @@ pub(crate) struct Replica {
     /// The weight of the entries applied since the last yield. It spans calls to `apply`, which
     /// openraft makes back to back when commits are queued.
     slice_bytes: u64,
+    /// Held from when a checkpoint seals its writes until they are merged.
+    pub(crate) merging: Arc<tokio::sync::Mutex<()>>,
     pub(crate) context: ReplicaContext,
     pub(crate) shared: Arc<ReplicaShared>,
 }
@@ -329,12 +349,13 @@ impl Replica {
             membership: StoredMembership::default(),
             current: None,
             slice_bytes: 0,
+            merging: Arc::default(),
             context,
             shared,
         }
     }
 
-    async fn apply_one(&mut self, entry: &Entry) -> Option<AnyReply> {
+    async fn apply_one(&mut self, entry: &Entry) -> io::Result<Option<AnyReply>> {
         if let Some(skip) = entry.payload.skip() {
             self.apply_skip_marker(&skip, entry.log_id.index).await;
         }
@@ -343,19 +364,24 @@ impl Replica {
             self.membership = StoredMembership::new(Some(entry.log_id), membership);
         }
         self.shared.bytes_since_snapshot.fetch_add(entry_weight(entry), Ordering::Relaxed);
-        let command = entry.payload.command()?;
+        let Some(command) = entry.payload.command() else {
+            return Ok(None);
+        };
         let again = mutant!(ApplyTwice) && self.shared.installed.lock().take().is_some();
         let at = LogPosition { index: entry.log_id.index, term: entry.log_id.leader_id.term };
         if self.is_skipped(at.index) {
             self.call_unless_halted("on_skipped", at.index, |machine| {
                 machine.on_skipped(at, command)
             });
-            return None;
+            return Ok(None);
+        }
+        if self.shared.halted.borrow().is_none() {
+            self.prefetch(at, command).await?;
         }
         if again {
             self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command));
         }
-        self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command))
+        Ok(self.call_unless_halted("apply", at.index, |machine| machine.apply(at, command)))
     }
 
     /// Captures a view of the state for a snapshot. Returns `None` if the replica has stopped
@@ -372,7 +398,7 @@ impl Replica {
         let last_membership = self.membership.clone();
         let meta = SnapshotMeta { last_log_id: claimed, last_membership };
         self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
-        Some(CapturedState { state, meta, chain })
+        Some(CapturedState { state, rows: self.shared.rows.lock().clone(), meta, chain })
     }
 
     /// Calls the state machine unless the replica is halted. A panic halts the replica.
@@ -445,6 +471,7 @@ impl Replica {
         if self.shared.halted.borrow().is_some() {
             return;
         }
+        self.publish_unmerged_bytes();
         self.shared.applied.send_replace(applied.index);
         self.shared.applied_leader.send_if_modified(|leader| {
             let changed = *leader != Some(applied.leader_id);
@@ -469,9 +496,9 @@ impl Replica {
 
     /// Replaces the state machine's state with the snapshot in `file`.
     pub(crate) async fn restore(&mut self, file: &storage::Snapshot) -> io::Result<()> {
-        let chunks = loop {
-            match read_chunks(file).await {
-                Ok(chunks) => break chunks,
+        let (chunks, rows) = loop {
+            match read_state(file).await {
+                Ok(state) => break state,
                 Err(error) => self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await?,
             }
         };
@@ -481,14 +508,18 @@ impl Replica {
                 "the state machine is unavailable because an earlier restore was interrupted",
             ));
         };
+        let table = rows.clone().map(|view| Arc::new(view) as Arc<dyn records::Table>);
         let restoring = self.context.compute.run(move || {
-            let result = catch_unwind(AssertUnwindSafe(|| machine.restore(chunks)));
+            let result = catch_unwind(AssertUnwindSafe(|| machine.restore(chunks, table)));
             (machine, result)
         });
         let (machine, result) = restoring.await;
         *self.machine.get_mut() = Some(machine);
         match result {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(())) => {
+                *self.shared.rows.lock() = rows;
+                Ok(())
+            }
             Ok(Err(error)) => Err(io::Error::other(error)),
             Err(_payload) => Err(io::Error::other(
                 "the state machine panicked in restore; see the log for the source location",
@@ -503,14 +534,17 @@ fn entry_weight(entry: &Entry) -> u64 {
     (entry.payload.encoded().len() as u64).max(ENTRY_WEIGHT_BYTES_MIN)
 }
 
-/// Reads all chunks of a stored snapshot.
-async fn read_chunks(file: &storage::Snapshot) -> io::Result<Vec<Bytes>> {
+/// Reads all chunks of the current snapshot, and opens its table.
+async fn read_state(file: &storage::Snapshot) -> io::Result<(Vec<Bytes>, Option<TableView>)> {
     let mut reader = file.reader();
     let mut chunks = Vec::new();
     while let Some(chunk) = reader.next_chunk().await.map_err(io::Error::other)? {
         chunks.push(chunk);
     }
-    Ok(chunks)
+    let Some(table) = file.table().await.map_err(io::Error::other)? else {
+        return Ok((chunks, None));
+    };
+    Ok((chunks, Some(table.view().await.map_err(io::Error::other)?)))
 }
 
 /// Decodes the header of a stored snapshot.
@@ -552,7 +586,7 @@ impl RaftStateMachine<Types> for Replica {
         // reply wakes once and finds both.
         let mut replies = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
-            let reply = self.apply_one(&entry).await;
+            let reply = self.apply_one(&entry).await?;
             replies.push((responder, entry.payload.command().is_some(), reply));
             self.slice_bytes += entry_weight(&entry);
             if self.slice_bytes >= APPLY_SLICE_BYTES {
@@ -598,7 +632,10 @@ impl RaftStateMachine<Types> for Replica {
         }
         self.current = Some(file.clone());
         *self.shared.installed.lock() = snapshot_chain(&file)?;
-        self.shared.snapshot_bytes.store(file.content_bytes(), Ordering::Relaxed);
+        // How much of a snapshot with a table is routing state is unknown until the next one.
+        let has_table = self.shared.rows.lock().is_some();
+        let bytes = if has_table { 0 } else { file.content_bytes() };
+        self.shared.snapshot_bytes.store(bytes, Ordering::Relaxed);
         self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();

@@ -4,7 +4,6 @@
 //! fabricated response. Stream handling is in `transport::inbox`, and openraft makes the consensus
 //! decisions.
 
-use std::io;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -294,6 +293,8 @@ enum ReceiveState {
 /// A partially received snapshot.
 struct IncomingSnapshot {
     writer: Box<SnapshotWriter>,
+    /// A new table, once rows have arrived.
+    table: Option<storage::Table>,
     vote: Vote,
     meta: SnapshotMeta,
     next: u32,
@@ -310,13 +311,15 @@ impl SnapshotReceiver {
             },
         };
         match self.parts.recv().await? {
-            SnapshotPart::Chunk(chunk) => match write_chunk(&mut incoming, chunk).await {
-                Ok(sequence) => {
-                    self.state = ReceiveState::Receiving(incoming);
-                    Some((PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }), self))
+            SnapshotPart::Chunk(chunk) => {
+                match write_chunk(&self.handler.context, &mut incoming, chunk).await {
+                    Ok(sequence) => {
+                        self.state = ReceiveState::Receiving(incoming);
+                        Some((PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }), self))
+                    }
+                    Err(answer) => Some((answer, self)),
                 }
-                Err(answer) => Some((answer, self)),
-            },
+            }
             SnapshotPart::End(end) => Some((self.install(incoming, &end).await, self)),
         }
     }
@@ -332,6 +335,7 @@ impl SnapshotReceiver {
         let writer = begun.map_err(|error| storage_failure(&error))?;
         Ok(IncomingSnapshot {
             writer: Box::new(writer),
+            table: None,
             vote: wire::vote_from_proto(vote),
             meta,
             next: 0,
@@ -342,8 +346,14 @@ impl SnapshotReceiver {
         if end.chunks != incoming.next {
             return protocol_failure(&BadMessage::new("snapshot is missing chunks"));
         }
-        let snapshot =
-            Snapshot { meta: incoming.meta, snapshot: SnapshotBody::Received(incoming.writer) };
+        // Only a complete table has a view.
+        if let Some(table) = &incoming.table
+            && let Err(error) = table.view().await
+        {
+            return storage_failure(&error);
+        }
+        let writer = Box::new(incoming.writer.with_table(incoming.table));
+        let snapshot = Snapshot { meta: incoming.meta, snapshot: SnapshotBody::Received(writer) };
         match self.handler.raft.install_full_snapshot(incoming.vote, snapshot).await {
             Ok(answer) => PeerResponse::Snapshot(pb::SnapshotResponse {
                 vote: Some(wire::vote_to_proto(&answer.vote)),
@@ -353,7 +363,20 @@ impl SnapshotReceiver {
     }
 }
 
+async fn import_rows(
+    context: &ReplicaContext,
+    table: &mut Option<storage::Table>,
+    rows: bytes::Bytes,
+) -> Result<(), storage::SnapshotError> {
+    let table = match table {
+        Some(table) => table,
+        None => table.insert(context.store.create_table(context.group).await?),
+    };
+    table.import(rows).await
+}
+
 async fn write_chunk(
+    context: &ReplicaContext,
     incoming: &mut IncomingSnapshot,
     chunk: pb::SnapshotChunk,
 ) -> Result<u32, PeerResponse> {
@@ -364,7 +387,10 @@ async fn write_chunk(
         let detail = format!("chunk {}", chunk.sequence);
         return Err(failure(pb::FailedReason::ChecksumMismatch, detail));
     }
-    let written: io::Result<()> = incoming.writer.write(chunk.data).await.map_err(io::Error::other);
+    let written = match chunk.has_rows {
+        true => import_rows(context, &mut incoming.table, chunk.data).await,
+        false => incoming.writer.write(chunk.data).await,
+    };
     written.map_err(|error| storage_failure(&error))?;
     incoming.next += 1;
     Ok(chunk.sequence)

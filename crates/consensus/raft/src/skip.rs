@@ -101,6 +101,8 @@ impl Replica {
     /// Rebuilds the state from the snapshot and the log up to `reached`, omitting skipped entries.
     /// Returns false if the replica halted before finishing.
     async fn rebuild_state(&mut self, skipped: u64, reached: u64) -> io::Result<bool> {
+        // The table must not move ahead of the snapshot that is restored.
+        let _merging = self.merging.clone().lock_owned().await;
         let current = self.context.store.current(self.context.group).await;
         let current = current.map_err(io::Error::other)?;
         let snapshot_index = current.as_ref().map(snapshot_header).transpose()?;
@@ -120,6 +122,7 @@ impl Replica {
                 if self.call("reset", skipped, |machine| machine.reset()).is_none() {
                     return Ok(false);
                 }
+                *self.shared.rows.lock() = None;
             }
         }
         let log = self.context.log.clone();
@@ -134,7 +137,7 @@ impl Replica {
             };
             next = last.index + 1;
             for record in records {
-                if self.replay(record)?.is_none() {
+                if self.replay(record).await?.is_none() {
                     return Ok(false);
                 }
             }
@@ -146,7 +149,7 @@ impl Replica {
     }
 
     /// Replays one log entry. Returns `None` if the state machine halted on it.
-    fn replay(&mut self, record: LogRecord) -> io::Result<Option<()>> {
+    async fn replay(&mut self, record: LogRecord) -> io::Result<Option<()>> {
         let at = LogPosition { index: record.index, term: record.term };
         let body = record_body(record)?;
         let Some(command) = body.command() else {
@@ -155,6 +158,7 @@ impl Replica {
         if self.is_skipped(at.index) {
             return Ok(self.call("on_skipped", at.index, |machine| machine.on_skipped(at, command)));
         }
+        self.prefetch(at, command).await?;
         let applied = self.call("apply", at.index, |machine| machine.apply(at, command));
         Ok(applied.map(drop))
     }

@@ -29,6 +29,7 @@ impl StoreBuilder<Types, Log, Replica, Wal> for OnMemoryDisk {
             store: snapshots,
             log: wal.group(GROUP),
             compute: env.compute.clone(),
+            prefetch_pool: env.compute.clone(),
         };
         let log = Log::new(wal.group(GROUP), shared.clone());
         let replica =

@@ -60,7 +60,11 @@ impl StateMachine for RecordingMachine {
         self.commands.lock().clear();
     }
 
-    fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        chunks: Vec<Bytes>,
+        _: Option<std::sync::Arc<dyn records::Table>>,
+    ) -> Result<(), RestoreError> {
         let mut commands = Vec::new();
         for mut chunk in chunks {
             while chunk.has_remaining() {

@@ -38,8 +38,8 @@ use crate::directory::{Directory, MembershipStatus};
 use crate::profile::{Profile, SharedProfile};
 use crate::rollback_guard::{RollbackGuard, WATERMARK_INTERVAL};
 
-/// Maximum size of a received message: twice the append batch limit, so that a batch always fits.
-pub const RECEIVE_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Maximum size of a received message: more than an append batch and the largest command together.
+pub const RECEIVE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The keepalive timeout for the append and snapshot channels.
 ///
 /// A ping queues behind earlier data, which can take seconds to drain on a new WAN connection. Call

@@ -8,14 +8,17 @@ use std::path::Path;
 use bytes::Bytes;
 use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 
-/// Maximum size to read. Well above a 1 MiB routing configuration plus its envelope.
-const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Maximum size to read. Well above a 6 MiB routing configuration plus its envelope.
+const FILE_BYTES_MAX: u64 = 12 * 1024 * 1024;
 
 /// Returns the content of a file, or `None` if it does not exist.
 pub async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
     let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     match env.disk.open(path, open).await {
-        Ok(file) => Ok(Some(file.read_at(0, FILE_BYTES_MAX).await?)),
+        Ok(file) => {
+            let bytes = file.len().await?.min(FILE_BYTES_MAX);
+            Ok(Some(file.read_at(0, bytes as usize).await?))
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

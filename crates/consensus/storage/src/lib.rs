@@ -11,7 +11,7 @@
 //!   from all of them. Each group uses it through a `GroupLog`.
 //! - `Journal` keeps log segments that no group needs anymore, for auditing.
 //! - `SnapshotStore` holds the current snapshot of each group, which allows its log to be
-//!   compacted.
+//!   compacted, and the `Table` of each cell's records, which completes its snapshot.
 //! - `archive` stores closed conversations and indexes them for search and reports.
 //!
 //! All payloads are opaque here. Consensus is in the `raft` crate, and payloads are defined in
@@ -23,12 +23,14 @@ pub mod files;
 mod frame;
 pub mod metrics;
 mod snapshot;
+mod table;
 mod wal;
 
 use std::{fmt, io};
 
 pub use data_dir::{DataDir, DataDirError, NodeIdentity, read_identity_from};
 pub use snapshot::{Snapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+pub use table::{Table, TableChunks, TableView};
 pub use wal::{
     ChainHash, EntryId, EntryStorage, FoundAt, GroupLog, Journal, JournalContent, JournalFault,
     JournalGroup, JournalOptions, JournalProblem, JournalPruned, JournalRange, JournalStatus,

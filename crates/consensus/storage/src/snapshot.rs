@@ -5,6 +5,9 @@
 //! removed once it is durable. The `raft` crate decides when to take snapshots and what the chunks
 //! contain.
 //!
+//! A snapshot's file name may include the number of a [`Table`], which holds the rest of its state.
+//! One rename therefore replaces both. A table is removed when no snapshot names it.
+//!
 //! A file consists of a header, a metadata part, the chunks and a footer. The metadata and each
 //! chunk are stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
 //! sequence number, so reordered parts are detected. All numbers are little-endian.
@@ -12,15 +15,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mutants::mutant;
 use parking_lot::Mutex;
-use platform::{CreateMode, Disk, DiskFile, DiskQueue, Env, OpenFileOptions};
+use platform::{Compute, CreateMode, Disk, DiskFile, DiskQueue, Env, OpenFileOptions};
 
-use crate::{GroupId, WalOpenError};
+use crate::table::{TableDisk, TableFile, damage_marker};
+use crate::{GroupId, Table, TableView, WalOpenError};
 
 /// Maximum size of a chunk in bytes. It is twice what a state machine produces, which leaves space
 /// for framing.
@@ -38,6 +42,10 @@ const PART_HEADER_BYTES: u64 = 8;
 /// Size of the footer: `chunks u64 | content bytes u64 | digest 32 | crc32c u32 | 4 zeros`.
 const FOOTER_BYTES: u64 = 56;
 const TEMP_SUFFIX: &str = ".new";
+const TABLE_SUFFIX: &str = ".records";
+/// The number of tables that can be written at the same time, so that receiving one does not delay
+/// the checkpoints of the others.
+const TABLE_THREADS: usize = 2;
 
 /// An error from writing or reading a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -45,17 +53,17 @@ pub enum SnapshotError {
     /// A disk operation failed.
     #[error("snapshot I/O failed: {0}")]
     Io(#[from] io::Error),
-    /// The snapshot file failed validation.
+    /// A snapshot or its table failed validation.
     #[error(
-        "the snapshot {} is damaged at byte {offset}: {what}. A running node recovers by writing \
-         a new snapshot. A node that cannot start has lost the entries that were compacted from \
-         its log. {}. {}",
+        "the file {} is damaged at byte {offset}: {what}. A running node replaces a damaged .snap \
+         file by itself. Otherwise this node has lost data. {}. {}. If the cluster has no other \
+         node, restore a backup into an empty directory with `antiphon backup restore`",
         file.display(),
         WalOpenError::MANUAL_REPLACEMENT_HELP,
         WalOpenError::AUTO_REPLACEMENT_HELP
     )]
     Damaged {
-        /// The path of the snapshot file.
+        /// The path of the file.
         file: PathBuf,
         /// The byte offset of the damage.
         offset: u64,
@@ -103,6 +111,9 @@ struct Inner {
     /// The sequence number and metadata of the newest snapshot of each group that this process has
     /// written or read.
     newest: Mutex<BTreeMap<GroupId, (u64, Bytes)>>,
+    table_disk: TableDisk,
+    /// The tables that are in use, by number. Held while a table is opened, created or removed.
+    tables: tokio::sync::Mutex<BTreeMap<u64, Weak<TableFile>>>,
 }
 
 impl SnapshotStore {
@@ -110,14 +121,12 @@ impl SnapshotStore {
     /// snapshots.
     pub async fn open(env: &Env, dir: &Path) -> Result<Self, SnapshotError> {
         env.disk.create_dir_all(dir).await?;
-        let newest = env
-            .disk
-            .list(dir)
-            .await?
-            .iter()
-            .filter_map(|name| parse_file_name(name))
-            .map(|(_, n)| n)
-            .max();
+        let names = env.disk.list(dir).await?;
+        let snapshots = names.iter().filter_map(|name| SnapshotName::parse(name));
+        let tables = names.iter().filter_map(|name| parse_table_name(name));
+        let numbers = snapshots.map(|name| name.number).chain(tables.map(|(_, number)| number));
+        let newest = numbers.max();
+        let pool = env.compute.sibling(TABLE_THREADS)?;
         let inner = Inner {
             disk: env.disk.clone(),
             dir: dir.to_owned(),
@@ -125,16 +134,24 @@ impl SnapshotStore {
             writing: Mutex::default(),
             finish_lock: tokio::sync::Mutex::default(),
             newest: Mutex::default(),
+            table_disk: TableDisk { disk: env.disk.clone(), pool, is_read_only: false },
+            tables: tokio::sync::Mutex::default(),
         };
-        inner.remove_unfinished().await?;
         // A killed process may have renamed a snapshot without syncing the directory.
         env.disk.sync_dir(dir).await?;
+        inner.remove_unfinished().await?;
         Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Opens the snapshots in `dir` for reading only. Nothing is created, removed or synced.
     pub fn open_read_only(disk: Arc<dyn Disk>, dir: &Path) -> Self {
         let inner = Inner {
+            table_disk: TableDisk {
+                disk: disk.clone(),
+                pool: Compute::inline(),
+                is_read_only: true,
+            },
+            tables: tokio::sync::Mutex::default(),
             disk,
             dir: dir.to_owned(),
             next_sequence: AtomicU64::new(1),
@@ -153,7 +170,8 @@ impl SnapshotStore {
         meta: Bytes,
     ) -> Result<SnapshotWriter, SnapshotError> {
         self.inner.remove_unfinished().await?;
-        let name = format!("{}{TEMP_SUFFIX}", file_name(group, self.inner.take_sequence()));
+        let name = SnapshotName { group, number: self.inner.take_sequence(), table: None };
+        let name = format!("{name}{TEMP_SUFFIX}");
         let guard = WriterGuard { inner: self.inner.clone(), name };
         self.inner.writing.lock().insert(guard.name.clone());
         let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
@@ -166,6 +184,7 @@ impl SnapshotStore {
         let mut writer = SnapshotWriter {
             guard,
             group,
+            table: None,
             meta: meta.clone(),
             file,
             offset: HEADER_BYTES,
@@ -179,6 +198,21 @@ impl SnapshotStore {
         Ok(writer)
     }
 
+    /// Creates a table for a snapshot of `group`. It is removed unless a snapshot that names it is
+    /// finished before it is dropped.
+    pub async fn create_table(&self, group: GroupId) -> Result<Table, SnapshotError> {
+        let inner = &self.inner;
+        // On a full disk, every attempt would otherwise leave a file behind.
+        inner.remove_unfinished().await?;
+        let mut tables = inner.tables.lock().await;
+        let number = inner.take_sequence();
+        let table =
+            Table::create(&inner.table_disk, inner.table_path(group, number), number).await?;
+        tables.insert(number, Arc::downgrade(&table.0));
+        inner.disk.sync_dir(&inner.dir).await?;
+        Ok(table)
+    }
+
     /// Returns the groups that have a finished snapshot. A missing directory counts as empty.
     ///
     /// # Errors
@@ -188,26 +222,28 @@ impl SnapshotStore {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             names => names?,
         };
-        let found = names.iter().filter_map(|name| parse_file_name(name));
-        Ok(found.map(|(group, _)| group).collect())
+        let found = names.iter().filter_map(|name| SnapshotName::parse(name));
+        Ok(found.map(|name| name.group).collect())
     }
 
-    /// Removes all snapshots of a group that is no longer needed.
+    /// Removes the snapshots and the table of a group that is no longer needed.
     ///
     /// # Errors
     /// Fails if a disk operation fails. The next call removes the remaining files.
     pub async fn remove_group(&self, group: GroupId) -> io::Result<()> {
         let _finish_guard = self.inner.finish_lock.lock().await;
-        self.inner.remove_older(group, u64::MAX).await
+        self.inner.remove_older(SnapshotName { group, number: u64::MAX, table: None }).await
     }
 
-    /// Verifies the current snapshot of every group by reading it completely.
+    /// Verifies the current snapshot of every group by reading it completely. Its table is only opened,
+    /// which finds the damage that an earlier run has recorded.
     ///
     /// # Errors
     /// Fails at the first damaged snapshot or disk error.
     pub async fn verify_all(&self) -> Result<(), SnapshotError> {
         for group in self.groups().await? {
             if let Some(current) = self.current(group).await? {
+                current.table().await?;
                 let mut reader = current.reader();
                 while reader.next_chunk().await?.is_some() {}
             }
@@ -223,14 +259,34 @@ impl SnapshotStore {
 }
 
 impl Inner {
-    async fn current(&self, group: GroupId) -> Result<Option<Snapshot>, SnapshotError> {
-        let names = self.disk.list(&self.dir).await?;
-        let found =
-            names.iter().filter_map(|name| parse_file_name(name)).filter(|(of, _)| *of == group);
-        match found.map(|(_, number)| number).max() {
-            Some(number) => Ok(Some(self.open_snapshot(group, number).await?)),
+    async fn current(self: &Arc<Self>, group: GroupId) -> Result<Option<Snapshot>, SnapshotError> {
+        match self.current_name(group).await? {
+            Some(name) => Ok(Some(self.open_snapshot(name).await?)),
             None => Ok(None),
         }
+    }
+
+    async fn current_name(&self, group: GroupId) -> io::Result<Option<SnapshotName>> {
+        let names = self.disk.list(&self.dir).await?;
+        let names = names.iter().filter_map(|name| SnapshotName::parse(name));
+        Ok(names.filter(|name| name.group == group).max_by_key(|name| name.number))
+    }
+
+    fn table_path(&self, group: GroupId, number: u64) -> PathBuf {
+        self.dir.join(format!("{:010}-{number:016}{TABLE_SUFFIX}", group.0))
+    }
+
+    async fn remove_if_present(&self, path: &Path) -> io::Result<()> {
+        match self.disk.remove(path).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    async fn remove_table(&self, group: GroupId, number: u64) -> io::Result<()> {
+        let path = self.table_path(group, number);
+        self.remove_if_present(&damage_marker(&path)).await?;
+        self.remove_if_present(&path).await
     }
 
     fn take_sequence(&self) -> u64 {
@@ -246,33 +302,52 @@ impl Inner {
         }
     }
 
-    /// Removes temporary files left by writers that were dropped or were interrupted by a crash.
+    /// Removes the files of writers that were dropped or were interrupted by a crash.
     async fn remove_unfinished(&self) -> io::Result<()> {
-        for name in self.disk.list(&self.dir).await? {
-            if name.ends_with(TEMP_SUFFIX) && !self.writing.lock().contains(&name) {
-                match self.disk.remove(&self.dir.join(name)).await {
-                    // Since the directory was listed, the file was either finished or removed by a
-                    // concurrent `begin`.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    removed => removed?,
-                }
+        let mut tables = self.tables.lock().await;
+        // A table that is no longer in use cannot be named after the directory has been listed.
+        tables.retain(|_, table| table.strong_count() > 0);
+        let names = self.disk.list(&self.dir).await?;
+        let snapshots = names.iter().filter_map(|name| SnapshotName::parse(name));
+        let named = BTreeSet::from_iter(snapshots.filter_map(|name| name.table));
+        for name in &names {
+            if name.ends_with(TEMP_SUFFIX) && !self.writing.lock().contains(name) {
+                // Since the directory was listed, the file may have been finished.
+                self.remove_if_present(&self.dir.join(name)).await?;
+            }
+            if let Some((group, number)) = parse_table_name(name)
+                && !named.contains(&number)
+                && !tables.contains_key(&number)
+            {
+                self.remove_table(group, number).await?;
             }
         }
         Ok(())
     }
 
-    async fn remove_older(&self, group: GroupId, newest: u64) -> io::Result<()> {
-        for name in self.disk.list(&self.dir).await? {
-            if parse_file_name(&name).is_some_and(|(of, number)| of == group && number < newest) {
-                self.disk.remove(&self.dir.join(name)).await?;
-            }
+    /// Removes the snapshots before `newest`, and then the tables that only they name.
+    async fn remove_older(&self, newest: SnapshotName) -> io::Result<()> {
+        let names = self.disk.list(&self.dir).await?;
+        let names = names.iter().filter_map(|name| SnapshotName::parse(name));
+        let mut tables = BTreeSet::new();
+        for name in names.filter(|name| name.group == newest.group && name.number < newest.number) {
+            self.disk.remove(&self.dir.join(name.to_string())).await?;
+            tables.extend(name.table.filter(|_| name.table != newest.table));
         }
-        self.disk.sync_dir(&self.dir).await
+        self.disk.sync_dir(&self.dir).await?;
+        for number in tables {
+            self.remove_table(newest.group, number).await?;
+        }
+        Ok(())
     }
 
     /// Opens a finished snapshot file and validates its header, metadata and footer.
-    async fn open_snapshot(&self, group: GroupId, number: u64) -> Result<Snapshot, SnapshotError> {
-        let path = self.dir.join(file_name(group, number));
+    async fn open_snapshot(
+        self: &Arc<Self>,
+        name: SnapshotName,
+    ) -> Result<Snapshot, SnapshotError> {
+        let SnapshotName { group, number, .. } = name;
+        let path = self.dir.join(name.to_string());
         let file = self
             .disk
             .open(&path, OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk })
@@ -302,7 +377,8 @@ impl Inner {
         if footer.get_u32_le() != crc {
             return Err(damaged(footer_offset, "the footer is unreadable"));
         }
-        let body = SnapshotFile { file, path: path.clone(), footer_offset };
+        let body =
+            SnapshotFile { store: self.clone(), name, file, path: path.clone(), footer_offset };
         let meta = body.read_part(HEADER_BYTES, 0).await?;
         self.cache_metadata(group, number, &meta);
         Ok(Snapshot { contents: Arc::new(body), meta, chunks, content_bytes, digest })
@@ -326,6 +402,7 @@ impl Drop for WriterGuard {
 pub struct SnapshotWriter {
     guard: WriterGuard,
     group: GroupId,
+    table: Option<Table>,
     meta: Bytes,
     file: Arc<dyn DiskFile>,
     offset: u64,
@@ -336,6 +413,12 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
+    /// Makes the snapshot name a table, which must be durable before the snapshot is finished.
+    #[must_use]
+    pub fn with_table(self, table: Option<Table>) -> Self {
+        Self { table, ..self }
+    }
+
     /// Appends a chunk of at most [`CHUNK_BYTES_MAX`] bytes.
     pub async fn write(&mut self, chunk: Bytes) -> Result<(), SnapshotError> {
         self.content_bytes += chunk.len() as u64;
@@ -397,14 +480,22 @@ impl SnapshotWriter {
             }
         }
         let number = inner.take_sequence();
-        let path = inner.dir.join(file_name(self.group, number));
+        let table = self.table.as_ref().map(|table| table.0.number);
+        let name = SnapshotName { group: self.group, number, table };
+        let path = inner.dir.join(name.to_string());
         inner.disk.rename(&inner.dir.join(&self.guard.name), &path).await?;
         inner.disk.sync_dir(&inner.dir).await?;
         inner.cache_metadata(self.group, number, &self.meta);
-        inner.remove_older(self.group, number).await?;
+        inner.remove_older(name).await?;
         // Build the result without reading the file, so that finishing succeeds even when disk
         // reads fail.
-        let contents = SnapshotFile { file: self.file.clone(), path, footer_offset: self.offset };
+        let contents = SnapshotFile {
+            store: inner.clone(),
+            name,
+            file: self.file.clone(),
+            path,
+            footer_offset: self.offset,
+        };
         Ok(Snapshot {
             contents: Arc::new(contents),
             meta: self.meta.clone(),
@@ -467,6 +558,44 @@ impl Snapshot {
         self.digest
     }
 
+    /// Opens the table that the snapshot names, if any.
+    pub async fn table(&self) -> Result<Option<Table>, SnapshotError> {
+        let SnapshotFile { store, name, .. } = &*self.contents;
+        let Some(number) = name.table else {
+            return Ok(None);
+        };
+        let mut tables = store.tables.lock().await;
+        if let Some(table) = tables.get(&number).and_then(Weak::upgrade) {
+            return Ok(Some(Table(table)));
+        }
+        self.check_current().await?;
+        let path = store.table_path(name.group, number);
+        let table = Table::open(&store.table_disk, path, number).await?;
+        tables.insert(number, Arc::downgrade(&table.0));
+        Ok(Some(table))
+    }
+
+    /// Returns a view of the snapshot's table, if it names one.
+    ///
+    /// # Errors
+    /// Fails if the snapshot is no longer current, because the table may then be ahead of it.
+    pub async fn rows(&self) -> Result<Option<TableView>, SnapshotError> {
+        let Some(table) = self.table().await? else {
+            return Ok(None);
+        };
+        let view = table.view().await?;
+        self.check_current().await?;
+        Ok(Some(view))
+    }
+
+    async fn check_current(&self) -> io::Result<()> {
+        let SnapshotFile { store, name, .. } = &*self.contents;
+        match store.current_name(name.group).await? == Some(*name) {
+            true => Ok(()),
+            false => Err(io::Error::other("the snapshot has been replaced by a newer one")),
+        }
+    }
+
     /// Returns a reader positioned at the first chunk.
     pub fn reader(&self) -> SnapshotReader {
         let mut hasher = blake3::Hasher::new();
@@ -506,6 +635,8 @@ impl SnapshotReader {
 }
 
 struct SnapshotFile {
+    store: Arc<Inner>,
+    name: SnapshotName,
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     footer_offset: u64,
@@ -534,12 +665,37 @@ impl SnapshotFile {
     }
 }
 
-fn file_name(group: GroupId, number: u64) -> String {
-    format!("{:010}-{number:016}.snap", group.0)
+/// The name of a finished snapshot's file: `GROUP-NUMBER.snap` or `GROUP-NUMBER-TABLE.snap`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct SnapshotName {
+    group: GroupId,
+    number: u64,
+    table: Option<u64>,
 }
 
-fn parse_file_name(name: &str) -> Option<(GroupId, u64)> {
-    let (group, number) = name.strip_suffix(".snap")?.split_once('-')?;
+impl SnapshotName {
+    fn parse(name: &str) -> Option<Self> {
+        let mut parts = name.strip_suffix(".snap")?.splitn(3, '-');
+        Some(Self {
+            group: GroupId(parts.next()?.parse().ok()?),
+            number: parts.next()?.parse().ok()?,
+            table: parts.next().map(str::parse).transpose().ok()?,
+        })
+    }
+}
+
+impl std::fmt::Display for SnapshotName {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:010}-{:016}", self.group.0, self.number)?;
+        match self.table {
+            Some(table) => write!(f, "-{table:016}.snap"),
+            None => f.write_str(".snap"),
+        }
+    }
+}
+
+fn parse_table_name(name: &str) -> Option<(GroupId, u64)> {
+    let (group, number) = name.strip_suffix(TABLE_SUFFIX)?.split_once('-')?;
     Some((GroupId(group.parse().ok()?), number.parse().ok()?))
 }
 

@@ -81,6 +81,12 @@ impl Cell {
         self.state.records.begin_era(era, cluster_id, wall_ms);
     }
 
+    /// Returns the record store, to change where it keeps its content. Only an entry may change the
+    /// content itself.
+    pub fn records_mut(&mut self) -> &mut records::Records {
+        &mut self.state.records
+    }
+
     /// Returns the mutable state, so that tests can inject faults.
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn state_mut_for_tests(&mut self) -> &mut State {
@@ -172,6 +178,7 @@ impl ApplyContext<'_> {
     }
 
     fn command(&mut self, command: &Command, txn: Option<&Txn>) -> Reply {
+        self.state.drop_unused_classes();
         if let Command::Reserve(request) = command {
             self.state.ensure_class_for_request(&request.criteria);
         }

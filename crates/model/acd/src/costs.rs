@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Recomputes an agent's penalties for serving other cells (routing costs) if the routing
-    /// configuration or agent profiles have changed.
+    /// configuration or the agent's profile has changed.
     pub(crate) fn refresh_agent_costs(&self, agent: &Agent, index: &mut AgentIndex) {
         let state = Some(self.indexes.staffing.generation());
         if agent.session.is_some() && index.costs_generation != state {

@@ -14,13 +14,13 @@ use super::archive::{ArchiveBacklog, BacklogEntry};
 use super::available_agents::{AgentCosts, AvailableAgent};
 use super::capacity::{AgentRank, Load, is_eligible, own_spare_capacity};
 use super::conversation::{Conversation, Exclusivity, Offer, Phase};
-use super::routing_classes::{ClassId, RoutingClasses, WorkKind};
+use super::routing_classes::{ClassId, ClassKey, RoutingClasses, WorkKind};
 use super::staffing_index::{StaffingEntry, StaffingIndex};
 use super::state::{OfferKey, State, offer_key};
 use types::ids::{
     AgentId, CellTime, ChannelId, LogIndex, OfferId, QueueId, RoutingConfigVersion, SiteId,
 };
-use types::routing_config::{Pool, Priority};
+use types::routing_config::{AgentProfile, Pool, Priority};
 
 /// A conversation's sort key in a queue: priority, then age including any head start (boost), then
 /// opening order. It is constant while the conversation waits.
@@ -104,12 +104,11 @@ pub struct AgentIndex {
     /// The routing classes (groups of conversations with identical routing requirements) that the
     /// signed-in agent is eligible for. The value is `None` if the agent is busy for that class.
     pub(crate) class_memberships: BTreeMap<ClassId, Option<AvailableAgent>>,
-    /// The routing classes (groups of conversations with identical routing requirements) that the
-    /// agent's profile qualifies for, as of `class_generation`.
-    pub(crate) eligible_classes: Vec<ClassId>,
-    /// The value of the routing classes' change counter when `eligible_classes` was computed, used
-    /// to detect that the list is stale.
-    pub(crate) class_generation: u64,
+    /// The profile from which `class_memberships`, `staffing_entry` and `costs` were computed, or
+    /// `None` if the agent was signed out. It is compared by address.
+    pub(crate) profile: Option<Arc<AgentProfile>>,
+    /// The queues under which the routing classes list the agent as short on time.
+    pub(crate) no_time_queues: Vec<QueueId>,
     /// What the agent contributes to the counts of agents on duty for each queue.
     pub(crate) staffing_entry: StaffingEntry,
     /// For an outsourced agent, their site and the number of current conversations counted toward
@@ -490,17 +489,15 @@ impl State {
             self.unindex_agent(name);
             return;
         };
-        self.indexes.classes.set_short_on_time(name, &agent.no_time_queues);
         let mut index = self.indexes.agents.remove(name).unwrap_or_default();
-        if index.class_generation != self.indexes.classes.generation() {
-            let classes = self.indexes.classes.iter();
-            let fit = classes.filter(|(_, class)| is_eligible(&agent, &class.key.requires));
-            index.eligible_classes = fit.map(|(id, _)| id).collect();
-            index.class_generation = self.indexes.classes.generation();
+        if index.no_time_queues != agent.no_time_queues {
+            self.indexes.classes.set_short_on_time(name, &agent.no_time_queues);
+            index.no_time_queues.clone_from(&agent.no_time_queues);
         }
+        let eligible = self.refresh_profile(&agent, &mut index);
         self.count_outsourced(&agent, &mut index);
         self.refresh_agent_costs(&agent, &mut index);
-        let wanted = self.memberships_of(&agent, &index);
+        let wanted = self.memberships_of(&agent, &index, &eligible);
         let classes = &mut self.indexes.classes;
         for (class, free) in &index.class_memberships {
             let stays = match (free, wanted.get(class)) {
@@ -513,6 +510,7 @@ impl State {
             }
         }
         for (class, free) in &wanted {
+            classes.count_update(*class, self.agents.len());
             match (index.class_memberships.get(class), free) {
                 (Some(None), None) => {}
                 (Some(Some(before)), Some(now)) if before.has_same_position(now) => {
@@ -533,6 +531,42 @@ impl State {
         self.indexes.agents.insert(name.clone(), index);
     }
 
+    /// Returns the routing classes that a signed-in agent is eligible for. All classes are examined
+    /// only after a sign-in or a change of the profile.
+    fn refresh_profile(&self, agent: &Agent, index: &mut AgentIndex) -> Vec<ClassId> {
+        if agent.session.is_none() {
+            index.profile = None;
+            return Vec::new();
+        }
+        if index.profile.as_ref().is_some_and(|profile| Arc::ptr_eq(profile, &agent.profile)) {
+            return index.class_memberships.keys().copied().collect();
+        }
+        index.profile = Some(agent.profile.clone());
+        index.costs_generation = None;
+        index.staffing_entry.invalidate();
+        let classes = self.indexes.classes.iter();
+        let eligible = classes.filter(|(_, class)| is_eligible(agent, &class.key.requires));
+        eligible.map(|(id, _)| id).collect()
+    }
+
+    /// Adds the signed-in, eligible agents to a new routing class.
+    pub(crate) fn populate_class(&mut self, id: ClassId) {
+        let Some(key) = self.indexes.classes.get(id).map(|class| class.key.clone()) else {
+            return;
+        };
+        let agents = Arc::clone(&self.agents);
+        let signed_in = agents.values().filter(|agent| agent.session.is_some());
+        for agent in signed_in.filter(|agent| is_eligible(agent, &key.requires)) {
+            let Some(index) = self.indexes.agents.get(&agent.name) else {
+                continue;
+            };
+            let spare = own_spare_capacity(self, agent, &index.load, &key.channel);
+            let free = availability(&key, agent, index, spare);
+            self.indexes.classes.add_agent(id, &agent.name, free.clone());
+            entry(&mut self.indexes.agents, &agent.name).class_memberships.insert(id, free);
+        }
+    }
+
     fn unindex_agent(&mut self, name: &AgentId) {
         let mut index = self.indexes.agents.remove(name).unwrap_or_default();
         self.remove_outsourced_usage(&mut index);
@@ -542,6 +576,8 @@ impl State {
         self.indexes.staffing.remove(&std::mem::take(&mut index.staffing_entry));
         self.indexes.absent_agents.remove(name);
         self.indexes.classes.set_short_on_time(name, &[]);
+        index.no_time_queues.clear();
+        index.profile = None;
         if index.is_idle() {
             self.indexes.personal_queues.remove(name);
             self.indexes.dirty_personal_queues.remove(name);
@@ -552,20 +588,16 @@ impl State {
         }
     }
 
-    /// Computes the routing classes (groups of conversations with identical routing requirements)
-    /// that a signed-in agent can serve, and their availability in each.
+    /// Computes an agent's availability in each of the `eligible` routing classes.
     fn memberships_of(
         &self,
         agent: &Agent,
         index: &AgentIndex,
+        eligible: &[ClassId],
     ) -> BTreeMap<ClassId, Option<AvailableAgent>> {
         let mut memberships = BTreeMap::new();
-        if agent.session.is_none() {
-            return memberships;
-        }
-        let is_outsourced = agent.profile.pool == Pool::Outsourcer;
         let mut channels: Vec<(&ChannelId, u32)> = Vec::new();
-        for id in &index.eligible_classes {
+        for id in eligible {
             let Some(class) = self.indexes.classes.get(*id) else {
                 continue;
             };
@@ -578,16 +610,7 @@ impl State {
                     spare
                 }
             };
-            // An agent outside the allowed sites is never available for the class, but stays listed
-            // so that the exclusion can be explained.
-            let free = spare > 0 && class.key.residency.allows(&agent.profile.site);
-            let free = free.then(|| AvailableAgent {
-                key: AgentRank::new(&class.key, agent, &index.load),
-                spare_capacity: spare,
-                contract: is_outsourced.then(|| agent.profile.site.clone()),
-                costs: index.costs.clone(),
-            });
-            memberships.insert(*id, free);
+            memberships.insert(*id, availability(&class.key, agent, index, spare));
         }
         memberships
     }
@@ -627,6 +650,26 @@ impl State {
             self.queues.values().filter(|record| record.parked_from != record.target_parked_from());
         self.indexes.queues_to_park = overridden.map(|record| record.name.clone()).collect();
     }
+}
+
+/// Returns an agent's entry among the available agents of a class, or `None` if the agent is busy.
+///
+/// An agent outside the allowed sites is never available for the class, but stays listed so that
+/// the exclusion can be explained.
+fn availability(
+    class: &ClassKey,
+    agent: &Agent,
+    index: &AgentIndex,
+    spare_capacity: u32,
+) -> Option<AvailableAgent> {
+    let profile = &agent.profile;
+    let is_available = spare_capacity > 0 && class.residency.allows(&profile.site);
+    is_available.then(|| AvailableAgent {
+        key: AgentRank::new(class, agent, &index.load),
+        spare_capacity,
+        contract: (profile.pool == Pool::Outsourcer).then(|| profile.site.clone()),
+        costs: index.costs.clone(),
+    })
 }
 
 /// Returns the value for a key, inserting a default if it is missing. Clones the key only when

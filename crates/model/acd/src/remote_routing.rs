@@ -91,7 +91,7 @@ impl State {
     pub fn remote_candidates(
         &self,
     ) -> impl Iterator<Item = (KindOfWork<'_>, impl Iterator<Item = WaitingConversation<'_>>)> {
-        let classes = self.indexes.classes.iter();
+        let classes = self.indexes.classes.with_waiting();
         let classes = classes.filter(move |_| !self.meta.more_due);
         classes.flat_map(move |(_, class)| {
             let kinds = class.kinds.iter();

@@ -1,8 +1,13 @@
 //! Routing classes: conversations with the same requirements, channel and strategy share one
 //! waiting list and one set of available agents.
 //!
-//! A class is dropped when no conversation or routing configuration needs it. Class IDs are local
-//! to a replica and never affect a decision. `indexes` keeps the members of each class up to date.
+//! A class is created on first use. Once it has no waiting conversations, it is dropped by a new
+//! routing configuration, or when keeping it up to date has cost as much as creating it again. The
+//! cost of an agent's state change therefore follows the classes in use that the agent can serve,
+//! not the number of queues.
+//!
+//! Neither class IDs nor the existence of an empty class affect a decision, because both are local
+//! to a replica. `indexes` keeps the members of each class up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,14 +23,12 @@ use super::state::State;
 use types::ids::{AgentId, ChannelId, QueueId, RoutingConfigVersion, SiteId};
 use types::routing_config::{QueueConfig, Requirement, Residency, Strategy, StrategyWeights};
 
-/// Maximum number of routing classes (distinct combinations of requirements, channel and strategy)
-/// that one routing configuration may produce; `antiphon routing check` rejects more. Older
-/// configurations that conversations still use may add to the total.
-pub const CLASSES_MAX: usize = 256;
+/// The fewest agent updates that a class without waiting conversations survives.
+const UNUSED_UPDATES_MIN: usize = 256;
 
 /// The in-memory ID of a routing class. It is local to this replica, is never stored and never
 /// affects a decision.
-pub(crate) type ClassId = u16;
+pub(crate) type ClassId = usize;
 
 /// The properties that define a routing class: conversations with equal keys share one waiting list
 /// and one set of available agents.
@@ -127,6 +130,8 @@ pub(crate) struct RoutingClass {
     pub(crate) busy: BTreeSet<AgentId>,
     /// Whether anything has changed since a search last found no match in this class.
     pub(crate) dirty: bool,
+    /// The number of agent updates since the class was last needed.
+    unused_updates: usize,
 }
 
 /// All routing classes (groups of conversations with identical routing requirements) of a cell.
@@ -142,24 +147,28 @@ pub(crate) struct RoutingClasses {
     short_on_time: BTreeMap<QueueId, BTreeSet<AgentId>>,
     /// The sites whose outsourced agents have reached their contract limit.
     at_contract_limit: BTreeSet<SiteId>,
-    /// A counter that increases whenever the set of classes or an agent profile changes.
-    generation: u64,
+    /// The IDs of the classes that have waiting conversations.
+    with_waiting: BTreeSet<ClassId>,
+    /// The IDs of the classes that have no waiting conversations and are not worth keeping.
+    unused: BTreeSet<ClassId>,
 }
 
 impl RoutingClasses {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ClassId, &RoutingClass)> {
-        self.slots
-            .iter()
-            .enumerate()
-            .filter_map(|(id, slot)| slot.as_ref().map(|class| (id as ClassId, class)))
+        self.slots.iter().enumerate().filter_map(|(id, slot)| Some((id, slot.as_ref()?)))
+    }
+
+    /// Returns the classes that have waiting conversations.
+    pub(crate) fn with_waiting(&self) -> impl Iterator<Item = (ClassId, &RoutingClass)> {
+        self.with_waiting.iter().filter_map(|id| Some((*id, self.get(*id)?)))
     }
 
     pub(crate) fn get(&self, id: ClassId) -> Option<&RoutingClass> {
-        self.slots.get(usize::from(id)).and_then(Option::as_ref)
+        self.slots.get(id).and_then(Option::as_ref)
     }
 
     fn get_mut(&mut self, id: ClassId) -> Option<&mut RoutingClass> {
-        self.slots.get_mut(usize::from(id)).and_then(Option::as_mut)
+        self.slots.get_mut(id).and_then(Option::as_mut)
     }
 
     pub(crate) fn cached(&self, kind: &WorkKind) -> Option<ClassId> {
@@ -202,6 +211,7 @@ impl RoutingClasses {
             available: AvailableAgents::default(),
             busy: BTreeSet::new(),
             dirty: false,
+            unused_updates: 0,
         };
         let id = match self.slots.iter().position(Option::is_none) {
             Some(slot) => slot,
@@ -211,28 +221,46 @@ impl RoutingClasses {
             }
         };
         self.slots[id] = Some(class);
-        self.ids.insert(key, id as ClassId);
-        self.generation += 1;
-        (id as ClassId, true)
+        self.ids.insert(key, id);
+        (id, true)
     }
 
-    /// Drops the classes with no waiting conversations and returns their IDs. A dropped class is
-    /// recreated when it is needed.
-    pub(crate) fn drop_empty(&mut self) -> Vec<ClassId> {
-        let empty: Vec<ClassId> =
-            self.iter().filter(|(_, class)| class.waiting.is_empty()).map(|(id, _)| id).collect();
-        for id in &empty {
-            if let Some(class) = self.slots[usize::from(*id)].take() {
+    /// Counts an update of one of a class's agents. Creating a class visits each of the cell's
+    /// `agents` once, so an empty class becomes unused after as many updates.
+    pub(crate) fn count_update(&mut self, id: ClassId, agents: usize) {
+        let Some(class) = self.get_mut(id).filter(|class| class.waiting.is_empty()) else {
+            return;
+        };
+        class.unused_updates += 1;
+        if class.unused_updates > agents.max(UNUSED_UPDATES_MIN) {
+            self.unused.insert(id);
+        }
+    }
+
+    /// Records that a class is needed, which postpones dropping it.
+    fn mark_used(&mut self, id: ClassId) {
+        if let Some(class) = self.get_mut(id) {
+            class.unused_updates = 0;
+        }
+        self.unused.remove(&id);
+    }
+
+    /// Removes and returns classes that have no waiting conversations.
+    fn remove(&mut self, ids: &BTreeSet<ClassId>) -> Vec<(ClassId, RoutingClass)> {
+        let mut removed = Vec::new();
+        for id in ids {
+            if let Some(class) = self.slots[*id].take() {
                 self.ids.remove(&class.key);
+                removed.push((*id, class));
             }
         }
-        self.dirty.retain(|id| !empty.contains(id));
+        self.dirty.retain(|id| !ids.contains(id));
+        self.unused.retain(|id| !ids.contains(id));
         for rows in self.cache.values_mut() {
-            rows.retain(|(_, id)| !empty.contains(id));
+            rows.retain(|(_, id)| !ids.contains(id));
         }
         self.cache.retain(|_, rows| !rows.is_empty());
-        self.generation += 1;
-        empty
+        removed
     }
 
     /// Invalidates the cached classes of these queues, because their rules have changed.
@@ -252,7 +280,7 @@ impl RoutingClasses {
 
     fn mark_dirty_if_matchable(&mut self, id: ClassId) {
         let full = &self.at_contract_limit;
-        let slot = self.slots.get_mut(usize::from(id));
+        let slot = self.slots.get_mut(id);
         let Some(class) = slot.and_then(Option::as_mut) else {
             return;
         };
@@ -271,6 +299,8 @@ impl RoutingClasses {
             class.waiting.insert(key);
             let of_kind = class.kinds.entry((kind.queue.clone(), kind.overflow_steps));
             of_kind.or_default().insert(key);
+            self.with_waiting.insert(id);
+            self.mark_used(id);
             self.mark_dirty_if_matchable(id);
         }
     }
@@ -284,6 +314,9 @@ impl RoutingClasses {
                 if line.is_empty() {
                     class.kinds.remove(&of_kind);
                 }
+            }
+            if class.waiting.is_empty() {
+                self.with_waiting.remove(&id);
             }
         }
     }
@@ -461,23 +494,12 @@ impl RoutingClasses {
     /// their classes for matching.
     pub(crate) fn contract_freed(&mut self, site: &SiteId) {
         self.at_contract_limit.remove(site);
-        let classes = self.iter();
+        let classes = self.with_waiting();
         let theirs = classes.filter(|(_, class)| class.available.has_outsourcers(site));
         let theirs: Vec<ClassId> = theirs.map(|(id, _)| id).collect();
         for id in theirs {
             self.mark_dirty_if_matchable(id);
         }
-    }
-
-    /// Returns a counter that changes whenever agents' eligibility for the classes must be
-    /// recomputed.
-    pub(crate) fn generation(&self) -> u64 {
-        self.generation
-    }
-
-    /// Records that agent profiles have changed.
-    pub(crate) fn profiles_changed(&mut self) {
-        self.generation += 1;
     }
 
     /// Marks a class for matching because its conversations have changed.
@@ -487,7 +509,7 @@ impl RoutingClasses {
 
     /// Marks every class for matching.
     pub(crate) fn mark_all_dirty(&mut self) {
-        let ids: Vec<ClassId> = self.iter().map(|(id, _)| id).collect();
+        let ids: Vec<ClassId> = self.with_waiting.iter().copied().collect();
         for id in ids {
             self.mark_dirty_if_matchable(id);
         }
@@ -504,7 +526,8 @@ impl RoutingClasses {
                 class.dirty = false;
             }
         }
-        self.dirty.retain(|id| !ids.contains(id));
+        let slots = &self.slots;
+        self.dirty.retain(|id| slots[*id].as_ref().is_some_and(|class| class.dirty));
     }
 }
 
@@ -516,7 +539,7 @@ impl State {
         if criteria.selector == AgentSelector::Any
             && self.has_agent_on_duty(work, DutyLevel::Ready, &[])
         {
-            self.class_for(&WorkKind {
+            let id = self.class_for(&WorkKind {
                 queue: criteria.queue.clone(),
                 channel: criteria.channel.clone(),
                 config_version: self.meta.config_version,
@@ -524,6 +547,7 @@ impl State {
                 overflow_steps: criteria.overflow_steps,
                 residency: criteria.residency.clone(),
             });
+            self.indexes.classes.mark_used(id);
         }
     }
 
@@ -542,11 +566,60 @@ impl State {
         let (id, is_new) = self.indexes.classes.intern(key.within(&kind.residency));
         self.indexes.classes.cache(kind, id);
         if is_new {
-            let names: Vec<AgentId> = self.agents.keys().cloned().collect();
-            for name in names {
-                self.reindex_agent(&name);
-            }
+            self.populate_class(id);
         }
         id
+    }
+
+    /// Drops all classes that have no waiting conversations.
+    pub(crate) fn drop_empty_classes(&mut self) {
+        let empty = self.indexes.classes.iter().filter(|(_, class)| class.waiting.is_empty());
+        let empty: BTreeSet<ClassId> = empty.map(|(id, _)| id).collect();
+        self.drop_classes(&empty);
+    }
+
+    /// Drops the classes that have been empty for too many agent updates.
+    pub(crate) fn drop_unused_classes(&mut self) {
+        if !self.indexes.classes.unused.is_empty() {
+            let unused = std::mem::take(&mut self.indexes.classes.unused);
+            self.drop_classes(&unused);
+        }
+    }
+
+    fn drop_classes(&mut self, ids: &BTreeSet<ClassId>) {
+        for (id, class) in self.indexes.classes.remove(ids) {
+            let available = class.available.sets().flat_map(|(_, group)| &group.keys);
+            for name in available.map(|rank| &rank.agent).chain(&class.busy) {
+                if let Some(index) = self.indexes.agents.get_mut(name) {
+                    index.class_memberships.remove(&id);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::UNUSED_UPDATES_MIN;
+    use crate::testing::*;
+
+    #[test]
+    fn unused_class_is_dropped_and_created_again() {
+        let mut acd = TestAcd::new();
+        acd.log_in("ana");
+        acd.open_and_accept("max");
+        assert_eq!(acd.class_availability(&agent("ana")), [true]);
+        let mut state = acd.state().clone();
+        for _ in 0..=UNUSED_UPDATES_MIN {
+            state.reindex_agent(&agent("ana"));
+        }
+        acd.cell = crate::Cell::from_state(state);
+        acd.log_in("ben");
+        assert_eq!(acd.state().indexes.classes.iter().count(), 0);
+        assert!(acd.class_availability(&agent("ana")).is_empty());
+
+        let id = acd.open("zoe");
+        assert!(acd.offered_to(id).is_some());
+        assert_eq!(acd.class_availability(&agent("ana")), [true]);
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use records::{Part, Parts, Records};
+use records::{Part, Records};
 
 use super::Cell;
 use super::agent::Agent;
@@ -98,13 +98,13 @@ impl CellSnapshot {
 
     /// Returns all records in snapshot order. Each is cheap to produce.
     pub fn records(&self) -> impl Iterator<Item = SnapshotRecord> {
-        let store = self.store_parts().map(SnapshotRecord::Store);
+        let store = self.store.parts().map(SnapshotRecord::Store);
         self.acd_records().chain(store)
     }
 
-    /// Returns the parts of the record store, which end the snapshot.
-    pub fn store_parts(&self) -> Parts {
-        self.store.parts()
+    /// Returns the record store, whose parts end the snapshot.
+    pub fn store(&self) -> &Records {
+        &self.store
     }
 
     /// Returns the records that precede those of the record store.

@@ -4,13 +4,14 @@
 //! computed once and reused for all queues. See `explain` for why a particular conversation is
 //! waiting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::agent::{Agent, Availability};
 use super::capacity::{Load, can_take, is_eligible};
 use super::queue_stats::QueueRecord;
 use super::state::State;
-use types::ids::{CellTime, ChannelId, QueueId, SiteId};
+use types::ids::{CellTime, ChannelId, QueueId, SiteId, SkillId};
+use types::routing_config::Requirement;
 
 /// Agent occupancy: capacity units in use relative to the units available.
 ///
@@ -63,7 +64,7 @@ pub struct QueueStaffing {
 }
 
 /// The queue-independent staffing data of a signed-in agent.
-pub(crate) struct StaffedAgent<'s> {
+struct StaffedAgent<'s> {
     agent: &'s Agent,
     availability: Availability,
     occupancy: Occupancy,
@@ -71,19 +72,71 @@ pub(crate) struct StaffedAgent<'s> {
     is_free: bool,
 }
 
-impl QueueStaffing {
-    /// Computes a queue's staffing from all signed-in agents.
-    pub(crate) fn for_queue(queue: &QueueRecord, staffed_agents: &[StaffedAgent<'_>]) -> Self {
-        let mut staffing = Self::default();
-        let serving = staffed_agents
-            .iter()
-            .filter(|staffed_agent| queue.config.is_eligible(&staffed_agent.agent.profile));
-        for staffed_agent in serving {
-            let availability = staffed_agent.availability;
-            let is_late = availability == Availability::Ready
-                && !staffed_agent.agent.has_time_for(&queue.name);
-            let counted = match availability {
-                _ if is_late => &mut staffing.off_shift,
+/// The signed-in agents of a cell, indexed so that not every queue has to examine all of them.
+#[derive(Default)]
+pub(crate) struct StaffedAgents<'s> {
+    all: Vec<StaffedAgent<'s>>,
+    /// The positions in `all` of the agents who have each skill.
+    by_skill: BTreeMap<&'s SkillId, Vec<usize>>,
+    /// The positions in `all` of the ready agents whose shift ends too soon for each queue.
+    short_on_time: BTreeMap<&'s QueueId, BTreeSet<usize>>,
+    /// The staffing for each set of requirements that was asked for, ignoring `short_on_time`.
+    by_requirements: BTreeMap<Vec<Requirement>, QueueStaffing>,
+}
+
+impl<'s> StaffedAgents<'s> {
+    fn push(&mut self, staffed: StaffedAgent<'s>) {
+        let agent = staffed.agent;
+        let position = self.all.len();
+        for skill in agent.profile.skills.keys() {
+            self.by_skill.entry(skill).or_default().push(position);
+        }
+        if staffed.availability == Availability::Ready {
+            for queue in &agent.no_time_queues {
+                self.short_on_time.entry(queue).or_default().insert(position);
+            }
+        }
+        self.all.push(staffed);
+    }
+
+    /// Returns the agents who meet the requirements.
+    fn meeting(&self, requires: &[Requirement]) -> Vec<&StaffedAgent<'s>> {
+        let skill = requires.iter().find_map(|requirement| match requirement {
+            Requirement::Skill(skill, _) => Some(skill),
+            _ => None,
+        });
+        let mut agents: Vec<&StaffedAgent<'s>> = match skill {
+            Some(skill) => {
+                let positions = self.by_skill.get(skill).into_iter().flatten();
+                positions.map(|position| &self.all[*position]).collect()
+            }
+            None => self.all.iter().collect(),
+        };
+        agents.retain(|staffed| is_eligible(staffed.agent, requires));
+        agents
+    }
+
+    /// Computes a queue's staffing.
+    pub(crate) fn staffing(&mut self, queue: &QueueRecord) -> QueueStaffing {
+        let requires = queue.config.final_requirements();
+        let known = self.by_requirements.get(requires).copied();
+        let mut staffing = known.unwrap_or_else(|| self.count_by_availability(requires));
+        if known.is_none() {
+            self.by_requirements.insert(requires.to_vec(), staffing);
+        }
+        for position in self.short_on_time.get(&queue.name).into_iter().flatten() {
+            if is_eligible(self.all[*position].agent, requires) {
+                staffing.ready -= 1;
+                staffing.off_shift += 1;
+            }
+        }
+        staffing
+    }
+
+    fn count_by_availability(&self, requires: &[Requirement]) -> QueueStaffing {
+        let mut staffing = QueueStaffing::default();
+        for staffed in self.meeting(requires) {
+            let counted = match staffed.availability {
                 Availability::Ready => &mut staffing.ready,
                 Availability::NotReady => &mut staffing.not_ready,
                 Availability::NotResponding => &mut staffing.not_responding,
@@ -91,38 +144,34 @@ impl QueueStaffing {
                 Availability::OffShift => &mut staffing.off_shift,
             };
             *counted += 1;
-            staffing.occupancy = staffing.occupancy.plus(staffed_agent.occupancy);
+            staffing.occupancy = staffing.occupancy.plus(staffed.occupancy);
         }
         staffing
     }
-}
 
-/// Returns the number of present agents who are eligible for a queue without overflow, and how many
-/// of them are available on at least one channel.
-pub(crate) fn staffed_and_free(
-    queue: &QueueRecord,
-    staffed_agents: &[StaffedAgent<'_>],
-) -> (u32, u32) {
-    let (mut staffed, mut free) = (0, 0);
-    for staffed_agent in staffed_agents {
-        if staffed_agent.agent.is_present()
-            && is_eligible(staffed_agent.agent, &queue.config.requires)
-        {
-            staffed += 1;
-            free += u32::from(staffed_agent.is_free);
+    /// Returns the number of present agents who are eligible for a queue without overflow, and how
+    /// many of them are available on at least one channel.
+    pub(crate) fn staffed_and_free(&self, queue: &QueueRecord) -> (u32, u32) {
+        let mut present = 0;
+        let mut free = 0;
+        for staffed in self.meeting(&queue.config.requires) {
+            if staffed.agent.is_present() {
+                present += 1;
+                free += u32::from(staffed.is_free);
+            }
         }
+        (present, free)
     }
-    (staffed, free)
 }
 
 impl State {
     /// Returns the staffing data of all signed-in agents.
-    pub(crate) fn staffed_agents(&self) -> Vec<StaffedAgent<'_>> {
+    pub(crate) fn staffed_agents(&self) -> StaffedAgents<'_> {
         let channels = self.routing_config().into_iter();
         let channels: Vec<&ChannelId> =
             channels.flat_map(|config| config.channels.keys()).collect();
         let nothing = Load::default();
-        let staffed_agents = self.agents.values().filter_map(|agent| {
+        let signed_in = self.agents.values().filter_map(|agent| {
             let availability = agent.availability()?;
             let index = self.indexes.agents.get(&agent.name);
             let load = index.map_or(&nothing, |index| &index.load);
@@ -134,14 +183,16 @@ impl State {
                 is_free: channels.any(|channel| can_take(self, agent, load, channel).is_ok()),
             })
         });
-        staffed_agents.collect()
+        let mut staffed_agents = StaffedAgents::default();
+        signed_in.for_each(|staffed| staffed_agents.push(staffed));
+        staffed_agents
     }
 
     /// Returns the staffing of each queue in this cell.
     pub fn queue_staffings(&self) -> impl Iterator<Item = (&QueueRecord, QueueStaffing)> {
-        let staffed_agents = self.staffed_agents();
+        let mut staffed_agents = self.staffed_agents();
         let queues = self.queues.values();
-        queues.map(move |queue| (&**queue, QueueStaffing::for_queue(queue, &staffed_agents)))
+        queues.map(move |queue| (&**queue, staffed_agents.staffing(queue)))
     }
 
     /// Returns an agent's current occupancy.
@@ -177,7 +228,7 @@ mod tests {
     use super::*;
     use crate::command::LeaseState;
     use crate::testing::*;
-    use types::routing_config::{OverflowStep, OverflowTrigger, Requirement};
+    use types::routing_config::{OverflowStep, OverflowTrigger};
 
     /// Computes one queue's staffing by checking each agent directly, as a reference for the
     /// batched version.

@@ -1,19 +1,26 @@
 //! An index of the number of agents on duty for each queue, by site and overflow step.
 //!
 //! The counts are updated in the same step as the agent records, and query time does not grow with
-//! the number of agents. See `routing_classes` for which agents have free capacity.
+//! the number of agents. Agents are counted once per distinct set of requirements, so an update does
+//! not grow with the number of queues that overflow to the same agents.
+//!
+//! See `routing_classes` for which agents have free capacity.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::agent::Agent;
-use super::capacity::may_serve;
+use super::capacity::is_eligible;
 use super::state::State;
 use types::ids::{AgentId, QueueId, SiteId};
-use types::routing_config::Residency;
+use types::routing_config::{QueueConfig, Requirement, Residency};
 
 /// The work whose staffing is queried: a queue, the number of overflow steps that relax its
 /// requirements, and the sites that may serve it.
 type StaffingQuery<'w> = (&'w QueueId, u8, &'w Residency);
+
+/// The agents on duty at each site, for each key. Zero counts are omitted.
+type Counts<K> = BTreeMap<K, BTreeMap<SiteId, StaffingCount>>;
 
 /// The degree to which an agent is available for more work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -33,22 +40,28 @@ pub(crate) struct StaffingEntry {
     duty_level: DutyLevel,
     /// The agent's site, or `None` before it is first computed.
     site: Option<SiteId>,
-    /// The queues and overflow steps that the agent is eligible for.
-    serves: Vec<(QueueId, u8)>,
-    /// The value of the `StaffingIndex`'s configuration change counter when `serves` was computed,
+    /// The sets of requirements that the agent meets.
+    meets: Vec<Arc<[Requirement]>>,
+    /// The queues and overflow steps whose requirements the agent meets, but for which too little
+    /// of the shift is left.
+    short_on_time: Vec<(QueueId, u8)>,
+    /// The value of the `StaffingIndex`'s configuration change counter when the entry was computed,
     /// used to detect that it is stale.
     computed_at: Option<u64>,
-    /// The queues for which the agent had too little shift time left when `serves` was computed.
+    /// The queues for which the agent had too little shift time left when the entry was computed.
     no_time_queues: Vec<QueueId>,
 }
 
 /// The number of agents on duty for each queue.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StaffingIndex {
-    /// The number of present and ready agents, keyed by queue and then by overflow step and site.
-    /// Zero counts are omitted.
-    counts: BTreeMap<QueueId, BTreeMap<(u8, SiteId), StaffingCount>>,
-    /// A counter that increases whenever the routing configuration or agent profiles change.
+    /// The agents who meet each set of requirements.
+    counts: Counts<Arc<[Requirement]>>,
+    /// The agents in `counts` who have too little shift time left for a queue and overflow step.
+    short_on_time: Counts<(QueueId, u8)>,
+    /// The distinct sets of requirements in the active routing configuration, once computed.
+    requirement_sets: Option<Vec<Arc<[Requirement]>>>,
+    /// A counter that increases whenever the routing configuration changes.
     generation: u64,
 }
 
@@ -61,7 +74,7 @@ struct StaffingCount {
 /// Compares only the agent counts, not the configuration change counter (`generation`).
 impl PartialEq for StaffingIndex {
     fn eq(&self, other: &Self) -> bool {
-        self.counts == other.counts
+        self.counts == other.counts && self.short_on_time == other.short_on_time
     }
 }
 
@@ -76,75 +89,90 @@ impl DutyLevel {
 }
 
 impl StaffingIndex {
-    /// Records that the routing configuration or agent profiles changed, so that every agent is
-    /// recounted.
+    /// Records that the routing configuration changed, so that every agent is recounted.
     pub(crate) fn config_changed(&mut self) {
         self.generation += 1;
+        self.requirement_sets = None;
     }
 
-    /// Returns a counter that changes whenever the routing configuration or agent profiles do.
+    /// Returns a counter that changes whenever the routing configuration does.
     pub(crate) fn generation(&self) -> u64 {
         self.generation
     }
 
     pub(crate) fn insert(&mut self, entry: &StaffingEntry) {
-        for (queue, step, site) in entry.keys() {
-            if !self.counts.contains_key(queue) {
-                self.counts.insert(queue.clone(), BTreeMap::new());
-            }
-            if let Some(of_queue) = self.counts.get_mut(queue) {
-                let count = of_queue.entry((step, site.clone())).or_default();
-                count.present += 1;
-                count.ready += usize::from(entry.duty_level == DutyLevel::Ready);
-            }
+        if let Some(site) = entry.site_on_duty() {
+            add(&mut self.counts, &entry.meets, site, entry.duty_level);
+            add(&mut self.short_on_time, &entry.short_on_time, site, entry.duty_level);
         }
     }
 
     pub(crate) fn remove(&mut self, entry: &StaffingEntry) {
-        for (queue, step, site) in entry.keys() {
-            let Some(of_queue) = self.counts.get_mut(queue) else {
-                continue;
-            };
-            let key = (step, site.clone());
-            if let Some(count) = of_queue.get_mut(&key) {
-                count.present = count.present.saturating_sub(1);
-                let served = usize::from(entry.duty_level == DutyLevel::Ready);
-                count.ready = count.ready.saturating_sub(served);
-                if count.present == 0 {
-                    of_queue.remove(&key);
-                }
-            }
-            if of_queue.is_empty() {
-                self.counts.remove(queue);
-            }
+        if let Some(site) = entry.site_on_duty() {
+            subtract(&mut self.counts, &entry.meets, site, entry.duty_level);
+            subtract(&mut self.short_on_time, &entry.short_on_time, site, entry.duty_level);
         }
     }
 
-    fn count(&self, (queue, step, residency): StaffingQuery<'_>, duty_level: DutyLevel) -> usize {
-        let of_queue = self.counts.get(queue).into_iter().flatten();
-        let counts = of_queue.filter(|((of, site), _)| *of == step && residency.allows(site));
-        let counts = counts.map(|(_, count)| match duty_level {
-            DutyLevel::Ready => count.ready,
-            DutyLevel::Absent | DutyLevel::Present => count.present,
-        });
-        counts.sum()
+    fn count(&self, rules: &QueueConfig, work: StaffingQuery<'_>, duty_level: DutyLevel) -> usize {
+        let (queue, step, residency) = work;
+        let sum = |by_site: Option<&BTreeMap<SiteId, StaffingCount>>| -> usize {
+            let allowed = by_site.into_iter().flatten().filter(|(site, _)| residency.allows(site));
+            let counts = allowed.map(|(_, count)| match duty_level {
+                DutyLevel::Ready => count.ready,
+                DutyLevel::Absent | DutyLevel::Present => count.present,
+            });
+            counts.sum()
+        };
+        let eligible = sum(self.counts.get(rules.requirements_at(step.into())));
+        eligible.saturating_sub(sum(self.short_on_time.get(&(queue.clone(), step))))
+    }
+}
+
+fn add<K: Ord + Clone>(counts: &mut Counts<K>, keys: &[K], site: &SiteId, duty_level: DutyLevel) {
+    for key in keys {
+        let count = counts.entry(key.clone()).or_default().entry(site.clone()).or_default();
+        count.present += 1;
+        count.ready += usize::from(duty_level == DutyLevel::Ready);
+    }
+}
+
+fn subtract<K: Ord>(counts: &mut Counts<K>, keys: &[K], site: &SiteId, duty_level: DutyLevel) {
+    for key in keys {
+        let Some(by_site) = counts.get_mut(key) else {
+            continue;
+        };
+        if let Some(count) = by_site.get_mut(site) {
+            count.present = count.present.saturating_sub(1);
+            count.ready = count.ready.saturating_sub(usize::from(duty_level == DutyLevel::Ready));
+            if count.present == 0 {
+                by_site.remove(site);
+            }
+        }
+        if by_site.is_empty() {
+            counts.remove(key);
+        }
     }
 }
 
 impl StaffingEntry {
-    /// Returns each queue, overflow step and site under which the agent is counted.
-    fn keys(&self) -> impl Iterator<Item = (&QueueId, u8, &SiteId)> {
-        let site = self.site.iter().filter(|_| self.duty_level != DutyLevel::Absent);
-        site.flat_map(|site| {
-            let serves = self.serves.iter();
-            serves.map(move |(queue, step)| (queue, *step, site))
-        })
+    /// Records that the agent's profile has changed, so that the next update recounts the agent.
+    pub(crate) fn invalidate(&mut self) {
+        self.computed_at = None;
     }
 
-    fn is_in(&self, (queue, step, residency): StaffingQuery<'_>, duty_level: DutyLevel) -> bool {
-        let mut keys = self.keys();
+    /// Returns the site under which the agent is counted, or `None` if the agent is absent.
+    fn site_on_duty(&self) -> Option<&SiteId> {
+        self.site.as_ref().filter(|_| self.duty_level != DutyLevel::Absent)
+    }
+
+    fn is_in(&self, rules: &QueueConfig, work: StaffingQuery<'_>, duty_level: DutyLevel) -> bool {
+        let (queue, step, residency) = work;
+        let requires = rules.requirements_at(step.into());
         self.duty_level >= duty_level
-            && keys.any(|(of, at, site)| (of, at) == (queue, step) && residency.allows(site))
+            && self.site_on_duty().is_some_and(|site| residency.allows(site))
+            && self.meets.iter().any(|set| **set == *requires)
+            && !self.no_time_queues.contains(queue)
     }
 }
 
@@ -175,7 +203,8 @@ impl State {
     ) -> Option<u8> {
         let rules = self.routing_config()?.queues.get(queue)?;
         let mut steps = 0..=last_step(rules.overflow.len());
-        steps.find(|step| self.indexes.staffing.count((queue, *step, residency), duty_level) > 0)
+        let staffing = &self.indexes.staffing;
+        steps.find(|step| staffing.count(rules, (queue, *step, residency), duty_level) > 0)
     }
 
     /// Returns true if any agent other than those in `except` is eligible for the work and has at
@@ -189,14 +218,14 @@ impl State {
         let rules = self.routing_config().and_then(|config| config.queues.get(queue));
         let Some(rules) = rules else { return false };
         let work = (queue, step.min(last_step(rules.overflow.len())), residency);
-        let count = self.indexes.staffing.count(work, duty_level);
+        let count = self.indexes.staffing.count(rules, work, duty_level);
         if count == 0 || count > except.len() {
             return count > 0;
         }
         let except: BTreeSet<&AgentId> = except.iter().collect();
         let left_out = except.into_iter().filter(|name| {
             let index = self.indexes.agents.get(*name);
-            index.is_some_and(|index| index.staffing_entry.is_in(work, duty_level))
+            index.is_some_and(|index| index.staffing_entry.is_in(rules, work, duty_level))
         });
         count > left_out.count()
     }
@@ -215,24 +244,40 @@ impl State {
         entry.duty_level = duty_level;
         if !is_known {
             entry.site = Some(agent.profile.site.clone());
-            entry.serves = self.eligible_work(agent);
+            let sets = self.requirement_sets().iter();
+            entry.meets = sets.filter(|set| is_eligible(agent, set)).cloned().collect();
+            entry.short_on_time = self.work_without_time(agent);
             entry.computed_at = Some(generation);
             entry.no_time_queues.clone_from(&agent.no_time_queues);
         }
         self.indexes.staffing.insert(entry);
     }
 
-    /// Returns every queue and overflow step that an agent is eligible for under the active routing
-    /// configuration.
-    fn eligible_work(&self, agent: &Agent) -> Vec<(QueueId, u8)> {
+    /// Returns the distinct sets of requirements of all queues and overflow steps in the active
+    /// routing configuration.
+    fn requirement_sets(&mut self) -> &[Arc<[Requirement]>] {
+        let config = self.routing_configs.get(&self.meta.config_version);
+        self.indexes.staffing.requirement_sets.get_or_insert_with(|| {
+            let mut sets: BTreeSet<&[Requirement]> = BTreeSet::new();
+            for rules in config.into_iter().flat_map(|config| config.queues.values()) {
+                sets.extend((0..=rules.overflow.len()).map(|step| rules.requirements_at(step)));
+            }
+            sets.into_iter().map(Arc::<[Requirement]>::from).collect()
+        })
+    }
+
+    /// Returns every queue and overflow step whose requirements an agent meets, but for which too
+    /// little of their shift is left.
+    fn work_without_time(&self, agent: &Agent) -> Vec<(QueueId, u8)> {
+        let mut work = Vec::new();
         let queues = self.routing_config().into_iter().flat_map(|config| &config.queues);
-        let served = queues.flat_map(|(queue, rules)| {
+        for (queue, rules) in queues.filter(|(queue, _)| !agent.has_time_for(queue)) {
             let steps = 0..=last_step(rules.overflow.len());
-            let served = steps
-                .filter(move |step| may_serve(agent, queue, rules.requirements_at((*step).into())));
-            served.map(move |step| (queue.clone(), step))
-        });
-        served.collect()
+            let met =
+                steps.filter(|step| is_eligible(agent, rules.requirements_at((*step).into())));
+            work.extend(met.map(|step| (queue.clone(), step)));
+        }
+        work
     }
 }
 

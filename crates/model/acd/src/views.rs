@@ -13,7 +13,7 @@ use super::conversation::Conversation;
 use super::indexes::{AgentIndex, Gauges, QueueSortKey};
 use super::queue_stats::{QueueOverride, QueueRecord, Totals};
 use super::service_level::service_level_bp;
-use super::staffing::{QueueStaffing, StaffedAgent, staffed_and_free};
+use super::staffing::{QueueStaffing, StaffedAgents};
 use super::state::State;
 use types::ids::{AgentId, CellTime, ConversationId, LogIndex, QueueId, SiteId};
 
@@ -136,15 +136,15 @@ impl State {
     /// Returns `None` for a removed queue that has no open conversations.
     pub fn queue_view(&self, name: &QueueId, now: CellTime) -> Option<QueueView> {
         let record = self.queues.get(name).filter(|record| self.is_in_use(record))?;
-        Some(self.view_of(record, &self.staffed_agents(), now))
+        Some(self.view_of(record, &mut self.staffed_agents(), now))
     }
 
     /// Returns the views of all queues, ordered by ID. A removed queue is included only while it has
     /// open conversations.
     pub fn queue_views(&self, now: CellTime) -> impl Iterator<Item = QueueView> {
-        let staffed_agents = self.staffed_agents();
+        let mut staffed_agents = self.staffed_agents();
         let queues = self.queues.values().filter(|record| self.is_in_use(record));
-        queues.map(move |record| self.view_of(record, &staffed_agents, now))
+        queues.map(move |record| self.view_of(record, &mut staffed_agents, now))
     }
 
     fn is_in_use(&self, record: &QueueRecord) -> bool {
@@ -155,13 +155,13 @@ impl State {
     fn view_of(
         &self,
         record: &QueueRecord,
-        staffed_agents: &[StaffedAgent<'_>],
+        staffed_agents: &mut StaffedAgents<'_>,
         now: CellTime,
     ) -> QueueView {
         let name = &record.name;
         let index = self.indexes.queues.get(name);
         let longest = index.and_then(|index| index.entered.first());
-        let (staffed, free) = staffed_and_free(record, staffed_agents);
+        let (staffed, free) = staffed_agents.staffed_and_free(record);
         QueueView {
             queue: name.clone(),
             retired: record.retired,
@@ -178,7 +178,7 @@ impl State {
             ),
             staffed,
             free,
-            staffing: QueueStaffing::for_queue(record, staffed_agents),
+            staffing: staffed_agents.staffing(record),
             spike_since: record.spike_since.filter(|_| self.is_spiking(record)),
         }
     }

@@ -13,8 +13,8 @@ use proto_internal::store::v1::{
     txn_precondition::Condition,
 };
 use records::{
-    Counters, Event, FeedEvent, Key, Order, Part, Precondition, Query, QueryResult, Receipt,
-    Record, Scan, Txn, TxnCommitted, TxnError, TxnResult,
+    ChangedRow, Counters, Event, FeedEvent, Key, Order, Part, Precondition, Query, QueryResult,
+    Receipt, Record, Scan, Totals, Txn, TxnCommitted, TxnError, TxnResult, Usage,
 };
 
 use crate::CodecError;
@@ -199,6 +199,17 @@ pub(crate) fn part_to_wire(part: &Part) -> pb::RecordStorePart {
         }),
         Part::Record(record) => WirePart::Record(record_to_wire(record)),
         Part::Event(event) => WirePart::Event(feed_event_to_wire(event)),
+        Part::Totals(totals) => WirePart::Totals(pb::RecordStoreTotals {
+            table_revision: totals.table_revision,
+            digest: totals.digest,
+            first_sequence: totals.first_sequence,
+            feed: Some(usage_to_wire("", totals.feed)),
+            kinds: totals.kinds.iter().map(|(kind, usage)| usage_to_wire(kind, *usage)).collect(),
+        }),
+        Part::Row(row) => WirePart::Row(pb::ChangedRow {
+            key: Bytes::copy_from_slice(&row.key),
+            value: row.value.as_deref().map(Bytes::copy_from_slice),
+        }),
         Part::Receipt(receipt) => WirePart::Receipt(pb::TxnReceipt {
             request_id: receipt.request_id.to_string(),
             revision: receipt.revision,
@@ -217,6 +228,17 @@ pub(crate) fn part(stored: &pb::RecordStorePart) -> DecodeResult<Part> {
         }),
         WirePart::Record(stored) => Part::Record(Arc::new(record(stored)?)),
         WirePart::Event(stored) => Part::Event(feed_event(stored)?),
+        WirePart::Totals(totals) => Part::Totals(Box::new(Totals {
+            table_revision: totals.table_revision,
+            digest: totals.digest,
+            first_sequence: totals.first_sequence,
+            feed: usage(required(totals.feed.as_ref(), "totals.feed")?),
+            kinds: totals.kinds.iter().map(|kind| (kind.kind.clone(), usage(kind))).collect(),
+        })),
+        WirePart::Row(row) => Part::Row(Box::new(ChangedRow {
+            key: row.key.to_vec(),
+            value: row.value.as_deref().map(<[u8]>::to_vec),
+        })),
         WirePart::Receipt(receipt) => Part::Receipt(Arc::new(Receipt {
             request_id: receipt.request_id.as_str().into(),
             revision: receipt.revision,
@@ -224,6 +246,14 @@ pub(crate) fn part(stored: &pb::RecordStorePart) -> DecodeResult<Part> {
             response: receipt.response[..].into(),
         })),
     })
+}
+
+fn usage_to_wire(kind: &str, usage: Usage) -> pb::RecordUsage {
+    pb::RecordUsage { kind: kind.to_owned(), count: usage.records, size_bytes: usage.bytes }
+}
+
+fn usage(stored: &pb::RecordUsage) -> Usage {
+    Usage { records: stored.count, bytes: stored.size_bytes }
 }
 
 fn key_to_wire(key: &Key) -> pb::RecordKey {

@@ -27,8 +27,8 @@ mod routing_config_test;
 /// The current format version of a stored routing configuration, which this release writes.
 pub const ROUTING_CONFIG_FORMAT: u32 = 1;
 /// Maximum size of an encoded routing configuration, in bytes. It shares a log entry of at most
-/// 2 MiB with its text.
-pub const ROUTING_CONFIG_BYTES_MAX: usize = 1 << 20;
+/// 12 MiB with its text.
+pub const ROUTING_CONFIG_BYTES_MAX: usize = 6 << 20;
 
 /// Encodes a routing configuration.
 pub fn encode_routing_config(config: &RoutingConfig) -> Vec<u8> {

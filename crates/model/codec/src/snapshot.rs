@@ -1,6 +1,6 @@
 //! Encodes the state of a cell or of the control group as a sequence of snapshot chunks.
 //!
-//! Invariants: equal states encode to equal bytes, a state round-trips unchanged, and each chunk is
+//! Invariants: equal states without a table encode to equal bytes, a state round-trips unchanged, and each chunk is
 //! at most 1 MiB. Corrupt input returns an error and never panics. The `storage` crate handles
 //! files and checksums, the `raft` crate transfers snapshots, and the server decides when to take
 //! one.
@@ -13,8 +13,10 @@ mod control_to_wire;
 pub(crate) mod conversation_from_wire;
 pub(crate) mod conversation_to_wire;
 
+use std::sync::Arc;
+
 use acd::{Cell, CellSnapshot, SnapshotRecord};
-use records::Parts;
+use records::{Parts, ReadError, Table};
 use topology::ControlStateMachine;
 
 use crate::error::CodecError;
@@ -44,8 +46,12 @@ pub struct CellChunks {
 impl CellChunks {
     /// Creates an iterator over a point-in-time view of a cell's state.
     pub fn new(frozen: CellSnapshot) -> Self {
+        Self::with_store(frozen.store().parts(), frozen)
+    }
+
+    fn with_store(store: Parts, frozen: CellSnapshot) -> Self {
         Self {
-            store: frozen.store_parts(),
+            store,
             frozen: Some(frozen),
             records: Vec::new().into_iter(),
             writer: ChunkWriter::default(),
@@ -71,7 +77,8 @@ impl Iterator for CellChunks {
     }
 }
 
-/// Incrementally hashes the chunks of a cell snapshot. Equal states have equal hashes.
+/// Incrementally hashes the chunks that a cell's snapshot would have without a table. Equal states
+/// have equal hashes.
 pub struct StateHash {
     chunks: CellChunks,
     hasher: blake3::Hasher,
@@ -80,21 +87,23 @@ pub struct StateHash {
 impl StateHash {
     /// Starts hashing a point-in-time view of a cell's state.
     pub fn new(frozen: CellSnapshot) -> Self {
-        Self { chunks: CellChunks::new(frozen), hasher: blake3::Hasher::new() }
+        let chunks = CellChunks::with_store(frozen.store().all_parts(), frozen);
+        Self { chunks, hasher: blake3::Hasher::new() }
     }
 
     /// Hashes the next chunk of at most 1 MiB. Returns the final hash once no chunks remain.
-    pub fn step(&mut self) -> Option<[u8; 32]> {
-        match self.chunks.next() {
-            Some(chunk) => {
-                self.hasher.update(&chunk);
-                None
-            }
-            None => Some(*self.hasher.finalize().as_bytes()),
-        }
+    ///
+    /// # Errors
+    /// Fails if the table cannot be read. The hash cannot be continued then.
+    pub fn step(&mut self) -> Result<Option<[u8; 32]>, ReadError> {
+        let Some(chunk) = records::try_read(|| self.chunks.next())? else {
+            return Ok(Some(*self.hasher.finalize().as_bytes()));
+        };
+        self.hasher.update(&chunk);
+        Ok(None)
     }
 
-    /// Returns the hash of a snapshot that is already encoded.
+    /// Returns the hash of a snapshot that is already encoded, and has no table.
     pub fn hash_chunks<C: AsRef<[u8]>>(chunks: &[C]) -> [u8; 32] {
         let mut hasher = blake3::Hasher::new();
         for chunk in chunks {
@@ -104,7 +113,8 @@ impl StateHash {
     }
 }
 
-/// Decodes a cell from the chunks of its snapshot.
+/// Decodes a cell from the chunks of its snapshot. If the snapshot has a table, reads of the records
+/// in it fail.
 ///
 /// # Errors
 /// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
@@ -112,6 +122,27 @@ pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, CodecError> {
     let records = cell_from_wire::records(chunks)?;
     Cell::from_records(records)
         .map_err(|error| CodecError::CorruptSnapshot { reason: error.to_string() })
+}
+
+/// Decodes a cell from the chunks of its snapshot and the table that the snapshot names.
+///
+/// # Errors
+/// Fails like [`decode_cell`], and if the table is missing or does not fit.
+pub fn decode_cell_with<C: AsRef<[u8]>>(
+    chunks: &[C],
+    table: Option<Arc<dyn Table>>,
+) -> Result<Cell, CodecError> {
+    let mut cell = decode_cell(chunks)?;
+    let records = cell.records_mut();
+    if records.has_table() != table.is_some() {
+        return Err(chunks::corrupt_snapshot("its table is missing or unexpected"));
+    }
+    if let Some(table) = table {
+        // The snapshot's rows leave memory at once if the table already has them.
+        records.seal();
+        records.set_table(table).map_err(|error| chunks::corrupt_snapshot(&error.0))?;
+    }
+    Ok(cell)
 }
 
 /// An iterator over the chunks of a control snapshot.

@@ -1,11 +1,7 @@
-//! The event feed: a bounded log of business events that is written in the same Raft entry as the
-//! change that it reports (the transactional outbox pattern).
+//! The event feed: a log of business events that is written in the same Raft entry as the change
+//! that it reports (the transactional outbox pattern). Only a transaction drops events.
 
-use std::sync::Arc;
-
-use rpds::RedBlackTreeMapSync;
-
-use crate::limits::{FEED_BYTES_MAX, OVERHEAD_BYTES};
+use crate::limits::OVERHEAD_BYTES;
 
 /// While any record of this kind exists in a cell, the cell appends an event for every message.
 pub const MESSAGE_EVENTS_KIND: &str = "message_subscription";
@@ -43,41 +39,20 @@ pub struct FeedEvent {
     pub event: Event,
 }
 
-#[derive(Debug, Clone, Default, PartialEq)]
+/// The extent of the feed. The events are rows of the store.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Feed {
-    pub(crate) events: RedBlackTreeMapSync<u64, Arc<FeedEvent>>,
+    /// The sequence number of the oldest retained event, unless there is none.
+    pub(crate) oldest: u64,
     /// The sequence number of the newest event that was ever appended.
     pub(crate) last: u64,
+    pub(crate) len: u64,
     pub(crate) bytes: u64,
 }
 
 impl Feed {
-    /// Appends an event, and drops the oldest ones if the feed is full.
-    pub(crate) fn append(&mut self, event: Event, wall_ms: u64) {
-        self.last += 1;
-        self.insert(Arc::new(FeedEvent { sequence: self.last, wall_ms, event }));
-        while self.bytes > FEED_BYTES_MAX {
-            self.trim(self.first());
-        }
-    }
-
-    pub(crate) fn insert(&mut self, event: Arc<FeedEvent>) {
-        self.bytes += event.event.bytes();
-        self.events.insert_mut(event.sequence, event);
-    }
-
-    /// Drops the events up to and including `through`.
-    pub(crate) fn trim(&mut self, through: u64) {
-        while let Some((&sequence, oldest)) = self.events.first()
-            && sequence <= through
-        {
-            self.bytes -= oldest.event.bytes();
-            self.events.remove_mut(&sequence);
-        }
-    }
-
     /// Returns the sequence number of the oldest event, or of the next one if the feed is empty.
     pub(crate) fn first(&self) -> u64 {
-        self.events.first().map_or(self.last + 1, |(sequence, _)| *sequence)
+        if self.len == 0 { self.last + 1 } else { self.oldest }
     }
 }

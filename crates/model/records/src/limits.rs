@@ -19,9 +19,6 @@ pub const PAGE_ITEMS_MAX: usize = 1_000;
 pub const PAGE_BYTES: u64 = 1024 * 1024;
 /// Maximum size of an event.
 pub const EVENT_BYTES_MAX: u64 = 8 * 1024;
-/// Maximum size of the event feed, which is about 50,000 events. Beyond it, the oldest events are
-/// dropped even if a consumer has not read them.
-pub const FEED_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// How long a request ID is remembered, in milliseconds. The SDK retries for at most two minutes.
 pub const RECEIPT_MS: u64 = 10 * 60 * 1_000;
 /// Maximum size of all receipts. Beyond it, the oldest are dropped early.

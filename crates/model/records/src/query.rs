@@ -1,13 +1,14 @@
 //! Reads: lookups, ordered scans, timers, the event feed and watches.
 
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::feed::FeedEvent;
-use crate::index::{Attribute, Secondary};
+use crate::layout::{self, Section, Value};
 use crate::limits::{PAGE_BYTES, PAGE_ITEMS_MAX};
-use crate::record::{Key, Record, SEPARATOR};
+use crate::record::{Key, REVISION_INDEX, Record, SEPARATOR, revision_index_key};
 use crate::store::Records;
+use crate::table::malformed;
 
 /// The attribute that a scan is ordered by.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -112,7 +113,7 @@ impl Records {
             ..QueryResult::default()
         };
         match query {
-            Query::Get(key) => result.records.extend(self.get(key).cloned()),
+            Query::Get(key) => result.records.extend(self.get(key)),
             Query::Scan(scan) => (result.records, result.next_cursor) = self.scan(scan),
             Query::Receipt(id) => {
                 result.response = self.receipt(id).map(|found| found.response.to_vec())
@@ -120,8 +121,7 @@ impl Records {
             Query::Events { after, limit } => {
                 result.truncated = after.saturating_add(1) < self.feed.first();
                 let mut events = self.events_after(*after);
-                let page = page(&mut events, *limit, |event| event.event.bytes());
-                result.events = page.into_iter().cloned().collect();
+                result.events = page(&mut events, *limit, |event| event.event.bytes());
             }
             Query::Changes { kind, after } => {
                 result.truncated = *after < self.changes_after;
@@ -134,58 +134,77 @@ impl Records {
     }
 
     /// Returns the record with this key.
-    pub fn get(&self, key: &Key) -> Option<&Arc<Record>> {
-        self.primary.get(key.as_str()).map(|entry| &entry.0)
+    pub fn get(&self, key: &Key) -> Option<Arc<Record>> {
+        self.rows.get(&layout::record_key(key))?.into_record()
     }
 
     /// Returns every record of a kind, ordered by ID.
-    pub fn of_kind<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Arc<Record>> {
-        let first = crate::index::ByKey(Arc::new(Record::new(Key::new(kind, ""), Vec::new())));
-        let records = self.primary.range(first..).map(|entry| &entry.0);
-        records.take_while(move |record| record.key.kind() == kind)
+    pub fn of_kind(&self, kind: &str) -> impl Iterator<Item = Arc<Record>> + use<'_> {
+        self.records_in(Section::Records.rows_from(kind, &[]))
     }
 
     /// Returns the records of a kind that have exactly this index key, ordered by ID.
-    pub fn find(
+    pub fn find(&self, kind: &str, index_key: &str) -> impl Iterator<Item = Arc<Record>> + use<'_> {
+        self.records_in(index_range(kind, index_key))
+    }
+
+    /// Returns the number of records that [`Self::find`] returns, without reading them.
+    pub fn count(&self, kind: &str, index_key: &str) -> usize {
+        self.rows.range(index_range(kind, index_key), false).count()
+    }
+
+    /// Returns the records of a kind that have [`REVISION_INDEX`] and were last written after
+    /// `revision`, oldest first.
+    pub fn written_after(
         &self,
         kind: &str,
-        index_key: &str,
-    ) -> impl Iterator<Item = &Arc<Record>> + use<'_> {
-        let start = Secondary::index_bound(kind, index_key, "");
-        let end = Secondary::index_bound(kind, &format!("{index_key}{SEPARATOR}"), "");
-        self.secondary.range(start..end).map(|entry| &entry.record)
+        revision: u64,
+    ) -> impl Iterator<Item = Arc<Record>> + use<'_> {
+        let key = |index_key: String| Section::IndexKeys.key(kind, index_key.as_bytes());
+        let start = key(revision_index_key(revision.saturating_add(1)));
+        self.records_in(start..key(format!("{REVISION_INDEX}/{}", char::MAX)))
     }
 
     /// Returns the records of a kind that have a timer, earliest first.
-    pub fn timers<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Arc<Record>> {
+    pub fn timers(&self, kind: &str) -> impl Iterator<Item = Arc<Record>> + use<'_> {
         self.timers_from(kind, 0)
     }
 
     /// Returns the records of a kind whose timer is due at `wall_ms` or later, earliest first.
-    pub fn timers_from<'a>(
-        &'a self,
-        kind: &'a str,
+    pub fn timers_from(
+        &self,
+        kind: &str,
         wall_ms: u64,
-    ) -> impl Iterator<Item = &'a Arc<Record>> {
-        let entries =
-            self.secondary.range(Secondary::time_bound(kind, Attribute::DueAt, wall_ms)..);
-        entries.take_while(move |entry| entry.is_timer_of(kind)).map(|entry| &entry.record)
+    ) -> impl Iterator<Item = Arc<Record>> + use<'_> {
+        self.records_in(Section::Timers.rows_from(kind, &wall_ms.to_be_bytes()))
     }
 
-    /// Returns the records that have expired at `wall_ms`, earliest first.
-    pub fn expired(&self, wall_ms: u64) -> impl Iterator<Item = &Arc<Record>> {
-        let entries = self.secondary.range(Secondary::time_bound("", Attribute::ExpiresAt, 0)..);
-        entries.map(|entry| &entry.record).take_while(move |record| record.expires_at_ms <= wall_ms)
+    /// Returns the records of a kind whose `expires_at_ms` is at most `wall_ms`, earliest first.
+    pub fn expired(&self, kind: &str, wall_ms: u64) -> impl Iterator<Item = Arc<Record>> + use<'_> {
+        let end = Section::Expiries.key(kind, &wall_ms.saturating_add(1).to_be_bytes());
+        self.records_in(Section::Expiries.key(kind, &[])..end)
+    }
+
+    /// Returns the records of a kind whose `expires_at_ms` is in `range`, earliest first.
+    pub fn expiring(
+        &self,
+        kind: &str,
+        range: Range<u64>,
+    ) -> impl Iterator<Item = Arc<Record>> + use<'_> {
+        let key = |expiry: u64| Section::Expiries.key(kind, &expiry.to_be_bytes());
+        self.records_in(key(range.start)..key(range.end))
     }
 
     /// Returns the retained events after the sequence number `after`, in order.
-    pub fn events_after(&self, after: u64) -> impl Iterator<Item = &Arc<FeedEvent>> {
-        self.feed.events.range((Excluded(after), Unbounded)).map(|(_, event)| event)
+    pub fn events_after(&self, after: u64) -> impl Iterator<Item = Arc<FeedEvent>> + use<'_> {
+        let start = layout::event_key(after.saturating_add(1).max(self.feed.first()));
+        let rows = self.rows.range(start..layout::event_key(self.feed.last + 1), false);
+        rows.filter_map(|(_, value)| value.into_event())
     }
 
     /// Returns the number of retained events.
     pub fn feed_len(&self) -> u64 {
-        self.feed.events.size() as u64
+        self.feed.len
     }
 
     /// Returns the sequence numbers of the retained events. The range is empty if there are none.
@@ -193,38 +212,42 @@ impl Records {
         self.feed.first()..=self.feed.last
     }
 
+    fn records_in(&self, keys: Range<Vec<u8>>) -> impl Iterator<Item = Arc<Record>> + use<'_> {
+        self.rows.range(keys, false).map(|(key, value)| self.resolve(&key, value))
+    }
+
+    /// Returns the record that a row holds or points to.
+    fn resolve(&self, key: &[u8], value: Value) -> Arc<Record> {
+        let record = value.into_record().or_else(|| self.get(&layout::target(key)?));
+        record.unwrap_or_else(|| malformed())
+    }
+
     /// Returns one page of a scan, and the cursor of the next page.
     fn scan(&self, scan: &Scan) -> (Vec<Arc<Record>>, String) {
         let Some((low, high)) = positions(scan) else {
             return Default::default();
         };
-        // An unbounded scan ends where the next possible kind starts.
-        let next_kind = format!("{}\u{1}", scan.kind);
-        match scan.order {
-            Order::Id => {
-                let low = Key::new(&scan.kind, &low);
-                let high =
-                    high.map_or_else(|| Key::new(&next_kind, ""), |id| Key::new(&scan.kind, &id));
-                let range = (Included(low.as_str()), Excluded(high.as_str()));
-                let entries = self.primary.range::<str, _>(range);
-                scan_page(scan, entries.map(|entry| (None, &entry.0)))
-            }
-            Order::IndexKey => {
-                let bound = |kind: &str, position: &str| {
-                    let (index_key, id) = position.split_once(SEPARATOR).unwrap_or((position, ""));
-                    Secondary::index_bound(kind, index_key, id)
-                };
-                let low = bound(&scan.kind, &low);
-                let high =
-                    high.map_or_else(|| bound(&next_kind, ""), |high| bound(&scan.kind, &high));
-                if low >= high {
-                    return Default::default();
-                }
-                let entries = self.secondary.range(low..high);
-                scan_page(scan, entries.map(|entry| (Some(entry.index_key()), &entry.record)))
-            }
+        let section = match scan.order {
+            Order::Id => Section::Records,
+            Order::IndexKey => Section::IndexKeys,
+        };
+        let mut keys = section.rows_from(&scan.kind, low.as_bytes());
+        if let Some(high) = high {
+            keys.end = section.key(&scan.kind, high.as_bytes());
         }
+        let mut rows = self.rows.range(keys, scan.reverse);
+        let mut records = rows.by_ref().map(|(key, value)| (self.resolve(&key, value), key));
+        let found = page(&mut records, scan.limit, |(record, _)| record.bytes());
+        let last = rows.next().and(found.last()).and_then(|(_, key)| layout::split(key));
+        let cursor = last.map(|(_, position)| String::from_utf8_lossy(position).into_owned());
+        (found.into_iter().map(|(record, _)| record).collect(), cursor.unwrap_or_default())
     }
+}
+
+/// Returns the keys of the rows for exactly one index key.
+fn index_range(kind: &str, index_key: &str) -> Range<Vec<u8>> {
+    let key = |last| Section::IndexKeys.key(kind, &[index_key.as_bytes(), &[last]].concat());
+    key(0)..key(1)
 }
 
 /// Returns the inclusive lower and the exclusive upper position that remain of a scan, or `None` if
@@ -239,23 +262,6 @@ fn positions(scan: &Scan) -> Option<(String, Option<String>)> {
     }
     let is_open = !scan.kind.contains(SEPARATOR) && high.as_ref().is_none_or(|high| low < *high);
     is_open.then_some((low, high))
-}
-
-fn scan_page<'a>(
-    scan: &Scan,
-    mut entries: impl DoubleEndedIterator<Item = (Option<&'a str>, &'a Arc<Record>)>,
-) -> (Vec<Arc<Record>>, String) {
-    let mut ordered = std::iter::from_fn(|| match scan.reverse {
-        true => entries.next_back(),
-        false => entries.next(),
-    });
-    let found = page(&mut ordered, scan.limit, |(_, record)| record.bytes());
-    let cursor = match ordered.next().and(found.last()) {
-        Some((Some(index_key), record)) => format!("{index_key}{SEPARATOR}{}", record.key.id()),
-        Some((None, record)) => record.key.id().to_owned(),
-        None => String::new(),
-    };
-    (found.into_iter().map(|(_, record)| record.clone()).collect(), cursor)
 }
 
 /// Takes items until the page has `limit` of them or is full.

@@ -10,6 +10,15 @@ use crate::limits::{INDEX_OVERHEAD_BYTES, KEY_BYTES_MAX, OVERHEAD_BYTES};
 /// Separates the parts of a key or a cursor. It sorts before every other character.
 pub(crate) const SEPARATOR: char = '\0';
 
+/// A record that has this index key is also ordered by its revision. See
+/// [`Records::written_after`](crate::Records::written_after).
+pub const REVISION_INDEX: &str = "@revision";
+
+/// Returns the index key under which a record with [`REVISION_INDEX`] is found.
+pub(crate) fn revision_index_key(revision: u64) -> String {
+    format!("{REVISION_INDEX}/{revision:016x}")
+}
+
 /// The kind and the ID of a record. Keys are ordered by kind and then by ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Key(Box<str>);
@@ -89,7 +98,8 @@ impl Record {
         }
     }
 
-    /// Returns the bytes that the record counts against the quota, which approximate its memory.
+    /// Returns the bytes that the record counts against the quota, which approximate its size
+    /// in memory or on disk.
     pub fn bytes(&self) -> u64 {
         let index = |key: &str| key.len() as u64 + INDEX_OVERHEAD_BYTES;
         let conversation = self.conversation.as_deref().map_or(0, str::len);

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use mutants::mutant;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::era::{ERA_KIND, Era};
-use crate::feed::{Event, Feed, MESSAGE_EVENTS_KIND};
-use crate::index::{ByKey, Secondary};
+use crate::feed::{Event, Feed, FeedEvent, MESSAGE_EVENTS_KIND};
+use crate::layout::{self, Value};
 use crate::limits::CHANGES_MAX;
+use crate::prefetch::{Prefetched, Trimmed};
 use crate::receipts::{Receipt, Receipts};
 use crate::record::{Key, Record};
-use crate::txn::{Precondition, Txn, TxnCommitted, TxnError, TxnResult};
+use crate::rows::{Rows, Sealed};
+use crate::table::{ReadError, Table, try_read};
+use crate::txn::{Txn, TxnCommitted, TxnError, TxnResult};
 
 /// The time of a log entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -32,23 +34,28 @@ pub struct Usage {
 }
 
 /// The records, the event feed and the recent request IDs of one Raft group.
+///
+/// If the store has a [`Table`], looking up a record or an event may block, unless its kind is
+/// [resident](crate::RESIDENT_KINDS). Such lookups must run within [`Self::read`]. Counters, usage,
+/// receipts and recent changes are always in memory.
 #[derive(Clone, Default)]
 pub struct Records {
     pub(crate) revision: u64,
-    pub(crate) primary: RedBlackTreeSetSync<ByKey>,
-    pub(crate) secondary: RedBlackTreeSetSync<Secondary>,
+    pub(crate) rows: Rows,
     pub(crate) feed: Feed,
     pub(crate) receipts: Receipts,
     /// The most recent changes. They serve only watches, so snapshots omit them.
     pub(crate) changes: RedBlackTreeSetSync<(u64, Key)>,
     /// Every change after this revision is in `changes`.
     pub(crate) changes_after: u64,
-    kinds: RedBlackTreeMapSync<String, Usage>,
-    bytes: u64,
+    pub(crate) kinds: RedBlackTreeMapSync<String, Usage>,
+    pub(crate) usage: Usage,
     /// Derived from the record of the kind [`ERA_KIND`].
     era: Era,
     /// The wrapping sum of the digests of all records.
-    digest: u64,
+    pub(crate) digest: u64,
+    /// What the next transaction reads.
+    pub(crate) prefetched: Option<Arc<Prefetched>>,
 }
 
 impl Records {
@@ -67,8 +74,9 @@ impl Records {
     /// This is not a transaction. It is applied to a snapshot before the group has any replica.
     pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64) {
         let key = Key::new(ERA_KIND, "current");
-        self.remove(&key);
-        self.insert(Arc::new(Record { revision: era.number(), ..Record::new(key, Vec::new()) }));
+        let old = self.get(&key);
+        let new = Record { revision: era.number(), ..Record::new(key, Vec::new()) };
+        self.replace(old.as_deref(), Some(Arc::new(new)));
         self.revision = self.revision.max(era.number());
         self.feed.last = self.feed.last.max(era.number());
         let restored = Event {
@@ -82,12 +90,17 @@ impl Records {
 
     /// Returns the amount of data in the store.
     pub fn usage(&self) -> Usage {
-        Usage { records: self.primary.size() as u64, bytes: self.bytes }
+        self.usage
     }
 
     /// Returns the amount of data of one kind.
     pub fn usage_of(&self, kind: &str) -> Usage {
         self.kinds.get(kind).copied().unwrap_or_default()
+    }
+
+    /// Returns the kinds that have records, in ascending order.
+    pub fn kinds(&self) -> impl Iterator<Item = &str> {
+        self.kinds.keys().map(String::as_str)
     }
 
     /// Returns the size of the event feed in bytes.
@@ -114,8 +127,10 @@ impl Records {
             let earlier_response = Some(receipt.response.to_vec());
             return Ok(TxnCommitted { revision: receipt.revision, earlier_response });
         }
-        self.check(txn)?;
-        let revision = self.write(txn, time, None);
+        txn.validate()?;
+        let reads = self.reads(txn);
+        self.check_with(txn, &reads)?;
+        let revision = self.write_with(txn, &reads, time, None);
         Ok(TxnCommitted { revision, earlier_response: None })
     }
 
@@ -130,53 +145,51 @@ impl Records {
     /// Fails if the transaction is invalid, a precondition does not hold, or the quota is exceeded.
     pub fn check(&self, txn: &Txn) -> Result<(), TxnError> {
         txn.validate()?;
-        let failed = txn.preconditions.iter().position(|precondition| !self.holds(precondition));
-        if let Some(index) = failed {
+        self.check_with(txn, &self.reads(txn))
+    }
+
+    fn check_with(&self, txn: &Txn, reads: &Prefetched) -> Result<(), TxnError> {
+        if let Some(index) = reads.failed_precondition {
             return Err(TxnError::PreconditionFailed { index: index as u32 });
         }
         let added: u64 = txn.puts.iter().map(Record::bytes).sum();
-        let replaced = txn.puts.iter().map(|record| &record.key).chain(&txn.deletes);
-        let freed: u64 = replaced.filter_map(|key| self.get(key)).map(|old| old.bytes()).sum();
-        if added > freed && self.bytes + added - freed > txn.quota_bytes {
+        let freed: u64 = reads.replaced.values().map(|old| old.bytes()).sum();
+        if added > freed && self.usage.bytes + added - freed > txn.quota_bytes {
             return Err(TxnError::QuotaExceeded { limit: txn.quota_bytes });
         }
         Ok(())
     }
 
-    fn holds(&self, precondition: &Precondition) -> bool {
-        match precondition {
-            Precondition::Revision(key, revision) => {
-                self.get(key).is_some_and(|record| record.revision == *revision)
-            }
-            Precondition::Absent(key) => self.get(key).is_none(),
-            Precondition::IndexKeyUnused(..) if mutant!(UniqueKeyUnchecked) => true,
-            Precondition::IndexKeyUnused(key, index_key) => {
-                self.find(key.kind(), index_key).all(|record| record.key == *key)
-            }
-        }
-    }
-
     /// Writes a transaction that has passed [`Self::check`] and has no receipt, and returns the new
     /// revision. `conversation` is the ID of the conversation whose command carries it.
     pub fn write(&mut self, txn: &Txn, time: Time, conversation: Option<&str>) -> u64 {
+        self.write_with(txn, &self.reads(txn), time, conversation)
+    }
+
+    fn write_with(
+        &mut self,
+        txn: &Txn,
+        reads: &Prefetched,
+        time: Time,
+        conversation: Option<&str>,
+    ) -> u64 {
         self.revision += 1;
-        for key in &txn.deletes {
-            if self.remove(key) {
-                self.note_change(key);
-            }
+        for old in txn.deletes.iter().filter_map(|key| reads.replaced.get(key)) {
+            self.note_change(&old.key);
+            self.replace(Some(old), None);
         }
         for record in &txn.puts {
             let mut record = Record { revision: self.revision, ..record.clone() };
             if record.conversation.as_deref() == Some("") {
                 record.conversation = conversation.map(Box::from);
             }
-            self.remove(&record.key);
             self.note_change(&record.key);
-            self.insert(Arc::new(record));
+            let old = reads.replaced.get(&record.key).map(Arc::as_ref);
+            self.replace(old, Some(Arc::new(record)));
         }
-        self.feed.trim(txn.trim_feed_through);
+        self.trim_feed(&reads.trimmed);
         for event in &txn.events {
-            self.feed.append(event.clone(), time.wall_ms);
+            self.push_event(event.clone(), time.wall_ms);
         }
         if !txn.request_id.is_empty() {
             self.receipts.insert(Arc::new(Receipt {
@@ -193,45 +206,78 @@ impl Records {
     /// Appends an event that the enclosing state machine produced.
     pub fn append_event(&mut self, event: Event, wall_ms: u64) {
         self.revision += 1;
-        self.feed.append(event, wall_ms);
+        self.push_event(event, wall_ms);
     }
 
-    /// Adds a record whose key is absent.
-    pub(crate) fn insert(&mut self, record: Arc<Record>) {
-        let (kind, bytes) = (record.key.kind(), record.bytes());
-        let usage = self.usage_of(kind);
-        let usage = Usage { records: usage.records + 1, bytes: usage.bytes + bytes };
-        self.kinds.insert_mut(kind.to_owned(), usage);
-        if kind == ERA_KIND {
+    /// Drops all events. This is not a transaction, so it is only for a store without replicas.
+    pub fn clear_feed(&mut self) {
+        self.trim_feed(&self.trimmed_through(u64::MAX));
+    }
+
+    fn push_event(&mut self, event: Event, wall_ms: u64) {
+        self.feed.last += 1;
+        self.insert_event(Arc::new(FeedEvent { sequence: self.feed.last, wall_ms, event }));
+    }
+
+    pub(crate) fn insert_event(&mut self, entry: Arc<FeedEvent>) {
+        if self.feed.len == 0 {
+            self.feed.oldest = entry.sequence;
+        }
+        self.feed.len += 1;
+        self.feed.bytes += entry.event.bytes();
+        self.rows.set(&layout::event_key(entry.sequence), Some(Value::Event(entry)), false);
+    }
+
+    fn trim_feed(&mut self, trimmed: &Trimmed) {
+        for sequence in &trimmed.sequences {
+            self.rows.set(&layout::event_key(*sequence), None, true);
+        }
+        self.feed.len -= trimmed.sequences.len() as u64;
+        self.feed.bytes -= trimmed.bytes;
+        self.feed.oldest = trimmed.first_kept.unwrap_or(self.feed.oldest);
+    }
+
+    /// Creates, updates or deletes a record. `old` is what the store has under its key.
+    pub(crate) fn replace(&mut self, old: Option<&Record>, new: Option<Arc<Record>>) {
+        let Some(key) = old.or(new.as_deref()).map(|record| &record.key) else {
+            return;
+        };
+        let mut usage = self.usage_of(key.kind());
+        if let Some(old) = old {
+            for usage in [&mut usage, &mut self.usage] {
+                usage.records -= 1;
+                usage.bytes -= old.bytes();
+            }
+            self.digest = self.digest.wrapping_sub(old.digest());
+        }
+        if let Some(new) = &new {
+            for usage in [&mut usage, &mut self.usage] {
+                usage.records += 1;
+                usage.bytes += new.bytes();
+            }
+            self.digest = self.digest.wrapping_add(new.digest());
+            self.note_era(new);
+        }
+        match usage.records {
+            0 => drop(self.kinds.remove_mut(key.kind())),
+            _ => self.kinds.insert_mut(key.kind().to_owned(), usage),
+        }
+        let before = old.map(layout::pointer_keys).unwrap_or_default();
+        let after = new.as_deref().map(layout::pointer_keys).unwrap_or_default();
+        for pointer in before.iter().filter(|pointer| !after.contains(pointer)) {
+            self.rows.set(pointer, None, true);
+        }
+        for pointer in after.iter().filter(|pointer| !before.contains(pointer)) {
+            self.rows.set(pointer, Some(Value::Pointer), false);
+        }
+        let key = layout::record_key(key);
+        self.rows.set(&key, new.map(Value::Record), old.is_some());
+    }
+
+    pub(crate) fn note_era(&mut self, record: &Record) {
+        if record.key.kind() == ERA_KIND {
             self.era = Era::from_revision(record.revision);
         }
-        self.bytes += bytes;
-        self.digest = self.digest.wrapping_add(record.digest());
-        for entry in Secondary::all(&record) {
-            self.secondary.insert_mut(entry);
-        }
-        self.primary.insert_mut(ByKey(record));
-    }
-
-    /// Removes a record, and returns true if it existed.
-    fn remove(&mut self, key: &Key) -> bool {
-        let Some(record) = self.get(key).cloned() else {
-            return false;
-        };
-        let (usage, bytes) = (self.usage_of(key.kind()), record.bytes());
-        match usage.records - 1 {
-            0 => drop(self.kinds.remove_mut(key.kind())),
-            records => {
-                let usage = Usage { records, bytes: usage.bytes - bytes };
-                self.kinds.insert_mut(key.kind().to_owned(), usage);
-            }
-        }
-        self.bytes -= bytes;
-        self.digest = self.digest.wrapping_sub(record.digest());
-        for entry in Secondary::all(&record) {
-            self.secondary.remove_mut(&entry);
-        }
-        self.primary.remove_mut(key.as_str())
     }
 
     fn note_change(&mut self, key: &Key) {
@@ -245,10 +291,65 @@ impl Records {
     }
 }
 
-/// Compares everything that a snapshot contains.
+/// The table on disk.
+impl Records {
+    /// Returns true if some of the store may be on disk.
+    pub fn has_table(&self) -> bool {
+        self.rows.table.is_some()
+    }
+
+    /// Declares that this store and its clones are held by threads that must not block. In a debug
+    /// build, a lookup that may block then panics outside of [`Self::read`].
+    pub fn set_nonblocking(&mut self) {
+        self.rows.is_nonblocking = true;
+    }
+
+    /// Runs lookups that may block on the disk.
+    ///
+    /// # Errors
+    /// Returns the first failure to read the table, at which `read` was abandoned.
+    pub fn read<T>(mut self, read: impl FnOnce(Self) -> T) -> Result<T, ReadError> {
+        self.rows.is_nonblocking = false;
+        try_read(|| read(self))
+    }
+
+    /// Returns the approximate memory of the writes that the table lacks, in bytes.
+    pub fn unmerged_bytes(&self) -> u64 {
+        self.rows.unmerged_bytes()
+    }
+
+    /// Begins a checkpoint, and returns the writes to copy to the table. They may be copied only
+    /// after a snapshot of this or a later state is durable.
+    pub fn seal(&mut self) -> Sealed {
+        self.rows.seal(self.revision)
+    }
+
+    /// Gives the store its first, empty table, or a later view of its table. The sealed writes that
+    /// the view contains leave memory.
+    ///
+    /// # Errors
+    /// Fails if the table is older than the store needs, or newer than the store.
+    pub fn set_table(&mut self, table: Arc<dyn Table>) -> Result<(), ReadError> {
+        let usable = match &self.rows.table {
+            Some(current) => current.revision()..=self.revision,
+            None => 0..=0,
+        };
+        if !usable.contains(&table.revision()) {
+            let found = table.revision();
+            let (low, high) = usable.into_inner();
+            return Err(ReadError(format!(
+                "its table has revision {found}, but must have one from {low} to {high}"
+            )));
+        }
+        self.rows.rebase(table);
+        Ok(())
+    }
+}
+
+/// Compares the content, wherever it is stored.
 impl PartialEq for Records {
     fn eq(&self, other: &Self) -> bool {
-        self.digest() == other.digest() && self.parts().eq(other.parts())
+        self.digest() == other.digest() && self.all_parts().eq(other.all_parts())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::limits::{CHANGES_MAX, FEED_BYTES_MAX, RECEIPT_MS, RECORD_BYTES_MAX};
+use crate::limits::{CHANGES_MAX, RECEIPT_MS, RECORD_BYTES_MAX};
 use crate::*;
 
 fn key(id: &str) -> Key {
@@ -24,7 +24,7 @@ fn apply(store: &mut Records, txn: Txn) -> TxnResult {
     store.apply(&txn, Time::default())
 }
 
-fn ids<'a>(records: impl IntoIterator<Item = &'a std::sync::Arc<Record>>) -> Vec<String> {
+fn ids(records: impl IntoIterator<Item = std::sync::Arc<Record>>) -> Vec<String> {
     records.into_iter().map(|record| record.key.id().to_owned()).collect()
 }
 
@@ -93,22 +93,31 @@ fn timers_and_expiries_are_ordered_by_time() {
     let records = [timed(key("a"), 9), timed(key("b"), 3), timed(Key::new("users", "c"), 5)];
     apply(&mut store, put(records.into_iter().chain([user("d", &["x"])]))).unwrap();
     assert_eq!(ids(store.timers("user")), ["b", "a"]);
-    assert_eq!(ids(store.expired(5)), ["b", "c"]);
+    assert_eq!(ids(store.expired("user", 8)), ["b"]);
+    assert_eq!(ids(store.expired("user", 9)), ["b", "a"]);
     assert_eq!(ids(store.of_kind("user")), ["a", "b", "d"]);
     apply(&mut store, put([user("b", &[])])).unwrap();
     assert_eq!(ids(store.timers("user")), ["a"]);
 }
 
 #[test]
-fn full_feed_drops_its_oldest_events_and_reports_it() {
+fn reading_trimmed_events_reports_it() {
     let mut store = Records::default();
-    let event = Event { subject: "x".repeat(4_000), ..Event::default() };
-    for _ in 0..=FEED_BYTES_MAX / event.bytes() {
-        store.append_event(event.clone(), 0);
-    }
+    apply(&mut store, Txn { events: vec![Event::default(); 3], ..put([]) }).unwrap();
+    apply(&mut store, Txn { trim_feed_through: 1, ..put([]) }).unwrap();
     let page = |after| store.query(&Query::Events { after, limit: 1 });
     assert!(page(0).truncated && !page(1).truncated);
     assert_eq!(page(0).events[0].sequence, 2);
+}
+
+#[test]
+fn revision_index_finds_each_record_at_its_last_write() {
+    let mut store = Records::default();
+    for id in ["a", "b", "c", "a"] {
+        apply(&mut store, put([user(id, &[REVISION_INDEX, "z"])])).unwrap();
+    }
+    assert_eq!(ids(store.written_after("user", 0)), ["b", "c", "a"]);
+    assert_eq!(ids(store.written_after("user", 3)), ["a"]);
 }
 
 #[test]
@@ -162,7 +171,7 @@ proptest! {
         let mut found = Vec::new();
         loop {
             let page = restored.query(&Query::Scan(scan.clone()));
-            found.extend(ids(&page.records));
+            found.extend(ids(page.records));
             scan.cursor = page.next_cursor;
             if scan.cursor.is_empty() {
                 break;

@@ -33,9 +33,11 @@ use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
 use types::version::FIRST_VERSION;
 
 /// The number of routing configuration versions that are retained: enough to compare with last
-/// week's version and roll back to it. Versions share no data, and each holds at most 1 MiB of
-/// text and its parsed form, so together they take at most a few tens of MiB.
+/// week's version and roll back to it.
 pub const CONFIG_VERSIONS_RETAINED: usize = 16;
+/// Maximum total size of the texts of the retained versions, in bytes. Versions share no data, and
+/// a parsed form takes about six times as much memory as its text.
+const CONFIG_TEXT_BYTES_RETAINED: usize = 16 << 20;
 /// Maximum number of nodes in a cluster: enough for five sites with twelve nodes each.
 pub const NODES_MAX: usize = 64;
 /// The number of records of removed nodes that are retained, so that messages can explain what
@@ -528,6 +530,11 @@ impl ControlStateMachine {
         state.routing_configs.push(stored.clone());
         let surplus = state.routing_configs.len().saturating_sub(CONFIG_VERSIONS_RETAINED);
         state.routing_configs.drain(..surplus);
+        let configs = &mut state.routing_configs;
+        let mut bytes: usize = configs.iter().map(|stored| stored.source.len()).sum();
+        while bytes > CONFIG_TEXT_BYTES_RETAINED && configs.len() > 1 {
+            bytes -= configs.remove(0).source.len();
+        }
         state.update_agent_placements(&before);
         state.update_residual_accounts(&before);
     }

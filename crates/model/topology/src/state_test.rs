@@ -508,6 +508,22 @@ fn different_text_with_same_settings_is_a_new_version() {
 }
 
 #[test]
+fn large_versions_need_an_upgrade_and_fewer_are_retained() {
+    let mut bench = ControlFixture::bootstrapped();
+    for version in 0..4 {
+        let mut command = apply_greeting(&format!("p{version}"), version, &version.to_string());
+        if let ControlCommand::ApplyRoutingConfig(apply) = &mut command {
+            apply.source = "#".repeat(5 << 20).into();
+        }
+        assert_eq!(command.min_version(), types::version::LARGE_CONFIG_VERSION);
+        bench.submit(command).expect("is applied");
+    }
+    let configs = &bench.control.state().routing_configs;
+    let versions: Vec<u64> = configs.iter().map(|stored| stored.version.0).collect();
+    assert_eq!(versions, [2, 3, 4]);
+}
+
+#[test]
 fn last_sixteen_versions_are_retained_with_time_and_author() {
     let mut bench = ControlFixture::bootstrapped();
     for version in 0..20 {

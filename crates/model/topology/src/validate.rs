@@ -19,9 +19,10 @@ use text::suggest::nearest;
 use types::routing_config::{Residency, RoutingConfig};
 
 /// Maximum number of work classes in a cell. A work class is a combination of a requirement set, a
-/// strategy and a channel. Each has its own waiting list and its own ordered set of available
-/// agents, so this limit bounds the cost of an agent state change.
-pub const CLASSES_MAX: usize = 256;
+/// strategy and a channel. While in use, each has its own waiting list and its own ordered set of
+/// available agents. 200 queues with two overflow steps each make up to 3,000 on five channels, and
+/// twice as many if each channel also has a residency restriction.
+pub const CLASSES_MAX: usize = 8_192;
 /// Maximum agent capacity and maximum channel cost, in capacity units.
 pub const UNITS_MAX: u32 = 1_000_000;
 /// Maximum timer duration: seven days. A longer value is most likely in the wrong unit.

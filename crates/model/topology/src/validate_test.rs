@@ -336,9 +336,21 @@ fn rejects_queue_without_catch_all_step_and_suggests_one() {
     assert_eq!(with_ben(reserve, Vec::new()), [""; 0]);
 }
 
-#[test]
-fn rejects_more_than_256_work_classes() {
+fn config_with_32_channels() -> RoutingConfig {
     let mut config = small_config();
+    for n in 1..32 {
+        let id = ChannelId::new(&format!("channel-{n}")).expect("well formed");
+        config.channels.insert(id, ChannelConfig::WEB);
+    }
+    config
+}
+
+const TOO_MANY_CLASSES: ValidationProblem =
+    ValidationProblem::TooManyClasses { sets: 257, channels: 32, classes: 8_224, limit: 8_192 };
+
+#[test]
+fn rejects_too_many_work_classes() {
+    let mut config = config_with_32_channels();
     for n in 0..256 {
         let name = format!("skill-{n}");
         config.skills.insert(skill(&name), name.clone());
@@ -347,10 +359,7 @@ fn rejects_more_than_256_work_classes() {
         config.queues.insert(queue(&name), QueueConfig { requires, ..orders_queue() });
     }
     let problems: Vec<_> = validate(&config).into_iter().map(|fault| fault.problem).collect();
-    assert_eq!(
-        problems,
-        [ValidationProblem::TooManyClasses { sets: 257, channels: 1, classes: 257, limit: 256 }]
-    );
+    assert_eq!(problems, [TOO_MANY_CLASSES]);
 }
 
 #[test]
@@ -451,7 +460,7 @@ fn rejects_out_of_range_numbers_and_texts() {
 
 #[test]
 fn requirement_set_counts_once_per_strategy() {
-    let mut config = small_config();
+    let mut config = config_with_32_channels();
     for n in 0..128 {
         let name = format!("skill-{n}");
         config.skills.insert(skill(&name), name.clone());
@@ -465,8 +474,5 @@ fn requirement_set_counts_once_per_strategy() {
         }
     }
     let problems: Vec<_> = validate(&config).into_iter().map(|fault| fault.problem).collect();
-    assert_eq!(
-        problems,
-        [ValidationProblem::TooManyClasses { sets: 257, channels: 1, classes: 257, limit: 256 }]
-    );
+    assert_eq!(problems, [TOO_MANY_CLASSES]);
 }

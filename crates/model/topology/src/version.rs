@@ -8,7 +8,13 @@
 use super::command::ControlCommand;
 use super::state::{ControlState, NodeRecord};
 use types::ids::{MachineVersion, NodeId, NodeName};
-use types::version::{FINALIZING_VERSION, FIRST_VERSION, NO_VERSION, PROFILE_CHANGE_VERSION};
+use types::version::{
+    FINALIZING_VERSION, FIRST_VERSION, LARGE_CONFIG_VERSION, NO_VERSION, PROFILE_CHANGE_VERSION,
+};
+
+/// Maximum size in bytes of a routing configuration's text before [`LARGE_CONFIG_VERSION`]. Older
+/// releases cannot receive or store the log entry of a much larger one.
+const SMALL_CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// A node does not support a command. The command must not be proposed until the node is upgraded,
 /// because the node's replica would halt at that entry.
@@ -27,6 +33,9 @@ impl ControlCommand {
             Self::NodeAddress(_) => NO_VERSION,
             Self::FinalizeUpgrade(version) => (*version).max(FINALIZING_VERSION),
             Self::SetProfile(_) => PROFILE_CHANGE_VERSION,
+            Self::ApplyRoutingConfig(apply) if apply.source.len() > SMALL_CONFIG_BYTES_MAX => {
+                LARGE_CONFIG_VERSION
+            }
             Self::Txn(_) => FIRST_VERSION,
             Self::WithTxn(command, _) => command.min_version().max(FIRST_VERSION),
             Self::Bootstrap(_)

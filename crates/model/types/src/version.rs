@@ -21,14 +21,19 @@ pub const WORKFORCE_VERSION: MachineVersion = MachineVersion(2);
 pub const BATCHING_VERSION: MachineVersion = MachineVersion(3);
 /// The version from which the timing profile can be changed.
 pub const PROFILE_CHANGE_VERSION: MachineVersion = MachineVersion(3);
+/// The version from which cells keep their records on disk.
+pub const DISK_RECORDS_VERSION: MachineVersion = MachineVersion(4);
+/// The version from which a routing configuration may exceed 1 MiB, and cells keep only the rules
+/// of superseded ones.
+pub const LARGE_CONFIG_VERSION: MachineVersion = MachineVersion(4);
 /// The newest version that this binary supports.
-pub const NEWEST_VERSION: MachineVersion = BATCHING_VERSION;
+pub const NEWEST_VERSION: MachineVersion = DISK_RECORDS_VERSION;
 
 /// Returns the oldest release that supports a version, or `None` if this binary does not know it.
 pub fn first_release(version: MachineVersion) -> Option<&'static str> {
     match version {
         FIRST_VERSION => Some("0.1.0"),
-        FINALIZING_VERSION | BATCHING_VERSION => Some("0.2.0"),
+        FINALIZING_VERSION | BATCHING_VERSION | DISK_RECORDS_VERSION => Some("0.2.0"),
         _ => None,
     }
 }

@@ -103,10 +103,11 @@ impl EvictionPoller {
         self.rounds = self.rounds.saturating_add(1);
         let day = quorum_day(&reports)?;
         let node_archive = &self.archive.shared.node_archive;
-        let keep_from_day = match node_archive.env.clock.may_delete() {
-            true => day.saturating_sub(node_archive.options.archive_days),
-            false => 0,
+        let retention_days = match has_expired {
+            true => node_archive.confirmed_retention_days().await,
+            false => None,
         };
+        let keep_from_day = retention_days.map_or(0, |days| day.saturating_sub(days));
         let record = self.archive.archive_record();
         if record.upto != candidate.after {
             return None;

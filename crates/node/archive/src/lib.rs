@@ -28,6 +28,7 @@ mod quorum;
 mod read;
 mod record;
 mod report;
+mod retention;
 mod search;
 mod supervisor;
 mod verified_ranges;
@@ -78,7 +79,7 @@ pub struct NodeArchive {
     pub forwarder: Forwarder,
     /// The control state of the local replica.
     pub control: ControlStateWatch,
-    /// The archive's retention and size limits.
+    /// The archive's size limits.
     pub options: ArchiveOptions,
     /// The audit journal, if it is enabled.
     pub journal: Option<Journal>,
@@ -305,8 +306,8 @@ impl NodeArchive {
     /// the cell states are current.
     pub fn view(&self, cells: &[CellArchive]) -> ArchiveView {
         let mut view = ArchiveView {
-            retention_days: self.options.archive_days,
-            max_gib: u32::try_from(self.options.archive_max_bytes >> 30).unwrap_or(u32::MAX),
+            retention_days: self.local_retention_days().unwrap_or_default(),
+            max_gib: u32::try_from(self.options.archive_max_bytes >> 30).unwrap_or_default(),
             complete: cells.iter().all(CellArchive::is_complete),
             backlog: cells.iter().map(|cell| cell.backlog().count).sum(),
             ..ArchiveView::default()
@@ -333,9 +334,9 @@ impl NodeArchive {
         u32::try_from(self.env.clock.now_ms() / DAY_MS).unwrap_or(u32::MAX)
     }
 
-    /// Returns the oldest day within the retention period.
+    /// Returns the oldest day within the retention period, going by the local settings.
     fn oldest_retained_day(&self) -> u32 {
-        self.today().saturating_sub(self.options.archive_days)
+        self.local_retention_days().map_or(0, |days| self.today().saturating_sub(days))
     }
 }
 

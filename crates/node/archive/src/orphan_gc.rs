@@ -107,7 +107,7 @@ impl NodeArchive {
         for id in self.store.cells() {
             kept.extend(match control.abandoned_cells.get(&CellId(id)) {
                 Some(gone) => {
-                    Some(self.abandoned_cell_retention(id, control.wall_ms, gone.wall_ms))
+                    Some(self.abandoned_cell_retention(id, control.wall_ms, gone.wall_ms).await)
                 }
                 None => self.retention_from_members(&control, id).await,
             });
@@ -117,14 +117,15 @@ impl NodeArchive {
 
     /// Returns the archive retention rule for a cell that was given up after losing its quorum:
     /// keep everything until the retention period has passed.
-    fn abandoned_cell_retention(
+    async fn abandoned_cell_retention(
         &self,
         cell: u32,
         now_wall_ms: u64,
         gone_wall_ms: u64,
     ) -> CellRetention {
-        let kept_ms = u64::from(self.options.archive_days) * DAY_MS;
-        let is_expired = now_wall_ms > gone_wall_ms.saturating_add(kept_ms);
+        let days = self.confirmed_retention_days().await.map(u64::from);
+        let gone_ms = now_wall_ms.saturating_sub(gone_wall_ms);
+        let is_expired = days.is_some_and(|days| gone_ms > days * DAY_MS);
         CellRetention {
             cell,
             expired_upto: if is_expired { u64::MAX } else { 0 },

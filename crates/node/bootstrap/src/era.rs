@@ -11,7 +11,7 @@ use control_state::CONTROL_GROUP;
 use platform::Env;
 use raft::Member;
 use records::Era;
-use storage::{GroupId, NodeIdentity, SnapshotStore, Wal};
+use storage::{GroupId, NodeIdentity, SnapshotError, SnapshotStore, Table, Wal};
 use topology::ControlStateMachine;
 use types::ids::CellId;
 
@@ -45,23 +45,37 @@ pub(crate) struct EraWriter {
 impl EraWriter {
     /// Writes the control group, whose state has already begun the era.
     pub(crate) async fn write_control(&self, control: &ControlStateMachine) -> io::Result<()> {
-        self.write(CONTROL_GROUP, ControlChunks::new(control)).await
+        self.write(CONTROL_GROUP, ControlChunks::new(control), None).await
     }
 
-    /// Begins the era in a cell, and writes it.
-    pub(crate) async fn write_cell(&self, mut cell: Cell) -> io::Result<()> {
+    /// Opens the table of a cell that was replayed from the directory's snapshot, if it has one.
+    pub(crate) async fn current_table(&self, cell: &Cell) -> Result<Option<Table>, SnapshotError> {
+        let state = cell.state();
+        match self.snapshots.current(GroupId(state.meta().cell.0)).await? {
+            Some(snapshot) if state.records().has_table() => snapshot.table().await,
+            _ => Ok(None),
+        }
+    }
+
+    /// Begins the era in a cell, and writes it. `table` has the records that are not in memory.
+    pub(crate) async fn write_cell(&self, mut cell: Cell, table: Option<Table>) -> io::Result<()> {
         let cluster_id = &self.identity.cluster_id;
         cell.begin_era(self.era, &self.cells, cluster_id, self.wall_ms);
         let group = cell.state().meta().cell.0;
-        self.write(group, CellChunks::new(cell.freeze())).await
+        self.write(group, CellChunks::new(cell.freeze()), table).await
     }
 
-    async fn write(&self, group: u32, chunks: impl Iterator<Item = Vec<u8>>) -> io::Result<()> {
+    async fn write(
+        &self,
+        group: u32,
+        chunks: impl Iterator<Item = Vec<u8>>,
+        table: Option<Table>,
+    ) -> io::Result<()> {
         let member =
             Member { name: self.identity.node_name.clone(), site: self.identity.site.clone() };
         let log = self.wal.group(GroupId(group));
         let voter = (self.identity.node_id, member);
-        raft::import_state((&self.snapshots, &log), voter, self.era.number(), chunks).await
+        raft::import_state((&self.snapshots, &log), voter, self.era.number(), chunks, table).await
     }
 }
 

@@ -169,7 +169,8 @@ async fn begin_era(config: &Config, env: &Env, dir: &Path) -> Result<(), Recover
         writer.write_control(&control).await?;
         for cell in report.cells {
             if writer.cells.contains(&cell.state().meta().cell) {
-                writer.write_cell(cell).await?;
+                let table = writer.current_table(&cell).await.map_err(std::io::Error::other)?;
+                writer.write_cell(cell, table).await?;
             }
         }
         Ok(())

@@ -13,13 +13,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cells::group_markers;
-use codec::snapshot::{decode_cell, decode_control};
+use codec::snapshot::{decode_cell_with, decode_control};
 use config::Config;
 use control_state::CONTROL_GROUP;
+use futures::{Stream, TryStreamExt as _};
 use keyring::Keyring;
 use platform::Env;
 use storage::archive::{ArchiveOptions, SealPosition};
-use storage::{DataDir, GroupId, NodeIdentity, SnapshotStore, Wal};
+use storage::{DataDir, GroupId, NodeIdentity, SnapshotStore, TableView, Wal};
 use topology::command::{ClusterId, NodeAddresses, NodeCredential};
 use topology::state::NodeRecord;
 use topology::{ControlCommand, ControlEntry, ControlStateMachine};
@@ -204,15 +205,34 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Writes a cell's state. The caller copies its archive files and attachments.
+    /// Writes a cell's state, and the chunks of its table. The caller copies its archive files and
+    /// attachments.
     ///
     /// # Errors
-    /// Fails if a file cannot be written.
-    pub async fn add_cell(&mut self, cell: u32, state: GroupState) -> io::Result<()> {
+    /// Fails if `rows` does, or if a file cannot be written.
+    pub async fn add_cell(
+        &mut self,
+        cell: u32,
+        state: GroupState,
+        mut rows: impl Stream<Item = io::Result<Bytes>> + Unpin,
+    ) -> io::Result<()> {
         self.indexes.push((cell, state.index));
-        let decoded = decode_cell(&state.chunks).map_err(io::Error::other)?;
+        let mut next = rows.try_next().await?;
+        let mut view = None;
+        if next.is_some() {
+            let created = self.writer.snapshots.create_table(GroupId(cell)).await;
+            let table = created.map_err(io::Error::other)?;
+            while let Some(chunk) = next {
+                table.import(chunk).await.map_err(io::Error::other)?;
+                next = rows.try_next().await?;
+            }
+            view = Some(table.view().await.map_err(io::Error::other)?);
+        }
+        let table = view.as_ref().map(TableView::table);
+        let view = view.map(|view| Arc::new(view) as Arc<dyn records::Table>);
+        let decoded = decode_cell_with(&state.chunks, view).map_err(io::Error::other)?;
         drop(state);
-        self.writer.write_cell(decoded).await?;
+        self.writer.write_cell(decoded, table).await?;
         group_markers::write_marker(&self.env, self.data.path(), GroupId(cell)).await
     }
 

@@ -228,7 +228,8 @@ impl LeaderHandler {
         if let Some(to) = &mut open.agent {
             to.cell = Some(self.home_cell(&to.agent)).filter(|home| *home != self.cell);
         }
-        self.add_profile_attributes(&mut open, call.principal.as_deref());
+        self.check_disk_room(&open, call.principal.as_deref())?;
+        self.add_profile_attributes(&mut open, call.principal.as_deref()).await;
         open.bot_first = !skip_bot && self.starts_with_bot(&open);
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
         if is_admitted {

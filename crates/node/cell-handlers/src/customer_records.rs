@@ -1,13 +1,16 @@
-//! Applies the records of the `customers` service: erasure tombstones and routing facts.
+//! Applies the records of the `customers` service: erasure tombstones and routing facts. Also
+//! keeps the last of the disk for known customers.
 //!
-//! Both are read from the local replica. A cell without such records computes no hash.
+//! The records are read from the local replica. A cell without such records computes no hash.
 
 use acd::command::Open;
 use acd::conversation::Conversation;
 use prost::Message as _;
 use proto_api::v1::{Principal, Refusal, Role};
-use records::{Key, Record, Records};
+use records::{Key, Records};
 use requests::customer_records::{IDENTITY, RoutingFacts, TOMBSTONE, Tombstone, identity_id};
+use requests::disk_room::disk_quota_bytes;
+use requests::errors::disks_full;
 use types::ids::{AccountId, ConversationId, CustomerKey};
 use types::routing_config::{ATTRIBUTES_MAX, CustomerAttribute, RoutingConfig};
 
@@ -16,19 +19,22 @@ use crate::staff_access::missing;
 
 type Identity<'a> = (&'a AccountId, &'a CustomerKey);
 
-fn record<'a>(records: &'a Records, kind: &str, identity: Identity<'_>) -> Option<&'a Record> {
-    if records.usage_of(kind).records == 0 {
-        return None;
-    }
-    let id = identity_id(identity.0.as_str(), identity.1.as_str());
-    records.get(&Key::new(kind, &id)).map(|found| &**found)
+/// Returns the key of an identity's record, unless the cell has no record of that kind.
+fn key(records: &Records, kind: &str, identity: Identity<'_>) -> Option<Key> {
+    let has_any = records.usage_of(kind).records > 0;
+    has_any.then(|| Key::new(kind, &identity_id(identity.0.as_str(), identity.1.as_str())))
+}
+
+fn is_anonymous(caller: Option<&Principal>) -> bool {
+    caller.is_some_and(|caller| caller.role() == Role::Customer && !caller.verified)
 }
 
 impl LeaderHandler {
     /// Returns when a customer was last erased, in Unix milliseconds.
     pub(crate) fn erased_wall_ms(&self, identity: Identity<'_>) -> Option<u64> {
         self.handle.view().with(|cell, _| {
-            let found = record(cell.state().records(), TOMBSTONE, identity)?;
+            let records = cell.state().records();
+            let found = records.get(&key(records, TOMBSTONE, identity)?)?;
             // A corrupt tombstone hides everything.
             Some(Tombstone::decode(&*found.value).map_or(u64::MAX, |it| it.erased_wall_ms))
         })
@@ -57,19 +63,40 @@ impl LeaderHandler {
     }
 
     /// Adds the level and tags of the customer's profile to `open`, unless the caller is an
-    /// anonymous visitor.
-    pub(crate) fn add_profile_attributes(&self, open: &mut Open, caller: Option<&Principal>) {
-        if caller.is_some_and(|caller| caller.role() == Role::Customer && !caller.verified) {
+    /// anonymous visitor. If the profile cannot be read, the customer is served without them.
+    pub(crate) async fn add_profile_attributes(&self, open: &mut Open, caller: Option<&Principal>) {
+        let records = self.handle.view().records();
+        let key = key(&records, IDENTITY, (&open.account, &open.customer));
+        let Some(key) = key.filter(|_| !is_anonymous(caller)) else {
             return;
-        }
+        };
+        let pool = &self.handle.env().disk_reads;
+        let found = ports::read_records(pool, records, move |records| records.get(&key)).await;
+        let facts = found.ok().flatten().and_then(|found| RoutingFacts::decode(&*found.value).ok());
         self.handle.view().with(|cell, _| {
-            let state = cell.state();
-            let found = record(state.records(), IDENTITY, (&open.account, &open.customer));
-            let facts = found.and_then(|found| RoutingFacts::decode(&*found.value).ok());
-            if let Some((facts, config)) = facts.zip(state.routing_config()) {
+            if let Some((facts, config)) = facts.zip(cell.state().routing_config()) {
                 append_facts(open, &facts, config);
             }
         });
+    }
+
+    /// Refuses a new conversation of an anonymous visitor once the records have filled the disks.
+    /// The headroom above the quota is for customers who are known, and for unfinished work.
+    pub(crate) fn check_disk_room(
+        &self,
+        open: &Open,
+        caller: Option<&Principal>,
+    ) -> Result<(), Refusal> {
+        let Some(control) = self.control_records.as_ref().filter(|_| is_anonymous(caller)) else {
+            return Ok(());
+        };
+        let quota_bytes = disk_quota_bytes(&control(), self.cell.0);
+        let is_refused = self.handle.view().with(|cell, _| {
+            let customer = cell.state().customer(&open.account, &open.customer);
+            cell.state().records().usage().bytes >= quota_bytes
+                && customer.is_none_or(|customer| customer.open.is_none())
+        });
+        if is_refused { Err(disks_full()) } else { Ok(()) }
     }
 }
 

@@ -7,16 +7,21 @@ use engine_requests::record_calls::{answer_query, requested_txn};
 use proto_api::v1::Refusal;
 use proto_internal::store::v1::{CommitTxnRequest, CommitTxnResponse, QueryRecordsRequest};
 use records::Records;
-use requests::errors::internal;
+use requests::errors::{exhausted, internal};
 use requests::methods::Handlers;
 
 use super::LeaderHandler;
+
+/// The memory of the writes that await a checkpoint, at which further ones must wait too.
+const UNMERGED_BYTES_MAX: u64 = 384 << 20;
 
 /// Declares the methods of the record store, which only nodes call.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
     handlers.add::<QueryRecordsRequest>(|leader, request, _| {
         let revisions = leader.handle.view().record_revisions();
-        Box::pin(answer_query(request, revisions, move || leader.read_records()))
+        Box::pin(answer_query(request, revisions, &leader.handle.env().disk_reads, move || {
+            leader.read_records()
+        }))
     });
     handlers.add::<CommitTxnRequest>(|leader, request, _| Box::pin(leader.commit_txn(request)));
 }
@@ -28,7 +33,19 @@ impl LeaderHandler {
     }
 
     async fn commit_txn(&self, request: &CommitTxnRequest) -> Result<CommitTxnResponse, Refusal> {
-        match self.execute(Command::Txn(requested_txn(request)?)).await? {
+        let txn = requested_txn(request)?;
+        let records = self.handle.view().records();
+        if !txn.puts.is_empty()
+            && records.has_table()
+            && records.unmerged_bytes() > UNMERGED_BYTES_MAX
+        {
+            return Err(exhausted(
+                "bytes of records waiting for the disk",
+                UNMERGED_BYTES_MAX as usize,
+            ));
+        }
+        drop(records);
+        match self.execute(Command::Txn(txn)).await? {
             CommandResult::Txn(result) => Ok(codec::records::txn_result_to_wire(*result)),
             _ => Err(internal("a transaction produced an unexpected result type")),
         }

@@ -276,8 +276,17 @@ impl ControlHandler {
         let state = self.proposer.state().latest();
         let current = state.routing_configs.last().cloned();
         let version = current.as_ref().map_or(0, |stored| stored.version.0);
-        let config = match encoding::parse_with_placement(&request.toml, &state) {
-            Ok(config) => config,
+        let source: Arc<str> = request.toml.into();
+        let text = source.clone();
+        // A large configuration takes too long to parse on a thread that serves messages.
+        let parsed = self.proposer.compute().run(move || {
+            encoding::parse_with_placement(&text, &state).map(|config| {
+                let changes = history::changes(current.as_deref(), &config, &text);
+                (config, changes)
+            })
+        });
+        let (config, changes) = match parsed.await {
+            Ok(parsed) => parsed,
             Err(errors) => {
                 return Ok(ApplyRoutingConfigResponse {
                     version,
@@ -286,7 +295,6 @@ impl ControlHandler {
                 });
             }
         };
-        let changes = history::changes(current.as_deref(), &config, &request.toml);
         if request.dry_run {
             return Ok(ApplyRoutingConfigResponse {
                 version,
@@ -301,7 +309,7 @@ impl ControlHandler {
             by: StaffId::new(by).map_err(convert::invalid_field("requested_by"))?,
             expected: RoutingConfigVersion(request.expected_version),
             config: Arc::new(config),
-            source: request.toml.into(),
+            source,
         });
         let done =
             self.proposer.propose(command).await.map_err(|error| convert::control_error(&error))?;

@@ -66,6 +66,11 @@ impl Proposer {
         self.env.clock.now_ms()
     }
 
+    /// Returns the pool for CPU-bound work.
+    pub(crate) fn compute(&self) -> &platform::Compute {
+        &self.env.compute
+    }
+
     /// Returns the current time of the logical clock that timestamps control group entries. Valid
     /// only on the leader.
     pub fn now(&self) -> CellTime {

@@ -15,7 +15,11 @@ use super::handler::ControlHandler;
 pub(super) fn declare(handlers: &mut Handlers<ControlHandler>) {
     handlers.add::<QueryRecordsRequest>(|control, request, _| {
         let revisions = control.proposer.state().record_revisions();
-        Box::pin(answer_query(request, revisions, move || control.read_records()))
+        // The control group's records are in memory.
+        Box::pin(async move {
+            let inline = platform::Compute::inline();
+            answer_query(request, revisions, &inline, move || control.read_records()).await
+        })
     });
     handlers.add::<CommitTxnRequest>(|control, request, _| Box::pin(control.commit_txn(request)));
 }

@@ -118,7 +118,11 @@ impl StateMachine for ControlMachine {
         self.publish();
     }
 
-    fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        chunks: Vec<Bytes>,
+        _: Option<std::sync::Arc<dyn records::Table>>,
+    ) -> Result<(), RestoreError> {
         self.control = codec::snapshot::decode_control(&chunks)
             .map_err(|error| RestoreError { reason: error.to_string() })?;
         self.publish();
@@ -166,7 +170,7 @@ mod tests {
         let mut view = machine.freeze();
         let chunks = std::iter::from_fn(|| view.next_chunk().map(Bytes::from));
         let (mut other, restored, _configs) = control_machine();
-        other.restore(chunks.collect()).unwrap();
+        other.restore(chunks.collect(), None).unwrap();
         assert_eq!(restored.records(), states.records());
     }
 

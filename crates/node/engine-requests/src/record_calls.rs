@@ -8,7 +8,7 @@ use std::time::Duration;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use proto_internal::store::v1::{CommitTxnRequest, QueryRecordsRequest, QueryRecordsResponse};
-use records::{Records, Txn};
+use records::{Query, Records, Txn};
 use requests::errors::{message_malformed, txn_refusal};
 use tokio::sync::watch;
 
@@ -58,6 +58,7 @@ pub fn requested_txn(request: &CommitTxnRequest) -> Result<Arc<Txn>, Refusal> {
 pub async fn answer_query<F: Future<Output = Result<Records, Refusal>>>(
     request: &QueryRecordsRequest,
     mut revisions: watch::Receiver<u64>,
+    disk_reads: &platform::Compute,
     read: impl Fn() -> F,
 ) -> Result<QueryRecordsResponse, Refusal> {
     let query = codec::records::query(request).map_err(|_| message_malformed())?;
@@ -69,5 +70,9 @@ pub async fn answer_query<F: Future<Output = Result<Records, Refusal>>>(
         let _ = tokio::time::timeout(WATCH_WAIT, newer).await;
         records = read().await?;
     }
-    Ok(codec::records::query_result_to_wire(records.query(&query)))
+    let result = match query {
+        Query::Receipt(_) | Query::Changes { .. } => Ok(records.query(&query)),
+        _ => ports::read_records(disk_reads, records, move |records| records.query(&query)).await,
+    };
+    Ok(codec::records::query_result_to_wire(result.map_err(requests::errors::records_unreadable)?))
 }

@@ -40,9 +40,9 @@ const CALLS_MAX: usize = 1_024;
 /// Separate limit for calls that wait for the local disk. They end only when the disk responds,
 /// regardless of their deadline, so a hung disk must not use up the limit for other calls.
 pub(super) const DISK_CALLS_MAX: usize = 1_024;
-/// Maximum number of streams on one connection: the 20,000 client streams that a node serves,
-/// rounded up. Further ones are refused.
-const STREAMS_MAX: usize = 32_768;
+/// Maximum number of streams on one connection: as many client streams as the largest node serves.
+/// Further ones are refused.
+const STREAMS_MAX: usize = requests::limits::STREAMS_MAX;
 /// Capacity of the handler's mailbox for one stream. It holds a burst of messages, so that the two
 /// tasks involved do not switch on every message.
 const UPSTREAM_CAPACITY: usize = 64;

@@ -40,6 +40,7 @@ use platform::{
     BoxConn, ConnPurpose, Executor, Listener, PeerSecurity, PreambleError, Random, ResourceUsage,
     Throttle,
 };
+use requests::limits::CONNECTIONS_MAX;
 use requests::metrics::{RpcMetrics, StatusOverride};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
@@ -188,10 +189,6 @@ pub struct RuntimeLimits {
     /// Maximum connection age. A change applies only to connections that are accepted afterward.
     pub max_age: Option<Duration>,
 }
-
-/// Upper bound on the connections of any listener, and the largest valid value of
-/// `limits.connections`.
-const CONNECTIONS_MAX: usize = 65_536;
 
 /// Handle to a running listener.
 pub struct Server {

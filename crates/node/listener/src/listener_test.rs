@@ -311,6 +311,10 @@ impl ResourceUsage for OpenFileLimit {
         None
     }
 
+    fn memory_max_bytes(&self) -> Option<u64> {
+        None
+    }
+
     fn open_files(&self) -> Option<u64> {
         None
     }

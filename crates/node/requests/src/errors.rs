@@ -263,6 +263,12 @@ pub fn disks_full() -> Refusal {
     refusal(ErrorReason::ResourceExhausted, message).retry(limits::RETRY_QUORUM_MS)
 }
 
+/// Returns a refusal, with a retry hint, for records that this node's disk cannot read.
+pub fn records_unreadable(error: records::ReadError) -> Refusal {
+    let message = format!("{error}; retry after a short delay");
+    refusal(ErrorReason::ResourceExhausted, message).retry(limits::RETRY_QUORUM_MS)
+}
+
 /// Returns `RESOURCE_EXHAUSTED`, with a retry hint, for a limit that was reached. `what` is a
 /// plural noun for the limited resource.
 pub fn exhausted(what: &str, limit: usize) -> Refusal {
@@ -307,7 +313,9 @@ pub fn txn_refusal(error: &TxnError) -> Refusal {
             refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS)
         }
         TxnError::QuotaExceeded { limit } => {
-            let message = format!("{error}; delete records or raise the quota in [records]");
+            let message = format!(
+                "{error}; add disk space, shorten the retention or raise the quota in [records]"
+            );
             refusal(ErrorReason::RecordQuotaExceeded, message).with("limitBytes", limit)
         }
         TxnError::TooLarge { bytes, limit } => {

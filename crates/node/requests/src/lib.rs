@@ -11,6 +11,7 @@
 pub mod bot_records;
 pub mod customer_access;
 pub mod customer_records;
+pub mod disk_room;
 #[cfg(test)]
 mod enum_values_test;
 pub mod errors;
@@ -21,6 +22,7 @@ pub mod limits;
 pub mod methods;
 pub mod metrics;
 pub mod normalize;
+pub mod retention;
 pub mod staff_scope;
 pub mod validate;
 

@@ -18,15 +18,16 @@ pub const SHORT_BYTES_MAX: usize = 128;
 pub const TOPICS_MAX: usize = 16;
 /// Maximum number of customer attributes in an `Open` request.
 pub const ATTRIBUTES_MAX: usize = types::routing_config::ATTRIBUTES_MAX;
-/// Maximum size of a routing configuration file, in bytes.
-pub const ROUTING_CONFIG_BYTES_MAX: usize = 1024 * 1024;
+/// Maximum size of a routing configuration file, in bytes: 20,000 agents of 300 bytes each. An
+/// agent with a name, a site, a team and a few skills takes 140.
+pub const ROUTING_CONFIG_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// Maximum size of a request, in bytes. It is far above the 64 KiB text limit so that an oversized
 /// text, such as a pasted log, is still decoded and refused with its own size and limit.
 pub const RECEIVE_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum size of a `ClusterService` request, in bytes: four times the 1 MiB routing configuration
-/// limit.
-pub const RECEIVE_CLUSTER_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Maximum size of a `ClusterService` request, in bytes: twice the routing configuration limit,
+/// which leaves room for escaping it in JSON.
+pub const RECEIVE_CLUSTER_BYTES_MAX: usize = 2 * ROUTING_CONFIG_BYTES_MAX;
 /// Maximum size of a response, in bytes. A transcript page or an assigned conversation has less
 /// than 4 MiB, and a list of 1,000 agents is far smaller than the limit.
 pub const SEND_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -52,9 +53,19 @@ pub const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
 /// How long the edge waits for the leader to accept a stream before it refuses the stream.
 pub const OPEN_STREAM_WAIT: Duration = Duration::from_secs(10);
 
-/// Maximum number of client streams per node. An idle stream uses about 20 KB, so 20,000 use 400
-/// MB.
-pub const STREAMS_MAX: usize = 20_000;
+/// Upper bound on the connections of any listener, and the largest valid value of
+/// `limits.connections`.
+pub const CONNECTIONS_MAX: usize = 131_072;
+/// The number of client connections that a node accepts by default, however little memory it has.
+pub const CONNECTIONS_MIN: usize = 4_096;
+/// The memory that a node must have for each client connection that it accepts by default, in
+/// bytes. At an estimated 64 KiB for a connection with TLS, connections use a quarter of it.
+const MEMORY_PER_CONNECTION_BYTES: u64 = 256 * 1024;
+/// Upper bound on the client streams of a node: two for each connection.
+pub const STREAMS_MAX: usize = 2 * CONNECTIONS_MAX;
+/// The number of client streams that a node accepts, however little memory it has. An idle stream
+/// uses about 20 KB, so 20,000 use 400 MB.
+const STREAMS_MIN: usize = 20_000;
 /// Maximum number of refusals that the edge itself produced and that a stream's client has not yet
 /// read. At the limit, the edge stops reading from the client.
 pub const STREAM_REFUSALS_MAX: usize = 16;
@@ -151,6 +162,21 @@ pub const REQUEST_BODY_WAIT: Duration = Duration::from_secs(10);
 /// Timeout for setting up a connection, including the TLS handshake.
 pub const SERVER_HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
 
+/// Returns how many client connections a node accepts if `limits.connections` is `configured`. For
+/// 0, the number follows the memory that the process may use. The open file limit can lower it.
+pub fn client_connections(configured: u32, memory_bytes: Option<u64>) -> usize {
+    if configured > 0 {
+        return configured as usize;
+    }
+    let fitting = memory_bytes.unwrap_or(0) / MEMORY_PER_CONNECTION_BYTES;
+    usize::try_from(fitting).unwrap_or(usize::MAX).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
+}
+
+/// Returns how many client streams a node accepts if it accepts `connections` client connections.
+pub fn client_streams(connections: usize) -> usize {
+    connections.saturating_mul(2).clamp(STREAMS_MIN, STREAMS_MAX)
+}
+
 /// Returns the maximum gap between two messages on a statistics stream with the interval `every`.
 ///
 /// The gap is the longer of the idle and unreachable timeouts, plus the interval and fetch that
@@ -181,6 +207,16 @@ impl PageLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn client_limits_follow_the_memory() {
+        assert_eq!(client_connections(0, None), 4_096);
+        assert_eq!(client_connections(0, Some(512 << 20)), 4_096);
+        assert_eq!(client_connections(0, Some(4 << 30)), 16_384);
+        assert_eq!(client_connections(0, Some(1 << 40)), CONNECTIONS_MAX);
+        assert_eq!(client_connections(7, Some(4 << 30)), 7);
+        assert_eq!([7, 16_384].map(client_streams), [20_000, 32_768]);
+    }
 
     #[test]
     fn page_size_is_defaulted_and_capped() {

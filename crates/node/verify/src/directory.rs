@@ -350,22 +350,32 @@ async fn read_snapshot(
     while let Some(chunk) = reader.next_chunk().await? {
         chunks.push(chunk);
     }
+    let table = file.rows().await?.map(|view| Arc::new(view) as Arc<dyn records::Table>);
+    let hash = table.is_none().then(|| StateHash::hash_chunks(&chunks));
     let state = if group.0 == CONTROL_GROUP {
         match codec::snapshot::decode_control(&chunks) {
             Ok(control) => SnapshotState::Control(Box::new(control)),
             Err(error) => SnapshotState::Unreadable(error.to_string()),
         }
     } else {
-        match codec::snapshot::decode_cell(&chunks) {
+        match codec::snapshot::decode_cell_with(&chunks, table) {
             Ok(cell) => SnapshotState::Cell(Box::new(cell)),
             Err(error) => SnapshotState::Unreadable(error.to_string()),
         }
+    };
+    // Hashing reads all of the table, which also verifies its checksums.
+    let (state, hash) = match (&state, hash) {
+        (SnapshotState::Cell(cell), None) => match hash_of(cell) {
+            Ok(hash) => (state, hash),
+            Err(error) => (SnapshotState::Unreadable(error.to_string()), [0; 32]),
+        },
+        _ => (state, hash.unwrap_or_default()),
     };
     let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(ChainHash);
     Ok(Some(LoadedSnapshot {
         index: header.last_log_id.map_or(0, |id| id.index),
         chain,
-        hash: StateHash::hash_chunks(&chunks),
+        hash,
         state,
     }))
 }
@@ -439,7 +449,8 @@ impl GroupReplay {
         let Some((_, theirs)) = self.compare_at.filter(|(at, _)| *at == index) else {
             return;
         };
-        let cell = self.verifier.state().map(hash_of);
+        // A replay from the first entry has no table, so hashing it cannot fail.
+        let cell = self.verifier.state().and_then(|cell| hash_of(cell).ok());
         let Some(ours) = cell.or_else(|| self.verifier.control_state().map(hash_of_control)) else {
             return;
         };
@@ -456,6 +467,11 @@ impl GroupReplay {
     fn finish(mut self, group: GroupId, survey: LogSurvey) -> VerifyReport {
         let violation = earliest(survey.violation, self.violation.take());
         let violation = violation.or_else(|| self.verifier.finish().err());
+        let state_hash = self.verifier.state().map(hash_of).transpose();
+        let unreadable = state_hash.as_ref().err().map(|error| {
+            let index = self.verifier.applied().unwrap_or(0);
+            RuleViolation::new(index, rules::READABLE, error.to_string())
+        });
         let (committed, last) = (self.filter.committed, self.filter.last);
         let stats = &self.verifier.stats;
         let cell = self.verifier.state();
@@ -474,9 +490,9 @@ impl GroupReplay {
             last_wall_ms: stats.last_wall_ms,
             log_chain: survey.at_committed.map(|c| hex(&c.0)).unwrap_or_default(),
             machine_chain: cell.map_or(String::new(), |cell| cell.state().meta().chain.to_string()),
-            state_hash: cell.map_or(String::new(), |cell| hex(&hash_of(cell))),
+            state_hash: state_hash.ok().flatten().map(|hash| hex(&hash)).unwrap_or_default(),
             duration_ms: self.elapsed_us / 1_000,
-            violation,
+            violation: violation.or(unreadable),
         }
     }
 }
@@ -504,11 +520,11 @@ fn earliest(one: Option<RuleViolation>, other: Option<RuleViolation>) -> Option<
     }
 }
 
-fn hash_of(cell: &Cell) -> [u8; 32] {
+fn hash_of(cell: &Cell) -> Result<[u8; 32], records::ReadError> {
     let mut hash = StateHash::new(cell.freeze());
     loop {
-        if let Some(done) = hash.step() {
-            return done;
+        if let Some(done) = hash.step()? {
+            return Ok(done);
         }
     }
 }

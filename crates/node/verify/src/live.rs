@@ -179,7 +179,7 @@ impl VerifyTask {
         // Then check that the live state of this replica matches the replayed log.
         self.advance(&mut cursor, live).await?;
         let replayed_chain = cursor.verifier.state().map(|cell| cell.state().meta().chain);
-        let (ours, theirs) = (self.hash_of(&mut cursor).await?, self.hash(frozen).await);
+        let (ours, theirs) = (self.hash_of(&mut cursor).await?, self.hash(frozen).await?);
         if replayed_chain != Some(live_chain) || ours != theirs {
             let detail = format!(
                 "the replayed state has hash {}, but the replica's live state has {}",
@@ -241,13 +241,15 @@ impl VerifyTask {
             )
         })?;
         let header = SnapshotMeta::decode(file.meta().clone()).map_err(|error| failed(&error))?;
+        let rows = file.rows().await.map_err(|error| failed(&error))?;
+        let table = rows.map(|view| Arc::new(view) as Arc<dyn records::Table>);
         let mut chunks = Vec::new();
         let mut reader = file.reader();
         while let Some(chunk) = reader.next_chunk().await.map_err(|error| failed(&error))? {
             chunks.push(chunk);
         }
         let compute = &self.sources.env.compute;
-        let decoded = compute.run(move || codec::snapshot::decode_cell(&chunks)).await;
+        let decoded = compute.run(move || codec::snapshot::decode_cell_with(&chunks, table)).await;
         let cell = decoded.map_err(|error| failed(&error))?;
         let index = header.last_log_id.map_or(0, |id| id.index);
         if index > self.index {
@@ -346,11 +348,11 @@ impl VerifyTask {
         let frozen = cursor.verifier.state().map(acd::Cell::freeze);
         let frozen = frozen
             .ok_or_else(|| VerifyFailure::Failed("the verifier has no cell state".to_owned()))?;
-        Ok(self.hash(frozen).await)
+        self.hash(frozen).await
     }
 
     /// Hashes a state one chunk at a time, so that other work can run in between.
-    async fn hash(&self, frozen: CellSnapshot) -> [u8; 32] {
+    async fn hash(&self, frozen: CellSnapshot) -> Result<[u8; 32], VerifyFailure> {
         let mut hash = StateHash::new(frozen);
         loop {
             let hashing = self.sources.env.compute.run(move || {
@@ -358,8 +360,8 @@ impl VerifyTask {
                 (hash, done)
             });
             let (rest, done) = hashing.await;
-            if let Some(done) = done {
-                return done;
+            if let Some(done) = done.map_err(|error| failed(&error))? {
+                return Ok(done);
             }
             hash = rest;
         }

@@ -288,8 +288,8 @@ impl CellVerifier {
     ) -> Result<(), RuleViolation> {
         self.is_fully_checked = false;
         let (applier, cell) = (&mut self.applier, &mut self.cell);
-        let applied =
-            catch_unwind(AssertUnwindSafe(|| applier.apply(cell, LogIndex(index), entry)));
+        let apply = || records::try_read(|| applier.apply(cell, LogIndex(index), entry));
+        let applied = catch_unwind(AssertUnwindSafe(apply));
         let applied = applied.map_err(|_| {
             RuleViolation::new(
                 index,
@@ -297,6 +297,8 @@ impl CellVerifier {
                 "the state machine panicked while applying the entry",
             )
         })?;
+        let applied = applied
+            .map_err(|error| RuleViolation::new(index, rules::READABLE, error.to_string()))?;
         observer(&self.cell, entry, &applied);
         let items = applied.events.iter().filter_map(|event| match event {
             Event::ItemAdded { item, .. } => item.message(),

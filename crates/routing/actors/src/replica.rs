@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use acd::Cell;
 use acd::checkpoint::{ChainHashes, Checkpoint, Digest};
-use acd::command::Command;
+use acd::command::{Command, Entry};
 use acd::event::Event;
 use acd::reply::Reply;
 use bytes::Bytes;
@@ -21,12 +21,15 @@ use platform::YieldingRwLock;
 use platform::trace::TraceContext;
 use platform::{Opaque, Tracer};
 use ports::{
-    HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
+    DiskRecords, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,
+    SnapshotView, StateMachine,
 };
+use records::{Prefetched, ReadError, Sealed, Table};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use types::ids::{AgentId, CellId, CellTime, ConversationId, LogIndex};
 use types::routing_config::VersionedRoutingConfig;
+use types::version::DISK_RECORDS_VERSION;
 
 use crate::alarms::Alarms;
 use crate::backlog::Backlog;
@@ -114,6 +117,10 @@ pub struct CellReplica {
     control: MutantState<watch::Receiver<Option<VersionedRoutingConfig>>>,
     /// Set if the last snapshot could not be restored because this binary is too old to read it.
     too_old: Option<HaltRequest>,
+    /// The entry that `prefetch` has decoded, with its index and its trace context.
+    next: Option<(u64, Entry, String)>,
+    /// What the last prefetch job has read.
+    prefetched: Arc<Mutex<Option<Prefetched>>>,
 }
 
 /// Read access to the local replica, whose state may be stale.
@@ -253,10 +260,16 @@ impl ReplicaView {
     }
 }
 
+/// Prepares a cell for the threads that serve messages and Raft.
+fn nonblocking(mut cell: Cell) -> Cell {
+    cell.records_mut().set_nonblocking();
+    cell
+}
+
 /// Creates an empty replica of a cell and a view for reading it.
 pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
     let shared = Arc::new(ReplicaShared {
-        cell: YieldingRwLock::new(Cell::new(cell)),
+        cell: YieldingRwLock::new(nonblocking(Cell::new(cell))),
         applied: watch::Sender::new(0),
         record_revision: watch::Sender::new(0),
         clock: Mutex::new(CellClock::default()),
@@ -280,6 +293,8 @@ pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
             tracer: Tracer::default(),
             control: MutantState::default(),
             too_old: None,
+            next: None,
+            prefetched: Arc::default(),
         },
         ReplicaView { shared: Opaque::new(shared) },
     )
@@ -328,11 +343,29 @@ impl StateMachine for CellReplica {
         self.log = Some(log);
     }
 
+    fn prefetch(&mut self, at: LogPosition, payload: &[u8]) -> Option<Prefetch> {
+        let (entry, traceparent) = decode(at, payload);
+        let txn = match &entry.command {
+            Command::Txn(txn) => Some(txn.clone()),
+            _ => entry.txn.clone(),
+        };
+        self.next = Some((at.index, entry, traceparent));
+        let txn = txn?;
+        let records = self.shared.cell.read().state().records().clone();
+        let prefetched = self.prefetched.clone();
+        records.has_table().then(|| -> Prefetch {
+            Box::new(move || {
+                *prefetched.lock() = Some(records.read(|records| records.prefetch(&txn))?);
+                Ok(())
+            })
+        })
+    }
+
     fn apply(&mut self, at: LogPosition, payload: &[u8]) -> Reply {
-        let (mut entry, traceparent) = match codec::cell::decode_traced(payload) {
-            Ok(decoded) => decoded,
-            // The entry is corrupt or from a newer version, so this replica must halt.
-            Err(error) => halt(decode_failure(&format!("log entry {}", at.index), &error)),
+        let prefetched = self.prefetched.lock().take();
+        let (mut entry, traceparent) = match self.next.take() {
+            Some((index, entry, traceparent)) if index == at.index => (entry, traceparent),
+            _ => decode(at, payload),
         };
         if let Err(too_new) = self.shared.cell.read().check_version(&entry.command) {
             let reason = format!("log entry {} is invalid: {too_new}", at.index);
@@ -360,6 +393,7 @@ impl StateMachine for CellReplica {
         let index = LogIndex(at.index);
         let (applied, chain, id) = {
             let mut cell = self.shared.cell.write();
+            cell.records_mut().set_prefetched(prefetched);
             let applied = self.applier.apply(&mut cell, index, &entry);
             let meta = cell.state().meta();
             (applied, meta.chain, meta.cell)
@@ -411,8 +445,12 @@ impl StateMachine for CellReplica {
         self.install_state(Cell::new(id));
     }
 
-    fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
-        let cell = match codec::snapshot::decode_cell(&chunks) {
+    fn restore(
+        &mut self,
+        chunks: Vec<Bytes>,
+        table: Option<Arc<dyn Table>>,
+    ) -> Result<(), RestoreError> {
+        let cell = match codec::snapshot::decode_cell_with(&chunks, table) {
             Ok(cell) => cell,
             // Rejecting the snapshot would stop log replication and voting, which must continue.
             // The replica halts at the next flush instead.
@@ -428,6 +466,33 @@ impl StateMachine for CellReplica {
         self.install_state(cell);
         Ok(())
     }
+
+    fn on_disk(&mut self) -> Option<&mut dyn DiskRecords> {
+        // Until then, the cell may have replicas that cannot receive a table.
+        let is_supported = self.shared.cell.read().version() >= DISK_RECORDS_VERSION;
+        is_supported.then_some(self)
+    }
+}
+
+impl DiskRecords for CellReplica {
+    fn unmerged_bytes(&self) -> u64 {
+        self.shared.cell.read().state().records().unmerged_bytes()
+    }
+
+    fn seal(&mut self) -> Sealed {
+        self.shared.cell.write().records_mut().seal()
+    }
+
+    fn set_table(&mut self, table: Arc<dyn Table>) -> Result<(), ReadError> {
+        self.shared.cell.write().records_mut().set_table(table)
+    }
+}
+
+/// Decodes an entry and its trace context. If the entry is corrupt or from a newer version, the
+/// replica halts.
+fn decode(at: LogPosition, payload: &[u8]) -> (Entry, String) {
+    codec::cell::decode_traced(payload)
+        .unwrap_or_else(|error| halt(decode_failure(&format!("log entry {}", at.index), &error)))
 }
 
 /// Builds the reason for halting this replica, with a remedy for the operator, when this binary
@@ -461,7 +526,7 @@ impl CellReplica {
         self.last_applied = cell.applied().0;
         let chain = cell.state().meta().chain;
         self.shared.state_hashes.lock().reset(cell.applied(), chain);
-        *self.shared.cell.write() = cell;
+        *self.shared.cell.write() = nonblocking(cell);
         self.events.clear();
         self.shared.publish_record_revision();
         self.shared.applied.send_replace(self.last_applied);

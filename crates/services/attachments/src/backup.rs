@@ -2,31 +2,34 @@
 
 use bytes::Bytes;
 use proto_api::v1::Refusal;
-use service_kit::{Entity as _, Snapshot, Stored, StoredFile, StoredFiles};
+use service_kit::{Entity as _, Order, Scan, Snapshot, StoredFile, StoredFiles};
 
 use crate::Attachments;
-use crate::local::DIRECTORY;
+use crate::local::directory_of;
 use crate::stored::File;
 
 #[async_trait::async_trait]
 impl StoredFiles for Attachments {
-    fn list(&self, records: &Snapshot) -> Result<Vec<StoredFile>, Refusal> {
-        let mut files = Vec::new();
-        for record in records.0.of_kind(File::KIND) {
-            let file = Stored::<File>::decode(record)?.value;
-            if file.is_complete {
-                let id = file.id();
-                let path = format!("{DIRECTORY}/{}", file.blob);
-                files.push(StoredFile { id, path });
-            }
-        }
-        Ok(files)
+    fn list(&self, records: &Snapshot, cursor: &str) -> Result<(Vec<StoredFile>, String), Refusal> {
+        let scan = Scan { cursor: cursor.to_owned(), ..Scan::prefix(File::KIND, Order::Id, "") };
+        let page = records.scan::<File>(scan)?;
+        let complete = page.items.iter().map(|found| &found.value).filter(|file| file.is_complete);
+        let files = complete.map(|file| {
+            let path = format!("{}/{}", directory_of(&file.blob), file.blob);
+            StoredFile { id: file.id(), path }
+        });
+        Ok((files.collect(), page.next_cursor))
     }
 
     async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal> {
         let store = &self.context.store;
-        let records = store.replica(cell).map(|replica| replica.records());
-        let Some(file) = Snapshot(records.unwrap_or_default()).get::<File>(id)? else {
+        let key = id.to_owned();
+        let mut found = store.read_local(cell, move |records| records.get::<File>(&key)).await?;
+        if found.is_none() {
+            // This node may have lost its replica since the file was listed.
+            found = store.get::<File>(cell, id).await?;
+        }
+        let Some(file) = found else {
             return Ok(None);
         };
         match self.fetch(&file.value).await {

@@ -7,8 +7,8 @@ use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use requests::errors::{exhausted, field_invalid, no_routing_config, not_found, refusal};
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DAY_MS, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan, Stored,
-    Transaction, account_config, contended, not_allowed,
+    Address, DAY_MS, DataClass, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan,
+    Stored, Transaction, account_config, contended, not_allowed,
 };
 use types::routing_config::Residency;
 
@@ -22,6 +22,10 @@ use crate::{Attachments, MIB, content};
 const INCOMPLETE_MS: u64 = 15 * MINUTE_MS;
 /// How long a file is kept if its owner starts no conversation.
 pub(crate) const UNCLAIMED_MS: u64 = 6 * 60 * MINUTE_MS;
+/// How long a file counts against its owner's quota. Files can be kept forever.
+const COUNTED_MS: u64 = 365 * DAY_MS;
+/// The number of an owner's files that one transaction changes.
+const CHANGED_FILES_MAX: usize = 500;
 /// How long the URLs in an export are valid.
 const EXPORT_URL_MS: u64 = DAY_MS;
 /// How often a write is attempted while other requests change the same record.
@@ -160,7 +164,10 @@ impl Attachments {
                 false => (Quota::OWNER, "the customer"),
             };
             let unclaimed = owned.iter().filter(|file| file.value.is_unclaimed);
-            if !quota.admits(owned.iter(), new)
+            let since = DataClass::Files.expiry(self.context.now_ms().saturating_sub(COUNTED_MS));
+            let recent = (owned.iter())
+                .filter(|file| !file.value.is_retained() || file.value.expires_wall_ms >= since);
+            if !quota.admits(recent, new)
                 || (new.is_unclaimed && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
             {
                 let message = format!("{owner} has reached the limit for stored files");
@@ -202,7 +209,7 @@ impl Attachments {
             file.is_unclaimed &= written.is_unclaimed;
             file.expires_wall_ms = match file.owner == IMAGES_OWNER {
                 true => u64::MAX,
-                false => file.expires_wall_ms.max(self.expiry(file.is_unclaimed)?),
+                false => file.expires_wall_ms.max(self.expiry(file.is_unclaimed)),
             };
             writes.update(&found, &file);
             if store.commit(cell, writes).await?.is_some() {
@@ -212,17 +219,16 @@ impl Attachments {
         Err(contended())
     }
 
-    fn expiry(&self, is_unclaimed: bool) -> Result<u64, Refusal> {
-        let lifetime_ms = match is_unclaimed {
-            true => UNCLAIMED_MS,
-            false => u64::from(self.settings()?.retention_days) * DAY_MS,
-        };
-        Ok(self.context.now_ms() + lifetime_ms)
+    pub(crate) fn expiry(&self, is_unclaimed: bool) -> u64 {
+        match is_unclaimed {
+            true => self.context.now_ms() + UNCLAIMED_MS,
+            false => DataClass::Files.expiry(self.context.now_ms()),
+        }
     }
 
     /// Gives the normal retention to the unclaimed files of an owner who has a conversation.
     pub(crate) async fn claim(&self, cell: u32, owner: &str) -> Result<(), Refusal> {
-        let expiry = self.expiry(false)?;
+        let expiry = self.expiry(false);
         self.change_owned(cell, owner, |writes, found| {
             let mut file = found.value.clone();
             if std::mem::take(&mut file.is_unclaimed) {
@@ -243,18 +249,25 @@ impl Attachments {
         change: impl Fn(&mut Transaction, &Stored<File>),
     ) -> Result<(), Refusal> {
         for _ in 0..ATTEMPTS_MAX {
-            let mut writes = Transaction::default();
-            for file in &self.owned(cell, owner).await? {
-                change(&mut writes, file);
+            let owned = self.owned(cell, owner).await?;
+            let mut is_done = true;
+            for files in owned.chunks(CHANGED_FILES_MAX) {
+                let mut writes = Transaction::default();
+                for file in files {
+                    change(&mut writes, file);
+                }
+                if !writes.is_empty() {
+                    is_done &= self.context.store.commit(cell, writes).await?.is_some();
+                }
             }
-            if writes.is_empty() || self.context.store.commit(cell, writes).await?.is_some() {
+            if is_done {
                 return Ok(());
             }
         }
         Err(contended())
     }
 
-    /// Returns an owner's records in one cell. The quota bounds their number.
+    /// Returns an owner's records in one cell. The quota bounds their number per year.
     async fn owned(&self, cell: u32, owner: &str) -> Result<Vec<Stored<File>>, Refusal> {
         let scan = Scan::prefix(File::KIND, Order::Id, &model::file_id(owner, ""));
         self.context.store.scan_all(cell, scan).await

@@ -32,7 +32,7 @@ pub(crate) struct Circumstances {
     pub(crate) cells: Vec<u32>,
     /// The accounts whose files may not be stored everywhere.
     residencies: BTreeMap<AccountId, Residency>,
-    /// The number of local files that were found damaged or missing since the node started.
+    /// The number of local files that were found damaged since the node started.
     lost_files: u64,
 }
 
@@ -83,14 +83,18 @@ impl Attachments {
     /// Returns true if this node has no files, or knows that it is leaving and has since found enough
     /// copies of them on the nodes that stay.
     pub(crate) fn has_handed_over(&self) -> bool {
-        let now = self.circumstances();
         let is_leaving =
             |node: &ClusterNode| node.name == self.context.node_name && node.is_leaving;
+        self.local.is_empty()
+            || (self.context.cluster.nodes().iter().any(is_leaving) && self.is_settled())
+    }
+
+    /// Returns true if a sweep has found enough copies of every file, and nothing has changed since.
+    pub(crate) fn is_settled(&self) -> bool {
+        let now = self.circumstances();
         let is_complete =
             |finding: &Finding| finding.circumstances == now && finding.short_files == 0;
-        self.local.used_bytes() == 0
-            || (now.nodes.iter().any(is_leaving)
-                && self.health.latest.lock().as_ref().is_some_and(is_complete))
+        self.health.latest.lock().as_ref().is_some_and(is_complete)
     }
 
     /// Returns false if this node knows of no file at all.
@@ -131,8 +135,9 @@ impl ProblemSource for Attachments {
             name: "files",
             scope: String::new(),
             used: self.local.used_bytes(),
-            limit: self.local.quota_bytes,
-            advice: "at 100%, the node accepts no files; raise attachments.local_quota_mib",
+            limit: self.local.quota_bytes(self.local.used_bytes()),
+            advice: "at 100%, the node accepts no files; enlarge the disk, shorten the retention \
+                     of files, or raise attachments.local_quota_mib if it is set",
         }]
     }
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use proto_api::v1::{Attachment, Refusal};
 use requests::errors::{no_routing_config, not_found};
-use service_kit::{Address, Entity as _, KeptFiles, Snapshot, Stored, Transaction, not_allowed};
+use service_kit::{Address, Entity as _, KeptFiles, Stored, Transaction, not_allowed};
 
 use crate::model::{self, IMAGES_OWNER};
 use crate::stored::{File, Grant, Owner};
@@ -14,6 +14,8 @@ use crate::{Attachments, MIB, content, settings};
 
 /// The largest image, regardless of the settings for customers' files.
 const IMAGE_BYTES_MAX: u64 = 10 * MIB;
+/// The number of tickets that a file remembers.
+const TICKETS_MAX: usize = 32;
 
 impl Attachments {
     fn images_cell(&self) -> Result<u32, Refusal> {
@@ -25,9 +27,9 @@ impl Attachments {
         let cell = self.images_cell()?;
         let store = &self.context.store;
         let key = model::file_id(IMAGES_OWNER, id);
-        let local = store.replica(cell).map(|replica| replica.records());
         let complete = |found: Stored<File>| Some(found.value).filter(|file| file.is_complete);
-        let local = Snapshot(local.unwrap_or_default()).get(&key)?;
+        let local_key = key.clone();
+        let local = store.read_local(cell, move |records| records.get::<File>(&local_key)).await?;
         match local.and_then(complete) {
             Some(file) => Ok(Some(file)),
             None => Ok(store.get(cell, &key).await?.and_then(complete)),
@@ -41,13 +43,16 @@ impl KeptFiles for Attachments {
         &self,
         owner: &Address,
         id: &str,
-        until_wall_ms: u64,
+        ticket_id: &str,
     ) -> Result<Attachment, Refusal> {
         let owner = self.owner(owner)?;
         let (cell, _) = self.find(&owner, id).await?;
         let extend = |writes: &mut Transaction, found: &Stored<File>| {
             let mut file = found.value.clone();
-            file.expires_wall_ms = file.expires_wall_ms.max(until_wall_ms);
+            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(false));
+            file.ticket_ids.retain(|other| other != ticket_id);
+            file.ticket_ids.insert(0, ticket_id.to_owned());
+            file.ticket_ids.truncate(TICKETS_MAX);
             file.is_unclaimed = false;
             if file.sha256 == id && file.is_complete && file != found.value {
                 writes.update(found, &file);

@@ -59,6 +59,7 @@ struct Attachments {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [tickets]);
     start(context, registry);
 }
 

@@ -1,11 +1,13 @@
-//! The files on this node's disk, in the directory `attachments`.
+//! The files on this node's disk, in the directories `attachments/CELL/SHARD`. Files whose names have
+//! no shard are directly in `attachments`.
 //!
 //! A file arrives as `BLOB.TRANSFER` and is renamed to `BLOB` once it is verified and durable. The
-//! name contains the size, so a listing of the directory is enough to enforce the quota.
+//! name contains the size, so listing the directories is enough to enforce the quota. Only one total
+//! per directory stays in memory, and every sweep corrects it.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -13,15 +15,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 use service_kit::ServiceContext;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::MIB;
-use crate::model::{content_hash, parse_blob};
+use crate::model::{Blob, content_hash, is_hex, parse_blob};
 use crate::stored::{ReadChunk, WriteChunk};
 
 /// The name of the directory.
-pub(crate) const DIRECTORY: &str = "attachments";
+const DIRECTORY: &str = "attachments";
 /// The size of the parts in which files are copied between nodes.
 pub(crate) const CHUNK_BYTES: usize = 512 * 1024;
 /// The age at which an unfinished transfer is deleted.
@@ -34,50 +35,63 @@ const RESERVED_MIB: u64 = 256;
 /// The least that a file counts against the quota. This bounds the number of files.
 const FILE_BYTES_MIN: u64 = 32 * 1024;
 
-/// The names in the directory, with the time at which each was first seen.
-#[derive(Default)]
-struct Listing {
-    names: BTreeMap<String, Instant>,
-    used_bytes: u64,
+/// Returns the blob of a finished or unfinished file.
+fn blob_of(name: &str) -> Option<Blob<'_>> {
+    parse_blob(name.split('.').next()?)
 }
 
 /// Returns what a finished or unfinished file counts against the quota.
-fn cost(name: &str) -> Option<u64> {
-    let (_, size) = parse_blob(name.split('.').next()?)?;
-    Some(size.max(FILE_BYTES_MIN))
+fn cost(name: &str) -> u64 {
+    blob_of(name).map_or(0, |blob| blob.size_bytes.max(FILE_BYTES_MIN))
 }
 
-impl Listing {
-    fn insert(&mut self, name: &str) {
-        if let Some(bytes) = cost(name)
-            && self.names.insert(name.to_owned(), Instant::now()).is_none()
-        {
-            self.used_bytes += bytes;
-        }
-    }
+fn shard_directory(cell: u32, shard: &str) -> String {
+    format!("{DIRECTORY}/{cell}/{shard}")
+}
 
-    fn remove(&mut self, name: &str) {
-        if self.names.remove(name).is_some() {
-            self.used_bytes -= cost(name).unwrap_or_default();
-        }
+/// Returns the directory of a finished or unfinished file, relative to the data directory.
+pub(crate) fn directory_of(name: &str) -> String {
+    match blob_of(name) {
+        Some(Blob { cell, shard: Some(shard), .. }) => shard_directory(cell, shard),
+        _ => DIRECTORY.to_owned(),
     }
 }
+
+/// What the finished files count against the quota, by directory.
+type Totals = BTreeMap<PathBuf, u64>;
 
 pub(crate) struct LocalFiles {
     env: Env,
-    dir: PathBuf,
-    pub(crate) quota_bytes: u64,
+    data_dir: PathBuf,
+    /// The configured quota, or 0 if it follows the disk.
+    configured_bytes: u64,
+    /// The free space beyond the reserve, when it was last checked.
+    spare_bytes: AtomicU64,
     reserved_bytes: u64,
-    listing: OnceCell<Mutex<Listing>>,
-    /// The number of files that were found damaged or missing.
+    /// Locked while a directory is counted or loses or gains a finished file.
+    totals: tokio::sync::Mutex<Totals>,
+    /// The sum of the totals.
+    finished_bytes: AtomicU64,
+    /// True once every directory has been counted.
+    is_counted: AtomicBool,
+    /// The names of the unfinished files, with the time at which each was first seen.
+    transfers: Mutex<BTreeMap<String, Instant>>,
+    /// The number of files that were found damaged.
     lost_files: AtomicU64,
     /// True from the refusal of a file for lack of disk space until there is space again.
     lacks_disk_space: AtomicBool,
 }
 
 fn size_of_blob(blob: &str) -> io::Result<u64> {
-    let (_, size) = parse_blob(blob).ok_or(io::ErrorKind::InvalidInput)?;
-    Ok(size)
+    Ok(parse_blob(blob).ok_or(io::ErrorKind::InvalidInput)?.size_bytes)
+}
+
+/// Replaces the error for a file or directory that does not exist with the default value.
+fn unless_absent<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result,
+    }
 }
 
 fn options(create: CreateMode) -> OpenFileOptions {
@@ -91,19 +105,43 @@ impl LocalFiles {
         let segments_mib = RESERVED_SEGMENTS * u64::from(config.limits.log_segment_mib);
         Self {
             env: context.env.clone(),
-            dir: context.data_dir.join(DIRECTORY),
-            quota_bytes: u64::from(config.attachments.local_quota_mib) * MIB,
+            data_dir: context.data_dir.clone(),
+            configured_bytes: u64::from(config.attachments.local_quota_mib) * MIB,
+            spare_bytes: AtomicU64::new(u64::MAX),
             reserved_bytes: (segments_mib + RESERVED_MIB) * MIB,
-            listing: OnceCell::new(),
+            totals: tokio::sync::Mutex::default(),
+            finished_bytes: AtomicU64::new(0),
+            is_counted: AtomicBool::new(false),
+            transfers: Mutex::default(),
             lost_files: AtomicU64::new(0),
             lacks_disk_space: AtomicBool::new(false),
         }
     }
 
-    /// Returns what the files count against the quota, or 0 before the directory was first listed.
+    /// Returns what the files count against the quota. It is too low until [`Self::count`] returns.
     pub(crate) fn used_bytes(&self) -> u64 {
-        let listing = self.listing.get();
-        listing.map_or(0, |listing| listing.lock().used_bytes)
+        let unfinished_bytes: u64 = self.transfers.lock().keys().map(|name| cost(name)).sum();
+        self.finished_bytes.load(Ordering::Relaxed) + unfinished_bytes
+    }
+
+    /// Returns true if the node is known to have no files.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.is_counted.load(Ordering::Relaxed) && self.used_bytes() == 0
+    }
+
+    /// Returns the quota while the files take `used_bytes`. Unless one is configured, a fifth of the
+    /// space that the files could take is left for the growth of the records and the archive.
+    pub(crate) fn quota_bytes(&self, used_bytes: u64) -> u64 {
+        match self.configured_bytes {
+            0 => used_bytes.saturating_add(self.spare_bytes.load(Ordering::Relaxed)) / 5 * 4,
+            configured_bytes => configured_bytes,
+        }
+    }
+
+    /// Returns true if the files take three quarters of their quota, which may grow with the disk.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        let used_bytes = self.used_bytes();
+        used_bytes > self.quota_bytes(used_bytes) / 4 * 3
     }
 
     pub(crate) fn lost_files(&self) -> u64 {
@@ -116,36 +154,110 @@ impl LocalFiles {
 
     /// Returns true if a file fits on the disk and leaves the reserve free.
     pub(crate) async fn check_disk_space(&self, size: u64) -> io::Result<bool> {
-        let fits = self.env.disk.free_space(&self.dir).await? >= self.reserved_bytes + size;
+        let fits = self.measure_disk().await? >= self.reserved_bytes + size;
         self.lacks_disk_space.store(!fits, Ordering::Relaxed);
         Ok(fits)
     }
 
-    async fn listing(&self) -> io::Result<&Mutex<Listing>> {
-        let load = || async {
-            let mut listing = Listing::default();
-            match self.env.disk.list(&self.dir).await {
-                Ok(names) => names.iter().for_each(|name| listing.insert(name)),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-            Ok(Mutex::new(listing))
-        };
-        self.listing.get_or_try_init(load).await
+    /// Returns the free space in bytes, and adapts the quota to it.
+    async fn measure_disk(&self) -> io::Result<u64> {
+        let free_bytes = self.env.disk.free_space(&self.data_dir.join(DIRECTORY)).await?;
+        self.spare_bytes.store(free_bytes.saturating_sub(self.reserved_bytes), Ordering::Relaxed);
+        Ok(free_bytes)
     }
 
-    /// Returns the names of the finished files.
-    pub(crate) async fn blobs(&self) -> io::Result<Vec<String>> {
-        let listing = self.listing().await?.lock();
-        let finished = listing.names.keys().filter(|name| !name.contains('.'));
-        Ok(finished.cloned().collect())
+    fn dir_of(&self, name: &str) -> PathBuf {
+        self.data_dir.join(directory_of(name))
+    }
+
+    fn change_total(&self, totals: &mut Totals, dir: &Path, change: impl FnOnce(u64) -> u64) {
+        let total = totals.entry(dir.to_owned()).or_default();
+        let others = self.finished_bytes.load(Ordering::Relaxed) - *total;
+        *total = change(*total);
+        self.finished_bytes.store(others + *total, Ordering::Relaxed);
+    }
+
+    /// Counts all files, unless that has been done. Uploads do not wait for it.
+    pub(crate) async fn count(&self) -> io::Result<()> {
+        if self.is_counted.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.unsharded_blobs().await?;
+        for cell in self.cells().await? {
+            for shard in self.shards(cell).await? {
+                self.blobs(cell, &shard).await?;
+            }
+        }
+        if self.used_bytes() > 0 {
+            self.measure_disk().await?;
+        }
+        self.is_counted.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns the cells that have a directory.
+    pub(crate) async fn cells(&self) -> io::Result<Vec<u32>> {
+        let names = unless_absent(self.env.disk.list_dirs(&self.data_dir.join(DIRECTORY)).await)?;
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+
+    /// Returns a cell's shards that have or had a directory, in order.
+    pub(crate) async fn shards(&self, cell: u32) -> io::Result<Vec<String>> {
+        let dir = self.data_dir.join(DIRECTORY).join(cell.to_string());
+        let mut names = unless_absent(self.env.disk.list_dirs(&dir).await)?;
+        // The sweep takes each name for the bound of a range of IDs.
+        names.retain(|name| name.len() == 2 && is_hex(name));
+        // The total of a directory that has vanished must be corrected too.
+        let totals = self.totals.lock().await;
+        let counted = totals.keys().filter(|counted| counted.parent() == Some(dir.as_path()));
+        names.extend(counted.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));
+        names.sort();
+        names.dedup();
+        Ok(names)
+    }
+
+    /// Returns the names of the finished files of a shard.
+    pub(crate) async fn blobs(&self, cell: u32, shard: &str) -> io::Result<Vec<String>> {
+        self.count_directory(&shard_directory(cell, shard)).await
+    }
+
+    /// Returns the names of the finished files that have no shard.
+    pub(crate) async fn unsharded_blobs(&self) -> io::Result<Vec<String>> {
+        self.count_directory(DIRECTORY).await
+    }
+
+    /// Counts the files that belong in a directory, and returns the names of the finished ones.
+    async fn count_directory(&self, directory: &str) -> io::Result<Vec<String>> {
+        let dir = self.data_dir.join(directory);
+        let mut totals = self.totals.lock().await;
+        let mut names = unless_absent(self.env.disk.list(&dir).await)?;
+        let expected = directory.to_owned();
+        let sort_out = move || {
+            names.retain(|name| cost(name) > 0 && directory_of(name) == expected);
+            let unfinished = Vec::from_iter(names.extract_if(.., |name| name.contains('.')));
+            let bytes: u64 = names.iter().map(|name| cost(name)).sum();
+            (names, unfinished, bytes)
+        };
+        let (finished, unfinished, bytes) = self.env.compute.run(sort_out).await;
+        self.change_total(&mut totals, &dir, |_| bytes);
+        for name in unfinished {
+            self.transfers.lock().entry(name).or_insert_with(Instant::now);
+        }
+        Ok(finished)
     }
 
     /// Returns the names that are not those of finished files.
-    pub(crate) async fn missing(&self, mut blobs: Vec<String>) -> io::Result<Vec<String>> {
-        let listing = self.listing().await?.lock();
-        blobs.retain(|blob| !listing.names.contains_key(blob));
-        Ok(blobs)
+    pub(crate) async fn missing(&self, blobs: Vec<String>) -> io::Result<Vec<String>> {
+        let mut by_dir = BTreeMap::<PathBuf, Vec<String>>::new();
+        for blob in blobs {
+            by_dir.entry(self.dir_of(&blob)).or_default().push(blob);
+        }
+        let mut missing = Vec::new();
+        for (dir, blobs) in by_dir {
+            let names = unless_absent(self.env.disk.list(&dir).await)?;
+            missing.extend(blobs.into_iter().filter(|blob| names.binary_search(blob).is_err()));
+        }
+        Ok(missing)
     }
 
     /// Stores a part of a file. The parts must arrive in order.
@@ -161,7 +273,8 @@ impl LocalFiles {
 
     async fn write_part(&self, name: &str, size: u64, chunk: WriteChunk) -> io::Result<()> {
         let disk = &self.env.disk;
-        let path = self.dir.join(name);
+        let dir = self.dir_of(name);
+        let path = dir.join(name);
         let end = chunk.offset.saturating_add(chunk.data.len() as u64);
         if end > size {
             return Err(io::ErrorKind::InvalidInput.into());
@@ -181,49 +294,48 @@ impl LocalFiles {
             return Err(io::ErrorKind::InvalidData.into());
         }
         file.sync().await?;
-        disk.rename(&path, &self.dir.join(&chunk.blob)).await?;
-        {
-            let mut listing = self.listing().await?.lock();
-            listing.remove(name);
-            listing.insert(&chunk.blob);
+        let finished = dir.join(&chunk.blob);
+        let mut totals = self.totals.lock().await;
+        let is_new = disk.open(&finished, options(CreateMode::Never)).await.is_err();
+        disk.rename(&path, &finished).await?;
+        if is_new {
+            self.change_total(&mut totals, &dir, |total| total + cost(name));
         }
-        disk.sync_dir(&self.dir).await
+        self.transfers.lock().remove(name);
+        drop(totals);
+        disk.sync_dir(&dir).await
     }
 
     /// Counts a new file against the quota, if it fits and leaves the reserve free.
     async fn admit(&self, name: &str, size: u64, is_anonymous: bool) -> io::Result<()> {
         let full = |why: &str| Err(io::Error::new(io::ErrorKind::StorageFull, why));
-        self.env.disk.create_dir_all(&self.dir).await?;
+        self.env.disk.create_dir_all(&self.dir_of(name)).await?;
         if !self.check_disk_space(size).await? {
             return full("the remaining disk space is reserved for the log");
         }
-        let mut listing = self.listing().await?.lock();
-        if listing.used_bytes + size > self.quota_bytes {
-            return full("the files have reached attachments.local_quota_mib");
+        let _totals = self.totals.lock().await;
+        let used_bytes = self.used_bytes();
+        let quota_bytes = self.quota_bytes(used_bytes);
+        if used_bytes + size > quota_bytes {
+            return full("the files have reached their quota");
         }
-        if is_anonymous && listing.used_bytes + size > self.quota_bytes / 4 * 3 {
-            return full(
-                "the last quarter of attachments.local_quota_mib is not for anonymous visitors",
-            );
+        if is_anonymous && used_bytes + size > quota_bytes / 4 * 3 {
+            return full("the last quarter of the quota for files is not for anonymous visitors");
         }
-        listing.insert(name);
+        self.transfers.lock().insert(name.to_owned(), Instant::now());
         Ok(())
     }
 
     /// Returns a whole file. A damaged file is deleted, so that another holder replaces it.
     pub(crate) async fn read(&self, blob: &str, sha256: &str) -> io::Result<Bytes> {
         let size = size_of_blob(blob)? as usize;
-        let read = self.env.disk.read(&self.dir.join(blob), size).await;
-        let error = match read {
-            Ok(content) if content_hash(&self.env, &content).await == sha256 => return Ok(content),
-            Ok(_) => io::Error::new(io::ErrorKind::InvalidData, "the file is damaged"),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => error,
-            Err(error) => return Err(error),
-        };
-        let was_listed = self.listing().await?.lock().names.contains_key(blob);
+        let content = self.env.disk.read(&self.dir_of(blob).join(blob), size).await?;
+        if content_hash(&self.env, &content).await == sha256 {
+            return Ok(content);
+        }
         self.remove_name(blob).await?;
-        (self.lost_files).fetch_add(was_listed.into(), Ordering::Relaxed);
-        Err(error)
+        self.lost_files.fetch_add(1, Ordering::Relaxed);
+        Err(io::Error::new(io::ErrorKind::InvalidData, "the file is damaged"))
     }
 
     /// Returns a part of a file. A request for the first part verifies the whole file.
@@ -235,7 +347,7 @@ impl LocalFiles {
             let content = self.read(&chunk.blob, &chunk.sha256).await?;
             return Ok(content.slice(..content.len().min(CHUNK_BYTES)));
         }
-        let path = self.dir.join(&chunk.blob);
+        let path = self.dir_of(&chunk.blob).join(&chunk.blob);
         let file = self.env.disk.open(&path, options(CreateMode::Never));
         file.await?.read_at(chunk.offset, CHUNK_BYTES).await
     }
@@ -247,23 +359,73 @@ impl LocalFiles {
     }
 
     async fn remove_name(&self, name: &str) -> io::Result<()> {
-        let listing = self.listing().await?;
-        match self.env.disk.remove(&self.dir.join(name)).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => listing.lock().remove(name),
+        let dir = self.dir_of(name);
+        let mut totals = self.totals.lock().await;
+        let existed = unless_absent(self.env.disk.remove(&dir.join(name)).await.map(|()| true))?;
+        if name.contains('.') {
+            self.transfers.lock().remove(name);
+        } else if existed {
+            self.change_total(&mut totals, &dir, |total| total.saturating_sub(cost(name)));
         }
         Ok(())
     }
 
     /// Deletes the remains of transfers that did not finish.
     pub(crate) async fn remove_unfinished(&self) -> io::Result<()> {
-        let stale: Vec<String> = (self.listing().await?.lock().names.iter())
-            .filter(|(name, since)| name.contains('.') && since.elapsed() >= TRANSFER_AGE_MAX)
+        let stale: Vec<String> = (self.transfers.lock().iter())
+            .filter(|(_, since)| since.elapsed() >= TRANSFER_AGE_MAX)
             .map(|(name, _)| name.clone())
             .collect();
         for name in stale {
             self.remove_name(&name).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn quota_follows_the_disk() {
+        let env = platform::memory::env(1);
+        let (context, _) = service_kit::testing::context(env, config::Config::default());
+        let local = LocalFiles::new(&context);
+        local.admit("none", 1, false).await.unwrap();
+        // The disk has 1,024 GiB, of which 4.25 GiB are reserved.
+        assert_eq!(local.quota_bytes(0) >> 30, 815);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_file_counts_once_also_after_a_restart() {
+        let env = platform::memory::env(1);
+        let (context, _) = service_kit::testing::context(env.clone(), config::Config::default());
+        let local = LocalFiles::new(&context);
+        let data = Bytes::from("a");
+        let sha256 = content_hash(&env, &data).await;
+        // The last name has no shard, and the one before it never gets its second byte.
+        for blob in ["1-ab-0-0-1", "1-ab-0-0-1", "2-cd-0-0-1", "1-ab-0-1-2", "1-0-0-1"] {
+            let chunk = WriteChunk {
+                blob: blob.to_owned(),
+                data: data.clone(),
+                sha256: sha256.clone(),
+                ..WriteChunk::default()
+            };
+            local.write(chunk).await.unwrap();
+        }
+        assert_eq!(local.used_bytes(), 4 * FILE_BYTES_MIN);
+
+        let restarted = LocalFiles::new(&context);
+        assert!(!restarted.is_empty());
+        restarted.count().await.unwrap();
+        assert_eq!(restarted.used_bytes(), 4 * FILE_BYTES_MIN);
+        assert_eq!(restarted.quota_bytes(0) >> 30, 815);
+        assert_eq!(restarted.unsharded_blobs().await.unwrap(), ["1-0-0-1"]);
+        tokio::time::sleep(TRANSFER_AGE_MAX).await;
+        restarted.remove_unfinished().await.unwrap();
+        restarted.remove("2-cd-0-0-1").await.unwrap();
+        restarted.remove("2-cd-0-0-1").await.unwrap();
+        assert_eq!(restarted.used_bytes(), 2 * FILE_BYTES_MIN);
     }
 }

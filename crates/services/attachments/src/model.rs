@@ -4,7 +4,9 @@ use bytes::Bytes;
 use platform::Env;
 use proto_api::v1::Attachment;
 use ring::digest;
-use service_kit::{Address, DAY_MS, Entity as _, MINUTE_MS, RetryPolicy, Stored, Transaction, hex};
+use service_kit::{
+    Address, DAY_MS, DataClass, Entity as _, MINUTE_MS, RetryPolicy, Stored, Transaction, hex,
+};
 
 use crate::SIZE_BYTES_MAX;
 use crate::stored::{Claim, File, Removal};
@@ -24,7 +26,8 @@ service_kit::entity!(|file| File {
         let key = || format!("{UNCLAIMED}{}", file.account);
         Vec::from_iter(file.is_unclaimed.then(key))
     },
-    due_at_ms: file.expires_wall_ms,
+    due_at_ms: if file.is_retained() { 0 } else { file.expires_wall_ms },
+    expires_at_ms: if file.is_retained() { file.expires_wall_ms } else { 0 },
 });
 
 service_kit::entity!(|removal| Removal {
@@ -40,10 +43,15 @@ service_kit::entity!(|claim| Claim {
     reserved: true,
     id: claim.conversation_id.clone(),
     due_at_ms: claim.due_wall_ms,
-    expires_at_ms: claim.due_wall_ms + DAY_MS,
+    expires_at_ms: claim.due_wall_ms + 7 * DAY_MS,
 });
 
 impl File {
+    /// Returns true if the retention period of files applies, and not a fixed time.
+    pub(crate) fn is_retained(&self) -> bool {
+        DataClass::Files.owns(self.expires_wall_ms)
+    }
+
     pub(crate) fn to_attachment(&self) -> Attachment {
         Attachment {
             id: self.sha256.clone(),
@@ -77,7 +85,7 @@ pub(crate) fn file_id(owner: &str, sha256: &str) -> String {
 }
 
 pub(crate) fn is_content_hash(id: &str) -> bool {
-    id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit())
+    id.len() == 64 && is_hex(id)
 }
 
 pub(crate) fn owner_hash(owner: &Address) -> String {
@@ -85,22 +93,41 @@ pub(crate) fn owner_hash(owner: &Address) -> String {
     sha256(format!("{}:{account}{customer}", account.len()).as_bytes())
 }
 
-/// Returns a new name for a file's bytes: `CELL-HASH-NONCE-SIZE`.
+/// Returns a new name for a file's bytes: `CELL-SHARD-HASH-NONCE-SIZE`.
+///
+/// The shard is the first two digits of the record's ID, so a range of shards is a range of IDs. The
+/// IDs of images sort last, and belong to the last shard.
 pub(crate) fn new_blob(cell: u32, file: &File, nonce: u64) -> String {
-    let hash = sha256(file.id().as_bytes());
-    format!("{cell}-{hash:.32}-{nonce:016x}-{}", file.size_bytes)
+    let id = file.id();
+    let shard = id.get(..2).filter(|start| is_hex(start)).unwrap_or("ff");
+    let hash = sha256(id.as_bytes());
+    format!("{cell}-{shard}-{hash:.32}-{nonce:016x}-{}", file.size_bytes)
 }
 
-/// Returns the cell and the size in a name from [`new_blob`], or `None` for any other name.
-pub(crate) fn parse_blob(blob: &str) -> Option<(u32, u64)> {
-    let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
-    match *blob.split('-').collect::<Vec<_>>() {
-        [cell, hash, nonce, size] if is_hex(hash) && is_hex(nonce) => {
-            let size = size.parse().ok().filter(|size| *size <= SIZE_BYTES_MAX)?;
-            Some((cell.parse().ok()?, size))
+/// The parts of a name from [`new_blob`].
+pub(crate) struct Blob<'a> {
+    pub(crate) cell: u32,
+    /// `None` in the names from releases that kept all files in one directory.
+    pub(crate) shard: Option<&'a str>,
+    pub(crate) size_bytes: u64,
+}
+
+/// Parses a name from [`new_blob`]. Returns `None` for any other name.
+pub(crate) fn parse_blob(blob: &str) -> Option<Blob<'_>> {
+    let (cell, shard, hash, nonce, size) = match *blob.split('-').collect::<Vec<_>>() {
+        [cell, shard, hash, nonce, size] if shard.len() == 2 && is_hex(shard) => {
+            (cell, Some(shard), hash, nonce, size)
         }
-        _ => None,
-    }
+        [cell, hash, nonce, size] => (cell, None, hash, nonce, size),
+        _ => return None,
+    };
+    let size_bytes = size.parse().ok().filter(|size| *size <= SIZE_BYTES_MAX)?;
+    let cell = cell.parse().ok()?;
+    (is_hex(hash) && is_hex(nonce)).then_some(Blob { cell, shard, size_bytes })
+}
+
+pub(crate) fn is_hex(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn sha256(bytes: &[u8]) -> String {

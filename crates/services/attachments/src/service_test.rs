@@ -20,8 +20,8 @@ use requests::methods::Handlers;
 use service_kit::testing::{self, MemoryStore};
 use service_kit::{
     Address, CONTROL_GROUP, ClusterNode, ClusterView, DAY_MS, DataSubject, Dispatcher, Event,
-    Files, KeptFiles, OutboundPause, PeerHandler, Peers, PersonalData, Registry, Runner,
-    Transaction, principal,
+    Files, KeptFiles, NewTicket, OutboundPause, PeerHandler, Peers, PersonalData, Registry,
+    Retention, Runner, TicketSummary, Tickets, Transaction, principal,
 };
 use tokio::time::sleep;
 use tower::ServiceExt as _;
@@ -29,7 +29,7 @@ use types::ids::{AccountId, SiteId};
 use types::routing_config::{Residency, RoutingConfig};
 
 use crate::files::UNCLAIMED_MS;
-use crate::stored::{File, Removal};
+use crate::stored::{File, Removal, WriteChunk};
 use crate::{Attachments, handlers, model, routes, settings, v1};
 
 const SITES: [&str; 3] = ["fra", "iad", "sha"];
@@ -131,6 +131,18 @@ fn picture() -> Bytes {
     [&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 600_000]].concat().into()
 }
 
+/// Returns the paths of all files below a node's directory `attachments`.
+async fn paths(node: &Attachments) -> Vec<std::path::PathBuf> {
+    let disk = &node.context.env.disk;
+    let mut dirs = vec![node.context.data_dir.join("attachments")];
+    let mut paths = Vec::new();
+    while let Some(dir) = dirs.pop() {
+        paths.extend(disk.list(&dir).await.unwrap().iter().map(|name| dir.join(name)));
+        dirs.extend(disk.list_dirs(&dir).await.unwrap().iter().map(|name| dir.join(name)));
+    }
+    paths
+}
+
 impl Cluster {
     fn start() -> Self {
         Self::with(config::Config::default())
@@ -180,6 +192,12 @@ impl Cluster {
         }
     }
 
+    /// Sets the retention periods of files and tickets.
+    async fn retain(&self, file_days: u32, ticket_days: u32) {
+        let periods = Retention { file_days, ticket_days, ..Retention::default() };
+        testing::set_retention(&self.nodes[0].context.store, &periods).await;
+    }
+
     /// Restricts the account to these sites.
     fn restrict(&self, sites: &[&str]) {
         let mut config = self.world.config.lock();
@@ -208,9 +226,7 @@ impl Cluster {
     async fn copies(&self) -> Vec<usize> {
         let mut copies = Vec::new();
         for node in &self.nodes {
-            let dir = node.context.data_dir.join("attachments");
-            let names = node.context.env.disk.list(&dir).await;
-            copies.push(names.unwrap_or_default().len());
+            copies.push(paths(node).await.len());
         }
         copies
     }
@@ -320,7 +336,6 @@ async fn settings_limit_the_types_and_never_allow_html() {
         settings: Some(v1::AttachmentSettings {
             size_bytes_max: 1 << 20,
             allowed_types: vec![media_type.to_owned()],
-            retention_days: 1,
         }),
         revision: 0,
     };
@@ -349,9 +364,10 @@ async fn upload_needs_two_sites_of_the_residency_and_other_sites_only_relay() {
 #[tokio::test(start_paused = true)]
 async fn full_nodes_refuse_uploads() {
     let mut config = config::Config::default();
-    config.attachments.local_quota_mib = 0;
+    config.attachments.local_quota_mib = 1;
     let cluster = Cluster::with(config);
-    assert!(cluster.put(0).await.unwrap_err().retry_after_ms > 0);
+    let refused = cluster.nodes[0].put(&owner("ann"), "", vec![b'a'; 1_100_000].into()).await;
+    assert!(refused.unwrap_err().retry_after_ms > 0);
     assert_eq!(cluster.copies().await, [0, 0, 0]);
 }
 
@@ -363,8 +379,7 @@ async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
     let [fra, iad, _] = &cluster.nodes[..] else {
         panic!("expected three nodes");
     };
-    let blob = fra.local.blobs().await.unwrap().remove(0);
-    let path = fra.context.data_dir.join("attachments").join(blob);
+    let path = paths(fra).await.remove(0);
     let options = platform::OpenFileOptions {
         create: platform::CreateMode::Never,
         queue: platform::DiskQueue::Bulk,
@@ -380,6 +395,59 @@ async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
     cluster.world.nodes.lock().retain(|node| node.name != "iad");
     fra.sweep().await.unwrap();
     assert_eq!(cluster.copies().await[2], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sweep_in_several_batches_deletes_exactly_the_files_without_a_record() {
+    let cluster = Cluster::start();
+    cluster.set_members(&["fra"]);
+    let fra = &cluster.nodes[0];
+    for customer in 0..12 {
+        fra.put(&owner(&customer.to_string()), "", "text".into()).await.unwrap();
+    }
+    fra.put_image("a.png", picture()).await.unwrap();
+    let data = Bytes::from("a");
+    let sha256 = model::content_hash(&fra.context.env, &data).await;
+    let write = async |blob: &str| {
+        let chunk = WriteChunk {
+            blob: blob.to_owned(),
+            data: data.clone(),
+            sha256: sha256.clone(),
+            ..WriteChunk::default()
+        };
+        fra.local.write(chunk).await.unwrap();
+    };
+    // This file has no shard, and its record is in the last batch.
+    let mut writes = Transaction::default();
+    writes.put(&File {
+        owner: "ff".to_owned(),
+        blob: "1-0-0-1".to_owned(),
+        expires_wall_ms: fra.context.now_ms() + UNCLAIMED_MS,
+        ..File::default()
+    });
+    fra.context.store.commit(1, writes).await.unwrap();
+    write("1-0-0-1").await;
+    // This is no shard, and it sorts between the last shard and the IDs of images.
+    fra.context.env.disk.create_dir_all("/fra/attachments/1/hh".as_ref()).await.unwrap();
+    let kept = paths(fra).await;
+    for blob in ["1-0-1-1", "1-00-0-0-1", "1-80-0-0-1", "1-ff-0-0-1"] {
+        write(blob).await;
+    }
+    fra.sweep().await.unwrap();
+    assert_eq!((kept.len(), paths(fra).await), (14, kept));
+}
+
+#[tokio::test(start_paused = true)]
+async fn routine_sweep_replaces_a_copy_that_vanished() {
+    let cluster = Cluster::start();
+    cluster.restrict(&["fra", "iad"]);
+    cluster.put(0).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let fra = &cluster.nodes[0];
+    fra.context.env.disk.remove(&paths(fra).await[0]).await.unwrap();
+    sleep(Duration::from_secs(610)).await;
+    assert_eq!(cluster.copies().await, [1, 1, 0]);
+    assert_eq!(fra.local.used_bytes(), picture().len() as u64);
 }
 
 #[tokio::test(start_paused = true)]
@@ -431,6 +499,28 @@ async fn files_without_a_conversation_are_few_and_expire_unless_one_opens() {
     cluster.clock.advance_ms(UNCLAIMED_MS);
     sleep(Duration::from_secs(5)).await;
     assert_eq!(cluster.copies().await.iter().sum::<usize>(), 2);
+    let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
+    assert_eq!(fra.export(&subject).await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_is_claimed_although_the_workers_stall_for_a_day() {
+    let cluster = Cluster::start();
+    let fra = &cluster.nodes[0];
+    cluster.upload("ann", "", b"receipt").await;
+    let cell = &cluster.memory.groups[1];
+    cell.set_quorum(false);
+    sleep(Duration::from_secs(5)).await;
+    let opened = Event {
+        kind: "conversation.opened".to_owned(),
+        subject: CONVERSATION.to_owned(),
+        data: vec![("account".to_owned(), ACCOUNT.to_owned())],
+        ..Event::default()
+    };
+    cell.append_event(opened, fra.context.now_ms());
+    cluster.clock.advance_ms(25 * service_kit::HOUR_MS);
+    cell.set_quorum(true);
+    sleep(Duration::from_secs(10)).await;
     let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
     assert_eq!(fra.export(&subject).await.unwrap().len(), 1);
 }
@@ -530,6 +620,7 @@ async fn expired_files_are_not_deleted_until_a_restored_cluster_is_resumed() {
     pause.put(&OutboundPause::default());
     store.commit(CONTROL_GROUP, pause).await.unwrap();
     cluster.put(0).await.unwrap();
+    cluster.retain(365, 0).await;
     cluster.clock.advance_ms(3_650 * DAY_MS);
     sleep(Duration::from_secs(5)).await;
     fra.sweep().await.unwrap();
@@ -549,6 +640,7 @@ async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
     let refused = first.put_image("a.svg", "<svg/>".into()).await;
     assert_eq!(refused.unwrap_err().reason(), ErrorReason::NotAllowed);
     let image = first.put_image("a.png", picture()).await.unwrap();
+    cluster.retain(365, 0).await;
     cluster.clock.advance_ms(5_000 * DAY_MS);
     sleep(Duration::from_secs(2)).await;
     last.sweep().await.unwrap();
@@ -565,21 +657,84 @@ async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
     assert_eq!(cluster.copies().await, [0, 0, 0]);
 }
 
+/// Tickets of which only `open` exists.
+struct OneTicket;
+
+#[async_trait::async_trait]
+impl Tickets for OneTicket {
+    async fn create(&self, _: &NewTicket) -> Result<String, Refusal> {
+        Ok(String::new())
+    }
+
+    async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal> {
+        Ok((id == "open").then(TicketSummary::default))
+    }
+
+    async fn comment(&self, _: &str, _: &str, _: &str) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
 #[tokio::test(start_paused = true)]
-async fn kept_file_outlives_the_retention_until_the_latest_requested_time() {
+async fn file_stays_with_its_ticket_unless_files_have_the_shorter_period() {
+    let cases = [("open", 30, 30, true), ("open", 30, 0, false), ("deleted", 30, 30, false)];
+    for (ticket_id, file_days, ticket_days, is_kept) in cases {
+        let cluster = Cluster::start();
+        let node = &cluster.nodes[0];
+        let tickets: Arc<dyn Tickets> = Arc::new(OneTicket);
+        node.context.links.tickets.set(&tickets);
+        let id = cluster.put(0).await.unwrap().id;
+        assert!(node.keep(&owner("eve"), &id, ticket_id).await.is_err());
+        node.keep(&owner("ann"), &id, ticket_id).await.unwrap();
+        cluster.retain(file_days, ticket_days).await;
+        cluster.clock.advance_ms(40 * DAY_MS);
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(node.get(&owner("ann"), &id).await.is_ok(), is_kept);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_with_the_fixed_date_of_an_earlier_version_is_kept() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
-    let ann = owner("ann");
     let id = cluster.put(0).await.unwrap().id;
-    let until_ms = node.context.now_ms() + 1_000 * DAY_MS;
-    assert!(node.keep(&owner("eve"), &id, until_ms).await.is_err());
-    node.keep(&ann, &id, until_ms).await.unwrap();
-    node.keep(&ann, &id, 1).await.unwrap();
-    for (days, is_kept) in [(999, true), (2, false)] {
-        cluster.clock.advance_ms(days * DAY_MS);
-        sleep(Duration::from_secs(2)).await;
-        assert_eq!(node.get(&ann, &id).await.is_ok(), is_kept);
+    let (cell, file) = node.find(&node.owner(&owner("ann")).unwrap(), &id).await.unwrap();
+    let mut writes = Transaction::default();
+    writes.put(&File { expires_wall_ms: node.context.now_ms() + DAY_MS, ..file });
+    node.context.store.commit(cell, writes).await.unwrap();
+    cluster.clock.advance_ms(2 * DAY_MS);
+    sleep(Duration::from_secs(5)).await;
+    node.get(&owner("ann"), &id).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_count_against_their_owner_for_a_year_and_are_all_erased() {
+    let cluster = Cluster::start();
+    let node = &cluster.nodes[0];
+    let id = cluster.put(0).await.unwrap().id;
+    let (cell, file) = node.find(&node.owner(&owner("ann")).unwrap(), &id).await.unwrap();
+    let mut writes = Transaction::default();
+    for number in 1..500 {
+        let sha256 = format!("{number:064x}");
+        let blob = format!("1-00-0-{number:x}-1");
+        writes.put(&File { sha256, blob, holders: Vec::new(), in_bucket: true, ..file.clone() });
     }
+    node.context.store.commit(cell, writes).await.unwrap();
+    let refused = node.put(&owner("ann"), "", "text".into()).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::NotAllowed);
+    cluster.clock.advance_ms(366 * DAY_MS);
+    node.put(&owner("ann"), "", "text".into()).await.unwrap();
+    let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
+    node.erase(&subject).await.unwrap();
+    assert!(node.export(&subject).await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_does_not_take_a_missing_replica_for_a_deleted_file() {
+    let cluster = Cluster::start();
+    let node = &*cluster.nodes[0];
+    assert_eq!(service_kit::StoredFiles::read(node, 1, "a/b").await.unwrap(), None);
+    assert!(service_kit::StoredFiles::read(node, 9, "a/b").await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -667,6 +822,7 @@ async fn no_file_expires_while_the_date_is_in_doubt() {
     env.clock = Arc::new(Doubted(clock.clone()));
     let cluster = Cluster::on(env, clock, config::Config::default());
     let stored = cluster.put(0).await.unwrap();
+    cluster.retain(365, 0).await;
     cluster.clock.advance_ms(730 * DAY_MS);
     sleep(Duration::from_secs(5)).await;
     let read = cluster.nodes[0].get(&owner("ann"), &stored.id).await;

@@ -1,4 +1,4 @@
-//! The limits for files: size, types and retention.
+//! The limits for files: size and types.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,6 @@ impl service_kit::Settings for Settings {
         Self {
             size_bytes_max: 10 * MIB,
             allowed_types: types.map(|known| known.media_type.to_owned()).collect(),
-            retention_days: 365,
         }
     }
 }
@@ -72,7 +71,6 @@ async fn get(service: &Attachments) -> Result<v1::GetAttachmentSettingsResponse,
     let settings = Some(v1::AttachmentSettings {
         size_bytes_max: found.size_bytes_max,
         allowed_types: found.allowed_types,
-        retention_days: found.retention_days,
     });
     Ok(v1::GetAttachmentSettingsResponse { settings, revision })
 }
@@ -96,6 +94,5 @@ fn validate(given: &v1::AttachmentSettings) -> Result<Settings, Refusal> {
     Ok(Settings {
         size_bytes_max: given.size_bytes_max,
         allowed_types: types.into_iter().cloned().collect(),
-        retention_days: given.retention_days,
     })
 }

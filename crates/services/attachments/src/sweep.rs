@@ -3,6 +3,9 @@
 //!
 //! A node is responsible for the files that it has or should have. The leader of a cell is also
 //! responsible for the files whose holders have all left the cluster.
+//!
+//! A sweep lists a few shards, and then reads the records with the IDs of those shards. In that order,
+//! a listed file without a record is never a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,8 +29,16 @@ use crate::stored::{Blobs, File};
 
 /// How often a node looks for a change that calls for a sweep.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
-/// The time between two sweeps while nothing changes.
+/// The shortest time between two sweeps while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// The longest time between two sweeps.
+const INTERVAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
+/// How many times its own duration a sweep is followed by a pause. It reads every file's record.
+const PAUSE_FACTOR: u32 = 100;
+/// How many times as long as a batch of shards took a routine sweep pauses after it.
+const BATCH_PAUSE_FACTOR: u32 = 4;
+/// The number of names at which no further shard is added to a batch. Each takes about 130 bytes.
+const BATCH_NAMES: usize = if cfg!(test) { 2 } else { 20_000 };
 /// The delays after sweeps that left work undone.
 const RETRY: RetryPolicy = RetryPolicy::growing(1_000, INTERVAL.as_millis() as u64);
 /// The files that are copied at the same time. Each is held in memory.
@@ -64,6 +75,11 @@ struct Tally {
     cell_error: Option<String>,
 }
 
+/// Returns the time until the next sweep, after one that left no work undone.
+fn pause_after(sweep: Duration) -> Duration {
+    (sweep * PAUSE_FACTOR).clamp(INTERVAL, INTERVAL_MAX)
+}
+
 pub(crate) fn spawn(service: &Arc<Attachments>) {
     let weak = Arc::downgrade(service);
     let stop = service.context.stop.clone();
@@ -79,14 +95,19 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
                 failures = 0;
             }
             if Instant::now() >= next {
+                let started = Instant::now();
                 let is_done = service.sweep().await.unwrap_or_else(|error| {
                     tracing::warn!(%error, "cannot sweep the attachments");
                     false
                 });
                 failures = if is_done { 0 } else { failures + 1 };
-                next = Instant::now() + if is_done { INTERVAL } else { RETRY.delay(failures) };
+                let pause = match is_done {
+                    true => pause_after(started.elapsed()),
+                    false => RETRY.delay(failures),
+                };
+                next = Instant::now() + pause;
             }
-            if service.local.lacks_disk_space() {
+            if service.local.lacks_disk_space() || service.local.is_nearly_full() {
                 // A disk that does not answer keeps the problem.
                 service.local.check_disk_space(0).await.ok();
             }
@@ -102,6 +123,7 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
 impl Attachments {
     /// Sweeps once. Returns true if every file was checked and has enough copies.
     pub(crate) async fn sweep(&self) -> io::Result<bool> {
+        self.local.count().await?;
         self.local.remove_unfinished().await?;
         let circumstances = self.circumstances();
         let mut tally = self.pass(&circumstances, Pass::Count).await?;
@@ -128,40 +150,78 @@ impl Attachments {
     }
 
     async fn pass(&self, circumstances: &Circumstances, pass: Pass) -> io::Result<Tally> {
-        let running = circumstances.cells.iter();
-        let mut cells = BTreeMap::from_iter(running.map(|cell| (*cell, BTreeSet::new())));
-        for blob in self.local.blobs().await? {
-            if let Some((cell, _)) = parse_blob(&blob) {
+        let known = circumstances.cells.iter().copied().chain(self.local.cells().await?);
+        let mut cells = BTreeMap::from_iter(known.map(|cell| (cell, BTreeSet::new())));
+        for blob in self.local.unsharded_blobs().await? {
+            if let Some(cell) = parse_blob(&blob).map(|parsed| parsed.cell) {
                 cells.entry(cell).or_default().insert(blob);
             }
         }
         let mut tally = Tally::default();
-        for (cell, mut unneeded) in cells {
-            match self.pass_cell(cell, pass, &mut unneeded, &mut tally).await {
+        for (cell, unsharded) in cells {
+            self.pass_cell(cell, pass, unsharded, &mut tally).await?;
+        }
+        Ok(tally)
+    }
+
+    /// Checks the files of one cell in batches of shards. `unneeded` starts with its unsharded files.
+    async fn pass_cell(
+        &self,
+        cell: u32,
+        pass: Pass,
+        mut unneeded: BTreeSet<String>,
+        tally: &mut Tally,
+    ) -> io::Result<()> {
+        let mut shards = self.local.shards(cell).await?.into_iter().peekable();
+        let mut start = String::new();
+        loop {
+            let started = Instant::now();
+            let names_max = unneeded.len() + BATCH_NAMES;
+            while unneeded.len() < names_max
+                && let Some(shard) = shards.next()
+            {
+                unneeded.extend(self.local.blobs(cell, &shard).await?);
+            }
+            let end = shards.peek().cloned().unwrap_or_default();
+            let scan = Scan { start, end: end.clone(), ..Scan::prefix(File::KIND, Order::Id, "") };
+            match self.pass_records(cell, scan, pass, &mut unneeded, tally).await {
                 Ok(()) => {}
                 // The cell was abandoned with all of its records.
                 Err(refused) if refused.reason() == ErrorReason::ConversationLost => {}
                 Err(refused) => {
                     tally.cell_error = Some(refused.message);
-                    continue;
+                    return Ok(());
                 }
             }
-            for blob in unneeded {
-                self.local.remove(&blob).await?;
+            let is_last = end.is_empty();
+            for blob in std::mem::take(&mut unneeded) {
+                // The record of an unsharded file can be in any batch.
+                if is_last || parse_blob(&blob).is_some_and(|parsed| parsed.shard.is_some()) {
+                    self.local.remove(&blob).await?;
+                } else {
+                    unneeded.insert(blob);
+                }
             }
+            if is_last {
+                return Ok(());
+            }
+            if self.is_settled() {
+                sleep(started.elapsed() * BATCH_PAUSE_FACTOR).await;
+            }
+            start = end;
         }
-        Ok(tally)
     }
 
-    /// Checks the files of one cell, and removes from `unneeded` those that this node must keep.
-    async fn pass_cell(
+    /// Checks the records of a scan, and removes from `unneeded` the files that this node must keep.
+    async fn pass_records(
         &self,
         cell: u32,
+        scan: Scan,
         pass: Pass,
         unneeded: &mut BTreeSet<String>,
         tally: &mut Tally,
     ) -> Result<(), Refusal> {
-        let mut pages = self.context.store.pages(cell, Scan::prefix(File::KIND, Order::Id, ""));
+        let mut pages = self.context.store.pages(cell, scan);
         while let Some(files) = pages.next_page::<File>().await? {
             let repairs = self.inspect(cell, files, unneeded).await?;
             tally.repairs += repairs.len() as u64;
@@ -257,5 +317,16 @@ impl Attachments {
         let mut writes = Transaction::default();
         writes.update(found, &file).use_reserve();
         self.context.store.commit(cell, writes).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_sweeps_are_less_frequent() {
+        let pauses = [0, 60, 3_600].map(|seconds| pause_after(Duration::from_secs(seconds)));
+        assert_eq!(pauses, [INTERVAL, Duration::from_secs(6_000), INTERVAL_MAX]);
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{
-    Address, Entity, FeedEvent, Registry, Snapshot, Stored, Timer, Transaction, Worker,
-    is_transient,
+    Address, DAY_MS, DataClass, Entity, FeedEvent, Registry, Retention, Snapshot, Stored, Timer,
+    Transaction, Worker, WorkerBacklog, is_transient,
 };
 
 use crate::Attachments;
@@ -14,6 +14,8 @@ use crate::model::{self, REMOVAL_RETRY, UNCLAIMED};
 use crate::stored::peer_request::Operation;
 use crate::stored::{Claim, File, Removal};
 
+/// How much longer a file stays each time that one of its tickets is found to exist.
+const TICKET_CHECK_MS: u64 = 7 * DAY_MS;
 /// The events after which a conversation's customer has no unclaimed files.
 const CLAIMING_EVENTS: [&str; 4] = [
     "conversation.opened",
@@ -92,6 +94,49 @@ impl Timer for Claims {
 
 struct Expiry(Arc<Attachments>);
 
+impl Expiry {
+    /// Returns true if a conversation from before `wall_ms` has yet to claim its customer's files.
+    async fn is_claim_pending(&self, cell: u32, wall_ms: u64) -> Result<bool, Refusal> {
+        let is_pending = move |records: &Snapshot| {
+            let unscheduled = WorkerBacklog::of(&ClaimScheduler, cell, records)?.pending_wall_ms;
+            let scheduled = records.0.timers(Claim::KIND).next().map(|claim| claim.due_at_ms);
+            Ok(unscheduled.into_iter().chain(scheduled).any(|since_ms| since_ms <= wall_ms))
+        };
+        self.0.context.store.read_local(cell, is_pending).await
+    }
+
+    /// Returns the new expiry of a file that must stay although its time has come.
+    async fn later_expiry(&self, file: &File) -> Result<Option<u64>, Refusal> {
+        if file.is_complete && !file.is_unclaimed && !file.is_retained() {
+            // An earlier version fixed this date, which the retention period replaces.
+            return Ok(Some(DataClass::Files.expiry(file.expires_wall_ms)));
+        }
+        let is_kept = self.is_kept_by_ticket(file).await?;
+        Ok(is_kept.then(|| file.expires_wall_ms + TICKET_CHECK_MS))
+    }
+
+    /// Returns true if one of a file's tickets still exists, and files do not have the shorter
+    /// retention period.
+    async fn is_kept_by_ticket(&self, file: &File) -> Result<bool, Refusal> {
+        if file.ticket_ids.is_empty() {
+            return Ok(false);
+        }
+        let context = &self.0.context;
+        let periods = context.store.settings::<Retention>(Retention::ID).await?.value;
+        let days = |class| periods.days(class).unwrap_or(u32::MAX);
+        if days(DataClass::Files) < days(DataClass::Tickets) {
+            return Ok(false);
+        }
+        let tickets = context.links.tickets.get()?;
+        for id in &file.ticket_ids {
+            if tickets.get(id).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
 #[async_trait::async_trait]
 impl Timer for Expiry {
     fn kind(&self) -> &'static str {
@@ -107,15 +152,26 @@ impl Timer for Expiry {
         true
     }
 
+    fn cascades(&self) -> bool {
+        true
+    }
+
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<File>::decode(due)?;
+        let file = &due.value;
+        if file.is_unclaimed && self.is_claim_pending(group, file.expires_wall_ms).await? {
+            return Ok(());
+        }
         let mut writes = Transaction::default();
+        if let Some(expires_wall_ms) = self.later_expiry(file).await? {
+            writes.update(&due, &File { expires_wall_ms, ..file.clone() }).use_reserve();
+            return self.0.context.store.commit(group, writes).await.map(drop);
+        }
         model::delete(&mut writes, &due, self.0.context.now_ms());
         let committed = self.0.context.store.commit(group, writes).await?;
         if committed.is_some() && due.value.is_complete {
             let blob = due.value.blob;
-            let expired_wall_ms = due.value.expires_wall_ms;
-            tracing::info!(group, blob, expired_wall_ms, "retention deleted a file");
+            tracing::info!(group, blob, "retention deleted a file");
         }
         Ok(())
     }

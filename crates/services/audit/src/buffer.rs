@@ -1,4 +1,4 @@
-//! The file that holds a node's audit entries until their groups have committed them.
+//! The file that holds a node's audit entries until cells have committed them.
 //!
 //! The file is a sequence of frames: a length and a CRC-32C, both little-endian `u32`, and then a
 //! `StoredEntry`. Reading stops at the first invalid frame, which is what a torn write leaves behind.

@@ -1,17 +1,19 @@
-//! Converts events to stored entries of bounded size, with IDs that sort by time.
+//! Converts events to stored entries of bounded size, with IDs and index keys that sort by time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ports::AuditEvent;
 use proto_api::v1::ErrorReason;
 use requests::errors::reason_text;
-use service_kit::{DAY_MS, ServiceContext, truncate};
+use service_kit::{DataClass, ServiceContext, truncate};
 
 use crate::stored::StoredEntry;
 use crate::v1::{AuditDetail, AuditEntry};
 
 /// The outcome of an action that succeeded.
 pub(crate) const OK: &str = "OK";
+/// The outcome filter that matches every error reason.
+pub(crate) const REFUSED: &str = "REFUSED";
 /// Maximum length in bytes of each text in an entry.
 pub(crate) const TEXT_BYTES_MAX: usize = 160;
 /// Maximum number of details in an entry.
@@ -24,8 +26,51 @@ service_kit::entity!(|record| StoredEntry {
         let id = record.entry.as_ref().map(|entry| entry.id.clone());
         id.unwrap_or_default()
     },
+    index_keys: record.entry.as_ref().map(index_keys).unwrap_or_default(),
     expires_at_ms: record.expires_wall_ms,
 });
+
+/// An attribute by which entries are indexed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Index {
+    Principal,
+    Target,
+    /// The service, and the method.
+    Action,
+    /// The error reason, and [`REFUSED`]. Most entries are [`OK`], which is not indexed.
+    Outcome,
+}
+
+impl Index {
+    /// Returns what precedes the ID in the index keys of the entries with this value.
+    ///
+    /// The value is hashed, because it can be long or contain characters that a key cannot. A reader
+    /// must therefore compare the value too.
+    pub(crate) fn prefix(self, value: &str) -> String {
+        let letter = match self {
+            Self::Principal => 'p',
+            Self::Target => 't',
+            Self::Action => 'a',
+            Self::Outcome => 'o',
+        };
+        format!("{letter}{:08x}", crc32c::crc32c(value.as_bytes()))
+    }
+}
+
+fn index_keys(entry: &AuditEntry) -> Vec<String> {
+    let (service, method) = entry.action.split_once('.').unwrap_or((entry.action.as_str(), ""));
+    let mut values = vec![
+        (Index::Principal, entry.principal.as_str()),
+        (Index::Target, entry.target.as_str()),
+        (Index::Action, service),
+        (Index::Action, method),
+    ];
+    if entry.outcome != OK {
+        values.extend([(Index::Outcome, REFUSED), (Index::Outcome, entry.outcome.as_str())]);
+    }
+    values.retain(|(_, value)| !value.is_empty());
+    values.into_iter().map(|(index, value)| index.prefix(value) + &entry.id).collect()
+}
 
 /// Returns true if the action certainly had no effect.
 pub(crate) fn is_refusal(event: &AuditEvent) -> bool {
@@ -72,11 +117,10 @@ impl EntryFactory {
             details: event.details.iter().take(DETAILS_MAX).map(detail).collect(),
             node: self.context.node_name.clone(),
         };
-        let retention_days = self.context.config.borrow().audit.retention_days;
         StoredEntry {
             entry: Some(entry),
             group: event.group,
-            expires_wall_ms: wall_ms.saturating_add(u64::from(retention_days) * DAY_MS),
+            expires_wall_ms: DataClass::Audit.expiry(wall_ms),
         }
     }
 }

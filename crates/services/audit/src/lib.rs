@@ -1,11 +1,12 @@
 //! The audit log: who did what, to which object, and with what outcome.
 //!
-//! Entries are records in the control group or in the cell of the conversation that they concern.
-//! They get there in one of two ways, both offered by [`ports::AuditLog`]:
+//! Entries are records in the cell that they concern, or else in any cell. They get there in one of
+//! two ways, both offered by [`ports::AuditLog`]:
 //!
-//! - An action that writes to a Raft log carries its entry in the same log entry.
-//! - Any other action is appended to a file on the node (`buffer`), which `log` flushes once the
-//!   group has a quorum. `admission` keeps floods out of the file.
+//! - An action that writes to a Raft log carries its entry in the same log entry. If that log is the
+//!   control group's, `placement` later moves the entry to a cell.
+//! - Any other action is appended to a file on the node (`buffer`), which `log` flushes once a cell
+//!   accepts it. `admission` keeps floods out of the file.
 //!
 //! `list` serves `AuditService`. The edge decides which calls are recorded, and with which details.
 
@@ -16,6 +17,7 @@ mod list;
 mod log;
 #[cfg(test)]
 mod log_test;
+mod placement;
 
 use std::io;
 use std::sync::Arc;

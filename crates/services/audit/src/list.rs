@@ -1,22 +1,23 @@
 //! Serves `ListAuditEntries` by scanning every group and merging the results.
 //!
-//! IDs sort by time in all groups, so one ID is the position in all of them. A call scans a bounded
-//! number of entries, so a page with a selective filter can be empty although more pages follow.
+//! IDs sort by time in all groups, so one ID is the position in all of them. A call reads a bounded
+//! number of entries from the index of one filter. With several filters, a page can therefore be
+//! empty although more pages follow.
 
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::field_invalid;
 use requests::limits::PageLimits;
-use service_kit::{Entity as _, Scan, Store, ask_groups, invalid_page_token, merge_runs};
+use service_kit::{Entity as _, Order, Scan, Store, ask_groups, invalid_page_token, merge_runs};
 
-use crate::entry::{OK, id_prefix};
+use crate::entry::{Index, OK, REFUSED, id_prefix};
 use crate::stored::StoredEntry;
 use crate::v1::{AuditEntry, ListAuditEntriesRequest, ListAuditEntriesResponse};
 
 const PAGE: PageLimits = PageLimits { default: 100, max: 1_000 };
 /// The size at which a page ends early.
 const PAGE_BYTES_MAX: usize = 1 << 20;
-/// The outcome filter that matches every error reason.
-const REFUSED: &str = "REFUSED";
+/// Maximum number of reads from one group in a call. Only further filters need more than one.
+const READS_MAX: usize = 8;
 const ID_BYTES: usize = 32;
 
 service_kit::declare_handlers!(|store: &Store, request, call| {
@@ -28,17 +29,17 @@ pub(crate) async fn list(
     request: &ListAuditEntriesRequest,
 ) -> Result<ListAuditEntriesResponse, Refusal> {
     check(request)?;
-    let scan = scan(request);
+    let size = PAGE.size(request.page_size);
+    let scan = Scan { limit: size as u32, ..scan(request) };
     let position = |stored: &StoredEntry| stored.id();
     let select = |stored: StoredEntry| stored.entry.filter(|entry| is_match(request, entry));
-    let read = |group| store.scan_run(group, scan.clone(), 1, position, select);
+    let read = |group| store.scan_run(group, scan.clone(), READS_MAX, position, select);
     let answers = ask_groups(&store.groups(), read).await;
     if answers.found.is_empty() {
         answers.require_all()?;
     }
-    // An action that involves several cells has the same entry in each of them, which is merged.
-    let (mut entries, mut next_page_token) =
-        merge_runs(answers.found, PAGE.size(request.page_size));
+    // An entry is in several groups if its action involved them, or while it moves. It is listed once.
+    let (mut entries, mut next_page_token) = merge_runs(answers.found, size);
     let mut bytes = 0;
     let last = entries.iter().position(|entry| {
         bytes += prost::Message::encoded_len(entry);
@@ -78,13 +79,32 @@ fn scan(request: &ListAuditEntriesRequest) -> Scan {
     if !request.page_token.is_empty() {
         end = end.min(request.page_token.clone());
     }
+    let (order, prefix) = match index_prefix(request) {
+        Some(prefix) => (Order::IndexKey, prefix),
+        None => (Order::Id, String::new()),
+    };
     Scan {
         kind: StoredEntry::KIND.to_owned(),
-        start: id_prefix(request.from_ms),
-        end,
+        order,
+        start: format!("{prefix}{}", id_prefix(request.from_ms)),
+        end: format!("{prefix}{end}"),
         reverse: true,
         ..Scan::default()
     }
+}
+
+/// Returns the prefix of the index keys for the filter that normally matches the fewest entries.
+fn index_prefix(request: &ListAuditEntriesRequest) -> Option<String> {
+    let refusal = if request.outcome == OK { "" } else { request.outcome.as_str() };
+    let action = request.action.as_str();
+    let filters = [
+        (Index::Target, request.target.as_str()),
+        (Index::Principal, request.principal.as_str()),
+        (Index::Outcome, refusal),
+        (Index::Action, action.split_once('.').map_or(action, |(_, method)| method)),
+    ];
+    let (index, value) = filters.into_iter().find(|(_, value)| !value.is_empty())?;
+    Some(index.prefix(value))
 }
 
 fn is_match(request: &ListAuditEntriesRequest, entry: &AuditEntry) -> bool {

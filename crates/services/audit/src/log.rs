@@ -1,8 +1,8 @@
 //! A node's audit log: queues entries, writes them to the buffer file, and commits them.
 //!
-//! An entry stays queued, and in the file, until its group has committed it. Nothing is ever evicted:
-//! a full queue drops the new entry. Refusals may use only a part of the queue and of the record
-//! store, so they never take the place of other entries.
+//! An entry stays queued, and in the file, until a cell has committed it. Nothing is ever evicted:
+//! a full queue drops the new entry. Refusals may use only a part of the queue, so they never take
+//! the place of other entries.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use ports::{AuditEvent, AuditLog, ProblemSource, Quota};
 use proto_api::v1::ErrorReason;
-use service_kit::{CONTROL_GROUP, ServiceContext, Store, Transaction};
+use service_kit::{ServiceContext, Store, Transaction};
 use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, register};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -21,25 +21,22 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::admission::{Admission, Verdict};
 use crate::buffer::{self, BufferFile, PENDING_BYTES_MAX};
 use crate::entry::{EntryFactory, is_refusal};
+use crate::placement::{self, BATCH_MAX};
 use crate::stored::StoredEntry;
 
 /// How long entries are collected before a commit, and the delay after a failed commit.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a group without a leader may delay the entries of other groups.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a stalled disk may delay the caller. The entry stays queued.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the number of suppressed refusals is recorded.
 pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(600);
-/// Maximum number of entries in one transaction. An entry has at most 5 KiB.
-const BATCH_MAX: usize = 200;
 /// The action of the entry that counts suppressed refusals.
 pub(crate) const SUMMARY_ACTION: &str = "AuditService.SuppressRefusals";
 
 const DROPPED: MetricDesc = MetricDesc {
     name: "antiphon_audit_entries_dropped_total",
     kind: MetricKind::Counter,
-    help: "Audit entries that were not recorded, by reason: refusal_rate, refusal_quota or buffer_full.",
+    help: "Audit entries that were not recorded, by reason: refusal_rate or buffer_full.",
     labels: &["reason"],
 };
 
@@ -89,7 +86,7 @@ pub(crate) struct Log {
 #[async_trait::async_trait]
 impl AuditLog for Log {
     async fn record(&self, event: AuditEvent) {
-        let Some(sequence) = self.admit(event) else {
+        let Some(sequence) = self.admit(&event) else {
             return;
         };
         let mut written = self.written.subscribe();
@@ -111,7 +108,7 @@ impl ProblemSource for Log {
             scope: String::new(),
             used: self.pending.lock().bytes,
             limit: PENDING_BYTES_MAX,
-            advice: "at 100%, audit entries are dropped; restore the quorum or raise the record quota",
+            advice: "at 100%, audit entries are dropped; restore the cells' quorum or free their disks",
         }]
     }
 }
@@ -128,7 +125,7 @@ impl Log {
             pending.push(entry);
         }
         let dropped = DROPPED.counter_vec();
-        for reason in ["refusal_rate", "refusal_quota", "buffer_full"] {
+        for reason in ["refusal_rate", "buffer_full"] {
             dropped.with_label_values(&[reason]).reset();
         }
         register(metrics, &dropped);
@@ -153,6 +150,7 @@ impl Log {
                 () = running.write_entries(file) => {}
                 () = running.flush_entries() => {}
                 () = running.summarize_refusals() => {}
+                () = placement::move_control_entries(&running.store) => {}
             }
         };
         context.env.edge.spawn("audit log", task).detach();
@@ -160,8 +158,8 @@ impl Log {
     }
 
     /// Queues an event unless it is part of a flood, and returns its sequence number.
-    fn admit(&self, mut event: AuditEvent) -> Option<u64> {
-        let verdict = self.admission.lock().admit(&event, Instant::now());
+    fn admit(&self, event: &AuditEvent) -> Option<u64> {
+        let verdict = self.admission.lock().admit(event, Instant::now());
         match verdict {
             Verdict::Repeat => None,
             Verdict::Suppress => {
@@ -169,27 +167,13 @@ impl Log {
                 self.count_drop("refusal_rate");
                 None
             }
-            Verdict::Record => {
-                if is_refusal(&event) {
-                    // Every node knows how full this group is.
-                    event.group = CONTROL_GROUP;
-                }
-                self.enqueue(&event)
-            }
+            Verdict::Record => self.enqueue(event),
         }
     }
 
     fn enqueue(&self, event: &AuditEvent) -> Option<u64> {
         let entry = self.factory.entry(event);
-        let is_refusal = is_refusal(event);
-        if is_refusal {
-            let used_bytes = self.store.local_control().0.usage().bytes;
-            if used_bytes >= self.store.quota_bytes(CONTROL_GROUP) / 2 {
-                self.count_drop("refusal_quota");
-                return None;
-            }
-        }
-        let bytes_max = match is_refusal {
+        let bytes_max = match is_refusal(event) {
             true => PENDING_BYTES_MAX / 4,
             false => PENDING_BYTES_MAX,
         };
@@ -235,7 +219,7 @@ impl Log {
         }
     }
 
-    /// Commits the pending entries, and retries until every group has accepted its own.
+    /// Commits the pending entries, and retries until cells have accepted all of them.
     async fn flush_entries(&self) {
         loop {
             while self.pending.lock().entries.is_empty() {
@@ -246,15 +230,15 @@ impl Log {
         }
     }
 
-    /// Commits one batch to each group. Returns true if a full batch was committed.
+    /// Commits one batch to each cell, and one to any cell. Returns true if a full batch was committed.
     async fn flush_once(&self) -> bool {
-        let groups = self.store.groups();
+        let cells = self.store.cells();
         let mut batches: BTreeMap<u32, (Transaction, Vec<u64>)> = BTreeMap::new();
         for (sequence, entry) in &self.pending.lock().entries {
-            // The control group takes the entries of a cell that no longer exists.
-            let group = match groups.contains(&entry.group) {
+            // Another cell takes the entries of a cell that no longer exists.
+            let group = match cells.contains(&entry.group) {
                 true => entry.group,
-                false => CONTROL_GROUP,
+                false => AuditEvent::ANY_CELL,
             };
             let (transaction, sequences) = batches.entry(group).or_default();
             if sequences.len() < BATCH_MAX {
@@ -269,8 +253,11 @@ impl Log {
 
     /// Commits a batch, and returns the number of entries that left the queue.
     async fn commit(&self, group: u32, (transaction, sequences): (Transaction, Vec<u64>)) -> usize {
-        let result = timeout(COMMIT_TIMEOUT, self.store.commit(group, transaction)).await;
-        if !matches!(result, Ok(Ok(_))) {
+        let is_committed = match group {
+            AuditEvent::ANY_CELL => placement::commit_to_any_cell(&self.store, transaction).await,
+            cell => placement::commit(&self.store, cell, transaction).await,
+        };
+        if !is_committed {
             return 0;
         }
         let mut pending = self.pending.lock();

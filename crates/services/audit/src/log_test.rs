@@ -5,25 +5,32 @@ use std::time::Duration;
 
 use config::Config;
 use platform::{CreateMode, DiskFile, DiskQueue, OpenFileOptions};
-use ports::{AuditEvent, AuditLog};
+use ports::{AuditEvent, AuditLog, RecordReplica as _};
 use proto_api::v1::ErrorReason;
 use service_kit::testing::{self, MemoryStore};
-use service_kit::{ServiceContext, Transaction};
+use service_kit::{Entity as _, Headroom, ServiceContext, Transaction};
 use telemetry::metrics::Registry;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::admission::{POLLING_PERIOD, REFUSAL_BURST};
 use crate::buffer::FILE;
 use crate::entry::EntryFactory;
 use crate::list::list;
 use crate::log::{Log, SUMMARY_ACTION, SUMMARY_INTERVAL};
+use crate::placement::{BATCH_MAX, MOVE_INTERVAL};
+use crate::stored::StoredEntry;
 use crate::v1::{AuditEntry, ListAuditEntriesRequest};
 
 /// The virtual time in which a reachable group receives every entry.
 const FLUSHED: Duration = Duration::from_secs(5);
+const DAY: Duration = Duration::from_secs(86_400);
 
 async fn node() -> (ServiceContext, Arc<MemoryStore>) {
-    let (context, stores) = testing::context(platform::memory::env(1), Config::default());
+    node_with(Config::default()).await
+}
+
+async fn node_with(config: Config) -> (ServiceContext, Arc<MemoryStore>) {
+    let (context, stores) = testing::context(platform::memory::env(1), config);
     let disk = &context.env.disk;
     disk.create_dir_all(&context.data_dir).await.unwrap();
     (context, stores)
@@ -81,6 +88,23 @@ async fn sorted_targets(context: &ServiceContext) -> Vec<String> {
     targets
 }
 
+/// Returns the number of entries in the control group and in each cell.
+fn stored_counts(stores: &MemoryStore) -> [u64; 3] {
+    stores.groups.each_ref().map(|group| group.records().usage_of(StoredEntry::KIND).records)
+}
+
+/// Commits entries directly to a group.
+async fn store_events(context: &ServiceContext, group: u32, events: &[AuditEvent]) {
+    let factory = EntryFactory::new(context);
+    for batch in events.chunks(BATCH_MAX) {
+        let mut transaction = Transaction::default();
+        for event in batch {
+            transaction.put(&factory.entry(event));
+        }
+        context.store.commit(group, transaction).await.unwrap();
+    }
+}
+
 async fn buffer_file(context: &ServiceContext) -> Arc<dyn DiskFile> {
     let options = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     let path = context.data_dir.join(FILE);
@@ -116,6 +140,86 @@ async fn entries_survive_lost_quorum_restarts_and_a_torn_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sign_in_waits_for_no_cell_and_is_stored_in_the_first_that_has_a_leader() {
+    let (context, stores) = node().await;
+    stores.groups[1].set_quorum(false);
+    stores.groups[2].set_quorum(false);
+    let (log, _running) = start(&context).await;
+    let started = Instant::now();
+    log.record(event(AuditEvent::ANY_CELL, "AuthService.SignIn", "mia")).await;
+    log.record(refused("AuthService.SignIn")).await;
+    log.record(read(1, "c1-7")).await;
+    assert!(started.elapsed() < Duration::from_secs(1));
+    sleep(DAY / 24).await;
+    assert_eq!(stored_counts(&stores), [0, 0, 0]);
+
+    stores.groups[2].set_quorum(true);
+    sleep(FLUSHED).await;
+    // The read waits for the cell of its conversation.
+    assert_eq!(stored_counts(&stores), [0, 0, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sign_in_is_stored_in_another_cell_if_one_is_full() {
+    let mut config = Config::default();
+    config.records.cell_quota_mib = 1;
+    let (context, stores) = node_with(config).await;
+    testing::fill(&context.store, 1, Headroom::Reserve).await;
+    let (log, _running) = start(&context).await;
+    log.record(event(AuditEvent::ANY_CELL, "AuthService.SignIn", "mia")).await;
+    sleep(FLUSHED).await;
+    assert_eq!(stored_counts(&stores), [0, 0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn control_group_keeps_its_entries_until_a_cell_has_had_them_for_a_day() {
+    let (context, stores) = node().await;
+    store_events(&context, 0, &vec![event(0, "AuthService.SignOut", ""); 400]).await;
+    stores.groups[1].set_quorum(false);
+    stores.groups[2].set_quorum(false);
+    let _running = start(&context).await;
+    sleep(2 * DAY + FLUSHED).await;
+    assert_eq!(stored_counts(&stores), [400, 0, 0]);
+
+    stores.groups[1].set_quorum(true);
+    // A backup that has captured the cells before the copy may take hours to reach the control group.
+    let steps = [(MOVE_INTERVAL, [400, 400, 0]), (DAY / 2, [400, 400, 0]), (DAY, [0, 400, 0])];
+    for (wait, expected) in steps {
+        sleep(wait).await;
+        assert_eq!(stored_counts(&stores), expected);
+        assert_eq!(entries(&context, with_action("SignOut")).await.len(), 400);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_filter_finds_an_old_entry_on_the_first_page() {
+    let (context, _stores) = node().await;
+    let old = AuditEvent {
+        principal: "key:crm".to_owned(),
+        target: "fra\0".to_owned(),
+        ..refused("ClusterService.Drain")
+    };
+    store_events(&context, 1, &[old]).await;
+    store_events(&context, 1, &vec![read(1, "c1-7"); 3_000]).await;
+    let any = || with_action("");
+    for request in [
+        with_action("ClusterService"),
+        with_action("Drain"),
+        with_action("ClusterService.Drain"),
+        ListAuditEntriesRequest { principal: "key:crm".to_owned(), ..any() },
+        ListAuditEntriesRequest { target: "fra\0".to_owned(), ..any() },
+        ListAuditEntriesRequest { outcome: "REFUSED".to_owned(), ..any() },
+        ListAuditEntriesRequest { outcome: "UNAUTHENTICATED".to_owned(), ..any() },
+    ] {
+        let page = list(&context.store, &request).await.unwrap();
+        assert_eq!(page.entries.len(), 1, "{request:?}");
+        assert_eq!(page.next_page_token, "", "{request:?}");
+        let later = ListAuditEntriesRequest { from_ms: page.entries[0].wall_ms + 1, ..request };
+        assert!(entries(&context, later).await.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn flood_of_failed_sign_ins_is_counted_and_hides_nothing_else() {
     let (context, _stores) = node().await;
     let (log, _running) = start(&context).await;
@@ -138,7 +242,7 @@ async fn repeated_read_is_recorded_once_and_repeated_change_every_time() {
     let (context, _stores) = node().await;
     let (log, _running) = start(&context).await;
     for _ in 0..2 {
-        // The cell does not exist, so the control group takes the entry.
+        // The cell does not exist, so another one takes the entry.
         log.record(read(9, "read")).await;
         log.record(event(0, "ClusterService.StartDrill", "fra")).await;
     }
@@ -164,17 +268,15 @@ async fn polled_search_and_polled_forbidden_call_are_recorded_once_per_period() 
 async fn pages_merge_groups_newest_first_without_gaps_or_duplicates() {
     let (context, _stores) = node().await;
     let factory = EntryFactory::new(&context);
-    let mut transactions: [Transaction; 3] = Default::default();
     // Group 1 has more entries than one scan returns, and group 2 has copies of some.
     for number in 0..1_300 {
         let entry = factory.entry(&read(0, &number.to_string()));
-        transactions[usize::from(number % 10 != 0)].put(&entry);
-        if number % 7 == 0 {
-            transactions[2].put(&entry);
+        let copy = (number % 7 == 0).then_some(2);
+        for group in copy.into_iter().chain([u32::from(number % 10 != 0)]) {
+            let mut transaction = Transaction::default();
+            transaction.put(&entry);
+            context.store.commit(group, transaction).await.unwrap();
         }
-    }
-    for (group, transaction) in (0..).zip(transactions) {
-        context.store.commit(group, transaction).await.unwrap();
     }
     let paged = ListAuditEntriesRequest { page_size: 700, ..with_action("SupervisorService") };
     let all = entries(&context, paged).await.into_iter();

@@ -173,7 +173,7 @@ impl Auth {
     /// a mistyped name may be a password.
     async fn audit(&self, call: &ForwardCall, action: &str, user: &str, refusal: Option<&Refusal>) {
         let event = AuditEvent {
-            group: CONTROL_GROUP,
+            group: AuditEvent::ANY_CELL,
             principal: match refusal {
                 None => format!("user:{user}"),
                 Some(_) => "anonymous".to_owned(),

@@ -3,8 +3,10 @@
 //! A manifest is `"antiback" | format u32 | Manifest | signature 32 | checksum 32`, with the format
 //! in big-endian order. The signature is a BLAKE3 hash that is keyed with the recovery key, and the
 //! checksum a plain one, so damage is detected without the key. The manifest holds the hash of each
-//! part's index, which holds the hashes of the other objects. The signature thus covers everything.
+//! part's index, which holds the hashes of the other objects, or of the pages that list them. The
+//! signature thus covers everything.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -21,10 +23,10 @@ use crate::{BackupError, RecoveryKey, Result};
 
 const MAGIC: &[u8; 8] = b"antiback";
 /// The format of the files that this release writes.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 pub(crate) const MANIFEST_SUFFIX: &str = ".manifest";
 const MANIFEST_BYTES_MAX: usize = 1 << 20;
-/// The largest object. Only the index of a part with millions of attachments comes near it.
+/// The largest object. Only an index of format 1 with millions of attachments comes near it.
 const OBJECT_BYTES_MAX: usize = 1 << 30;
 /// The most that encryption adds to an object.
 const CIPHER_OVERHEAD_BYTES: usize = 64;
@@ -127,7 +129,7 @@ impl Objects {
     /// Stores `data` under `name`, and returns the number of bytes that were sent.
     pub(crate) async fn put(&self, name: &str, data: Bytes) -> Result<u64> {
         if data.len() > OBJECT_BYTES_MAX {
-            return Err(io::Error::other("the cell has too many files for one backup").into());
+            return Err(io::Error::other("the cell has too much data for one backup").into());
         }
         let cipher = self.is_encrypted.then(|| self.key.cipher());
         let random = self.pacer.env.random.clone();
@@ -179,7 +181,17 @@ impl Objects {
 
     /// Reads every object of a part.
     pub(crate) async fn verify(&self, index: Option<&Object>) -> Result<()> {
-        let objects = Vec::from_iter(self.index(index).await?.objects().cloned());
+        let index = self.index(index).await?;
+        self.read_all(&index).await?;
+        for page in &index.pages {
+            let listed = self.index(page.object.as_ref()).await?;
+            self.read_all(&listed).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_all(&self, index: &PartIndex) -> Result<()> {
+        let objects = Vec::from_iter(index.objects().cloned());
         let reads =
             stream::iter(objects).map(|object| async move { self.get(&object).await.map(drop) });
         reads.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
@@ -187,8 +199,39 @@ impl Objects {
 }
 
 impl PartIndex {
+    /// Returns the objects, apart from the pages and those that the pages list.
     pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
         let pieces = self.files.iter().flat_map(|file| &file.pieces);
-        self.snapshot.iter().chain(pieces)
+        self.snapshot.iter().chain(&self.rows).chain(pieces)
+    }
+}
+
+/// A set of the names of objects. A backup numbers its objects consecutively, so each takes a bit.
+#[derive(Default)]
+pub(crate) struct ObjectNames {
+    /// For each backup ID, words of 64 bits by their position.
+    words: BTreeMap<String, BTreeMap<u64, u64>>,
+}
+
+impl ObjectNames {
+    /// Returns the backup ID and the number in an object's name.
+    fn parse(name: &str) -> Option<(&str, u64)> {
+        let (backup_id, number) = name.rsplit('/').next()?.split_once('.')?;
+        Some((backup_id, number.parse().ok()?))
+    }
+
+    /// Adds a name, unless it is not that of an object.
+    pub(crate) fn insert(&mut self, name: &str) {
+        if let Some((backup_id, number)) = Self::parse(name) {
+            let words = self.words.entry(backup_id.to_owned()).or_default();
+            *words.entry(number / 64).or_default() |= 1 << (number % 64);
+        }
+    }
+
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        Self::parse(name).is_some_and(|(backup_id, number)| {
+            let word = self.words.get(backup_id).and_then(|words| words.get(&(number / 64)));
+            word.is_some_and(|word| word & (1 << (number % 64)) != 0)
+        })
     }
 }

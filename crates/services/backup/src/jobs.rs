@@ -16,7 +16,7 @@ use service_kit::{CONTROL_GROUP, PeerHandler, group_name};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::format::{self, MANIFEST_SUFFIX, Objects};
+use crate::format::{self, MANIFEST_SUFFIX, ObjectNames, Objects};
 use crate::storage::{Storage, is_bucket};
 use crate::stored::job_request::Job;
 use crate::stored::job_response::Outcome;
@@ -191,9 +191,14 @@ impl Service {
                 if group == CONTROL_GROUP {
                     let name =
                         |part: &PartReference| format!("{}{MANIFEST_SUFFIX}", part.backup_id);
-                    delete_others(&cluster, &job, job.retained.iter().map(name).collect()).await?;
+                    let manifests = BTreeSet::from_iter(job.retained.iter().map(name));
+                    delete_others(&cluster, &job, &|name| manifests.contains(name)).await?;
                 }
-                delete_others(&storage, &job, self.needed(&storage, &job).await?).await?;
+                let needed = self.needed(&storage, &job).await?;
+                let is_needed = |name: &str| needed.contains(name);
+                for shard in delete_others(&storage, &job, &is_needed).await? {
+                    delete_others(&storage.child(&shard), &job, &is_needed).await?;
+                }
             }
         }
         Ok(Part::default())
@@ -235,28 +240,43 @@ impl Service {
     }
 
     /// Returns the names of the objects that the retained parts refer to.
-    async fn needed(&self, storage: &Storage, job: &Prune) -> Result<BTreeSet<String>> {
+    async fn needed(&self, storage: &Storage, job: &Prune) -> Result<ObjectNames> {
         let existing = storage.list().await?.files;
-        let mut names = BTreeSet::new();
+        let mut names = ObjectNames::default();
         let is_here =
             |part: &&PartReference| part.index.iter().any(|object| existing.contains(&object.name));
         for part in job.retained.iter().filter(is_here) {
             let objects = self.objects_of(storage, part).await?;
             let index = objects.index(part.index.as_ref()).await?;
-            names.extend(index.objects().chain(&part.index).map(|object| object.name.clone()));
+            index.objects().chain(&part.index).for_each(|object| names.insert(&object.name));
+            for page in &index.pages {
+                // Backups share the pages that have not changed.
+                if let Some(page) = &page.object
+                    && !names.contains(&page.name)
+                {
+                    let listed = objects.index(Some(page)).await?;
+                    listed.objects().chain([page]).for_each(|object| names.insert(&object.name));
+                }
+            }
         }
         Ok(names)
     }
 }
 
-/// Deletes the files of backups up to the job's, apart from the `needed` ones.
-async fn delete_others(storage: &Storage, job: &Prune, needed: BTreeSet<String>) -> Result<()> {
+/// Deletes a directory's files of backups up to the job's, apart from the needed ones. Returns the
+/// names of its subdirectories.
+async fn delete_others(
+    storage: &Storage,
+    job: &Prune,
+    is_needed: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<Vec<String>> {
     let through = job.through_backup_id.as_str();
-    for name in storage.list().await?.files {
+    let listing = storage.list().await?;
+    for name in listing.files {
         let backup_id = name.split('.').next().unwrap_or_default();
-        if backup_id.len() == through.len() && backup_id <= through && !needed.contains(&name) {
+        if backup_id.len() == through.len() && backup_id <= through && !is_needed(&name) {
             storage.delete(&name).await?;
         }
     }
-    Ok(())
+    Ok(listing.directories)
 }

@@ -102,6 +102,8 @@ pub struct ReplicaState {
     pub index: u64,
     /// The chunks of the Raft snapshot.
     pub chunks: Box<dyn SnapshotView>,
+    /// The chunks of the table that completes the snapshot. Advancing waits for the disk.
+    pub rows: Box<dyn Iterator<Item = Result<Vec<u8>, records::ReadError>> + Send>,
 }
 
 /// What the service needs from the node's Raft groups.

@@ -2,9 +2,10 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use keyring::Keyring;
 use platform::Env;
@@ -272,11 +273,41 @@ impl StoredBackup {
         })
     }
 
+    /// Reads the chunks of a cell's table in order, a few at a time.
+    pub async fn rows(&self, cell: u32) -> Result<BoxStream<'static, Result<Bytes>>> {
+        let (part, objects) = self.part(cell).await?;
+        let rows = objects.index(part.index.as_ref()).await?.rows;
+        let reads = stream::iter(rows).map(move |chunk| {
+            let objects = objects.clone();
+            async move { objects.get(&chunk).await }
+        });
+        Ok(reads.buffered(CONCURRENT_REQUESTS).boxed())
+    }
+
     /// Durably writes a cell's archive files and attachments into a data directory.
     pub async fn extract_files(&self, cell: u32, data_dir: &Path) -> Result<()> {
         let (part, objects) = self.part(cell).await?;
-        let files = objects.index(part.index.as_ref()).await?.files;
-        let disk = &self.sources.env.disk;
+        let index = objects.index(part.index.as_ref()).await?;
+        let mut dirs = BTreeSet::new();
+        self.extract_all(&objects, &index.files, data_dir, &mut dirs).await?;
+        for page in &index.pages {
+            let files = objects.index(page.object.as_ref()).await?.files;
+            self.extract_all(&objects, &files, data_dir, &mut dirs).await?;
+        }
+        for dir in &dirs {
+            self.sources.env.disk.sync_dir(dir).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes files, after creating their directories that are not yet in `dirs`.
+    async fn extract_all(
+        &self,
+        objects: &Objects,
+        files: &[File],
+        data_dir: &Path,
+        dirs: &mut BTreeSet<PathBuf>,
+    ) -> Result<()> {
         let is_plain = |path: &str| {
             Path::new(path).components().all(|component| matches!(component, Component::Normal(_)))
         };
@@ -284,16 +315,13 @@ impl StoredBackup {
             return Err(BackupError::Damaged("a file's path leaves the data directory".to_owned()));
         }
         let parents = files.iter().flat_map(|file| Path::new(&file.path).ancestors().skip(1));
-        let dirs = BTreeSet::from_iter(parents.map(|dir| data_dir.join(dir)));
-        for dir in &dirs {
-            disk.create_dir_all(dir).await?;
+        for dir in BTreeSet::from_iter(parents.map(|dir| data_dir.join(dir))) {
+            if dirs.insert(dir.clone()) {
+                self.sources.env.disk.create_dir_all(&dir).await?;
+            }
         }
-        let copies = stream::iter(&files).map(|file| self.extract(&objects, file, data_dir));
-        copies.buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
-        for dir in &dirs {
-            disk.sync_dir(dir).await?;
-        }
-        Ok(())
+        let copies = stream::iter(files).map(|file| self.extract(objects, file, data_dir));
+        copies.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 
     async fn extract(&self, objects: &Objects, file: &File, data_dir: &Path) -> Result<()> {

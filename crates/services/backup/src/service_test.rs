@@ -72,16 +72,20 @@ impl Replicas for World {
             sleep(Duration::from_secs(1)).await;
         }
         let chunks = Box::new(Chunks(vec![format!("secret of {group}").into()]));
-        Ok(ReplicaState { index: 7, chunks })
+        Ok(ReplicaState { index: 7, chunks, rows: Box::new(std::iter::empty()) })
     }
 }
 
 #[async_trait::async_trait]
 impl StoredFiles for World {
-    fn list(&self, _: &Snapshot) -> Result<Vec<StoredFile>, Refusal> {
+    /// Returns pages of two files.
+    fn list(&self, _: &Snapshot, cursor: &str) -> Result<(Vec<StoredFile>, String), Refusal> {
         let file =
             |id: &&str| StoredFile { id: (*id).to_owned(), path: format!("attachments/{id}") };
-        Ok(self.files.lock().keys().map(file).collect())
+        let all = self.files.lock();
+        let files = Vec::from_iter(all.keys().filter(|id| **id > cursor).take(2).map(file));
+        let next = files.get(1).map(|last| last.id.clone());
+        Ok((files, next.unwrap_or_default()))
     }
 
     async fn read(&self, _: u32, id: &str) -> Result<Option<Bytes>, Refusal> {
@@ -329,10 +333,39 @@ async fn later_backup_uploads_only_new_data_and_outlives_the_one_that_it_refers_
 }
 
 #[tokio::test(start_paused = true)]
+async fn later_backup_rewrites_only_the_pages_of_attachments_that_changed() {
+    let node = Fixture::with(v1::BackupSettings { keep_last: 1, ..settings() }).await;
+    let names = (0..).map(|number: u32| format!("{number:08}"));
+    let mut ids: Vec<&'static str> = Vec::new();
+    for end in names.filter(|id| crate::writer::ends_page(id)).take(3) {
+        ids.push(format!("{end}+").leak());
+        ids.push(end.leak());
+    }
+    node.world.files.lock().extend(ids.iter().map(|id| (*id, Some("old"))));
+    let first = node.back_up().await.backup_id;
+
+    // The second backup cannot read the old files, so it must find them in the first one's pages.
+    *node.world.files.lock() = ids.iter().map(|id| (*id, None)).collect();
+    node.world.files.lock().insert("0", Some("new"));
+    let second = node.back_up().await;
+    assert_eq!((&*second.error, second.parts[0].files), ("", 7));
+    let is_old = |path: &&PathBuf| path.to_string_lossy().contains(&first);
+    // In each of the two cells, the six files remain, and three of the four pages.
+    assert_eq!(node.stored().iter().filter(is_old).count(), 2 * (6 + 3));
+
+    let restored = Path::new("/restored");
+    node.read(node.key()).await.unwrap().extract_files(1, restored).await.unwrap();
+    for id in ids {
+        assert_eq!(node.disk.content(&restored.join("attachments").join(id)).unwrap(), b"old");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn damage_to_any_file_is_detected() {
     for encrypt in [false, true] {
         let node = Fixture::with(v1::BackupSettings { encrypt, ..settings() }).await;
         node.append_to_archive(0, b"archived").await;
+        node.world.files.lock().insert("file", Some("picture"));
         node.back_up().await;
         let is_plain = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"secret of 1");
         assert_eq!(node.stored().iter().any(is_plain), !encrypt);

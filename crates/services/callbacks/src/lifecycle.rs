@@ -66,9 +66,8 @@ pub(crate) struct Lifecycle(pub(crate) ServiceContext);
 impl Lifecycle {
     /// Keeps a callback for as long as the archive keeps its conversation.
     fn end(&self, callback: &mut Callback, ended_wall_ms: u64) {
-        let days = self.0.config.borrow().storage.archive_retention_days;
         callback.check_wall_ms = 0;
-        callback.expires_wall_ms = ended_wall_ms + u64::from(days) * DAY_MS;
+        callback.expires_wall_ms = self.0.expiry_after_archive_ms(ended_wall_ms);
     }
 }
 

@@ -53,8 +53,7 @@ pub(crate) fn entries(
     let found = records.0.find(Entry::KIND, index_key);
     let mut found = Vec::from_iter(found.filter(|record| record.revision > after));
     found.sort_by_key(|record| record.revision);
-    let found = found.into_iter().map(Arc::as_ref);
-    found.map(Stored::decode).collect()
+    found.iter().map(Arc::as_ref).map(Stored::decode).collect()
 }
 
 /// Returns the writes that add a message and delete the account's oldest ones beyond the limit.

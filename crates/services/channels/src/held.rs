@@ -13,6 +13,7 @@ use channel_adapter::{FileContent, InboundFile, InboundMessage};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use records::Record;
+use requests::disk_room::headroom_step_bytes;
 use requests::errors::{internal, refusal};
 use requests::limits::SHORT_BYTES_MAX;
 use service_kit::{
@@ -31,8 +32,6 @@ use crate::rules::{RETRY, millis};
 use crate::service::{LEADER_WAIT, Service};
 use crate::stored::{Download, Held, HeldChunk, HeldPart};
 
-/// The held messages may use a cell's quota divided by this number.
-const QUOTA_DIVISOR: u64 = 8;
 const CHUNK_BYTES: usize = 192 * 1024;
 /// How long after a piece of a file was stored its `Held` must exist.
 const CHUNK_CHECK_MS: u64 = 3_600_000;
@@ -131,8 +130,9 @@ pub(crate) fn used_bytes(records: &Snapshot) -> u64 {
 }
 
 impl Service {
+    /// Returns the bytes that held messages may use: one step of the headroom above a cell's quota.
     pub(crate) fn held_quota_bytes(&self, cell: u32) -> u64 {
-        self.context.store.quota_bytes(cell) / QUOTA_DIVISOR
+        headroom_step_bytes(self.context.store.quota_bytes(cell))
     }
 
     /// Returns a sender's oldest held message. If the cell does not answer, it finds none, because
@@ -184,8 +184,8 @@ impl Service {
         }
     }
 
-    /// Returns the local replica of a cell. A node without one sees no records, and so relies on the
-    /// quota of the whole store.
+    /// Returns the local replica of a cell, for its usage only. A node without one sees no records,
+    /// and so relies on the quota of the whole store.
     fn local_records(&self, cell: u32) -> Snapshot {
         let replica = self.context.store.replica(cell);
         Snapshot(replica.map(|found| found.records()).unwrap_or_default())
@@ -204,12 +204,16 @@ impl Service {
         let records = self.local_records(cell);
         // Half of the headroom that held messages could use is kept for follow-ups and workers.
         let quota_bytes = self.context.store.quota_bytes(cell);
-        let store_bytes_max = Headroom::Upkeep.limit_bytes(quota_bytes) - quota_bytes / 16;
-        if used_bytes(&records) + bytes as u64 > self.held_quota_bytes(cell)
-            || records.0.usage().bytes + bytes as u64 > store_bytes_max
-        {
-            let message =
-                "the held messages have reached their quota; raise records.cell_quota_mib";
+        let step_bytes = headroom_step_bytes(quota_bytes);
+        let store_bytes_max = Headroom::Upkeep.limit_bytes(quota_bytes) - step_bytes / 2;
+        if records.0.usage().bytes + bytes as u64 > store_bytes_max {
+            let advice = self.context.store.quota_advice(cell);
+            let message = format!("the record store has no room to hold messages; {advice}");
+            return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
+        }
+        if used_bytes(&records) + bytes as u64 > self.held_quota_bytes(cell) {
+            let message = "the held messages have reached their quota; \
+                           `antiphon channel list` shows which accounts hold them";
             return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
         }
         Ok(())

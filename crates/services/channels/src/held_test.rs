@@ -36,6 +36,7 @@ async fn full_queue_holds_new_messages_in_order_and_lets_follow_ups_through() {
         }
         node.write(account, "ann", "more").await;
         assert_eq!(texts(&node, &format!("{cell}-1")), ["hello", "more"]);
+        wait(1).await;
         assert_eq!(health(&node, account).await, ChannelHealth::Degraded);
         let test = TestChannelRequest {
             request_id: node.id(),
@@ -54,6 +55,19 @@ async fn full_queue_holds_new_messages_in_order_and_lets_follow_ups_through() {
         assert_eq!(health(&node, account).await, ChannelHealth::Up);
         assert!(node.context.problems.list().is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn former_leader_does_not_report_held_messages() {
+    let node = Fixture::start().await;
+    fill_queue(&node);
+    node.write(MAIL, "bob", "one").await;
+    wait(2).await;
+    assert!(node.context.problems.list()[0].contains("is held"));
+    for cell in [1, 2] {
+        node.world.group(cell).set_quorum(false);
+    }
+    assert!(!node.context.problems.list().join("\n").contains("is held"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,6 +94,7 @@ async fn file_without_space_delays_no_message_and_follows_later() {
         node.write(account, "ann", "more").await;
         let delayed = "look\n[The file a.png is delayed and will follow.]";
         assert_eq!(texts(&node, id), [delayed, "more"]);
+        wait(1).await;
         assert_eq!(health(&node, account).await, ChannelHealth::Degraded);
 
         wait(60).await;

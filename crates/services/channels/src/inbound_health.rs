@@ -3,6 +3,7 @@
 //! Each node knows the held messages of the cells that it leads, and its own refusals. It records
 //! them in the control group, so that every node gives the same health for an account.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto_api::v1::{ErrorReason, Refusal};
@@ -14,12 +15,36 @@ use tokio::time::{Instant, sleep};
 
 use crate::held::{used_bytes, waiting_key};
 use crate::inbound::has_no_leader;
+use crate::model::account_key;
 use crate::service::Service;
-use crate::stored::{Held, InboundBacklog};
+use crate::stored::{Account, Held, InboundBacklog, Wake};
 
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a refusal is reported if nothing else arrives. A failed poll is repeated sooner.
 const REFUSAL_TTL: Duration = Duration::from_secs(120);
+
+/// What an account has waiting in one cell, or in several.
+#[derive(Default)]
+pub(crate) struct Waiting {
+    /// The number of conversations with a reply that could not be sent yet.
+    pub(crate) outbound: usize,
+    /// The number of held messages and files.
+    pub(crate) held: usize,
+    /// Why one of them is held.
+    reason: Option<String>,
+}
+
+impl Waiting {
+    fn count(records: &Snapshot, account: &str) -> Self {
+        let keys = [false, true].map(|is_file| waiting_key(account, is_file));
+        let first = keys.iter().find_map(|key| records.find::<Held>(key).ok()?);
+        Self {
+            outbound: records.0.count(Wake::KIND, &account_key(account)),
+            held: keys.iter().map(|key| records.0.count(Held::KIND, key)).sum(),
+            reason: first.map(|stored| stored.value.reason),
+        }
+    }
+}
 
 impl Service {
     fn led_cells(&self) -> Vec<(u32, Snapshot)> {
@@ -46,16 +71,29 @@ impl Service {
         (refused_at.elapsed() < REFUSAL_TTL).then_some(reason)
     }
 
-    /// Returns the number of an account's held messages and files in the cells that this node leads.
-    pub(crate) fn held_count(&self, account: &str) -> usize {
-        let keys = [false, true].map(|is_file| waiting_key(account, is_file));
-        let mut count = 0;
-        for (_, records) in self.led_cells() {
-            for key in &keys {
-                count += records.0.find(Held::KIND, key).count();
-            }
+    /// Counts what each account has waiting in a cell. It may wait for the disk.
+    pub(crate) fn count_waiting(&self, cell: u32, records: &Snapshot) {
+        let accounts = self.context.store.local_control().all::<Account>().unwrap_or_default();
+        let mut by_account = BTreeMap::new();
+        for account in accounts {
+            let waiting = Waiting::count(records, &account.value.name);
+            by_account.insert(account.value.name, waiting);
         }
-        count
+        self.waiting.lock().insert(cell, by_account);
+    }
+
+    /// Returns what an account had waiting, about a second ago, in the cells that this node leads.
+    pub(crate) fn waiting(&self, account: &str) -> Waiting {
+        let led = self.led_cells();
+        let mut by_cell = self.waiting.lock();
+        by_cell.retain(|cell, _| led.iter().any(|(group, _)| group == cell));
+        let mut total = Waiting::default();
+        for waiting in by_cell.values().filter_map(|by_account| by_account.get(account)) {
+            total.outbound += waiting.outbound;
+            total.held += waiting.held;
+            total.reason = total.reason.or_else(|| waiting.reason.clone());
+        }
+        total
     }
 
     /// Describes what this node knows about an account's waiting messages.
@@ -63,12 +101,9 @@ impl Service {
         if let Some(reason) = self.inbound_refusal(account) {
             return Some(format!("new messages are left at the provider: {reason}"));
         }
-        let keys = [false, true].map(|is_file| waiting_key(account, is_file));
-        let any_held = |(_, records): &(u32, Snapshot)| {
-            keys.iter().find_map(|key| records.find::<Held>(key).ok()?)
-        };
-        let reason = self.led_cells().iter().find_map(any_held)?.value.reason;
-        Some(match self.held_count(account) {
+        let waiting = self.waiting(account);
+        let reason = waiting.reason?;
+        Some(match waiting.held {
             1 => format!("1 inbound message or file is held: {reason}"),
             count => format!("{count} inbound messages or files are held: {reason}"),
         })

@@ -14,6 +14,7 @@ use proto_api::v1::{
     ErrorReason, GetTranscriptRequest, Refusal,
 };
 use records::Record;
+use requests::disk_room::headroom_step_bytes;
 use requests::errors::refusal;
 use service_kit::{Entity, HOUR_MS, Headroom, Stored, Timer, Transaction, contended, locales};
 
@@ -86,8 +87,10 @@ impl Service {
     fn check_room_for_progress(&self, cell: u32) -> Result<(), Refusal> {
         let quota_bytes = self.context.store.quota_bytes(cell);
         let used_bytes = self.led(cell).ok_or_else(contended)?.0.usage().bytes;
-        if used_bytes + quota_bytes / 32 > Headroom::Reserve.limit_bytes(quota_bytes) {
-            let message = "the record store has used up its reserve; raise records.cell_quota_mib";
+        let margin_bytes = headroom_step_bytes(quota_bytes) / 4;
+        if used_bytes + margin_bytes > Headroom::Reserve.limit_bytes(quota_bytes) {
+            let advice = self.context.store.quota_advice(cell);
+            let message = format!("the record store has used up its reserve; {advice}");
             return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
         }
         Ok(())
@@ -214,8 +217,9 @@ impl<'a> Run<'a> {
     }
 
     /// Reads a record from this leader's replica, which has applied everything that `load` saw.
-    fn local<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
-        self.service.led(self.cell).ok_or_else(contended)?.get(id)
+    async fn local<E: Entity>(&self, id: String) -> Result<Option<Stored<E>>, Refusal> {
+        let records = self.service.led(self.cell).ok_or_else(contended)?.0;
+        self.service.context.store.read(records, move |records| records.get(&id)).await
     }
 
     async fn move_to(
@@ -233,7 +237,7 @@ impl<'a> Run<'a> {
 
     /// Moves to the route on which the customer last wrote.
     async fn follow_customer(&mut self, events: &mut Transaction) -> Result<(), Refusal> {
-        let heard = self.local::<Heard>(&identity_id(&self.routing.owner()))?;
+        let heard = self.local::<Heard>(identity_id(&self.routing.owner())).await?;
         let Some(Heard { route: Some(route), message_id, wall_ms, is_verified, .. }) =
             heard.map(|stored| stored.value)
         else {
@@ -390,7 +394,8 @@ impl<'a> Run<'a> {
                 continue;
             };
             if purpose == Purpose::Notice
-                && let Some(template) = self.local::<Template>(&template_id(&id, &message.text))?
+                && let Some(template) =
+                    self.local::<Template>(template_id(&id, &message.text)).await?
             {
                 message.template =
                     Some(template.value).filter(|template| template.account == route.account);
@@ -488,7 +493,8 @@ impl<'a> Run<'a> {
                 self.save_progress().await?;
             }
             if self
-                .local::<Routing>(&id)?
+                .local::<Routing>(id.clone())
+                .await?
                 .is_none_or(|now| now.value.version != self.routing.version)
             {
                 return Ok(Outcome::Waits(self.now_ms()));
@@ -552,7 +558,7 @@ impl<'a> Run<'a> {
             false => self.service.connect(&route.account).await?.limits.reply_window,
         };
         // The cursor can be behind the customer's last message.
-        let heard = self.local::<Heard>(&identity_id(&self.routing.owner()))?;
+        let heard = self.local::<Heard>(identity_id(&self.routing.owner())).await?;
         let active_ms =
             [heard.map_or(0, |stored| stored.value.wall_ms), self.summary.opened_wall_ms];
         let active_ms = active_ms.into_iter().fold(self.progress.customer_wall_ms, u64::max);

@@ -33,6 +33,12 @@ impl Worker for Scheduler {
         "channels"
     }
 
+    fn observe(&self, group: u32, records: &Snapshot) {
+        if group != CONTROL_GROUP {
+            self.0.count_waiting(group, records);
+        }
+    }
+
     fn handle(
         &self,
         group: u32,
@@ -138,7 +144,10 @@ impl Service {
         let Some(records) = self.led(cell) else {
             return Ok(());
         };
-        if records.get::<Swept>(&swept.account)?.is_some_and(|stored| stored.value == *swept) {
+        let account = swept.account.clone();
+        let last =
+            self.context.store.read(records.0, move |records| records.get::<Swept>(&account));
+        if last.await?.is_some_and(|stored| stored.value == *swept) {
             return Ok(());
         }
         self.wake_all(cell, Scan::index_key(Routing::KIND, &account_key(&swept.account))).await?;

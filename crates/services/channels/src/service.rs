@@ -7,7 +7,7 @@ use std::time::Duration;
 use channel_adapter::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
-use requests::errors::{internal, read_timed_out};
+use requests::errors::internal;
 use service_kit::{
     Address, Entity, SealedValue, ServiceContext, Snapshot, Stored, Transaction, contended,
     not_allowed,
@@ -15,6 +15,7 @@ use service_kit::{
 use tokio::sync::Semaphore;
 
 use crate::health::Monitor;
+use crate::inbound_health::Waiting;
 use crate::metrics::Metrics;
 use crate::model::{identity_id, secret_name};
 use crate::rules::{self, Allowance};
@@ -31,6 +32,8 @@ pub(crate) struct Service {
     pub(crate) factories: BTreeMap<&'static str, Arc<dyn AdapterFactory>>,
     pub(crate) metrics: Metrics,
     pub(crate) locals: Mutex<BTreeMap<String, Arc<Local>>>,
+    /// What this node last counted as a leader, by cell and account.
+    pub(crate) waiting: Mutex<BTreeMap<u32, BTreeMap<String, Waiting>>>,
 }
 
 /// What this node keeps in memory for one account.
@@ -60,7 +63,13 @@ impl Service {
         metrics: Metrics,
     ) -> Self {
         let named = factories.into_iter().map(|factory| (factory.spec().name, factory));
-        Self { context, factories: named.collect(), metrics, locals: Mutex::default() }
+        Self {
+            context,
+            factories: named.collect(),
+            metrics,
+            locals: Mutex::default(),
+            waiting: Mutex::default(),
+        }
     }
 
     /// Returns the state of an account that has an adapter.
@@ -188,7 +197,7 @@ impl Service {
         self.context.cluster.cell_for_customer(account, account)
     }
 
-    /// Returns a group's records if this node leads it.
+    /// Returns a group's records if this node leads it. Lookups in a cell need `Store::read`.
     pub(crate) fn led(&self, group: u32) -> Option<Snapshot> {
         let replica = self.context.store.replica(group)?;
         replica.is_leader().then(|| Snapshot(replica.records()))
@@ -196,19 +205,19 @@ impl Service {
 
     /// Reads from a cell's leader, or from the local replica if the leader does not respond. This
     /// lets an isolated site spool a message.
-    async fn read_available<E>(
+    async fn read_available<E: Entity>(
         &self,
         cell: u32,
         remote: impl Future<Output = Result<Option<Stored<E>>, Refusal>>,
-        local: impl FnOnce(Snapshot) -> Result<Option<Stored<E>>, Refusal>,
+        local: impl FnOnce(&Snapshot) -> Result<Option<Stored<E>>, Refusal> + Send + 'static,
     ) -> Result<Option<E>, Refusal> {
-        let found = match self.context.store.replica(cell) {
-            None => remote.await,
-            Some(replica) => {
-                let read = tokio::time::timeout(LEADER_WAIT, remote).await;
-                let read = read.unwrap_or_else(|_| Err(read_timed_out()));
-                read.or_else(|_| local(Snapshot(replica.records())))
-            }
+        let store = &self.context.store;
+        let found = match store.replica(cell).is_some() {
+            false => remote.await,
+            true => match tokio::time::timeout(LEADER_WAIT, remote).await {
+                Ok(Ok(found)) => Ok(found),
+                _ => store.read_local(cell, local).await,
+            },
         };
         Ok(found?.map(|stored| stored.value))
     }
@@ -219,7 +228,8 @@ impl Service {
         id: &str,
     ) -> Result<Option<E>, Refusal> {
         let remote = self.context.store.get(cell, id);
-        self.read_available(cell, remote, |records| records.get(id)).await
+        let id = id.to_owned();
+        self.read_available(cell, remote, move |records| records.get(&id)).await
     }
 
     pub(crate) async fn find_available<E: Entity>(
@@ -228,7 +238,8 @@ impl Service {
         key: &str,
     ) -> Result<Option<E>, Refusal> {
         let remote = self.context.store.find(cell, key);
-        self.read_available(cell, remote, |records| records.find(key)).await
+        let key = key.to_owned();
+        self.read_available(cell, remote, move |records| records.find(&key)).await
     }
 
     /// Commits a transaction, and returns the new revision or `CONFLICT`.

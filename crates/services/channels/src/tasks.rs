@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use channel_adapter::ProviderError;
 use proto_api::v1::Refusal;
-use service_kit::{Entity as _, Stored, Transaction};
+use service_kit::{Stored, Transaction};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::health::TICK;
-use crate::model::account_key;
 use crate::rules::RETRY;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
-use crate::stored::{Account, PollCursor, Wake};
+use crate::stored::{Account, PollCursor};
 
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest delay that a provider can impose on polling.
@@ -72,12 +71,9 @@ impl Service {
     fn export_gauges(&self, account: &Account) {
         let name = account.name.as_str();
         let metrics = &self.metrics;
-        let led = self.context.store.cells().into_iter().filter_map(|cell| self.led(cell));
-        let key = account_key(name);
-        let backlog: usize = led.map(|records| records.0.find(Wake::KIND, &key).count()).sum();
-        metrics.backlog.with_label_values(&[name]).set(backlog as i64);
-        let waiting = self.held_count(name) as i64;
-        metrics.held.with_label_values(&[name]).set(waiting);
+        let waiting = self.waiting(name);
+        metrics.backlog.with_label_values(&[name]).set(waiting.outbound as i64);
+        metrics.held.with_label_values(&[name]).set(waiting.held as i64);
         let is_blocked = self.inbound_refusal(name).is_some();
         (metrics.blocked.with_label_values(&[name])).set(is_blocked.into());
         if account.disabled {

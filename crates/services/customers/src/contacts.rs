@@ -1,15 +1,15 @@
 //! Creates a profile on first contact: when staff first look at a conversation's customer, or when
 //! a conversation opens on an asynchronous channel.
 //!
-//! Such a profile expires with the customer's archived conversations, unless it is edited.
+//! Each contact restarts the profile's retention period, and `ProfileExpiry` ends it.
 
 use std::sync::Arc;
 
 use proto_api::v1::{ConversationSummary, Refusal};
 use records::Record;
 use service_kit::{
-    Address, DAY_MS, Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker,
-    event_fact,
+    Address, DAY_MS, DataClass, Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction,
+    Worker, event_fact,
 };
 
 use crate::Service;
@@ -24,7 +24,8 @@ service_kit::entity!(|contact| Contact {
     reserved: true,
     id: contact.conversation_id.clone(),
     due_at_ms: contact.wall_ms.max(1),
-    expires_at_ms: contact.wall_ms + DAY_MS,
+    // The time is that of the event, which a stalled worker can handle days later.
+    expires_at_ms: contact.wall_ms + 7 * DAY_MS,
 });
 
 impl Service {
@@ -35,11 +36,11 @@ impl Service {
     ) -> Result<Profile, Refusal> {
         let identity = Address::of(conversation);
         let home = self.home_cell(&identity).ok();
-        let expires_wall_ms = self.context.expiry_after_archive_ms(self.context.now_ms());
+        let expires_wall_ms = DataClass::Profiles.expiry(self.context.now_ms());
         for _ in 0..ATTEMPTS_MAX {
             let found = self.lookup(&identity).await?;
             if let Some(profile) = found.profile {
-                self.renew(&profile, expires_wall_ms).await;
+                self.renew(&profile).await;
                 if found.pointer.map(|pointer| pointer.0) != home {
                     // The region has moved. After a failure, the next contact tries again.
                     drop(self.update_pointer(identity, &profile.value.id).await);
@@ -71,18 +72,56 @@ impl Service {
         Err(busy())
     }
 
-    /// Postpones an automatic profile's expiry, at most once a day.
-    async fn renew(&self, found: &Stored<Profile>, expires_wall_ms: u64) {
+    /// Restarts a profile's retention period, at most once a day.
+    async fn renew(&self, found: &Stored<Profile>) {
         let profile = &found.value;
-        let is_due = profile.is_automatic() && profile.expires_wall_ms + DAY_MS < expires_wall_ms;
+        let now_ms = self.context.now_ms();
+        let is_due = profile.active_wall_ms() + DAY_MS < now_ms;
         let Some(cell) = cell_of(&profile.id).ok().filter(|_| is_due) else {
             return;
         };
-        let renewed = Profile { expires_wall_ms, ..profile.clone() };
+        let mut renewed = Profile { contact_wall_ms: now_ms, ..profile.clone() };
         let mut writes = Transaction::default();
+        if profile.is_automatic() {
+            renewed.expires_wall_ms = DataClass::Profiles.expiry(now_ms);
+            writes.put(&self.pointer_update(&profile.id, profile.members.clone()));
+        }
         writes.update(found, &renewed);
-        writes.put(&self.pointer_update(&profile.id, profile.members.clone()));
         drop(self.commit(cell, writes).await);
+    }
+}
+
+/// Deletes a profile whose retention period has ended, and then the pointers of its identities.
+pub(crate) struct ProfileExpiry(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for ProfileExpiry {
+    fn kind(&self) -> &'static str {
+        Profile::KIND
+    }
+
+    fn cascades(&self) -> bool {
+        true
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let due = Stored::<Profile>::decode(due)?;
+        let profile = &due.value;
+        let target = self.0.resolve(&profile.id).await?.map(|found| found.value);
+        let mut writes = Transaction::default();
+        match target.filter(|target| target.id != profile.id) {
+            // A merged profile goes right after the one that it is merged into.
+            Some(target) => {
+                let contact_wall_ms = target.active_wall_ms().max(profile.active_wall_ms()) + 1;
+                // In a full store, these would otherwise hold up the deletion of all later profiles.
+                writes.update(&due, &Profile { contact_wall_ms, ..profile.clone() }).use_reserve();
+            }
+            None => {
+                writes.require_unchanged(&due).delete::<Profile>(&profile.id);
+                writes.put(&self.0.pointer_update(&profile.id, profile.members.clone()));
+            }
+        }
+        self.0.context.store.commit(cell, writes).await.map(drop)
     }
 }
 

@@ -184,7 +184,7 @@ impl Service {
         }
     }
 
-    /// Returns the writes that store a new or edited profile, which then no longer expires.
+    /// Returns the writes that store a new or edited profile, which is then no longer automatic.
     pub(crate) fn save(
         &self,
         before: Option<&Stored<Profile>>,

@@ -57,6 +57,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     registry.workers.push(Arc::new(contacts::ContactWorker));
     let timers = &mut registry.timers;
     timers.push(Arc::new(contacts::ContactTimer(service.clone())));
+    timers.push(Arc::new(contacts::ProfileExpiry(service.clone())));
     timers.push(Arc::new(directory::PointerTimer(service.clone())));
     let handlers = [
         codes::declare,

@@ -22,7 +22,10 @@ service_kit::entity!(|profile| Profile {
     kind: "customer",
     id: profile.id.clone(),
     index_keys: search::index_keys(profile),
-    expires_at_ms: profile.expires_wall_ms,
+    expires_at_ms: match profile.expires_wall_ms {
+        0 => service_kit::DataClass::Profiles.expiry(profile.active_wall_ms()),
+        expiry => expiry,
+    },
 });
 
 /// Returns the ID of a profile in `cell`, such as `cus_3_9f2c41d07be85a16`.
@@ -83,6 +86,11 @@ impl Profile {
 
     pub(crate) fn details(&self) -> Details {
         self.details.clone().unwrap_or_default()
+    }
+
+    /// Returns the time of the last edit or contact, which starts the retention period.
+    pub(crate) fn active_wall_ms(&self) -> u64 {
+        self.updated_wall_ms.max(self.contact_wall_ms)
     }
 
     /// Returns true if the profile was created on first contact and has never been edited.

@@ -284,6 +284,12 @@ async fn first_contact_on_an_asynchronous_channel_creates_one_profile() {
     assert_eq!(cell_of(&fixture.id_of(MAIL).await), Ok(2));
 }
 
+#[test]
+fn contact_outlasts_a_worker_that_is_days_late() {
+    let contact = crate::stored::Contact::default();
+    assert!(service_kit::Entity::expires_at_ms(&contact) > 2 * service_kit::DAY_MS);
+}
+
 #[tokio::test(start_paused = true)]
 async fn import_joins_automatic_profiles_and_can_be_repeated() {
     let fixture = Fixture::new();
@@ -294,6 +300,27 @@ async fn import_joins_automatic_profiles_and_can_be_repeated() {
     assert_eq!(fixture.level(MAIL).await.unwrap(), "gold");
     fixture.import(ANN).await;
     assert_eq!(fixture.get("c1-1").await.unwrap(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn profile_is_deleted_after_a_period_without_contact() {
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
+    let id = fixture.id_of(MAIL).await;
+    let periods = Retention { profile_days: 30, ..Retention::default() };
+    service_kit::testing::set_retention(&fixture.context.store, &periods).await;
+    let is_kept_after = async |days: u64| {
+        fixture.clock.advance_ms(days * DAY_MS);
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        fixture.get(MAIL).await.is_ok()
+    };
+    assert!(is_kept_after(20).await);
+    fixture.get("c1-2").await.unwrap();
+    assert!(is_kept_after(20).await);
+    assert!(!is_kept_after(11).await);
+    let store = &fixture.context.store;
+    let found = store.get::<crate::stored::Profile>(cell_of(&id).unwrap(), &id).await;
+    assert_eq!(found.unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -287,7 +287,7 @@ async fn annotations_are_normalized_and_announced_without_free_text() {
     let found = desk.ok("sue", annotations()).await;
     assert_eq!((found.tags, found.disposition), (tagged.tags, "resolved".to_owned()));
     let records = desk.memory.groups[1].records();
-    let events: Vec<_> = records.events_after(0).map(|entry| &entry.event).collect();
+    let events: Vec<_> = records.events_after(0).map(|entry| entry.event.clone()).collect();
     let kinds: Vec<_> = events.iter().map(|event| event.kind.as_str()).collect();
     assert_eq!(kinds, ["conversation.tagged", "conversation.disposition_set"]);
     assert!(!format!("{events:?}").contains("private"));

@@ -60,7 +60,8 @@ service_kit::entity!(|sighting| Sighting {
     reserved: true,
     id: sighting.conversation_id.clone(),
     due_at_ms: sighting.wall_ms + if sighting.moved { MOVE_DELAY_MS } else { 0 },
-    expires_at_ms: sighting.wall_ms + DAY_MS,
+    // The time is that of the event, which a stalled worker can handle days later.
+    expires_at_ms: sighting.wall_ms + 7 * DAY_MS,
 });
 
 /// Leaves a sighting for an event of a cell's feed that concerns an open incident.

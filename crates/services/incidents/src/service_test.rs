@@ -621,6 +621,12 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
     assert!(review.markdown.starts_with("# INC-1: Secret \\| title\n"));
 }
 
+#[test]
+fn sighting_outlasts_a_worker_that_is_days_late() {
+    let sighting = crate::stored::Sighting::default();
+    assert!(service_kit::Entity::expires_at_ms(&sighting) > 2 * service_kit::DAY_MS);
+}
+
 #[tokio::test(start_paused = true)]
 async fn affected_customer_is_exported_and_erased() {
     let fixture = Fixture::start();

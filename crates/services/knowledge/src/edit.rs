@@ -172,8 +172,9 @@ impl Service {
         }
     }
 
+    /// Returns the quota of the articles' text, which is 64 MiB by default.
     pub(crate) fn text_bytes_max(&self) -> u64 {
-        self.context.store.quota_bytes(CONTROL_GROUP) / 2
+        self.context.store.quota_bytes(CONTROL_GROUP) / 16
     }
 
     /// Keeps articles from taking the space that users and settings need in the control group.

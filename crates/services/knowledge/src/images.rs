@@ -135,7 +135,7 @@ impl Service {
         }
         let records = self.context.store.local_control();
         for record in records.0.find(Text::KIND, id) {
-            let text = Stored::<Text>::decode(record)?.value;
+            let text = Stored::<Text>::decode(&record)?.value;
             let article = records.get::<Article>(&text.article_id)?;
             let is_current =
                 article.is_some_and(|article| article.value.published_version == text.version);

@@ -115,7 +115,7 @@ impl Service {
         let mut categories = BTreeSet::new();
         let mut response = v1::ListArticlesResponse::default();
         for record in records.0.of_kind(Article::KIND) {
-            let article = Stored::<Article>::decode(record)?.value;
+            let article = Stored::<Article>::decode(&record)?.value;
             let language = split_id(&article.id).1;
             languages.insert(language.to_owned());
             if !wanted.is_empty() && wanted != language {

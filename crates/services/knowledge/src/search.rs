@@ -86,7 +86,7 @@ fn index(records: &Snapshot, previous: Option<&Catalog>) -> Result<Indexed, Refu
         sources.push(match known.filter(|entry| entry.revision == record.revision) {
             Some(entry) => Source::Unchanged(entry.clone()),
             None => {
-                let content = Stored::<Text>::decode(record)?.value.into();
+                let content = Stored::<Text>::decode(&record)?.value.into();
                 Source::New(article.id, record.revision, content)
             }
         });

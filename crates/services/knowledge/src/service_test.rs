@@ -42,7 +42,7 @@ struct World {
 
 #[async_trait::async_trait]
 impl KeptFiles for World {
-    async fn keep(&self, _: &Address, _: &str, _: u64) -> Result<Attachment, Refusal> {
+    async fn keep(&self, _: &Address, _: &str, _: &str) -> Result<Attachment, Refusal> {
         Err(internal("unused"))
     }
 
@@ -247,7 +247,8 @@ async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published(
     assert_eq!((again.published_version, fixture.find("bag").await.len()), (2, 1));
 
     let records = fixture.service.context.store.local_control().0;
-    let kinds = Vec::from_iter(records.events_after(0).map(|entry| &entry.event.kind[8..]));
+    let events = Vec::from_iter(records.events_after(0));
+    let kinds = Vec::from_iter(events.iter().map(|entry| &entry.event.kind[8..]));
     assert_eq!(kinds, ["submitted", "published", "unpublished", "published"]);
 }
 
@@ -411,7 +412,7 @@ async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted()
     for _ in ["mark", "delete"] {
         let records = context.store.local_control().0;
         for due in Vec::from_iter(records.timers(Image::KIND)) {
-            images::Sweeper(context.clone()).fire(0, due).await.unwrap();
+            images::Sweeper(context.clone()).fire(0, &due).await.unwrap();
         }
     }
     assert_eq!(Vec::from_iter(fixture.world.images.lock().values()), ["used"]);

@@ -89,8 +89,8 @@ impl Worker for Reviews {
         let batch = batch.filter(|batch| batch.base_revision == base_revision);
         let added = batch.map_or(0, |batch| batch.added);
         let room = backlog_max.saturating_sub(added) as usize;
-        let pending = records.0.find(StoredReview::KIND, BACKLOG).take(room);
-        if pending.count() == room || writes.latest::<StoredReview>(records, id)?.is_some() {
+        let pending = records.0.count(StoredReview::KIND, BACKLOG);
+        if pending >= room || writes.latest::<StoredReview>(records, id)?.is_some() {
             return Ok(());
         }
         let review = QualityReview::new(id, facts, reason, (&settings, entry.wall_ms));

@@ -12,7 +12,7 @@ use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use service_kit::{DAY_MS, HOUR_MS, MINUTE_MS};
 
-use crate::RETENTION_DAYS;
+use crate::PERIOD_DAYS_MAX;
 use crate::v1::{ReportInterval, ReportQuery};
 
 /// The most rows of a report, and therefore the most intervals.
@@ -85,9 +85,9 @@ impl Calendar {
             (start_ms, _) => start_ms,
         };
         // A period of whole days can include a change of the zone's offset.
-        if start_ms >= end_ms || end_ms - start_ms > RETENTION_DAYS * DAY_MS + 2 * HOUR_MS {
+        if start_ms >= end_ms || end_ms - start_ms > PERIOD_DAYS_MAX * DAY_MS + 2 * HOUR_MS {
             let problem =
-                format!("must end after its start, and span at most {RETENTION_DAYS} days");
+                format!("must end after its start, and span at most {PERIOD_DAYS_MAX} days");
             return Err(field_invalid("query", problem));
         }
         Ok(start_ms..end_ms)

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use records::{Key, Query};
-use requests::errors::{message_malformed, not_leader, read_timed_out};
+use requests::errors::{message_malformed, not_leader, read_timed_out, records_unreadable};
 use service_kit::{
     CELL_WAIT, Entity as _, PEER_PAYLOAD_BYTES_MAX, PeerHandler, Snapshot, ask_groups_within,
     group_name,
@@ -149,15 +149,19 @@ impl Reporting {
         // The job keeps the permit, because it runs to its end even if the caller has left.
         let permit = self.scans.clone().acquire_owned().await;
         let records = replica.records();
-        let now_ms = self.context.now_ms();
-        let gaps = self.gaps(scan.cell, &Snapshot(records.clone()))?;
+        let service = self.clone();
         let job = move || {
             let _permit = permit;
-            scan.run(&records, now_ms)
+            records.read(|records| service.scan_records(&scan, &Snapshot(records)))
         };
+        self.context.env.compute.run(job).await.map_err(records_unreadable)?
+    }
+
+    fn scan_records(&self, scan: &CellScan, records: &Snapshot) -> Result<CellRows, Refusal> {
+        let gaps = self.gaps(scan.cell, records)?;
         Ok(CellRows {
             gaps: gaps.iter().map(|gap| gap.encode_to_vec().into()).collect(),
-            ..self.context.env.compute.run(job).await?
+            ..scan.run(&records.0, self.context.now_ms())?
         })
     }
 }

@@ -37,9 +37,6 @@ pub fn warnings(missing_sites: &[String], gaps: &[ReportGap]) -> Vec<String> {
             ReportGapCause::Delayed => format!(
                 "The figures are incomplete: data from {site} since {from} has not been recorded yet."
             ),
-            ReportGapCause::Deleted => format!(
-                "The figures are incomplete: data from {site} before {to} was deleted for lack of space."
-            ),
             ReportGapCause::Lost | ReportGapCause::Unspecified => format!(
                 "The figures may be incomplete: some data from {site} before {to} was never recorded."
             ),

@@ -7,21 +7,25 @@
 //!
 //! Invariant: a fact is in exactly one block, and a block has at most [`BLOCK_FACTS_MAX`] facts.
 
+use std::collections::BTreeSet;
+
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use requests::errors::internal;
-use service_kit::{DAY_MS, Snapshot, Transaction};
+use service_kit::{DAY_MS, DataClass, Snapshot, Transaction};
 
-use crate::RETENTION_DAYS;
 use crate::stored::{Fact, FactBlock, FactTable, Presence, StatusChange, StatusDay};
 use crate::v1::ReportGrouping;
 
-/// The most facts in a block. With eight names each, a name's position fits into a byte.
+/// The most facts in a block. With eight names each, a name's position fits into a byte. With
+/// one day each, the block stays within the limit of index keys.
 pub(crate) const BLOCK_FACTS_MAX: usize = 31;
 /// The low bits in which the numbers in each candidate block can differ. The last cannot fill up.
 const LEVEL_BITS: [u32; 4] = [13, 10, 7, 4];
 /// The most changes of status that are kept for one agent and day.
 const DAY_CHANGES_MAX: usize = 1_000;
+/// The last day that has a [`day_key`] of its own.
+pub(crate) const LAST_DAY: u64 = 999_999;
 /// The start of the ID of every record of sample history.
 pub(crate) const SAMPLE_PREFIX: &str = "s";
 
@@ -155,12 +159,33 @@ impl FactBlock {
     pub(crate) fn unpack(&self) -> Result<FactTable, Refusal> {
         FactTable::decode(&*self.table).map_err(|_| internal("a stored report_facts is corrupt"))
     }
+
+    /// Returns an index key for each UTC day on which one of the facts was opened.
+    fn day_keys(&self) -> Vec<String> {
+        let facts = self.unpack().unwrap_or_default().facts;
+        let ended = facts.iter().filter(|fact| fact.opened_wall_ms != 0);
+        let days = BTreeSet::from_iter(ended.map(|fact| fact.opened_wall_ms / DAY_MS));
+        days.into_iter().map(day_key).collect()
+    }
+}
+
+/// Formats a number of days since the Unix epoch, so that keys are ordered by date.
+pub(crate) fn day_key(day: u64) -> String {
+    format!("{:06}", day.min(LAST_DAY))
+}
+
+/// Returns the start of the IDs of an agent's [`StatusDay`]s. A [`day_key`] follows it.
+pub(crate) fn status_prefix(agent: &str, is_sample: bool) -> String {
+    let series = if is_sample { SAMPLE_PREFIX } else { "r" };
+    // No prefix may begin with another. A name can contain a slash, but no control character.
+    format!("{series}/{}/", agent.replace('/', "\u{1}"))
 }
 
 service_kit::entity!(|block| FactBlock {
     kind: "report_facts",
     id: block.id.clone(),
-    expires_at_ms: block.last_wall_ms.saturating_add(RETENTION_DAYS * DAY_MS),
+    index_keys: block.day_keys(),
+    expires_at_ms: DataClass::Reports.expiry(block.last_wall_ms),
 });
 
 /// Changes a fact, which starts empty if it is new, and replaces some of its names. Nothing is
@@ -219,9 +244,6 @@ impl StatusDay {
 
 service_kit::entity!(|day| StatusDay {
     kind: "report_statuses",
-    id: {
-        let prefix = if day.is_sample { SAMPLE_PREFIX } else { "r" };
-        format!("{prefix}/{}/{:06}", day.agent, day.day)
-    },
-    expires_at_ms: (u64::from(day.day) + 1 + RETENTION_DAYS) * DAY_MS,
+    id: status_prefix(&day.agent, day.is_sample) + &day_key(day.day.into()),
+    expires_at_ms: DataClass::Reports.expiry((u64::from(day.day) + 1) * DAY_MS),
 });

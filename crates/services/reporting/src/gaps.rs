@@ -6,8 +6,6 @@ use proto_api::v1::Refusal;
 use service_kit::{DAY_MS, Snapshot, WorkerBacklog};
 
 use crate::Reporting;
-use crate::recorder::HISTORY_ID;
-use crate::stored::Trimmed;
 use crate::v1::{ReportGap, ReportGapCause};
 
 /// The time that recording an event may take before a report mentions it.
@@ -29,7 +27,7 @@ impl ReportGap {
 }
 
 impl Reporting {
-    /// Returns the gaps in a cell's history, without their site.
+    /// Returns the gaps in a cell's history, without their site. It may wait for the disk.
     pub(crate) fn gaps(&self, cell: u32, records: &Snapshot) -> Result<Vec<ReportGap>, Refusal> {
         let gap = |cause: ReportGapCause, from_wall_ms, to_wall_ms| ReportGap {
             site: String::new(),
@@ -40,10 +38,6 @@ impl Reporting {
         let backlog = WorkerBacklog::of(self, cell, records)?;
         let now_ms = self.context.now_ms();
         let mut gaps = Vec::new();
-        if let Some(trimmed) = records.get::<Trimmed>(HISTORY_ID)? {
-            let through_ms = trimmed.value.through_wall_ms;
-            gaps.push(gap(ReportGapCause::Deleted, 0, through_ms));
-        }
         for lost in backlog.gaps {
             gaps.push(gap(ReportGapCause::Lost, lost.from_wall_ms, lost.to_wall_ms));
         }

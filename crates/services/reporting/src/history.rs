@@ -14,7 +14,7 @@ use crate::scan::SEPARATOR;
 use crate::stored::{CellScan, NameFilter, Output};
 use crate::v1::ReportGapCause;
 use crate::v1::ReportGrouping::{self, Agent, Queue, Region};
-use crate::{RETENTION_DAYS, Reporting};
+use crate::{PERIOD_DAYS_MAX, Reporting};
 
 const HALF_HOUR_MS: u64 = 30 * MINUTE_MS;
 
@@ -65,8 +65,8 @@ impl History for Reporting {
         queue: &str,
         wall_ms: Range<u64>,
     ) -> Result<HistoryRows<QueueDemand>, Refusal> {
-        if wall_ms.end.saturating_sub(wall_ms.start) > (RETENTION_DAYS + 1) * DAY_MS {
-            let problem = format!("must span at most {RETENTION_DAYS} days");
+        if wall_ms.end.saturating_sub(wall_ms.start) > (PERIOD_DAYS_MAX + 1) * DAY_MS {
+            let problem = format!("must span at most {PERIOD_DAYS_MAX} days");
             return Err(field_invalid("period", problem));
         }
         let first = wall_ms.start / HALF_HOUR_MS;

@@ -3,6 +3,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `facts`, `recorder` | The records in each cell, and the worker that writes them. |
+//! | `lookup` | The records that a period needs. |
 //! | `gaps` | The periods whose history is incomplete. |
 //! | `measures` | The additive sums, and the definition of each measure. |
 //! | `calendar` | Periods and intervals in a time zone. |
@@ -27,11 +28,14 @@ mod export_test;
 mod facts;
 mod gaps;
 mod history;
+mod lookup;
 mod measures;
 mod recorder;
 mod reports;
 mod sample;
 mod scan;
+#[cfg(test)]
+mod scan_test;
 #[cfg(test)]
 mod service_test;
 mod subscriptions;
@@ -46,12 +50,13 @@ pub use export::{format_value, warnings};
 
 service_kit::include_messages!("antiphon.reporting", stored);
 
-/// How long history is kept, which is also the longest period of a report.
-const RETENTION_DAYS: u64 = 400;
+/// The longest period of a report, which bounds the work of a scan. The period may be of any age.
+const PERIOD_DAYS_MAX: u64 = 400;
 /// The number of scans that may occupy a node's compute threads at the same time.
 const SCANS_MAX: usize = 2;
 
 /// The service's state on one node.
+#[derive(Clone)]
 struct Reporting {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
@@ -75,10 +80,7 @@ pub fn register(
     });
     context.links.history.set(&(service.clone() as _));
     context.peers.serve(cells::METHOD, &(service.clone() as _));
-    context.problems.add_source(&service);
     registry.workers.push(service.clone());
-    let trimmer = recorder::Trimmer(context.store.clone());
-    registry.timers.push(Arc::new(trimmer));
     let sender = subscriptions::Sender(service.clone());
     registry.timers.push(Arc::new(sender));
     let handlers = [reports::declare, subscriptions::declare, sample::declare];

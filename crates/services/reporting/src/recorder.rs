@@ -1,30 +1,22 @@
-//! Records facts and changes of status from each cell's event feed, and bounds their size.
+//! Records facts and changes of status from each cell's event feed.
 //!
-//! Invariant: the history stays within a quarter of a cell's quota, apart from the moment that it
-//! takes to delete the oldest records.
+//! Invariant: every time comes from an event, and no conversation is looked up. An event therefore
+//! yields the same figures however late it is handled.
 
 use proto_api::v1::Refusal;
-use records::{Record, Records};
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, Entity as _, Event, FeedEvent, ProblemSource, Quota, Snapshot, Store,
-    Timer, Transaction, Worker, account_config, agent_profile, group_name,
+    DAY_MS, Entity as _, Event, FeedEvent, Snapshot, Transaction, Worker, account_config,
+    agent_profile,
 };
 use types::ids::ChannelId;
 use types::routing_config::{RoutingConfig, ServiceLevelDefinition};
 use types::service_level::{Totals, service_level_bp};
 
+use crate::Reporting;
 use crate::facts::{self, Series};
 use crate::measures::REPEAT_WINDOW_MS;
-use crate::stored::{Fact, FactBlock, Presence, StatusDay, Trim, Trimmed};
+use crate::stored::{Fact, Presence, StatusDay};
 use crate::v1::ReportGrouping::{Agent, Channel, Disposition, Queue, Region, Site, Team, Topic};
-use crate::{RETENTION_DAYS, Reporting};
-
-/// The history may use a cell's quota divided by this number.
-const QUOTA_DIVISOR: u64 = 4;
-/// The ID of the only `Trim` and the only `Trimmed` of a cell.
-pub(crate) const HISTORY_ID: &str = "history";
-/// The most records that one transaction deletes.
-const DELETES_MAX: usize = 1_000;
 
 /// The facts of an event.
 #[derive(Clone, Copy)]
@@ -251,88 +243,8 @@ impl Worker for Reporting {
                     true
                 })?;
             }
-            _ => return Ok(()),
-        }
-        if excess_bytes(&self.context.store, cell, &records.0) > 0 {
-            writes.overwrite(&Trim {});
+            _ => {}
         }
         Ok(())
-    }
-}
-
-fn history_bytes(records: &Records) -> u64 {
-    records.usage_of(FactBlock::KIND).bytes + records.usage_of(StatusDay::KIND).bytes
-}
-
-/// Returns how far a cell's history is above its share of the quota.
-fn excess_bytes(store: &Store, cell: u32, records: &Records) -> u64 {
-    history_bytes(records).saturating_sub(store.quota_bytes(cell) / QUOTA_DIVISOR)
-}
-
-impl ProblemSource for Reporting {
-    fn quotas(&self) -> Vec<Quota> {
-        let store = &self.context.store;
-        let mut cells = store.led_groups();
-        cells.retain(|(group, _)| *group != CONTROL_GROUP);
-        let quota = |(cell, records): (u32, Snapshot)| Quota {
-            name: "report_history",
-            scope: group_name(cell),
-            used: history_bytes(&records.0),
-            limit: store.quota_bytes(cell) / QUOTA_DIVISOR,
-            advice: "at 100%, the oldest history is deleted; raise records.cell_quota_mib",
-        };
-        cells.into_iter().map(quota).collect()
-    }
-}
-
-service_kit::entity!(|trimmed| Trimmed {
-    kind: "report_trimmed",
-    reserved: true,
-    id: HISTORY_ID.to_owned(),
-    expires_at_ms: trimmed.through_wall_ms + RETENTION_DAYS * DAY_MS,
-});
-
-service_kit::entity!(|trim| Trim { kind: "report_trim", id: HISTORY_ID.to_owned(), due_at_ms: 1 });
-
-/// Deletes a cell's oldest history while it is too large.
-pub(crate) struct Trimmer(pub(crate) Store);
-
-#[async_trait::async_trait]
-impl Timer for Trimmer {
-    fn kind(&self) -> &'static str {
-        Trim::KIND
-    }
-
-    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0;
-        let mut writes = Transaction::default();
-        let records = store.replica(cell).map(|replica| replica.records());
-        let records = records.unwrap_or_default();
-        // Freeing a little more than necessary makes this rare.
-        let mut bytes = match excess_bytes(store, cell, &records) {
-            0 => 0,
-            excess => excess + store.quota_bytes(cell) / QUOTA_DIVISOR / 100,
-        };
-        let is_history = |kind: &str| [FactBlock::KIND, StatusDay::KIND].contains(&kind);
-        let oldest = records.expired(u64::MAX).map(AsRef::<Record>::as_ref);
-        let before = Snapshot(records.clone()).get::<Trimmed>(HISTORY_ID)?;
-        let mut trimmed = before.map(|stored| stored.value).unwrap_or_default();
-        for record in oldest.filter(|record| is_history(record.key.kind())).take(DELETES_MAX) {
-            match record.key.kind() {
-                _ if bytes == 0 => break,
-                FactBlock::KIND => writes.delete::<FactBlock>(record.key.id()),
-                _ => writes.delete::<StatusDay>(record.key.id()),
-            };
-            bytes = bytes.saturating_sub(record.bytes());
-            let end_ms = record.expires_at_ms.saturating_sub(RETENTION_DAYS * DAY_MS);
-            trimmed.through_wall_ms = trimmed.through_wall_ms.max(end_ms);
-        }
-        if !writes.is_empty() {
-            writes.put(&trimmed).use_reserve();
-        }
-        if bytes == 0 {
-            writes.delete::<Trim>(due.key.id());
-        }
-        store.commit(cell, writes).await.map(drop)
     }
 }

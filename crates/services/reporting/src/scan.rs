@@ -1,14 +1,15 @@
 //! Scans one replica of a cell. Sums and drill-downs share one selection, so they always agree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use proto_api::v1::Refusal;
 use records::Records;
-use service_kit::{DAY_MS, Entity as _, Stored};
+use service_kit::{DAY_MS, Stored};
 
 use crate::calendar::WALL_MS_MAX;
-use crate::facts::{Entry, Names, Series, describes_agents};
+use crate::facts::{Entry, Names, Series, describes_agents, status_prefix};
+use crate::lookup;
 use crate::measures::{Measure, Sum, Sums};
 use crate::stored::{CellRows, CellScan, FactBlock, Output, Presence, Row, StatusDay};
 use crate::v1::ReportGrouping;
@@ -19,8 +20,9 @@ pub(crate) const SKIPPED: u32 = u32::MAX;
 pub(crate) const SEPARATOR: &str = "\0";
 /// The key of the agents' ready time if the grouping cannot divide it. It only counts in the total.
 pub(crate) const UNGROUPED: &str = "\0\0";
-/// The most rows of sums, which is enough for the half hours of 400 days.
-const SUM_ROWS_MAX: usize = 20_000;
+/// The most rows of sums, which is enough for the half hours of 400 days, and for 20,000 agents
+/// besides those who have left.
+const SUM_ROWS_MAX: usize = 30_000;
 /// The most status periods.
 const STATUS_ROWS_MAX: usize = 500_000;
 
@@ -99,10 +101,9 @@ impl CellScan {
         mut visit: impl FnMut(Series, u32, &Entry<'_>),
     ) -> Result<(), Refusal> {
         let period = self.period();
-        let blocks = records.of_kind(FactBlock::KIND);
-        for record in Vec::from_iter(blocks).into_iter().rev() {
+        for record in lookup::fact_blocks(records, &period) {
             let series = Series::of_block(record.key.id());
-            let block = Stored::<FactBlock>::decode(record)?.value;
+            let block = Stored::<FactBlock>::decode(&record)?.value;
             let overlaps = block.first_wall_ms < period.end && period.start <= block.last_wall_ms;
             if !overlaps {
                 continue;
@@ -122,6 +123,16 @@ impl CellScan {
         Ok(())
     }
 
+    /// Returns the prefixes of the status days of the agents that the filters may select.
+    fn status_prefixes(&self, records: &Records) -> BTreeSet<String> {
+        let agent = i32::from(ReportGrouping::Agent);
+        let Some(filter) = self.filters.iter().find(|filter| filter.property == agent) else {
+            return lookup::status_prefixes(records);
+        };
+        let both = |name: &String| [false, true].map(|is_sample| status_prefix(name, is_sample));
+        filter.names.iter().flat_map(both).collect()
+    }
+
     /// Visits each period in which a selected agent was signed in, with the day on which it began.
     fn each_status(
         &self,
@@ -129,8 +140,9 @@ impl CellScan {
         mut visit: impl FnMut(&StatusDay, Range<u64>, Presence),
     ) -> Result<(), Refusal> {
         let period = self.period();
-        let days = records.of_kind(StatusDay::KIND);
-        let mut days = days.map(|record| Stored::<StatusDay>::decode(record)).peekable();
+        let prefixes = self.status_prefixes(records);
+        let days = prefixes.iter().flat_map(|prefix| lookup::status_days(records, prefix, &period));
+        let mut days = days.map(|record| Stored::<StatusDay>::decode(&record)).peekable();
         let times = |day: &StatusDay, index: usize| {
             let change = day.changes.get(index)?;
             Some(u64::from(day.day) * DAY_MS + u64::from(change.offset_ms))

@@ -304,30 +304,49 @@ async fn drill_down_pages_through_dense_blocks_without_repeats() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn oldest_history_is_deleted_at_a_quarter_of_the_quota() {
+async fn history_is_not_deleted_to_make_room() {
     let fixture = Fixture::start(1);
     for number in 1..=1_000 {
         fixture.complete(&format!("c1-{}", number << 13), 1_000 - number, ANSWERED);
     }
-    fixture.pass(0).await;
+    fixture.pass(DAY_MS).await;
     let bytes = fixture.memory.groups[1].records().usage_of(FactBlock::KIND).bytes;
-    assert!((240 << 10..=256 << 10).contains(&bytes), "{bytes}");
-    let mut kept = Vec::new();
-    let mut request =
-        v1::DrillDownReportRequest { measure: "aht".to_owned(), ..Default::default() };
-    loop {
-        let page = fixture.call(request.clone()).await.unwrap();
-        kept.extend(page.conversations);
-        if page.next_page_token.is_empty() {
-            break;
-        }
-        request.page_token = page.next_page_token;
+    assert!(bytes > 256 << 10, "{bytes}");
+    assert_eq!(fixture.total("offered").await, Some(1_000.0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn period_two_years_ago_is_reported_until_its_retention_ends() {
+    let fixture = Fixture::with_history().await;
+    fixture.pass(730 * DAY_MS).await;
+    let then = ReportQuery { to_date: "2026-12-21".to_owned(), ..ReportQuery::default() };
+    assert_eq!(fixture.report(then.clone()).await.total.unwrap().values["offered"], 4.0);
+    let periods = service_kit::Retention { report_days: 365, ..Default::default() };
+    testing::set_retention(&fixture.context.store, &periods).await;
+    fixture.pass(0).await;
+    assert_eq!(fixture.report(then).await.total.unwrap().values["offered"], 0.0);
+    let statuses = fixture.memory.groups[2].records().usage_of(crate::stored::StatusDay::KIND);
+    assert_eq!(statuses.records, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_that_are_handled_days_late_give_the_same_report() {
+    let mut reports = Vec::new();
+    for is_stalled in [false, true] {
+        let fixture = Fixture::start(64);
+        fixture.memory.groups[1].set_quorum(!is_stalled);
+        fixture.emit(1, "agent.status_changed", "grace-miller", "status=ready");
+        fixture.complete("c1-1", HOUR_MS, &format!("{ANSWERED} handleMs=100000"));
+        fixture.pass(HOUR_MS).await;
+        fixture.complete("c1-2", 0, &format!("{ABANDONED} previous=c1-1"));
+        fixture.emit(1, "agent.status_changed", "grace-miller", "status=not_ready");
+        fixture.pass(2 * DAY_MS).await;
+        fixture.memory.groups[1].set_quorum(true);
+        fixture.pass(0).await;
+        assert_eq!(fixture.total("offered").await, Some(2.0));
+        reports.push(fixture.report(query(By::Agent, ReportInterval::Hour)).await);
     }
-    assert_eq!(kept.last().unwrap().opened_wall_ms, NOW_MS + 1 - kept.len() as u64);
-    let gaps = fixture.report(ReportQuery::default()).await.gaps;
-    assert_eq!(gaps[0].cause(), v1::ReportGapCause::Deleted);
-    fixture.pass(401 * DAY_MS).await;
-    assert_eq!(fixture.memory.groups[1].records().usage_of(FactBlock::KIND).bytes, 0);
+    assert_eq!(reports[0], reports[1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -522,8 +541,19 @@ async fn full_store_still_records_history_and_a_report_says_when_it_cannot() {
     let exported = fixture.call(v1::ExportReportRequest::default()).await;
     assert!(exported.unwrap().csv.ends_with("recorded yet.\r\n"));
 
-    let padding = format!("padding={}", "x".repeat(7_000));
-    (0..5_000).for_each(|_| fixture.emit(1, "other", "c1-12", &padding));
+    let last = *fixture.memory.groups[1].records().feed_range().end();
+    fixture.emit(1, "other", "c1-12", "");
+    fixture.memory.groups[1].drop_events(last);
     fixture.pass(MINUTE_MS).await;
     assert_eq!(causes().await, [v1::ReportGapCause::Lost]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_backlog_is_reported_without_reading_all_of_it() {
+    let fixture = Fixture::start(1);
+    testing::fill(&fixture.context.store, 1, service_kit::Headroom::Reserve).await;
+    (0..2_500).for_each(|_| fixture.emit(1, "other", "c1-1", ""));
+    fixture.pass(DAY_MS).await;
+    let gaps = fixture.report(ReportQuery::default()).await.gaps;
+    assert_eq!(gaps[0].cause(), v1::ReportGapCause::Delayed);
 }

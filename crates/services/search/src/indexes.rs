@@ -1,8 +1,8 @@
 //! Runs this node's indexes, each in a task of its own.
 //!
-//! An index starts when it is first searched, or when it would be too large to build during a
-//! search. Until then it has no thread. If the index library fails or panics, the task discards
-//! the index and ends, and the next one builds it again.
+//! An index starts when it is first searched, when it has a directory, or when it would be too large
+//! to build during a search. Until then it has no thread. If the index library fails or panics, the
+//! task discards the index and ends, and the next one builds it again.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -18,11 +18,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::Cells;
 use crate::model::View;
-use crate::record_index::RecordIndex;
+use crate::record_index::{RecordIndex, directory_name};
 use crate::stored::{IndexHits, IndexQuery};
-use crate::transcript_index::{self, TRANSCRIPTS, TranscriptIndex};
+use crate::transcript_index::{TRANSCRIPTS, TranscriptIndex};
+use crate::{Cells, directory};
 
 /// How often the node looks for indexes to start.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,8 +38,12 @@ const REST_MAX: Duration = Duration::from_secs(1);
 /// Why an index cannot be updated or searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// Something else is missing for now, such as disk space or a part of the archive.
+    /// Something else is missing for now, such as readable records or a part of the archive.
     Unavailable,
+    /// The update has made progress, but the index is incomplete until a later one.
+    Behind,
+    /// The index must grow, but the disk is nearly full.
+    DiskFull,
     /// The index must be built again.
     Damaged,
 }
@@ -58,6 +62,8 @@ pub(crate) trait Indexer: Send + 'static {
     const INTERVAL: Duration;
     /// How long a search waits for an update before it uses the previous view.
     const PATIENCE: Duration;
+    /// True if the previous view only lacks recent changes while the index is [`Failure::Behind`].
+    const IS_SEARCHABLE_WHEN_BEHIND: bool;
 
     /// Applies the changes since the last call. Returns `None` if there is nothing to search.
     async fn update(
@@ -164,7 +170,7 @@ impl Indexes {
     }
 
     fn records(&self, cell: u32, source: &Arc<dyn SearchSource>) -> Arc<Running> {
-        let create = || RecordIndex::new(source.clone(), self.context.stop.clone());
+        let create = || RecordIndex::new(&self.context, source.clone(), cell);
         self.get_or_start((cell, source.index()), create)
     }
 
@@ -200,7 +206,8 @@ impl Indexes {
     async fn discover(self: Arc<Self>) {
         let store = &self.context.store;
         let mut swept = Instant::now();
-        let directory = transcript_index::directory(&self.context);
+        let root = directory::root(&self.context);
+        let stored = directory::names(&self.context).await;
         loop {
             sleep(DISCOVERY_INTERVAL).await;
             let mut local = Vec::new();
@@ -210,19 +217,21 @@ impl Indexes {
                 };
                 local.push(group_name(cell));
                 for source in self.sources() {
-                    if count(&replica.records(), &*source) >= EAGER_RECORDS_MIN {
+                    // An index on disk must drop erased records even if it is never searched.
+                    let is_stored = stored.contains(&directory_name(cell, &*source));
+                    if is_stored || count(&replica.records(), &*source) >= EAGER_RECORDS_MIN {
                         self.records(cell, &source);
                     }
                 }
-                if directory.is_some() && self.cells.retained(cell) != crate::Retained::default() {
+                if root.is_some() && self.cells.retained(cell) != crate::Retained::default() {
                     self.transcripts(cell);
                 }
             }
-            if let Some(directory) = &directory
+            if let Some(root) = &root
                 && swept.elapsed() >= SWEEP_INTERVAL
             {
                 swept = Instant::now();
-                transcript_index::sweep(&self.context, directory, &local).await;
+                directory::sweep(&self.context, root, &local).await;
             }
         }
     }
@@ -230,6 +239,14 @@ impl Indexes {
 
 fn count(records: &Records, source: &dyn SearchSource) -> u64 {
     records.usage_of(source.kind()).records
+}
+
+fn disk_full(cell: u32, index: &str) -> String {
+    format!(
+        "the search index of the {index} in {} cannot grow, because the disk is nearly full; this \
+         node answers no searches in it; enlarge the disk or shorten the retention",
+        group_name(cell)
+    )
 }
 
 /// Updates an index until it is damaged, or until the node no longer has the replica.
@@ -246,21 +263,33 @@ async fn run<I: Indexer>(
     // On a busy node, indexing yields to conversations and archiving.
     pool.lower_priority().await;
     let mut searches = running.searches.subscribe();
-    loop {
+    let topic = format!("search {} {index}", group_name(cell));
+    let is_damaged = loop {
         let number = *searches.borrow_and_update();
         let started = Instant::now();
         let Some(records) = context.store.replica(cell).map(|replica| replica.records()) else {
-            break;
+            // The replica may return, so its directory is left to the sweep.
+            break false;
         };
         let is_searched = number > views.borrow().0;
         let result = match running.damaged.is_cancelled() {
             true => Err(Failure::Damaged),
             false => indexer.update(&pool, records, is_searched).await,
         };
+        let is_full = matches!(result, Err(Failure::DiskFull));
+        context.problems.set(&topic, is_full.then(|| disk_full(cell, index)));
         if matches!(result, Err(Failure::Damaged)) {
             let cell = group_name(cell);
-            tracing::warn!(cell, index, "a search index is damaged; building it again");
-            break;
+            tracing::warn!(cell, index, "a search index is not usable; building it again");
+            break true;
+        }
+        if matches!(result, Err(Failure::Behind)) {
+            // Searches keep waiting for as long as they may. A new index has no previous view.
+            if !I::IS_SEARCHABLE_WHEN_BEHIND {
+                views.send_modify(|view| view.1 = None);
+            }
+            tokio::task::yield_now().await;
+            continue;
         }
         views.send_replace((number, result.ok().flatten()));
         sleep(started.elapsed().min(REST_MAX)).await;
@@ -270,11 +299,53 @@ async fn run<I: Indexer>(
             _ = searches.changed() => {}
             () = sleep(I::INTERVAL) => {}
         }
-    }
+    };
+    context.problems.set(&topic, None);
     views.send_replace((u64::MAX, None));
-    let discard = move || {
-        indexer.discard();
+    let close = move || {
+        match is_damaged {
+            true => indexer.discard(),
+            false => drop(indexer),
+        }
         Ok(())
     };
-    blocking(&pool, discard).await.ok();
+    blocking(&pool, close).await.ok();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches up once, and then stays behind.
+    struct Overloaded(Option<View>);
+
+    #[async_trait::async_trait]
+    impl Indexer for Overloaded {
+        const INTERVAL: Duration = RecordIndex::INTERVAL;
+        const PATIENCE: Duration = RecordIndex::PATIENCE;
+        const IS_SEARCHABLE_WHEN_BEHIND: bool = RecordIndex::IS_SEARCHABLE_WHEN_BEHIND;
+
+        async fn update(
+            &mut self,
+            _: &Compute,
+            _: Records,
+            _: bool,
+        ) -> Result<Option<View>, Failure> {
+            sleep(Duration::from_secs(1)).await;
+            self.0.take().map(Some).ok_or(Failure::Behind)
+        }
+
+        fn discard(self) {}
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn record_index_that_cannot_keep_up_with_writes_is_still_searched() {
+        let env = platform::memory::env(1);
+        let (context, _memory) = service_kit::testing::context(env, config::Config::default());
+        let indexes = Indexes::start(&context, Arc::<crate::service_test::FakeCells>::default());
+        let view = View::of(fulltext::Index::in_memory().unwrap());
+        let running = indexes.get_or_start((1, "notes"), || Overloaded(Some(view)));
+        sleep(Duration::from_secs(86_400)).await;
+        assert!(running.view().await.is_some());
+    }
 }

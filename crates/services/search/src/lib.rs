@@ -4,11 +4,12 @@
 //! they follow residency, and it asks another node about the other cells. A hit is only an ID. The
 //! caller reads the object and checks access, so a stale index never reveals anything.
 //!
-//! `record_index` indexes the records of each [`service_kit::SearchSource`] in memory, and
-//! `transcript_index` indexes conversations. `indexes` runs both and replaces a damaged index,
-//! `lookup` finds a node that can answer, and `handlers` serves `SearchTranscripts`.
+//! `record_index` indexes the records of each [`service_kit::SearchSource`], `transcript_index`
+//! indexes conversations, and `directory` stores both. `indexes` runs them and replaces a damaged
+//! index, `lookup` finds a node that can answer, and `handlers` serves `SearchTranscripts`.
 
 mod cells;
+mod directory;
 mod handlers;
 mod indexes;
 mod lookup;

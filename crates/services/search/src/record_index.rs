@@ -1,35 +1,279 @@
-//! The in-memory index of one source's records in one cell.
+//! The index of one source's records in one cell, in a directory with a checkpoint.
 //!
-//! It follows the store's list of recent changes. If that list no longer reaches back to the last
-//! update, it compares the two snapshots.
+//! A new index first reads all records in the order of their IDs. It then follows the store's list
+//! of recent changes, or the records' revisions if that list does not reach back far enough. Each
+//! update reads one batch from a new snapshot, so that no snapshot keeps disk pages in use for long.
+//!
+//! Invariant: an index that has caught up has one document for each record, even if the source
+//! leaves the record out. Any further documents therefore belong to records whose deletion the index
+//! has missed, and it checks its IDs against the store until the numbers agree.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fulltext::{Document, Index, Writer};
 use parking_lot::Mutex;
-use platform::Compute;
-use records::{Key, Query, Record, Records};
-use service_kit::{SearchSource, Snapshot};
+use platform::{Compute, Env};
+use records::{Key, Query, Record, Records, Scan};
+use service_kit::{SearchSource, ServiceContext, Snapshot, group_name};
 use tokio_util::sync::CancellationToken;
 
+use crate::directory::{self, Opened};
 use crate::indexes::{Failure, Indexer, blocking};
 use crate::model::View;
 
-pub(crate) struct RecordIndex(Arc<Mutex<State>>);
+/// Changing this rebuilds every directory. It must change with the terms of any source's documents.
+const FORMAT: u32 = 1;
+/// The number of records after which an update commits and ends. They take about a second.
+const BATCH_RECORDS: usize = 4_096;
+/// The number of IDs that one update checks against the store.
+const SWEEP_IDS: usize = 10_000;
 
+/// Returns the name of an index's directory.
+pub(crate) fn directory_name(cell: u32, source: &dyn SearchSource) -> String {
+    format!("{}.{}", group_name(cell), source.index())
+}
+
+/// How far the index has got. It is committed together with the documents.
+struct Checkpoint {
+    /// The format and the cluster's ID.
+    origin: String,
+    /// The store's era, which changes with a restore.
+    era: u64,
+    /// During the first pass, the last ID that it has read. Empty before the first record.
+    after_id: Option<String>,
+    /// After the first pass, every record that was last written up to this revision is indexed.
+    revision: u64,
+    /// The revision of the newest snapshot that the index has read.
+    newest_revision: u64,
+}
+
+impl Checkpoint {
+    fn encode(&self) -> String {
+        let Self { origin, era, after_id, revision, newest_revision } = self;
+        serde_json::json!([origin, era, after_id, revision, newest_revision]).to_string()
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let (origin, era, after_id, revision, newest_revision) = serde_json::from_str(text).ok()?;
+        Some(Self { origin, era, after_id, revision, newest_revision })
+    }
+}
+
+/// An open index. An update can be abandoned at any read, and the next one continues its work.
 struct State {
     source: Arc<dyn SearchSource>,
     stop: CancellationToken,
-    open: Option<(Index, Writer)>,
-    /// The snapshot that the index reflects.
-    indexed: Snapshot,
+    index: Index,
+    writer: Writer,
+    checkpoint: Checkpoint,
+    has_uncommitted: bool,
+    /// False while the disk is nearly full.
+    has_room: bool,
+    /// The last ID that was checked against the store.
+    swept_id: String,
+}
+
+impl State {
+    fn open(
+        directory: Option<&Path>,
+        origin: String,
+        source: Arc<dyn SearchSource>,
+        stop: CancellationToken,
+        records: &Records,
+    ) -> Result<Self, Failure> {
+        let is_usable =
+            |text: &str| Checkpoint::decode(text).is_some_and(|found| found.origin == origin);
+        let Opened { index, writer, checkpoint } = directory::open(directory, &is_usable)?;
+        let checkpoint = Checkpoint::decode(&checkpoint).unwrap_or(Checkpoint {
+            origin,
+            era: records.era().number(),
+            after_id: Some(String::new()),
+            revision: records.revision(),
+            newest_revision: records.revision(),
+        });
+        Ok(Self {
+            source,
+            stop,
+            index,
+            writer,
+            checkpoint,
+            has_uncommitted: false,
+            has_room: true,
+            swept_id: String::new(),
+        })
+    }
+
+    /// Indexes and commits one batch.
+    fn update(&mut self, records: Records) -> Result<View, Failure> {
+        // After a restart, the replica may still be applying entries that the index has seen.
+        if records.revision() < self.checkpoint.newest_revision {
+            return Err(Failure::Unavailable);
+        }
+        if records.era().number() != self.checkpoint.era {
+            return Err(Failure::Damaged);
+        }
+        self.checkpoint.newest_revision = records.revision();
+        self.index.maintain()?;
+        let updated = records.read(|records| self.catch_up(&Snapshot(records)));
+        updated.map_err(|_| Failure::Unavailable)??;
+        Ok(View::of(self.index.clone()))
+    }
+
+    fn catch_up(&mut self, records: &Snapshot) -> Result<(), Failure> {
+        let has_caught_up = self.read_by_id(records)? && self.read_changes(records)?;
+        self.commit()?;
+        if !has_caught_up {
+            return Err(Failure::Behind);
+        }
+        let expected = records.0.usage_of(self.source.kind()).records;
+        match self.index.documents().cmp(&expected) {
+            std::cmp::Ordering::Equal => self.swept_id.clear(),
+            std::cmp::Ordering::Greater => self.sweep(&records.0)?,
+            // An older release has written records that only a first pass finds.
+            std::cmp::Ordering::Less => return Err(Failure::Damaged),
+        }
+        Ok(())
+    }
+
+    /// Continues the first pass. Returns true if it is complete.
+    fn read_by_id(&mut self, records: &Snapshot) -> Result<bool, Failure> {
+        let mut count = 0;
+        while let Some(cursor) = self.checkpoint.after_id.clone() {
+            if count >= BATCH_RECORDS {
+                return Ok(false);
+            }
+            let scan = Scan { kind: self.source.kind().to_owned(), cursor, ..Scan::default() };
+            let page = records.0.query(&Query::Scan(scan));
+            for record in &page.records {
+                self.put(records, record)?;
+                self.checkpoint.after_id = Some(record.key.id().to_owned());
+            }
+            count += page.records.len();
+            if page.next_cursor.is_empty() {
+                self.checkpoint.after_id = None;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Applies what was written after the checkpoint. Returns true if nothing is left.
+    fn read_changes(&mut self, records: &Snapshot) -> Result<bool, Failure> {
+        let kind = self.source.kind();
+        let after = self.checkpoint.revision;
+        let changes = records.0.query(&Query::Changes { kind: kind.to_owned(), after });
+        let mut deleted = Vec::new();
+        if changes.truncated {
+            let mut last_revision = after;
+            for (count, record) in records.0.written_after(kind, after).enumerate() {
+                // A checkpoint is never between two records of one transaction.
+                if count >= BATCH_RECORDS && record.revision > last_revision {
+                    self.checkpoint.revision = last_revision;
+                    return Ok(false);
+                }
+                self.put(records, &record)?;
+                last_revision = record.revision;
+            }
+        }
+        for key in BTreeSet::from_iter(changes.changed) {
+            match records.0.get(&key) {
+                Some(record) if !changes.truncated => self.put(records, &record)?,
+                Some(_) => {}
+                None => deleted.push(key),
+            }
+        }
+        deleted.iter().for_each(|key| self.delete(key.id()));
+        self.checkpoint.revision = records.0.revision();
+        Ok(true)
+    }
+
+    /// Removes the documents of deleted records among the next IDs.
+    fn sweep(&mut self, records: &Records) -> Result<(), Failure> {
+        let mut ids = self.index.ids_after(&self.swept_id, SWEEP_IDS)?;
+        for id in &ids {
+            if records.get(&Key::new(self.source.kind(), id)).is_none() {
+                self.delete(id);
+            }
+        }
+        let has_more = ids.len() == SWEEP_IDS;
+        self.swept_id = ids.pop().filter(|_| has_more).unwrap_or_default();
+        self.commit()
+    }
+
+    fn put(&mut self, records: &Snapshot, record: &Record) -> Result<(), Failure> {
+        if self.stop.is_cancelled() {
+            return Err(Failure::Unavailable);
+        }
+        if !self.has_room {
+            return Err(Failure::DiskFull);
+        }
+        let content = self.source.document(records, record).unwrap_or_default();
+        let id = record.key.id();
+        // The first pass reads each ID once, and a deletion costs a lookup in every segment.
+        if self.checkpoint.after_id.is_none() {
+            self.writer.delete(id);
+        }
+        self.has_uncommitted = true;
+        Ok(self.writer.add(&Document {
+            id,
+            title: &content.title,
+            text: &content.text,
+            filters: &content.filters,
+        })?)
+    }
+
+    fn delete(&mut self, id: &str) {
+        self.writer.delete(id);
+        self.has_uncommitted = true;
+    }
+
+    fn commit(&mut self) -> Result<(), Failure> {
+        if std::mem::take(&mut self.has_uncommitted) {
+            self.writer.commit(&self.checkpoint.encode())?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) struct RecordIndex {
+    env: Env,
+    source: Arc<dyn SearchSource>,
+    stop: CancellationToken,
+    origin: String,
+    directory: Option<PathBuf>,
+    state: Option<Arc<Mutex<State>>>,
 }
 
 impl RecordIndex {
-    pub(crate) fn new(source: Arc<dyn SearchSource>, stop: CancellationToken) -> Self {
-        Self(Arc::new(Mutex::new(State { source, stop, open: None, indexed: Snapshot::default() })))
+    pub(crate) fn new(context: &ServiceContext, source: Arc<dyn SearchSource>, cell: u32) -> Self {
+        let name = directory_name(cell, &*source);
+        Self {
+            env: context.env.clone(),
+            source,
+            stop: context.stop.clone(),
+            origin: format!("{FORMAT}/{}", context.cluster_id),
+            directory: directory::root(context).map(|root| root.join(name)),
+            state: None,
+        }
+    }
+
+    async fn open(
+        &mut self,
+        pool: &Compute,
+        records: Records,
+    ) -> Result<Arc<Mutex<State>>, Failure> {
+        if let Some(state) = &self.state {
+            return Ok(state.clone());
+        }
+        let directory = self.directory.clone();
+        let origin = self.origin.clone();
+        let source = self.source.clone();
+        let stop = self.stop.clone();
+        let open = move || State::open(directory.as_deref(), origin, source, stop, &records);
+        let state = blocking(pool, open).await?;
+        Ok(self.state.insert(Arc::new(Mutex::new(state))).clone())
     }
 }
 
@@ -37,6 +281,7 @@ impl RecordIndex {
 impl Indexer for RecordIndex {
     const INTERVAL: Duration = Duration::from_secs(1);
     const PATIENCE: Duration = Duration::from_millis(20);
+    const IS_SEARCHABLE_WHEN_BEHIND: bool = true;
 
     async fn update(
         &mut self,
@@ -44,77 +289,74 @@ impl Indexer for RecordIndex {
         records: Records,
         _is_searched: bool,
     ) -> Result<Option<View>, Failure> {
-        let state = self.0.clone();
-        blocking(pool, move || state.lock().update(Snapshot(records)).map(Some)).await
-    }
-
-    fn discard(self) {}
-}
-
-impl State {
-    fn update(&mut self, records: Snapshot) -> Result<View, Failure> {
-        let (index, writer) = match &mut self.open {
-            Some(open) => open,
-            closed => closed.insert(in_memory()?),
+        let state = self.open(pool, records.clone()).await?;
+        let has_room = directory::has_room(&self.env, self.directory.as_deref()).await;
+        let update = move || {
+            let mut state = state.lock();
+            state.has_room = has_room;
+            state.update(records).map(Some)
         };
-        let source = &self.source;
-        let mut is_changed = false;
-        for key in changed_keys(&self.indexed.0, &records.0, source.kind()) {
-            if self.stop.is_cancelled() {
-                return Err(Failure::Unavailable);
-            }
-            let document = |records: &Snapshot| source.document(records, records.0.get(&key)?);
-            let old = document(&self.indexed);
-            let new = document(&records);
-            if old == new {
-                continue;
-            }
-            is_changed = true;
-            if old.is_some() {
-                writer.delete(key.id());
-            }
-            if let Some(new) = new {
-                writer.add(&Document {
-                    id: key.id(),
-                    title: &new.title,
-                    text: &new.text,
-                    filters: &new.filters,
-                })?;
-            }
+        blocking(pool, update).await
+    }
+
+    fn discard(self) {
+        drop(self.state);
+        if let Some(path) = &self.directory {
+            directory::remove(path);
         }
-        if is_changed {
-            writer.commit("")?;
-        }
-        self.indexed = records;
-        Ok(View::of(index.clone()))
     }
 }
 
-/// Creates an empty index in memory, with its writer.
-pub(crate) fn in_memory() -> Result<(Index, Writer), Failure> {
-    let index = Index::in_memory()?;
-    let writer = index.writer()?;
-    Ok((index, writer))
-}
+#[cfg(test)]
+mod tests {
+    use records::{Era, Time, Txn};
 
-/// Returns the keys of a kind whose records differ between two snapshots.
-fn changed_keys(old: &Records, new: &Records, kind: &str) -> BTreeSet<Key> {
-    let changes = new.query(&Query::Changes { kind: kind.to_owned(), after: old.revision() });
-    if !changes.truncated && old.revision() <= new.revision() {
-        return changes.changed.into_iter().collect();
+    use super::*;
+    use crate::service_test::Notes;
+
+    fn open(directory: &Path, origin: &str, records: &Records) -> State {
+        let source = Arc::<Notes>::default();
+        State::open(Some(directory), origin.to_owned(), source, CancellationToken::new(), records)
+            .unwrap()
     }
-    let mut before = old.of_kind(kind).peekable();
-    let mut keys = Vec::new();
-    for record in new.of_kind(kind) {
-        while let Some(deleted) = before.next_if(|earlier| earlier.key < record.key) {
-            keys.push(deleted.key.clone());
-        }
-        let is_same = |earlier: &Arc<Record>| earlier.revision == record.revision;
-        let earlier = before.next_if(|earlier| earlier.key == record.key);
-        if !earlier.is_some_and(is_same) {
-            keys.push(record.key.clone());
-        }
+
+    /// Writes notes as an older release does, without the index key for revisions.
+    fn write(records: &mut Records, ids: std::ops::Range<u32>) {
+        let note = |id: u32| Record::new(Key::new("note", &id.to_string()), b"bag".to_vec());
+        let txn = Txn { puts: ids.map(note).collect(), quota_bytes: u64::MAX, ..Txn::default() };
+        records.apply(&txn, Time::default()).unwrap();
     }
-    keys.extend(before.map(|deleted| deleted.key.clone()));
-    keys.into_iter().collect()
+
+    #[test]
+    fn first_pass_is_not_searched_and_continues_after_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut records = Records::default();
+        for start in [0, 2_000, 4_000] {
+            write(&mut records, start..start + 2_000);
+        }
+        let updated = open(directory.path(), "a", &records).update(records.clone());
+        assert_eq!(updated.err(), Some(Failure::Behind));
+        let mut state = open(directory.path(), "a", &records);
+        assert!(state.update(records).is_ok());
+        assert_eq!(state.index.documents(), 6_000);
+    }
+
+    #[test]
+    fn index_waits_for_its_replica_but_is_rebuilt_for_a_restore_or_another_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut records = Records::default();
+        write(&mut records, 0..1);
+        let replaying = records.clone();
+        write(&mut records, 1..2);
+        assert!(open(directory.path(), "a", &records).update(records.clone()).is_ok());
+
+        let mut state = open(directory.path(), "a", &replaying);
+        assert_eq!(state.update(replaying).err(), Some(Failure::Unavailable));
+        assert_eq!(state.index.documents(), 2);
+        assert!(state.update(records.clone()).is_ok());
+        records.begin_era(Era::above(9), "a", 0);
+        assert_eq!(state.update(records.clone()).err(), Some(Failure::Damaged));
+        drop(state);
+        assert_eq!(open(directory.path(), "b", &records).index.documents(), 0);
+    }
 }

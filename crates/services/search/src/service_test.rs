@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use platform::Compute;
 use platform::index::{Index, IndexError, IndexFactory};
-use platform::memory::MemoryIndexes;
+use platform::memory::{MemoryDisk, MemoryIndexes};
+use platform::{Compute, CreateMode, DiskQueue, OpenFileOptions};
 use prost::Message as _;
 use proto_api::rpc::decode_response;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
-use records::{Key, Record, Txn};
+use records::{Key, REVISION_INDEX, Record, Txn};
 use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
 use requests::errors::refusal;
 use requests::methods::Handlers;
@@ -29,7 +29,7 @@ use crate::{Service, handlers, model, v1};
 /// Cell 1's conversations. The archive's conversation at offset n is all of day n, which is log
 /// index n + 1.
 #[derive(Default)]
-struct FakeCells {
+pub(crate) struct FakeCells {
     recent: Mutex<Vec<(Heading, &'static str)>>,
     archive: Mutex<Vec<(Heading, &'static str)>>,
     expired: AtomicUsize,
@@ -99,8 +99,9 @@ impl IndexFactory for DiskIndexes {
 
 /// Indexes the value of each `note` record.
 #[derive(Default)]
-struct Notes {
+pub(crate) struct Notes {
     panics: AtomicBool,
+    reads: AtomicUsize,
 }
 
 impl SearchSource for Notes {
@@ -114,6 +115,7 @@ impl SearchSource for Notes {
 
     fn document(&self, _: &service_kit::Snapshot, record: &Record) -> Option<SearchDocument> {
         assert!(!self.panics.swap(false, Relaxed), "injected");
+        self.reads.fetch_add(1, Relaxed);
         Some(SearchDocument {
             text: String::from_utf8(record.value.to_vec()).ok()?,
             ..SearchDocument::default()
@@ -127,6 +129,7 @@ struct Fixture {
     cells: Arc<FakeCells>,
     notes: Arc<Notes>,
     pools: Arc<DiskIndexes>,
+    disk: MemoryDisk,
     service: Arc<Service>,
     directory: tempfile::TempDir,
 }
@@ -136,6 +139,8 @@ impl Fixture {
         let mut env = platform::memory::env(1);
         let pools = Arc::<DiskIndexes>::default();
         env.indexes = pools.clone();
+        let disk = MemoryDisk::default();
+        env.disk = Arc::new(disk.clone());
         let (mut context, memory) = testing::context(env, config::Config::default());
         let directory = tempfile::tempdir().unwrap();
         context.data_dir = directory.path().to_owned();
@@ -150,20 +155,37 @@ impl Fixture {
             cells,
             notes,
             pools,
+            disk,
             directory,
+        }
+    }
+
+    async fn stop(&mut self) {
+        std::mem::take(&mut self.context.stop).cancel();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+
+    /// Writes 5,600 records, which is more than a batch and than the store's list of changes.
+    async fn write_many(&self, kind: &str) {
+        for batch in 0..4 {
+            let ids = Vec::from_iter((0..1_400).map(|number| format!("{batch}-{number}")));
+            let puts = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b""[..])));
+            self.write(kind, &puts, &[]).await;
         }
     }
 
     /// Stops the service, calls `meanwhile` with the index directory, and starts it again.
     async fn restart(&mut self, meanwhile: impl FnOnce(&Path)) {
-        std::mem::take(&mut self.context.stop).cancel();
-        tokio::time::sleep(Duration::from_millis(1)).await;
+        self.stop().await;
         meanwhile(&self.directory.path().join("search/c1"));
         self.service = crate::start(&self.context, self.cells.clone());
     }
 
     async fn write(&self, kind: &str, puts: &[(&str, &[u8])], deletes: &[&str]) {
-        let record = |(id, value): &(&str, &[u8])| Record::new(Key::new(kind, id), value.to_vec());
+        let record = |(id, value): &(&str, &[u8])| Record {
+            index_keys: Box::new([REVISION_INDEX.into()]),
+            ..Record::new(Key::new(kind, id), value.to_vec())
+        };
         let txn = Txn {
             puts: puts.iter().map(record).collect(),
             deletes: deletes.iter().map(|id| Key::new(kind, id)).collect(),
@@ -247,13 +269,60 @@ async fn record_index_starts_on_demand_and_follows_changes() {
 
     // The store forgets these changes before the index sees them.
     fixture.write("note", &[("a", b"bag"), ("b", b"bag")], &["c"]).await;
-    let ids = Vec::from_iter((0..1_400).map(|n| n.to_string()));
-    let others = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b""[..])));
-    for _ in 0..3 {
-        fixture.write("other", &others, &[]).await;
-    }
+    fixture.write_many("other").await;
     assert_eq!(fixture.notes("refund", 9).await.unwrap(), "d");
     assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_index_resumes_from_its_checkpoint_and_applies_what_it_missed() {
+    let mut fixture = Fixture::new();
+    let puts = [("a", &b"bag"[..]), ("b", b"bag"), ("not text", b"\xff")];
+    fixture.write("note", &puts, &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
+    fixture.restart(|_| {}).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
+    assert_eq!(fixture.notes.reads.load(Relaxed), 3);
+
+    fixture.stop().await;
+    fixture.write("note", &[("c", b"bag")], &["a"]).await;
+    fixture.write_many("other").await;
+    fixture.restart(|_| {}).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "bc");
+    assert_eq!(fixture.notes.reads.load(Relaxed), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_index_reads_each_record_of_a_long_backlog_once() {
+    let fixture = Fixture::new();
+    fixture.write("note", &[("a", b"bag")], &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
+    fixture.write_many("note").await;
+    fixture.write("note", &[("b", b"bag")], &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
+    assert_eq!(fixture.notes.reads.load(Relaxed), 5_602);
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_index_that_cannot_grow_is_reported_and_not_searched() {
+    let fixture = Fixture::new();
+    fixture.write("note", &[("a", b"bag")], &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
+    let disk = &fixture.context.env.disk;
+    disk.create_dir_all(Path::new("/data")).await.unwrap();
+    let options = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
+    let filler = disk.open(Path::new("/data/filler"), options).await.unwrap();
+    filler.write_at(0, vec![0; 99].into()).await.unwrap();
+    fixture.disk.faults(|faults| faults.capacity_bytes = Some(100));
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
+
+    fixture.write("note", &[("b", b"bag")], &[]).await;
+    assert!(fixture.notes("bag", 9).await.unwrap_err().retry_after_ms > 0);
+    tokio::time::sleep(Duration::from_secs(86_400)).await;
+    assert!(fixture.context.problems.list()[0].contains("the notes in c1 cannot grow"));
+    fixture.disk.faults(|faults| faults.capacity_bytes = None);
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
+    assert!(fixture.context.problems.list().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

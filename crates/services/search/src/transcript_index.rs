@@ -20,9 +20,9 @@ use requests::customer_records::TOMBSTONE;
 use service_kit::{ServiceContext, group_name};
 use tokio::time::Instant;
 
+use crate::directory::{self, Opened};
 use crate::indexes::{Failure, Indexer, blocking};
 use crate::model::{self, View};
-use crate::record_index::in_memory;
 use crate::{Cells, Conversations, Heading, Position};
 
 /// The name of the index.
@@ -31,33 +31,8 @@ pub(crate) const TRANSCRIPTS: &str = "transcripts";
 const FORMAT: u32 = 1;
 /// How long after the last search the recent part is dropped.
 const RECENT_IDLE: Duration = Duration::from_secs(600);
-/// The number of archive pages between checkpoints.
+/// The number of archive pages after which an update commits and ends.
 const PAGES_PER_COMMIT: u32 = 64;
-/// The free disk space below which the index does not grow, to leave it to the log.
-const FREE_BYTES_MIN: u64 = 1 << 30;
-
-/// Returns the directory of the indexes, or `None` if the node has no real disk. The index library
-/// bypasses `env.disk`, and only the indexes of a real disk need free space.
-pub(crate) fn directory(context: &ServiceContext) -> Option<PathBuf> {
-    (context.env.indexes.min_free_bytes() > 0).then(|| context.data_dir.join("search"))
-}
-
-/// Deletes the indexes of all cells but the named ones.
-pub(crate) async fn sweep(context: &ServiceContext, directory: &Path, kept: &[String]) {
-    let names = context.env.disk.list_dirs(directory).await;
-    for name in names.iter().flatten().filter(|name| !kept.contains(name)) {
-        let path = directory.join(name);
-        context.env.compute.run(move || remove(&path)).await;
-    }
-}
-
-fn remove(directory: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(directory)
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
-        tracing::warn!(directory = %directory.display(), %error, "cannot delete a search index");
-    }
-}
 
 /// How far the archived part has got. It is committed together with the documents.
 #[derive(Clone, Default, PartialEq)]
@@ -95,43 +70,24 @@ struct Archived {
 impl Archived {
     /// Opens the index, or starts an empty one if it is damaged or from another cluster.
     fn open(directory: Option<&Path>, origin: String) -> Result<Self, Failure> {
+        let is_usable =
+            |text: &str| Checkpoint::decode(text).is_some_and(|found| found.origin == origin);
+        let Opened { index, writer, checkpoint } = directory::open(directory, &is_usable)?;
         let empty = Checkpoint { origin, ..Checkpoint::default() };
-        let Some(directory) = directory else {
-            return Ok(Self::new(in_memory()?, empty));
-        };
-        let open = || {
-            std::fs::create_dir_all(directory).ok()?;
-            let index = Index::open(directory).ok()?;
-            let found = match index.checkpoint().ok()? {
-                text if text.is_empty() && index.documents() == 0 => empty.clone(),
-                text => Checkpoint::decode(&text)
-                    .filter(|checkpoint| checkpoint.origin == empty.origin)?,
-            };
-            let writer = index.writer().ok()?;
-            Some(Self::new((index, writer), found))
-        };
-        let opened = open().or_else(|| {
-            let path = directory.display();
-            tracing::warn!(directory = %path, "cannot open a search index; building it again");
-            remove(directory);
-            open()
-        });
-        opened.ok_or(Failure::Unavailable)
-    }
-
-    fn new((index, writer): (Index, Writer), checkpoint: Checkpoint) -> Self {
-        Self {
+        let checkpoint = Checkpoint::decode(&checkpoint).unwrap_or(empty);
+        Ok(Self {
             index,
             writer,
             committed: checkpoint.clone(),
             scanned: checkpoint.erased_upto,
             checkpoint,
-        }
+        })
     }
 
     /// Removes expired days and erased customers. This precedes every addition, so the index has
     /// none of the conversations that a customer opened after the erasure.
     fn prune(&mut self, records: &Records, expired_upto: u64) -> Result<(), Failure> {
+        self.index.maintain()?;
         let checkpoint = &mut self.checkpoint;
         for day in checkpoint.days.extract_if(.., |day| *day <= expired_upto) {
             self.writer.delete_matching(&model::day_term(day));
@@ -177,7 +133,7 @@ struct Recent {
 
 impl Recent {
     fn new() -> Result<Self, Failure> {
-        let (index, writer) = in_memory()?;
+        let Opened { index, writer, .. } = directory::in_memory()?;
         Ok(Self { index, writer, indexed: BTreeMap::new() })
     }
 
@@ -224,7 +180,7 @@ impl TranscriptIndex {
             cells,
             cell,
             origin: format!("{FORMAT}/{}", context.cluster_id),
-            directory: directory(context).map(|root| root.join(group_name(cell))),
+            directory: directory::root(context).map(|root| root.join(group_name(cell))),
             archived: None,
             recent: None,
         }
@@ -252,16 +208,6 @@ impl TranscriptIndex {
         Ok(self.archived.insert(Arc::new(Mutex::new(opened))).clone())
     }
 
-    async fn check_space(&self) -> Result<(), Failure> {
-        let Some(directory) = &self.directory else {
-            return Ok(());
-        };
-        match self.env.disk.free_space(directory).await {
-            Ok(bytes) if bytes < FREE_BYTES_MIN => Err(Failure::Unavailable),
-            _ => Ok(()),
-        }
-    }
-
     /// Catches up with the archive. Returns `None` if it has never had a conversation.
     async fn update_archived(
         &mut self,
@@ -283,7 +229,13 @@ impl TranscriptIndex {
             let end = (day.end.saturating_sub(1), u64::MAX);
             position = position.max((day.start.saturating_sub(1), u64::MAX));
             while position < end {
-                self.check_space().await?;
+                // The next update has a new snapshot, so this one does not keep disk pages in use.
+                if pages == PAGES_PER_COMMIT {
+                    return Err(Failure::Behind);
+                }
+                if !directory::has_room(&self.env, self.directory.as_deref()).await {
+                    return Err(Failure::DiskFull);
+                }
                 let page = self.cells.archived(self.cell, position, end.0).await;
                 let page = page.map_err(|_| Failure::Unavailable)?;
                 position = page.next.unwrap_or(end);
@@ -294,7 +246,7 @@ impl TranscriptIndex {
                     let mut part = part.lock();
                     part.add(day.start, page.conversations, &records)?;
                     part.checkpoint.position = position;
-                    match position == end || pages % PAGES_PER_COMMIT == 0 {
+                    match position == end || pages == PAGES_PER_COMMIT {
                         true => part.commit(),
                         false => Ok(()),
                     }
@@ -310,6 +262,8 @@ impl TranscriptIndex {
 impl Indexer for TranscriptIndex {
     const INTERVAL: Duration = Duration::from_secs(30);
     const PATIENCE: Duration = Duration::from_secs(2);
+    // A conversation that has left the recent part may not be in the archived part yet.
+    const IS_SEARCHABLE_WHEN_BEHIND: bool = false;
 
     async fn update(
         &mut self,
@@ -328,8 +282,8 @@ impl Indexer for TranscriptIndex {
 
     fn discard(self) {
         drop(self.archived);
-        if let Some(directory) = &self.directory {
-            remove(directory);
+        if let Some(path) = &self.directory {
+            directory::remove(path);
         }
     }
 }

@@ -1,11 +1,15 @@
 //! A worker's position in a group's feed, and the events that it has not handled.
 
 use proto_api::v1::Refusal;
+use records::FeedEvent;
 
 use crate::{Snapshot, Transaction, Worker};
 
 /// The number of gaps that a cursor tells apart. Beyond it, the two oldest become one.
 const GAPS_MAX: usize = 16;
+/// The most events that are examined for a backlog. A worker that runs stores its cursor at least
+/// every 1,000 events, so one that is further behind than this counts as delayed.
+const EXAMINED_EVENTS_MAX: usize = 2_000;
 
 /// A period whose events left the feed before a worker had handled them.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -65,7 +69,8 @@ pub struct WorkerBacklog {
 
 impl WorkerBacklog {
     /// Determines the backlog from any replica. A cursor does not move past events that need no
-    /// write, so this passes the events after it to `worker`, which must have no side effects.
+    /// write, so this passes up to 2,000 events after it to `worker`, which must have no side
+    /// effects. In a cell, it may wait for the disk.
     ///
     /// # Errors
     /// Returns `INTERNAL` if the cursor is corrupt.
@@ -75,10 +80,13 @@ impl WorkerBacklog {
         if cursor.sequence + 1 < *records.0.feed_range().start() {
             cursor.add_gap(records);
         }
-        let pending = records.0.events_after(cursor.sequence).find(|event| {
+        let is_pending = |event: &FeedEvent| {
             let mut writes = Transaction::default();
             worker.handle(group, records, event, &mut writes).is_err() || !writes.is_empty()
-        });
+        };
+        let mut events = records.0.events_after(cursor.sequence);
+        let pending = events.by_ref().take(EXAMINED_EVENTS_MAX).find(|event| is_pending(event));
+        let pending = pending.or_else(|| events.next());
         Ok(Self { pending_wall_ms: pending.map(|event| event.wall_ms), gaps: cursor.gaps })
     }
 }

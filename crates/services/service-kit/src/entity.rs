@@ -34,6 +34,9 @@ pub trait Entity: prost::Message + Default + Clone + 'static {
 
     /// Returns when the record is deleted, in Unix milliseconds, or 0 for never. Reads still return
     /// the record until the group's leader has deleted it.
+    ///
+    /// For data whose retention the operator chooses, this is a
+    /// [`DataClass::expiry`](crate::DataClass::expiry) instead.
     fn expires_at_ms(&self) -> u64 {
         0
     }
@@ -137,24 +140,25 @@ impl<E: Entity> Page<E> {
 
 /// A point-in-time view of a local replica. It may be stale, but needs no quorum.
 ///
-/// Reads return `INTERNAL` if a stored value is corrupt.
+/// Lookups in a cell may wait for the disk, so they run within [`Store::read`](crate::Store::read).
+/// They return `INTERNAL` if a stored value is corrupt.
 #[derive(Debug, Clone, Default)]
 pub struct Snapshot(pub Records);
 
 impl Snapshot {
     /// Returns the entity with this ID.
     pub fn get<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
-        Stored::decode_found(self.0.get(&Key::new(E::KIND, id)).cloned())
+        Stored::decode_found(self.0.get(&Key::new(E::KIND, id)))
     }
 
     /// Returns the first entity that has this index key.
     pub fn find<E: Entity>(&self, index_key: &str) -> Result<Option<Stored<E>>, Refusal> {
-        Stored::decode_found(self.0.find(E::KIND, index_key).next().cloned())
+        Stored::decode_found(self.0.find(E::KIND, index_key).next())
     }
 
     /// Returns every entity of a kind, ordered by ID. The caller must bound the kind's size.
     pub fn all<E: Entity>(&self) -> Result<Vec<Stored<E>>, Refusal> {
-        self.0.of_kind(E::KIND).map(|record| Stored::decode(record)).collect()
+        self.0.of_kind(E::KIND).map(|record| Stored::decode(&record)).collect()
     }
 
     /// Returns one page of a scan.

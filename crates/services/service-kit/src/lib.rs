@@ -20,6 +20,7 @@ mod cells_test;
 mod cursor;
 mod deletion_log;
 mod directory;
+mod disk_room;
 mod entity;
 mod idle;
 mod links;
@@ -36,6 +37,9 @@ mod peers;
 mod registry;
 #[cfg(test)]
 mod registry_test;
+mod retention;
+#[cfg(test)]
+mod retention_test;
 mod retry;
 #[cfg(test)]
 mod retry_test;
@@ -78,6 +82,7 @@ pub use directory::{
     ClusterNode, ClusterView, StaffDirectory, StaffUser, account_config, agent_profile,
     queue_config, queue_hours, staffs,
 };
+pub use disk_room::report_disk_room;
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
     Address, AgentTotals, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage,
@@ -92,9 +97,10 @@ pub use paging::{Pages, Run, check_time_token, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use ports::{ProblemSource, Quota};
-pub use records::{Era, Event, FeedEvent, Order, Scan};
+pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan};
 pub use registry::{Declare, Registry};
 pub use requests::CONTROL_GROUP;
+pub use requests::retention::{DataClass, Retention};
 pub use retry::{RetryPolicy, is_transient};
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use settings::{Settings, check_revision};
@@ -157,12 +163,11 @@ impl ServiceContext {
         self.env.clock.now_ms()
     }
 
-    /// Returns when a record expires that must outlive a conversation's archive entry. An
+    /// Returns the expiry of a record that must outlive a conversation's archive entry. An
     /// `ended_wall_ms` of 0 stands for now.
     pub fn expiry_after_archive_ms(&self, ended_wall_ms: u64) -> u64 {
-        let archive_days = self.config.borrow().storage.archive_retention_days;
         let start_ms = if ended_wall_ms == 0 { self.now_ms() } else { ended_wall_ms };
-        start_ms + (u64::from(archive_days) + RETENTION_MARGIN_DAYS) * DAY_MS
+        DataClass::Transcripts.expiry(start_ms + RETENTION_MARGIN_DAYS * DAY_MS)
     }
 }
 

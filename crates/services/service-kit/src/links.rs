@@ -200,16 +200,13 @@ pub trait Files: Send + Sync {
 /// Stores the files that outlive a conversation: those of tickets, and the images of articles.
 #[async_trait::async_trait]
 pub trait KeptFiles: Send + Sync {
-    /// Keeps an owner's file until at least `until_wall_ms`, and describes it. This is idempotent.
+    /// Keeps an owner's file for as long as a ticket exists, unless files have a shorter retention
+    /// period than tickets, and describes it. This is idempotent.
     ///
     /// # Errors
     /// Returns `NOT_FOUND` if the owner has no such file.
-    async fn keep(
-        &self,
-        owner: &Address,
-        id: &str,
-        until_wall_ms: u64,
-    ) -> Result<Attachment, Refusal>;
+    async fn keep(&self, owner: &Address, id: &str, ticket_id: &str)
+    -> Result<Attachment, Refusal>;
 
     /// Stores an image that belongs to no customer, until it is deleted. This is idempotent.
     ///
@@ -240,8 +237,13 @@ pub struct StoredFile {
 /// Gives backups access to the files of a cell.
 #[async_trait::async_trait]
 pub trait StoredFiles: Send + Sync {
-    /// Returns the files that a cell's records describe.
-    fn list(&self, records: &crate::Snapshot) -> Result<Vec<StoredFile>, Refusal>;
+    /// Returns one page of the files that a cell's records describe, ordered by ID, and the cursor of
+    /// the next page. The cursor is empty before the first page and after the last.
+    fn list(
+        &self,
+        records: &crate::Snapshot,
+        cursor: &str,
+    ) -> Result<(Vec<StoredFile>, String), Refusal>;
 
     /// Returns a file's verified bytes, or `None` if it has been deleted.
     async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal>;

@@ -26,6 +26,7 @@ use crate::cursor::Cursor;
 use crate::deletion_log::DeletionLog;
 use crate::entity::Snapshot;
 use crate::idle::IdleLoops;
+use crate::retention::Enforcer;
 use crate::retry::RetryPolicy;
 use crate::transaction::{Headroom, Transaction};
 
@@ -39,6 +40,11 @@ const BATCH_MAX: usize = 1_000;
 /// The number of consumed events that the feed retains for `antiphon event tail`. It is also how far
 /// a worker that has nothing to write reads ahead of its stored cursor.
 const RETAINED_EVENTS: u64 = 1_000;
+/// Maximum number of events that one transaction drops from the feed.
+const TRIMMED_EVENTS_MAX: u64 = 5_000;
+/// The size of the feed at which events are dropped although a worker has not handled them. It is
+/// about 50,000 events. The feed of a cell may also take a quarter of the cell's quota.
+const FEED_BYTES_MIN: u64 = 32 << 20;
 /// How far a timer may exceed its horizon, because another node's time differs slightly.
 const HORIZON_MARGIN_MS: u64 = 60_000;
 /// Maximum number of timers of one kind that run at the same time in one group.
@@ -54,9 +60,14 @@ pub trait Worker: Send + Sync + 'static {
         false
     }
 
+    /// Takes the measurements that a [`ProblemSource`] or a metric needs from a group's records,
+    /// which those cannot read themselves. The leader calls this about once a second.
+    fn observe(&self, _group: u32, _records: &Snapshot) {}
+
     /// Adds the writes for one event, at most 512 KiB, to the group's transaction. The transaction
     /// also contains the writes for earlier events, which `records` does not show yet.
     ///
+    /// It runs on a thread that may wait for the disk.
     /// A worker never waits for the network. It writes a record with a timer instead.
     ///
     /// # Errors
@@ -85,6 +96,12 @@ pub trait Timer: Send + Sync + 'static {
     /// Returns true if firing would delete data because of its age. The timer then waits while the
     /// date is in doubt.
     fn deletes(&self, _due: &Record) -> bool {
+        false
+    }
+
+    /// Returns true if a record needs more than a plain delete when the period of its
+    /// [`DataClass`](crate::DataClass) ends. The timer then fires for it, even if it is not due.
+    fn cascades(&self) -> bool {
         false
     }
 
@@ -147,6 +164,104 @@ const TIMER_DELAY: MetricDesc = gauge(
 pub const METRICS: &[MetricDesc] =
     &[RECORDS, RECORD_BYTES, QUOTA_BYTES, WORKER_LAG, WORKER_MISSED, TIMER_DELAY];
 
+/// What a worker writes for the next events of a feed.
+struct Batch {
+    /// The sequence number after which the batch starts.
+    start: u64,
+    /// The sequence number of its last event.
+    end: u64,
+    /// The number of events that left the feed before the batch.
+    missed: u64,
+    /// Includes the cursor. Empty if the cursor need not be stored yet.
+    writes: Transaction,
+}
+
+impl Batch {
+    fn plan(
+        group: u32,
+        records: &Snapshot,
+        worker: &dyn Worker,
+        position: u64,
+    ) -> Result<Self, Refusal> {
+        let stored = records.get::<Cursor>(worker.name())?;
+        let mut cursor = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
+        let committed = cursor.sequence;
+        let position = position.max(cursor.sequence);
+        // A worker without a cursor is new, and starts at the oldest retained event.
+        let dropped = match records.0.feed_range().start() - 1 {
+            // The feed was still empty when the cluster was restored.
+            before if position == 0 && before == records.0.era().number() => 0,
+            before => before.saturating_sub(position),
+        };
+        let missed = if stored.is_some() { dropped } else { 0 };
+        cursor.worker = worker.name().to_owned();
+        cursor.sequence = position + dropped;
+        cursor.missed += missed;
+        if missed > 0 || (stored.is_none() && dropped > 0) {
+            cursor.add_gap(records);
+        }
+        let mut writes = Transaction::default();
+        for event in records.0.events_after(position).take(BATCH_MAX) {
+            worker.handle(group, records, &event, &mut writes)?;
+            cursor.sequence = event.sequence + u64::from(mutant!(CursorSkipsEvent));
+            cursor.wall_ms = event.wall_ms;
+            if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
+                break;
+            }
+        }
+        if writes.is_empty() && missed == 0 && cursor.sequence - committed < RETAINED_EVENTS {
+            return Ok(Self { start: position, end: cursor.sequence, missed, writes });
+        }
+        match &stored {
+            Some(stored) => writes.update(stored, &cursor),
+            None => writes.create(&cursor),
+        };
+        writes.headroom.get_or_insert(Headroom::Upkeep);
+        Ok(Self { start: position, end: cursor.sequence, missed, writes })
+    }
+}
+
+/// The state of one kind's timers.
+#[derive(Default)]
+struct DueTimers {
+    /// The records whose timers may start now.
+    admitted: Vec<Arc<Record>>,
+    /// True if any timer is due, even if it is running or was not admitted.
+    has_due: bool,
+    next_due_ms: Option<u64>,
+}
+
+impl DueTimers {
+    /// Selects due timers that are neither `running` nor among those that have `failed`.
+    fn select(
+        records: &Records,
+        (timer, clock): (&dyn Timer, &dyn WallClock),
+        mut running: BTreeMap<Key, Arc<Record>>,
+        failed: &BTreeSet<Key>,
+    ) -> Self {
+        let now_ms = if clock.is_settled() { clock.now_ms() } else { 0 };
+        let may_delete = clock.may_delete();
+        let mut timers = records.timers(timer.kind()).peekable();
+        let next_due_ms = timers.peek().map(|record| record.due_at_ms);
+        let due = timers.take_while(|record| record.due_at_ms <= now_ms);
+        let mut due = due.filter(|record| may_delete || !timer.deletes(record)).peekable();
+        let has_due = due.peek().is_some();
+        let mut admitted = Vec::new();
+        for record in due.filter(|record| !failed.contains(&record.key)).take(10 * BATCH_MAX) {
+            if running.len() == CONCURRENT_TIMERS_MAX {
+                break;
+            }
+            if !running.contains_key(&record.key)
+                && timer.admits(&record, &mut running.values().map(Arc::as_ref))
+            {
+                running.insert(record.key.clone(), record.clone());
+                admitted.push(record);
+            }
+        }
+        Self { admitted, has_due, next_due_ms }
+    }
+}
+
 /// Runs a node's workers and timers.
 pub struct Runner {
     context: ServiceContext,
@@ -156,6 +271,8 @@ pub struct Runner {
     positions: Mutex<BTreeMap<(u32, &'static str), u64>>,
     /// Why a worker cannot continue, by group and worker name.
     stalls: Mutex<BTreeMap<(u32, &'static str), String>>,
+    /// When the earliest timer of each kind is due, by group and kind, as of the last upkeep.
+    earliest_timers: Mutex<BTreeMap<(u32, &'static str), u64>>,
 }
 
 impl Runner {
@@ -171,6 +288,7 @@ impl Runner {
             timers,
             positions: Mutex::default(),
             stalls: Mutex::default(),
+            earliest_timers: Mutex::default(),
         });
         context.problems.add_source(&runner);
         let running = runner.clone();
@@ -205,15 +323,18 @@ impl Runner {
 
     async fn lead(self: Arc<Self>, group: u32, replica: Arc<dyn RecordReplica>) {
         let idle = IdleLoops::default();
+        let retention =
+            Enforcer { context: &self.context, group, replica: &*replica, timers: &self.timers };
         let mut loops: Vec<BoxFuture<'_, ()>> = vec![
             Box::pin(self.run_upkeep(group, &*replica)),
+            Box::pin(retention.run()),
             Box::pin(idle.watch(&*replica, &*self.context.env.clock, POLL_INTERVAL)),
         ];
         for worker in &self.workers {
-            loops.push(Box::pin(self.run_worker(group, &*replica, &**worker, &idle)));
+            loops.push(Box::pin(self.run_worker(group, &*replica, worker, &idle)));
         }
         for timer in &self.timers {
-            loops.push(Box::pin(self.run_timer(group, &*replica, &**timer, &idle)));
+            loops.push(Box::pin(self.run_timer(group, &*replica, timer, &idle)));
         }
         join_all(loops).await;
     }
@@ -222,14 +343,19 @@ impl Runner {
         &self,
         group: u32,
         replica: &dyn RecordReplica,
-        worker: &dyn Worker,
+        worker: &Arc<dyn Worker>,
         idle: &IdleLoops,
     ) {
         let mut position = 0;
         let log = platform::Throttle::default();
         loop {
-            let records = Snapshot(replica.records());
-            let handled = self.handle_batch(group, &records, worker, position).await;
+            let records = replica.records();
+            let feed_end = *records.feed_range().end();
+            let revision = records.revision();
+            let handled = match position > 0 && position == feed_end {
+                true => Ok(position),
+                false => self.handle_batch(group, records, worker, position).await,
+            };
             match &handled {
                 Err(refused) if refused.retry_after_ms == 0 => {
                     let reason = refused.message.clone();
@@ -237,9 +363,6 @@ impl Runner {
                 }
                 _ => self.stalls.lock().remove(&(group, worker.name())),
             };
-            let feed_end = *records.0.feed_range().end();
-            let revision = records.0.revision();
-            drop(records);
             match handled {
                 Ok(handled) => {
                     let has_advanced = position < handled;
@@ -264,46 +387,16 @@ impl Runner {
     async fn handle_batch(
         &self,
         group: u32,
-        records: &Snapshot,
-        worker: &dyn Worker,
+        records: Records,
+        worker: &Arc<dyn Worker>,
         position: u64,
     ) -> Result<u64, Refusal> {
-        let stored = records.get::<Cursor>(worker.name())?;
-        let mut cursor = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
-        let committed = cursor.sequence;
-        let position = position.max(cursor.sequence);
-        // A worker without a cursor is new, and starts at the oldest retained event.
-        let dropped = match records.0.feed_range().start() - 1 {
-            // The feed was still empty when the cluster was restored.
-            before if position == 0 && before == records.0.era().number() => 0,
-            before => before.saturating_sub(position),
-        };
-        let missed = if stored.is_some() { dropped } else { 0 };
-        cursor.worker = worker.name().to_owned();
-        cursor.sequence = position + dropped;
-        cursor.missed += missed;
-        if missed > 0 || (stored.is_none() && dropped > 0) {
-            cursor.add_gap(records);
-        }
-        let mut writes = Transaction::default();
-        for event in records.0.events_after(position).take(BATCH_MAX) {
-            worker.handle(group, records, event, &mut writes)?;
-            cursor.sequence = event.sequence + u64::from(mutant!(CursorSkipsEvent));
-            cursor.wall_ms = event.wall_ms;
-            if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
-                break;
-            }
-        }
-        if writes.is_empty() && missed == 0 && cursor.sequence - committed < RETAINED_EVENTS {
-            return Ok(cursor.sequence);
-        }
-        match &stored {
-            Some(stored) => writes.update(stored, &cursor),
-            None => writes.create(&cursor),
-        };
-        writes.headroom.get_or_insert(Headroom::Upkeep);
-        if self.context.store.commit(group, writes).await?.is_none() {
-            return Ok(position);
+        let store = &self.context.store;
+        let handler = worker.clone();
+        let plan = move |records: &Snapshot| Batch::plan(group, records, &*handler, position);
+        let Batch { start, end, missed, writes } = store.read(records, plan).await?;
+        if !writes.is_empty() && store.commit(group, writes).await?.is_none() {
+            return Ok(start);
         }
         if missed > 0 {
             tracing::error!(
@@ -313,17 +406,16 @@ impl Runner {
                 "the event feed overflowed, and a worker missed events"
             );
         }
-        Ok(cursor.sequence)
+        Ok(end)
     }
 
     async fn run_timer(
         &self,
         group: u32,
         replica: &dyn RecordReplica,
-        timer: &dyn Timer,
+        timer: &Arc<dyn Timer>,
         idle: &IdleLoops,
     ) {
-        let clock = &self.context.env.clock;
         // Only a restore creates the pause, so it cannot begin later.
         while timer.is_outbound() && self.context.store.is_outbound_paused() {
             sleep(UPKEEP_INTERVAL).await;
@@ -335,29 +427,23 @@ impl Runner {
         let mut failed = BTreeSet::<Key>::new();
         loop {
             let records = replica.records();
-            let mut due = due_timers(&records, timer, &**clock).peekable();
-            let has_due = due.peek().is_some();
-            let waiting = due.filter(|record| !failed.contains(&record.key));
-            for record in waiting.take(10 * BATCH_MAX) {
-                if running.len() == CONCURRENT_TIMERS_MAX {
-                    break;
-                }
-                if running.contains_key(&record.key)
-                    || !timer.admits(record, &mut running.values().map(Arc::as_ref))
-                {
+            let revision = records.revision();
+            let due = match self.due_timers(records, timer, &running, &failed).await {
+                Ok(due) => due,
+                Err(_) => {
+                    sleep(RetryPolicy::RUNNER.delay(1)).await;
                     continue;
                 }
+            };
+            for record in due.admitted {
                 running.insert(record.key.clone(), record.clone());
-                firing.push(fire(group, replica, timer, record.clone(), log));
+                firing.push(fire(&self.context.store, group, &**timer, record, log));
             }
-            let revision = records.revision();
-            let next_due_ms = records.timers(timer.kind()).next().map(|record| record.due_at_ms);
-            drop(records);
             if running.len() < CONCURRENT_TIMERS_MAX {
                 failed.clear();
             }
-            if running.is_empty() && !has_due {
-                idle.wait(revision, next_due_ms).await;
+            if running.is_empty() && !due.has_due {
+                idle.wait(revision, due.next_due_ms).await;
                 continue;
             }
             let next_poll = Instant::now() + POLL_INTERVAL;
@@ -369,32 +455,66 @@ impl Runner {
                     break;
                 }
             }
-            // With work left over, the next batch starts as soon as this one has finished.
-            let is_behind = due_timers(&replica.records(), timer, &**clock).next().is_some();
-            let pause = match is_behind {
-                true => Instant::now() + POLL_INTERVAL / 20,
-                false => next_poll,
-            };
             if firing.is_empty() {
-                tokio::time::sleep_until(pause).await;
+                // With work left over, the next batch starts as soon as this one has finished.
+                let left = self.due_timers(replica.records(), timer, &running, &failed).await;
+                match left.is_ok_and(|left| left.has_due) {
+                    true => sleep(POLL_INTERVAL / 20).await,
+                    false => tokio::time::sleep_until(next_poll).await,
+                }
             }
         }
     }
 
+    async fn due_timers(
+        &self,
+        records: Records,
+        timer: &Arc<dyn Timer>,
+        running: &BTreeMap<Key, Arc<Record>>,
+        failed: &BTreeSet<Key>,
+    ) -> Result<DueTimers, Refusal> {
+        if records.usage_of(timer.kind()).records == 0 {
+            return Ok(DueTimers::default());
+        }
+        let timer = timer.clone();
+        let clock = self.context.env.clock.clone();
+        let running = running.clone();
+        let failed = failed.clone();
+        let select = move |records: &Snapshot| {
+            Ok(DueTimers::select(&records.0, (&*timer, &*clock), running, &failed))
+        };
+        self.context.store.read(records, select).await
+    }
+
     /// Deletes expired records and consumed events, and maintains the subscription to message events.
-    async fn run_upkeep(&self, group: u32, replica: &dyn RecordReplica) {
+    async fn run_upkeep(self: &Arc<Self>, group: u32, replica: &dyn RecordReplica) {
+        let store = &self.context.store;
         let log = platform::Throttle::default();
         let mut deleted = DeletionLog::new(group);
         loop {
-            if let Err(refused) = self.reset_misdated_timers(group, replica).await {
-                log_failure(&log, (group, "timers"), &refused);
+            let runner = self.clone();
+            let plan = move |records: &Snapshot| {
+                runner.observe(group, records);
+                Ok((runner.misdated_timers(&records.0), runner.upkeep(group, records)))
+            };
+            let (misdated, upkeep) = store.read(replica.records(), plan).await.unwrap_or_default();
+            let timers = misdated.txn.puts.len();
+            if timers > 0 {
+                match store.commit(group, misdated).await {
+                    Ok(Some(_)) => {
+                        tracing::info!(group, timers, "reset timers that a wrong clock had set")
+                    }
+                    Ok(None) => {}
+                    Err(refused) => log_failure(&log, (group, "timers"), &refused),
+                }
             }
-            let upkeep = self.upkeep(group, &Snapshot(replica.records()));
             let expired = upkeep.txn.deletes.clone();
-            let has_backlog = upkeep.txn.deletes.len() > BATCH_MAX / 4;
+            let feed_start = *replica.records().feed_range().start();
+            let has_backlog = upkeep.txn.deletes.len() > BATCH_MAX / 4
+                || upkeep.txn.trim_feed_through >= feed_start + TRIMMED_EVENTS_MAX / 2;
             let result = match upkeep.is_empty() {
                 true => Ok(None),
-                false => self.context.store.commit(group, upkeep).await,
+                false => store.commit(group, upkeep).await,
             };
             match &result {
                 Ok(Some(_)) => deleted.add(&expired),
@@ -407,17 +527,22 @@ impl Runner {
         }
     }
 
+    fn observe(&self, group: u32, records: &Snapshot) {
+        self.workers.iter().for_each(|worker| worker.observe(group, records));
+        for kind in self.timers.iter().map(|timer| timer.kind()) {
+            // A timer that is due at once has no time to measure from.
+            let earliest = records.0.timers_from(kind, 2).next();
+            let due_at_ms = earliest.map_or(u64::MAX, |record| record.due_at_ms);
+            self.earliest_timers.lock().insert((group, kind), due_at_ms);
+        }
+    }
+
     /// Makes the timers due that are beyond their kind's [horizon](Timer::horizon_ms).
-    async fn reset_misdated_timers(
-        &self,
-        group: u32,
-        replica: &dyn RecordReplica,
-    ) -> Result<(), Refusal> {
+    fn misdated_timers(&self, records: &Records) -> Transaction {
         let clock = &self.context.env.clock;
         if !clock.is_settled() {
-            return Ok(());
+            return Transaction::default();
         }
-        let records = replica.records();
         let now_ms = clock.now_ms();
         let misdated = self.timers.iter().filter_map(|timer| {
             let latest_ms = now_ms + timer.horizon_ms()? + HORIZON_MARGIN_MS;
@@ -427,23 +552,27 @@ impl Runner {
         for record in misdated.flatten().take(BATCH_MAX / 2) {
             let unchanged = Precondition::Revision(record.key.clone(), record.revision);
             writes.txn.preconditions.push(unchanged);
-            writes.txn.puts.push(Record { due_at_ms: now_ms.max(1), ..Record::clone(record) });
+            writes.txn.puts.push(Record { due_at_ms: now_ms.max(1), ..Record::clone(&record) });
             if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
                 break;
             }
         }
-        let timers = writes.txn.puts.len();
-        if timers > 0 && self.context.store.commit(group, writes).await?.is_some() {
-            tracing::info!(group, timers, "reset timers that a wrong clock had set");
+        writes
+    }
+
+    /// Returns the size of a group's feed beyond which unhandled events are dropped.
+    fn feed_bytes_max(&self, group: u32) -> u64 {
+        match group {
+            CONTROL_GROUP => FEED_BYTES_MIN,
+            cell => FEED_BYTES_MIN.max(self.context.store.quota_bytes(cell) / 4),
         }
-        Ok(())
     }
 
     fn upkeep(&self, group: u32, records: &Snapshot) -> Transaction {
         let mut upkeep = Transaction::default();
         let txn = &mut upkeep.txn;
         let clock = &self.context.env.clock;
-        let expired = records.0.expired(clock.now_ms());
+        let expired = records.0.kinds().flat_map(|kind| records.0.expired(kind, clock.now_ms()));
         let count = if clock.may_delete() { BATCH_MAX / 2 } else { 0 };
         for record in expired.take(count) {
             txn.preconditions.push(Precondition::Revision(record.key.clone(), record.revision));
@@ -460,12 +589,14 @@ impl Runner {
         // The sequence numbers jump after a restore, so they alone do not tell the feed's length.
         let is_long = records.0.feed_len() >= RETAINED_EVENTS * 3 / 2;
         if is_long && consumed >= feed.start() + RETAINED_EVENTS / 2 {
-            txn.trim_feed_through = consumed;
+            txn.trim_feed_through = consumed.min(feed.start() + TRIMMED_EVENTS_MAX);
+        } else if records.0.feed_bytes() > self.feed_bytes_max(group) {
+            txn.trim_feed_through = feed.start() + TRIMMED_EVENTS_MAX / 2;
         }
         let subscription = Key::new(MESSAGE_EVENTS_KIND, "workers");
         let wanted = group != CONTROL_GROUP
             && self.workers.iter().any(|worker| worker.wants_message_events());
-        match (wanted, records.0.get(&subscription).is_some()) {
+        match (wanted, records.0.wants_message_events()) {
             (true, false) => txn.puts.push(Record::new(subscription, Vec::new())),
             (false, true) => txn.deletes.push(subscription),
             _ => {}
@@ -507,12 +638,8 @@ impl Runner {
             }
             let kinds: BTreeSet<_> = self.timers.iter().map(|timer| timer.kind()).collect();
             for kind in kinds.into_iter().filter(|_| replica.is_leader()) {
-                let oldest = records
-                    .0
-                    .timers(kind)
-                    // A timer that is due at once has no time to measure from.
-                    .find(|record| record.due_at_ms > 1)
-                    .map_or(now_ms, |record| record.due_at_ms);
+                let oldest = self.earliest_timers.lock().get(&(group, kind)).copied();
+                let oldest = oldest.unwrap_or(now_ms);
                 sample(TIMER_DELAY, Some(kind), now_ms.saturating_sub(oldest) as f64 / 1_000.0);
             }
         }
@@ -551,18 +678,13 @@ impl ProblemSource for Runner {
                 scope: crate::group_name(group),
                 used: records.0.usage().bytes,
                 limit: store.quota_bytes(group),
-                advice: match group {
-                    CONTROL_GROUP => {
-                        "at 100%, new data is refused; raise records.control_quota_mib"
-                    }
-                    _ => "at 100%, new data is refused; raise records.cell_quota_mib",
-                },
+                advice: store.quota_advice(group),
             };
             let feed = Quota {
                 name: "event_feed",
                 scope: crate::group_name(group),
                 used: records.0.feed_bytes(),
-                limit: limits::FEED_BYTES_MAX,
+                limit: self.feed_bytes_max(group),
                 advice: "at 100%, reports and webhooks lose events; find out why a worker is behind",
             };
             [stored, feed]
@@ -574,8 +696,8 @@ impl ProblemSource for Runner {
 /// Fires a timer, and returns its record and whether it failed, which is when the record is
 /// unchanged. After a failure, it first waits for the retry delay.
 async fn fire(
+    store: &crate::Store,
     group: u32,
-    replica: &dyn RecordReplica,
     timer: &dyn Timer,
     record: Arc<Record>,
     log: &platform::Throttle,
@@ -583,26 +705,16 @@ async fn fire(
     if let Err(refused) = timer.fire(group, &record).await {
         log_failure(log, (group, timer.kind()), &refused);
     }
-    let latest = replica.records().get(&record.key).map(|now| now.revision);
-    let has_failed = latest == Some(record.revision);
+    let key = record.key.clone();
+    let latest = store.read_local(group, move |records| Ok(records.0.get(&key))).await;
+    let has_failed = match latest {
+        Ok(latest) => latest.is_some_and(|latest| latest.revision == record.revision),
+        Err(_) => true,
+    };
     if has_failed {
         sleep(RetryPolicy::RUNNER.delay(1)).await;
     }
     (record, has_failed)
-}
-
-/// Returns the records whose timers may fire now, earliest first.
-fn due_timers<'a>(
-    records: &'a Records,
-    timer: &'a dyn Timer,
-    clock: &(dyn WallClock + 'static),
-) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
-    let now_ms = if clock.is_settled() { clock.now_ms() } else { 0 };
-    let may_delete = clock.may_delete();
-    records
-        .timers(timer.kind())
-        .take_while(move |record| record.due_at_ms <= now_ms)
-        .filter(move |record| may_delete || !timer.deletes(record))
 }
 
 /// The task that runs one group's workers and timers. Dropping it stops them.
@@ -615,7 +727,7 @@ impl Drop for Leading {
 }
 
 /// Logs a failure, unless it is a transient one, such as a leader change.
-fn log_failure(log: &platform::Throttle, (group, task): (u32, &str), refused: &Refusal) {
+pub(crate) fn log_failure(log: &platform::Throttle, (group, task): (u32, &str), refused: &Refusal) {
     if refused.retry_after_ms == 0 && log.is_due(Duration::from_secs(60)) {
         let reason = refused.reason().as_str_name();
         tracing::warn!(group, task, reason, "a background task failed and will be retried");

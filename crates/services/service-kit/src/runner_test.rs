@@ -97,13 +97,53 @@ async fn worker_continues_after_a_failover_and_the_feed_is_trimmed_behind_it() {
     );
 }
 
+/// A worker that fails while its flag is set, and is otherwise a [`Copier`].
+struct Stalling(Mutex<bool>);
+
+impl Worker for Stalling {
+    fn name(&self) -> &'static str {
+        "stalling"
+    }
+
+    fn handle(
+        &self,
+        group: u32,
+        records: &Snapshot,
+        event: &FeedEvent,
+        writes: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        if *self.0.lock() {
+            return Err(Refusal::default());
+        }
+        Copier.handle(group, records, event, writes)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_worker_loses_no_event_of_a_large_feed() {
+    let (context, memory) = context(platform::memory::env(1), Config::default());
+    let cell = &memory.groups[1];
+    let worker = Arc::new(Stalling(Mutex::new(true)));
+    Runner::start(&context, vec![worker.clone()], vec![]);
+    append(cell, ("copy", 0), 10);
+    append(cell, ("other", 7_000), 6_000);
+    tokio::time::sleep(Duration::from_secs(600)).await;
+    assert!(cell.records().feed_bytes() > 40_000_000);
+
+    *worker.0.lock() = false;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(cell.records().usage_of(Item::KIND).records, 10);
+    assert!(cell.records().feed_bytes() < 20_000_000);
+}
+
 #[tokio::test(start_paused = true)]
 async fn overrun_worker_reports_the_events_that_it_missed() {
     let (context, memory) = context(platform::memory::env(1), Config::default());
     let runner = Runner::start(&context, vec![Arc::new(Copier)], vec![]);
     append(&memory.groups[1], ("copy", 0), 1);
     advance().await;
-    append(&memory.groups[1], ("other", 7_000), 5_000);
+    append(&memory.groups[1], ("other", 0), 500);
+    memory.groups[1].drop_events(100);
     let missed = memory.groups[1].records().feed_range().start() - 2;
     advance().await;
     let mut page = MetricsPage::default();
@@ -111,6 +151,36 @@ async fn overrun_worker_reports_the_events_that_it_missed() {
     let sample =
         format!("antiphon_worker_missed_events_total{{group=\"c1\",worker=\"copier\"}} {missed}\n");
     assert!(missed > 0 && page.into_text().contains(&sample));
+}
+
+/// Handles no event.
+struct Stalled;
+
+impl Worker for Stalled {
+    fn name(&self) -> &'static str {
+        "stalled"
+    }
+
+    fn handle(
+        &self,
+        _: u32,
+        _: &Snapshot,
+        _: &FeedEvent,
+        _: &mut Transaction,
+    ) -> Result<(), Refusal> {
+        Err(requests::errors::internal("refused"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn feed_keeps_a_stalled_workers_events_as_far_as_the_quota_allows() {
+    for (config, keeps_all) in [(Config::default(), true), (small_quota(), false)] {
+        let (context, memory) = context(platform::memory::env(1), config);
+        Runner::start(&context, vec![Arc::new(Stalled)], vec![]);
+        append(&memory.groups[1], ("other", 7_000), 5_000);
+        advance().await;
+        assert_eq!(memory.groups[1].records().feed_len() == 5_000, keeps_all);
+    }
 }
 
 #[tokio::test(start_paused = true)]

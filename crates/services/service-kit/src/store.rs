@@ -9,12 +9,16 @@ use std::time::Duration;
 use config::Config;
 use futures::future::BoxFuture;
 use keyring::Keyring;
+use platform::Compute;
 use ports::{RecordReplica, RecordStore};
 use prost::Message;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use records::{Key, Query, QueryResult, Record, Scan, Txn, TxnCommitted, TxnError};
-use requests::errors::{RefusalExt as _, field_invalid, internal, not_found, refusal};
+use records::{Key, Query, QueryResult, Record, Records, Scan, Txn, TxnCommitted, TxnError};
+use requests::disk_room::disk_quota_bytes;
+use requests::errors::{
+    RefusalExt as _, field_invalid, internal, not_found, records_unreadable, refusal,
+};
 use requests::{CONTROL_GROUP, validate};
 use ring::{digest, hmac};
 use tokio::sync::watch;
@@ -40,6 +44,7 @@ pub struct Store {
     records: Arc<dyn RecordStore>,
     keyring: Keyring,
     config: watch::Receiver<Config>,
+    disk_reads: Compute,
 }
 
 impl Store {
@@ -48,8 +53,9 @@ impl Store {
         records: Arc<dyn RecordStore>,
         keyring: Keyring,
         config: watch::Receiver<Config>,
+        disk_reads: Compute,
     ) -> Self {
-        Self { records, keyring, config }
+        Self { records, keyring, config, disk_reads }
     }
 
     /// Returns the control group and every running cell, in ascending order.
@@ -78,6 +84,29 @@ impl Store {
         self.groups().into_iter().filter_map(led).collect()
     }
 
+    /// Runs lookups in a snapshot of a cell, on a thread that may wait for the disk.
+    ///
+    /// # Errors
+    /// Returns the refusal of `read`, or one with a retry hint if the disk cannot be read.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        records: Records,
+        read: impl FnOnce(&Snapshot) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let read = move |records| read(&Snapshot(records));
+        ports::read_records(&self.disk_reads, records, read).await.map_err(records_unreadable)?
+    }
+
+    /// Like [`Self::read`], for this node's replica of a cell. Without one, there are no records.
+    pub async fn read_local<T: Send + 'static>(
+        &self,
+        cell: u32,
+        read: impl FnOnce(&Snapshot) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let records = self.replica(cell).map(|replica| replica.records());
+        self.read(records.unwrap_or_default(), read).await
+    }
+
     /// Returns a view of this node's replica of the control group.
     pub fn local_control(&self) -> Snapshot {
         Snapshot(self.replica(CONTROL_GROUP).map(|replica| replica.records()).unwrap_or_default())
@@ -85,10 +114,27 @@ impl Store {
 
     /// Returns a group's quota in bytes, without any [`Headroom`](crate::Headroom).
     pub fn quota_bytes(&self, group: u32) -> u64 {
-        let config = &self.config.borrow().records;
-        let mib =
-            if group == CONTROL_GROUP { config.control_quota_mib } else { config.cell_quota_mib };
-        u64::from(mib) << 20
+        let config = self.config.borrow().records.clone();
+        if group == CONTROL_GROUP {
+            return u64::from(config.control_quota_mib) << 20;
+        }
+        let on_disk = disk_quota_bytes(&self.local_control().0, group);
+        match config.cell_quota_mib {
+            0 => on_disk,
+            mib => on_disk.min(u64::from(mib) << 20),
+        }
+    }
+
+    /// Returns what an operator can do about a group that has reached its quota.
+    pub fn quota_advice(&self, group: u32) -> &'static str {
+        let configured_bytes = u64::from(self.config.borrow().records.cell_quota_mib) << 20;
+        match group {
+            CONTROL_GROUP => "at 100%, new data is refused; raise records.control_quota_mib",
+            _ if configured_bytes > 0 && self.quota_bytes(group) == configured_bytes => {
+                "at 100%, new data is refused; raise records.cell_quota_mib"
+            }
+            _ => "at 100%, new data is refused; enlarge the disks or shorten the retention",
+        }
     }
 
     /// Runs an untyped query. If `newer_than` is set, it first waits up to 3 s for a later revision,
@@ -153,7 +199,7 @@ impl Store {
             let from_leader = self.record(CONTROL_GROUP, Query::Get(key.clone()));
             match tokio::time::timeout(LEADER_WAIT, from_leader).await {
                 Ok(Ok(found)) => found,
-                _ => self.local_control().0.get(&key).cloned(),
+                _ => self.local_control().0.get(&key),
             }
         })
     }
@@ -230,11 +276,9 @@ impl Store {
             Err(TxnError::PreconditionFailed { .. }) => Ok(None),
             Err(TxnError::QuotaExceeded { .. }) => {
                 let limit = self.quota_bytes(group);
-                let key =
-                    if group == CONTROL_GROUP { "control_quota_mib" } else { "cell_quota_mib" };
-                let message = format!(
-                    "the record store has reached its quota of {limit} bytes; delete records or raise records.{key}"
-                );
+                let advice = self.quota_advice(group);
+                let message =
+                    format!("the record store has reached its quota of {limit} bytes; {advice}");
                 Err(refusal(ErrorReason::RecordQuotaExceeded, message).with("limitBytes", limit))
             }
             Err(error @ TxnError::TooLarge { bytes, limit }) => {

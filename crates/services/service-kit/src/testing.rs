@@ -40,6 +40,13 @@ impl MemoryGroup {
         records.append_event(event, wall_ms);
         self.revision.send_replace(records.revision());
     }
+
+    /// Drops the events up to a sequence number, as a leader does when the feed is full.
+    pub fn drop_events(&self, through: u64) {
+        let mut records = self.records.lock();
+        records.write(&Txn { trim_feed_through: through, ..Txn::default() }, Time::default(), None);
+        self.revision.send_replace(records.revision());
+    }
 }
 
 impl RecordReplica for MemoryGroup {
@@ -53,6 +60,25 @@ impl RecordReplica for MemoryGroup {
 
     fn is_leader(&self) -> bool {
         self.has_quorum.load(Ordering::Relaxed)
+    }
+}
+
+/// A cell as a service sees it, which fails a test that reads it on the wrong thread.
+struct CellReplica(Arc<MemoryGroup>);
+
+impl RecordReplica for CellReplica {
+    fn records(&self) -> Records {
+        let mut records = self.0.records();
+        records.set_nonblocking();
+        records
+    }
+
+    fn revisions(&self) -> watch::Receiver<u64> {
+        self.0.revisions()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.0.is_leader()
     }
 }
 
@@ -101,7 +127,8 @@ impl RecordStore for MemoryStore {
     }
 
     fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
-        Some(self.groups.get(group as usize)?.clone())
+        let replica = self.groups.get(group as usize)?.clone();
+        Some(if group == 0 { replica } else { Arc::new(CellReplica(replica)) })
     }
 
     fn encode_txn(&self, txn: &Txn) -> Vec<u8> {
@@ -219,7 +246,7 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
     });
     let keyring = Keyring::generate(&env.random);
     let config = watch::channel(config).1;
-    let store = Store::new(memory.clone(), keyring.clone(), config.clone());
+    let store = Store::new(memory.clone(), keyring.clone(), config.clone(), env.disk_reads.clone());
     let context = ServiceContext {
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         api: ApiClient::default(),
@@ -266,6 +293,16 @@ pub async fn fill(store: &Store, group: u32, headroom: crate::Headroom) {
             }
         }
     }
+}
+
+/// Replaces the retention periods.
+///
+/// # Panics
+/// Panics if the control group has no quorum.
+pub async fn set_retention(store: &Store, periods: &crate::Retention) {
+    let mut writes = crate::Transaction::default();
+    writes.put(periods);
+    assert!(store.commit(crate::CONTROL_GROUP, writes).await.is_ok());
 }
 
 /// Returns a call with `request` by the admin user `root`.

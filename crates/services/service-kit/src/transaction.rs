@@ -2,34 +2,35 @@
 
 use proto_api::v1::Refusal;
 use records::{Event, Key, Precondition, Record, Txn};
+use requests::disk_room::{HEADROOM_STEPS, headroom_step_bytes};
 
 use crate::entity::{Entity, Snapshot, Stored};
 
 /// How far above its quota a transaction may fill a store. Each kind of work stops before it has
-/// used the space of the next kind.
+/// used the space of the next kind. A step is an eighth of the quota, and at most 1 GiB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Headroom {
     /// New data may fill only the quota.
     None,
-    /// New conversations on channels, replies on tickets and webhook deliveries may add an eighth.
+    /// New conversations on channels, replies on tickets and webhook deliveries may add one step.
     Traffic,
-    /// Workers, [reserved](Entity::RESERVED) records and changes to existing records may add a
-    /// quarter.
+    /// Workers, [reserved](Entity::RESERVED) records and changes to existing records may add two
+    /// steps.
     Upkeep,
-    /// Work that finishes a request or lets an operator act may add three eighths.
+    /// Work that finishes a request or lets an operator act may add three steps.
     Reserve,
 }
 
 impl Headroom {
     /// Returns the size to which a store with this quota may grow.
     pub fn limit_bytes(self, quota_bytes: u64) -> u64 {
-        let eighths = match self {
+        let steps = match self {
             Self::None => 0,
             Self::Traffic => 1,
             Self::Upkeep => 2,
-            Self::Reserve => 3,
+            Self::Reserve => HEADROOM_STEPS,
         };
-        quota_bytes + quota_bytes / 8 * eighths
+        quota_bytes + headroom_step_bytes(quota_bytes) * steps
     }
 }
 

@@ -7,7 +7,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{RefusalExt as _, not_found, refusal};
 use requests::limits::RETRY_BUSY_MS;
-use service_kit::{DAY_MS, Entity as _, Stored, Transaction, has_ended};
+use service_kit::{Entity as _, Stored, Transaction, has_ended};
 
 use crate::model::{self, OPEN_MS};
 use crate::stored::Survey;
@@ -132,10 +132,8 @@ impl Surveys {
         let before = stored.as_ref().map(|stored| stored.value.clone());
         let before = before.unwrap_or_default();
         if survey.answers() != before.answers() {
-            let days = self.context.config.borrow().storage.archive_retention_days;
             let settings = self.settings(&survey.account)?;
-            let terms = (&settings, self.context.now_ms(), u64::from(days) * DAY_MS);
-            survey.conclude(&before, terms, &mut writes);
+            survey.conclude(&before, &settings, self.context.now_ms(), &mut writes);
             writes.create_or_update(stored.as_ref(), survey);
             writes.use_headroom(service_kit::Headroom::Upkeep);
         }

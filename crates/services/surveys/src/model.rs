@@ -6,7 +6,7 @@
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use requests::{CONTROL_GROUP, validate};
-use service_kit::{Address, DAY_MS, Event, RetryPolicy, Transaction, not_allowed};
+use service_kit::{Address, DAY_MS, DataClass, Event, RetryPolicy, Transaction, not_allowed};
 use text::is_blank;
 
 use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};
@@ -137,12 +137,13 @@ impl Survey {
     pub(crate) fn conclude(
         &mut self,
         before: &Self,
-        (settings, now_ms, retention_ms): (&Settings, u64, u64),
+        settings: &Settings,
+        now_ms: u64,
         writes: &mut Transaction,
     ) {
         if self.answered_wall_ms == 0 {
             self.answered_wall_ms = now_ms;
-            self.expires_wall_ms = self.closes_wall_ms.max(now_ms + retention_ms);
+            self.expires_wall_ms = DataClass::Transcripts.expiry(self.closes_wall_ms.max(now_ms));
         }
         let has_new_score = before.score != self.score;
         let has_late_comment = before.needs_follow_up && before.comment != self.comment;

@@ -242,8 +242,8 @@ impl Fixture {
     /// Returns the subject and the data of each `survey.scored` event.
     fn scored(&self) -> Vec<String> {
         let records = self.memory.groups[1].records();
-        let events = records.events_after(0).map(|entry| &entry.event);
-        let line = |event: &Event| {
+        let events = records.events_after(0).map(|entry| entry.event.clone());
+        let line = |event: Event| {
             let data =
                 Vec::from_iter(event.data.iter().map(|field| format!("{}={}", field.0, field.1)));
             format!("{} {}", event.subject, data.join(" "))

@@ -143,9 +143,10 @@ async fn create(
     let description = request.description.as_ref();
     let description = description
         .filter(|comment| !comment.text.is_empty() || !comment.attachment_ids.is_empty());
-    let description = service.checked_comment(&ticket, description, false).await?;
     let rule = || async {
         let record = service.new_record(cell, &ticket);
+        // The description's files need the ticket's ID.
+        let description = service.checked_comment(record.ticket(), description, false).await?;
         let actor = Actor::of(caller, &policy);
         let mut edit = Edit::create(&policy, record, &changes, actor);
         description.iter().for_each(|comment| edit.describe(comment));

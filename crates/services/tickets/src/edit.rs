@@ -468,7 +468,7 @@ impl<'a> Edit<'a> {
                 self.record.due_wall_ms
             }
             TicketStatus::Resolved => after_days(settings.close_after_days),
-            _ => after_days(settings.retention_days),
+            _ => 0,
         };
         self.into_writes()
     }

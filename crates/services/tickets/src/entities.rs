@@ -9,7 +9,7 @@
 
 use std::sync::LazyLock;
 
-use service_kit::{Address, DAY_MS};
+use service_kit::{Address, DAY_MS, DataClass};
 
 use crate::model;
 use crate::stored::{
@@ -128,6 +128,7 @@ impl TicketRecord {
 service_kit::entity!(|record| TicketRecord {
     kind: "ticket",
     id: record.ticket().ticket_id.clone(),
+    // With 16 tags and the unique key, a ticket has at most 31 of the 32 keys that a record may have.
     index_keys: {
         use Dimension::*;
         let ticket = record.ticket();
@@ -152,10 +153,15 @@ service_kit::entity!(|record| TicketRecord {
         (all.chain(optional).chain(tags))
             .map(|dimension| dimension.status_prefix(ticket.status()) + &dimension.position(ticket))
             .chain(offline.map(|id| offline_key(id)))
+            .chain([service_kit::REVISION_INDEX.to_owned()])
             .collect()
     },
     unique_keys: Vec::from_iter((!record.cause.is_empty()).then(|| record.cause.clone())),
     due_at_ms: record.due_wall_ms,
+    expires_at_ms: match record.ticket().status() {
+        TicketStatus::Closed => DataClass::Tickets.expiry(record.ticket().updated_wall_ms),
+        _ => 0,
+    },
 });
 
 service_kit::entity!(|record| EntryRecord {

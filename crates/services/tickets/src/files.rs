@@ -17,7 +17,7 @@ use requests::errors::{
     REASON_HEADER, exhausted, field_invalid, not_found, permission_denied, reason_text, refusal,
 };
 use serde_json::json;
-use service_kit::{Address, DAY_MS, Entity as _, MINUTE_MS, not_allowed, principal, require};
+use service_kit::{Address, Entity as _, MINUTE_MS, not_allowed, principal, require};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -29,8 +29,6 @@ use crate::{Service, Shared};
 const PREFIX: &str = "/ticket-files/";
 const PURPOSE: &str = "ticket upload";
 const PATH_MS: u64 = 10 * MINUTE_MS;
-/// How long a ticket may stay active without losing a file before its retention ends.
-const ACTIVE_DAYS: u64 = 365;
 /// The number of uploads that a node holds in memory.
 const UPLOADS_MAX: usize = 8;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
@@ -64,10 +62,9 @@ impl Service {
         for id in ids {
             let is_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
             require(is_id && seen.insert(id), "attachment_ids", "must be distinct IDs of files")?;
-            let days = ACTIVE_DAYS + u64::from(self.policy()?.settings.retention_days);
             let files = self.context.links.kept_files.get()?;
             let owner = owner(ticket)?;
-            let file = files.keep(&owner, id, self.context.now_ms() + days * DAY_MS).await?;
+            let file = files.keep(&owner, id, &ticket.ticket_id).await?;
             kept.push(TicketAttachment {
                 id: file.id,
                 name: file.name,

@@ -141,7 +141,7 @@ impl Files for Others {
 
 #[async_trait::async_trait]
 impl KeptFiles for Others {
-    async fn keep(&self, _: &Address, id: &str, _: u64) -> Result<Attachment, Refusal> {
+    async fn keep(&self, _: &Address, id: &str, _: &str) -> Result<Attachment, Refusal> {
         Ok(Attachment { id: id.to_owned(), ..Attachment::default() })
     }
     async fn put_image(&self, name: &str, _: Bytes) -> Result<Attachment, Refusal> {
@@ -363,8 +363,10 @@ impl Fixture {
         kinds
     }
 
+    /// Returns a cell's records. They are in memory, so a test may read them on any thread.
     pub(crate) fn records(&self, cell: u32) -> Snapshot {
-        Snapshot(self.service.context.store.replica(cell).unwrap().records())
+        let records = self.service.context.store.replica(cell).unwrap().records();
+        records.read(Snapshot).unwrap()
     }
 
     /// Returns how many events of a kind cell 1 has.

@@ -36,6 +36,7 @@ mod search_index_test;
 mod service_test;
 mod settings;
 mod sla;
+pub mod testing;
 mod update;
 mod views;
 

@@ -21,9 +21,15 @@ struct Index(Shared);
 #[async_trait::async_trait]
 impl Search for Index {
     async fn query(&self, cell: u32, query: &SearchQuery) -> Result<Vec<SearchHit>, Refusal> {
-        let records = Snapshot(self.0.context.store.replica(cell).unwrap().records());
+        let records = self.0.context.store.replica(cell).unwrap().records();
+        Ok(records.read(|records| self.hits(&Snapshot(records), query)).unwrap())
+    }
+}
+
+impl Index {
+    fn hits(&self, records: &Snapshot, query: &SearchQuery) -> Vec<SearchHit> {
         let found = records.0.of_kind(TicketRecord::KIND).filter(|record| {
-            let document = self.0.document(&records, record).unwrap();
+            let document = self.0.document(records, record).unwrap();
             let holds = |condition: &String| match condition.strip_prefix('!') {
                 Some(term) => !document.filters.iter().any(|filter| filter == term),
                 None => document.filters.contains(condition),
@@ -32,11 +38,9 @@ impl Search for Index {
             query.text.split(' ').all(has)
                 && query.filters.iter().all(|alternatives| alternatives.iter().any(holds))
         });
-        let hit = |record: &Arc<records::Record>| SearchHit {
-            id: record.key.id().to_owned(),
-            score: 1.0,
-        };
-        Ok(found.take(query.limit).map(hit).collect())
+        let hit =
+            |record: Arc<records::Record>| SearchHit { id: record.key.id().to_owned(), score: 1.0 };
+        found.take(query.limit).map(hit).collect()
     }
 }
 

@@ -620,7 +620,11 @@ async fn closing_retention_and_erasure_leave_nothing_behind() {
     fixture.pass(7 * DAY).await;
     assert_eq!(fixture.ticket(&id).await.status(), Status::Closed);
     assert_eq!(fixture.call_as(customer("web-us", "ann"), reply(&id)).await, Err(NotAllowed));
-    fixture.pass(364 * DAY).await;
+    fixture.pass(1_000 * DAY).await;
+    fixture.read("root", &id).await.unwrap();
+    let periods = service_kit::Retention { ticket_days: 1_001, ..Default::default() };
+    service_kit::testing::set_retention(&fixture.service.context.store, &periods).await;
+    fixture.pass(0).await;
     fixture.read("root", &id).await.unwrap();
     fixture.pass(DAY).await;
     assert_eq!(left(), [0; 5]);
@@ -636,4 +640,21 @@ async fn closing_retention_and_erasure_leave_nothing_behind() {
     assert!(fixture.service.export(&subject).await.unwrap()[0].1.to_string().contains("diary"));
     fixture.service.erase(&subject).await.unwrap();
     assert_eq!(left(), [0; 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn closed_ticket_with_the_fixed_date_of_an_earlier_version_is_kept() {
+    let fixture = Fixture::start();
+    let id = fixture.create(|_| {}).await;
+    fixture.move_to(&id, Status::Resolved).await;
+    fixture.pass(7 * DAY).await;
+    let context = &fixture.service.context;
+    let found = context.store.existing::<crate::stored::TicketRecord>(1, &id).await;
+    let mut record = found.unwrap().value;
+    record.due_wall_ms = context.now_ms() + MINUTE_MS;
+    let mut writes = service_kit::Transaction::default();
+    writes.put(&record);
+    context.store.commit(1, writes).await.unwrap();
+    fixture.pass(DAY).await;
+    assert_eq!(fixture.ticket(&id).await.status(), Status::Closed);
 }

@@ -74,7 +74,6 @@ pub(crate) fn defaults() -> TicketSettings {
         currency: "USD".to_owned(),
         level_attribute: "level".to_owned(),
         close_after_days: 7,
-        retention_days: 365,
         ..TicketSettings::default()
     }
 }

@@ -65,11 +65,12 @@ fn register_with(
     let metrics = Metrics::new(&registry.metrics);
     let dispatcher = Arc::new(worker::Dispatcher::new(context.clone(), metrics.clone()));
     context.problems.add_source(&dispatcher);
-    registry.workers.push(dispatcher);
+    registry.workers.push(dispatcher.clone());
     registry.timers.push(Arc::new(timers::DeliveryTimer {
         context: context.clone(),
         sender: sender.clone(),
         metrics,
+        dispatcher,
     }));
     let cleanup = timers::CleanupTimer(context.clone());
     registry.timers.push(Arc::new(cleanup));

@@ -24,6 +24,7 @@ use crate::v1::*;
 
 const URL: &str = "https://8.8.8.8/hidden";
 const HANGING_URL: &str = "https://8.8.4.4/";
+const SLOW_URL: &str = "https://1.1.1.1/";
 
 /// Records the event ID of each request to [`URL`], and responds with `status`.
 struct Receiver {
@@ -38,6 +39,10 @@ impl Sender for Receiver {
             tokio::time::sleep(timeout).await;
             return Outcome::Unreachable("timed out".into());
         }
+        if target.url == SLOW_URL {
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            return Outcome::Responded { status: 204, retry_after: Duration::ZERO };
+        }
         self.received.lock().push(id.to_owned());
         Outcome::Responded {
             status: self.status.load(Ordering::Relaxed),
@@ -48,6 +53,7 @@ impl Sender for Receiver {
 
 pub(crate) struct Fixture {
     pub(crate) memory: Arc<MemoryStore>,
+    context: service_kit::ServiceContext,
     clock: ManualClock,
     methods: MethodTable,
     metrics: telemetry::metrics::Registry,
@@ -69,7 +75,14 @@ impl Fixture {
         let mut registry = Registry::default();
         crate::register_with(&context, &mut registry, guard, receiver.clone());
         Runner::start(&context, registry.workers, registry.timers);
-        Self { memory, clock, methods: registry.methods, metrics: registry.metrics, receiver }
+        Self {
+            memory,
+            context,
+            clock,
+            methods: registry.methods,
+            metrics: registry.metrics,
+            receiver,
+        }
     }
 
     pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
@@ -213,6 +226,47 @@ async fn full_backlog_overflows_into_the_failure_list_and_then_drops() {
     assert_eq!((replayed.replayed, replayed.more), (100, false));
     fixture.advance(HOUR_MS).await;
     assert_eq!(fixture.backlog().await, (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_that_are_a_day_late_all_reach_an_endpoint_that_responds() {
+    let fixture = Fixture::start();
+    fixture.add(HANGING_URL).await;
+    fixture.add(URL).await;
+    fixture.emit(1, "conversation.opened", 1_000);
+    fixture.advance(24 * HOUR_MS).await;
+    // The worker first waits for the attempts at the other endpoint to time out.
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert_eq!(fixture.received().len(), 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn endpoint_that_falls_further_behind_stops_delaying_another() {
+    let fixture = Fixture::start();
+    fixture.add(SLOW_URL).await;
+    fixture.add(URL).await;
+    fixture.emit(1, "conversation.opened", 2_000);
+    fixture.advance(24 * HOUR_MS).await;
+    assert!(fixture.received().len() < 2_000);
+    // Thirty-five minutes pass, in which the slow endpoint accepts a few hundred events.
+    for _ in 0..70 {
+        fixture.advance(30_000).await;
+    }
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert_eq!(fixture.received().len(), 2_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_leader_reports_a_full_failure_list() {
+    let fixture = Fixture::start();
+    fixture.add(URL).await;
+    fixture.respond_with(503);
+    fixture.emit(1, "conversation.opened", 200);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let is_reported = || fixture.context.problems.list().join("\n").contains("a webhook's events");
+    assert!(is_reported());
+    fixture.memory.groups[1].set_quorum(false);
+    assert!(!is_reported());
 }
 
 #[tokio::test(start_paused = true)]

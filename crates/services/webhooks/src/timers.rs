@@ -15,6 +15,7 @@ use crate::metrics::Metrics;
 use crate::model::{ENDPOINTS_MAX, RETRY, State};
 use crate::sender::{Sender, Target};
 use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
+use crate::worker::Dispatcher;
 
 /// How long an endpoint has to respond.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,6 +32,7 @@ pub(crate) struct DeliveryTimer {
     pub(crate) context: ServiceContext,
     pub(crate) sender: Arc<dyn Sender>,
     pub(crate) metrics: Metrics,
+    pub(crate) dispatcher: Arc<Dispatcher>,
 }
 
 impl DeliveryTimer {
@@ -43,7 +45,9 @@ impl DeliveryTimer {
         let outcome = self.sender.send(target, id, body, ATTEMPT_TIMEOUT).await;
         let seconds = started.elapsed().as_secs_f64();
         self.metrics.attempt_seconds.observe(seconds);
-        let Some(failure) = outcome.failure() else {
+        let failure = outcome.failure();
+        self.dispatcher.note_attempt(&delivery.endpoint_id, failure.is_none());
+        let Some(failure) = failure else {
             self.metrics.delivered.inc();
             return None;
         };

@@ -3,6 +3,9 @@
 //! Invariant: an endpoint that is down never stalls the worker or fills the group's quota. When its
 //! backlog is full, new deliveries go to its failure list. When that is full too, they are dropped.
 //! If the store itself is full, the events wait in the feed.
+//!
+//! After a stall, the worker would outrun any endpoint. It then waits for those that respond, as
+//! long as they keep up with the events.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,9 +13,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use platform::Throttle;
 use proto_api::v1::Refusal;
+use requests::errors::exhausted;
 use service_kit::{
-    Entity, FeedEvent, Headroom, ProblemSource, Quota, ServiceContext, Snapshot, Transaction,
-    Worker, group_name,
+    Entity, FeedEvent, Headroom, MINUTE_MS, ProblemSource, Quota, ServiceContext, Snapshot,
+    Transaction, Worker, group_name,
 };
 
 use crate::event::{self, ITEM_EVENTS};
@@ -28,6 +32,17 @@ const PENDING_MAX: u64 = 8_000;
 const QUOTA_BYTES_PER_DELIVERY: u64 = 256 * 1024;
 /// The number of deliveries per endpoint and state that even a small quota allows.
 const DELIVERIES_MIN: u64 = 100;
+/// The number of failed deliveries per endpoint that even a large quota allows. Each batch of
+/// events counts them.
+const FAILED_MAX: u64 = 8_192;
+/// The age of an event from which the worker is catching up after a stall.
+const LATE_MS: u64 = 5 * MINUTE_MS;
+/// The consecutive failed attempts after which the worker no longer waits for an endpoint.
+const FAILURES_MAX: u32 = 16;
+/// How far an endpoint may let the events fall further behind before the worker no longer waits.
+const LAG_GROWTH_MS_MAX: u64 = 30 * MINUTE_MS;
+/// The time without a wait for an endpoint after which its [`Pace`] is forgotten.
+const PACE_IDLE_MS: u64 = 2 * MINUTE_MS;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The numbers of deliveries by index key, in one snapshot of a group and the batch written from it.
@@ -37,12 +52,14 @@ struct Counts {
     /// The last event that was counted. An earlier one means that the batch is being repeated.
     sequence: u64,
     by_index_key: BTreeMap<String, u64>,
+    /// The most pending deliveries during this batch, by endpoint.
+    pending_limits: BTreeMap<String, u64>,
 }
 
 impl Counts {
     /// Counts one more delivery with this index key, unless there are `limit` already.
     fn reserve(&mut self, records: &Snapshot, index_key: String, limit: u64) -> bool {
-        let stored = |key: &String| records.0.find(Delivery::KIND, key).count() as u64;
+        let stored = |key: &String| records.0.count(Delivery::KIND, key) as u64;
         let count = self.by_index_key.entry(index_key).or_insert_with_key(stored);
         let has_room = *count < limit;
         *count += u64::from(has_room);
@@ -50,22 +67,104 @@ impl Counts {
     }
 }
 
+/// Whether an endpoint with a full backlog keeps up while the worker is catching up.
+struct Pace {
+    checked_wall_ms: u64,
+    /// The lowest age of an event that has waited for the endpoint.
+    least_lag_ms: u64,
+    is_too_slow: bool,
+}
+
 /// Writes a delivery for each endpoint that wants an event.
 pub(crate) struct Dispatcher {
     context: ServiceContext,
     metrics: Metrics,
     counts: Mutex<BTreeMap<u32, Counts>>,
+    /// The length of the longest failure list that this node last counted as a leader, by group.
+    most_failed: Mutex<BTreeMap<u32, u64>>,
+    /// The failed attempts on this node since the last successful one, by endpoint.
+    failures: Mutex<BTreeMap<String, u32>>,
+    /// The endpoints that late events are waiting for, by group and endpoint.
+    paces: Mutex<BTreeMap<(u32, String), Pace>>,
     log: Throttle,
 }
 
 impl Dispatcher {
     pub(crate) fn new(context: ServiceContext, metrics: Metrics) -> Self {
-        Self { context, metrics, counts: Mutex::default(), log: Throttle::default() }
+        Self {
+            context,
+            metrics,
+            counts: Mutex::default(),
+            most_failed: Mutex::default(),
+            failures: Mutex::default(),
+            paces: Mutex::default(),
+            log: Throttle::default(),
+        }
     }
 
     /// Returns the most failed deliveries that one endpoint may have in a group.
     fn failed_max(&self, group: u32) -> u64 {
-        (self.context.store.quota_bytes(group) / QUOTA_BYTES_PER_DELIVERY).max(DELIVERIES_MIN)
+        let allowed = self.context.store.quota_bytes(group) / QUOTA_BYTES_PER_DELIVERY;
+        allowed.clamp(DELIVERIES_MIN, FAILED_MAX)
+    }
+
+    /// Notes whether an attempt to deliver to an endpoint has succeeded.
+    pub(crate) fn note_attempt(&self, endpoint_id: &str, is_delivered: bool) {
+        let mut failures = self.failures.lock();
+        let earlier = failures.remove(endpoint_id).unwrap_or_default();
+        if !is_delivered {
+            failures.insert(endpoint_id.to_owned(), earlier.saturating_add(1));
+        }
+    }
+
+    /// Returns the most pending deliveries that an endpoint may have during the batch in which
+    /// `first` is its first event. That is normally its `share`.
+    ///
+    /// # Errors
+    /// Returns `RESOURCE_EXHAUSTED` if the event is late and must wait for the endpoint.
+    fn pending_limit(
+        &self,
+        group: u32,
+        records: &Snapshot,
+        first: &FeedEvent,
+        endpoint_id: &str,
+        share: u64,
+    ) -> Result<u64, Refusal> {
+        let now_ms = self.context.now_ms();
+        let failures = self.failures.lock().get(endpoint_id).copied().unwrap_or_default();
+        if now_ms < first.wall_ms + LATE_MS || failures >= FAILURES_MAX {
+            return Ok(share);
+        }
+        // The other half is for this batch, and for the events that are not late.
+        let half = (share / 2) as usize;
+        if records.0.count(Delivery::KIND, &State::Pending.index_key(endpoint_id)) < half {
+            return Ok(u64::MAX);
+        }
+        // Without a due delivery, waiting would not make room.
+        let next = records.0.timers(Delivery::KIND).next();
+        let has_due = next.is_some_and(|delivery| delivery.due_at_ms <= now_ms);
+        match has_due && self.keeps_up(group, endpoint_id, now_ms - first.wall_ms) {
+            true => Err(exhausted("pending deliveries", half)),
+            false => Ok(share),
+        }
+    }
+
+    /// Notes that an event of the age `lag_ms` would wait for an endpoint. Returns false, for the
+    /// rest of the catch-up, once the endpoint has proved slower than the events arrive. Waiting for
+    /// it would delay the other endpoints forever.
+    fn keeps_up(&self, group: u32, endpoint_id: &str, lag_ms: u64) -> bool {
+        if self.context.store.is_outbound_paused() {
+            return true;
+        }
+        let now_ms = self.context.now_ms();
+        let mut paces = self.paces.lock();
+        paces.retain(|_, pace| now_ms.abs_diff(pace.checked_wall_ms) <= PACE_IDLE_MS);
+        let new = Pace { checked_wall_ms: now_ms, least_lag_ms: lag_ms, is_too_slow: false };
+        let pace = paces.entry((group, endpoint_id.to_owned())).or_insert(new);
+        pace.checked_wall_ms = now_ms;
+        pace.least_lag_ms = pace.least_lag_ms.min(lag_ms);
+        pace.is_too_slow |= lag_ms - pace.least_lag_ms > LAG_GROWTH_MS_MAX;
+        !pace.is_too_slow
     }
 
     fn report_drop(&self, group: u32, endpoint: &Endpoint) {
@@ -82,22 +181,18 @@ impl Dispatcher {
 
 impl ProblemSource for Dispatcher {
     fn quotas(&self) -> Vec<Quota> {
-        let endpoints = self.context.store.local_control().all::<Endpoint>();
-        let endpoints = endpoints.unwrap_or_default();
-        let quota = |(group, records): (u32, Snapshot)| {
-            let keys = (endpoints.iter()).map(|stored| State::Failed.index_key(&stored.value.id));
-            let failed = keys.map(|key| records.0.find(Delivery::KIND, &key).count());
-            Some(Quota {
-                name: "webhook_failures",
-                scope: group_name(group),
-                used: failed.max()? as u64,
-                limit: self.failed_max(group),
-                advice: "at 100%, a webhook's events are dropped; see `antiphon webhook list`, and \
-                         replay its failures or remove it",
-            })
-        };
         let led = self.context.store.led_groups();
-        led.into_iter().filter_map(quota).collect()
+        let mut most_failed = self.most_failed.lock();
+        most_failed.retain(|group, _| led.iter().any(|(led_group, _)| led_group == group));
+        let quota = |(group, failed): (&u32, &u64)| Quota {
+            name: "webhook_failures",
+            scope: group_name(*group),
+            used: *failed,
+            limit: self.failed_max(*group),
+            advice: "at 100%, a webhook's events are dropped; see `antiphon webhook list`, and \
+                     replay its failures or remove it",
+        };
+        most_failed.iter().map(quota).collect()
     }
 }
 
@@ -115,6 +210,17 @@ impl Worker for Dispatcher {
         })
     }
 
+    fn observe(&self, group: u32, records: &Snapshot) {
+        let endpoints = self.context.store.local_control().all::<Endpoint>().unwrap_or_default();
+        let keys = endpoints.iter().map(|stored| State::Failed.index_key(&stored.value.id));
+        let longest = keys.map(|key| records.0.count(Delivery::KIND, &key)).max();
+        let mut most_failed = self.most_failed.lock();
+        match longest {
+            Some(failed) => most_failed.insert(group, failed as u64),
+            None => most_failed.remove(&group),
+        };
+    }
+
     fn handle(
         &self,
         group: u32,
@@ -127,14 +233,14 @@ impl Worker for Dispatcher {
             return Ok(());
         }
         let failed_max = self.failed_max(group);
-        let pending_max = failed_max.min(PENDING_MAX / endpoints.len() as u64);
+        let share = failed_max.min(PENDING_MAX / endpoints.len() as u64);
         let now_ms = self.context.now_ms();
         let event = event::to_api(&self.context.cluster_id, group, entry);
 
         let mut counts = self.counts.lock();
         let counts = counts.entry(group).or_default();
         if counts.revision != records.0.revision() || counts.sequence >= entry.sequence {
-            counts.by_index_key.clear();
+            *counts = Counts::default();
         }
         (counts.revision, counts.sequence) = (records.0.revision(), entry.sequence);
 
@@ -144,6 +250,11 @@ impl Worker for Dispatcher {
             {
                 continue;
             }
+            let pending_max = match counts.pending_limits.get(&endpoint.id).copied() {
+                Some(limit) => limit,
+                None => self.pending_limit(group, records, entry, &endpoint.id, share)?,
+            };
+            counts.pending_limits.insert(endpoint.id.clone(), pending_max);
             let delivery = Delivery {
                 endpoint_id: endpoint.id.clone(),
                 event_id: event.id.clone(),
@@ -165,5 +276,18 @@ impl Worker for Dispatcher {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn failure_list_does_not_grow_with_the_disks() {
+        let env = platform::memory::env(1);
+        let (context, _memory) = service_kit::testing::context(env, config::Config::default());
+        let metrics = Metrics::new(&telemetry::metrics::Registry::default());
+        assert_eq!(Dispatcher::new(context, metrics).failed_max(1), FAILED_MAX);
     }
 }

@@ -1,7 +1,7 @@
 //! Stores what the widget reports about the visitor of each conversation.
 //!
 //! The engine decides who may see a conversation, so each handler first reads it as the caller. The
-//! details are kept for `storage.archive_retention_days`, like the conversation.
+//! details are kept for as long as transcripts.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,7 @@ use requests::errors::field_invalid;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DAY_MS, DataSubject, Entity as _, PersonalData, ServiceContext, Transaction,
-    locate_conversation,
+    DataSubject, Entity as _, PersonalData, ServiceContext, Transaction, locate_conversation,
 };
 
 use crate::stored::Visitor;
@@ -61,13 +60,12 @@ pub(crate) async fn set(
     let id = validate::conversation(&request.conversation_id)?;
     let details = request.details.clone().unwrap_or_default();
     check(&details)?;
-    let retention_days = context.config.borrow().storage.archive_retention_days;
     let visitor = Visitor {
         conversation_id: id.to_string(),
         page_url: page_address(&details.page_url)?,
         email: details.email,
         time_zone: details.time_zone,
-        expires_wall_ms: context.now_ms() + u64::from(retention_days) * DAY_MS,
+        expires_wall_ms: context.expiry_after_archive_ms(0),
     };
     let read = GetTranscriptRequest {
         conversation_id: id.to_string(),

@@ -4,7 +4,8 @@
 //! starts. Serialization, replication and streams are not measured.
 //!
 //! The targets, with 100,000 open conversations, are 400,000 sends per second and 200,000 commands
-//! per second over the full conversation life cycle.
+//! per second over the full conversation life cycle. With 200 skilled queues, the life cycle may
+//! take at most twice as long as with 17.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,7 @@ use acd::command::{
 use acd::conversation::Phase;
 use acd::reply::CommandResult;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use testkit::large_routing;
 use types::ids::*;
 use types::routing_config::*;
 
@@ -176,8 +178,9 @@ impl BenchCell {
     }
 }
 
-/// Builds a cell with 100,000 active conversations spread over 400 agents.
-fn populated_cell() -> BenchCell {
+/// Builds a cell in which all agents of `config` are signed in and ready.
+fn staffed_cell(config: RoutingConfig) -> BenchCell {
+    let agents: Vec<AgentId> = config.agents.keys().cloned().collect();
     let mut log = BenchCell {
         cell: Cell::new(CellId(1)),
         index: 0,
@@ -185,13 +188,10 @@ fn populated_cell() -> BenchCell {
         sessions: BTreeMap::new(),
         ids: Vec::new(),
     };
-    let config = VersionedRoutingConfig {
-        version: RoutingConfigVersion(1),
-        config: Arc::new(routing_config()),
-    };
+    let config =
+        VersionedRoutingConfig { version: RoutingConfigVersion(1), config: Arc::new(config) };
     log.apply(Command::ActivateRoutingConfig(config));
-    for n in 0..AGENTS {
-        let agent: AgentId = name(&format!("agent-{n:03}"));
+    for (n, agent) in (0..).zip(agents) {
         let done = log.apply(Command::LogIn(LogIn {
             agent: agent.clone(),
             request_id: request(n),
@@ -204,6 +204,12 @@ fn populated_cell() -> BenchCell {
         let CommandResult::LoggedIn(logged_in) = done else { panic!("{done:?}") };
         log.sessions.insert(agent, logged_in.session);
     }
+    log
+}
+
+/// Builds a cell with 100,000 active conversations spread over 400 agents.
+fn populated_cell() -> BenchCell {
+    let mut log = staffed_cell(routing_config());
     for customer in 0..OPEN {
         let open = log.open(customer);
         let CommandResult::Opened(opened) = log.apply(Command::Open(open)) else {
@@ -291,8 +297,7 @@ fn bench_sends(criterion: &mut Criterion) {
 
 /// Runs one conversation through open, accept, four messages, close and end of wrap-up. Returns the
 /// number of commands, which is eight.
-fn life_cycle(log: &mut BenchCell, customer: u64) -> u32 {
-    let open = log.open(customer);
+fn life_cycle(log: &mut BenchCell, open: Open) -> u32 {
     let CommandResult::Opened(opened) = log.apply(Command::Open(open)) else {
         panic!("the conversation was not opened")
     };
@@ -347,11 +352,44 @@ fn bench_life_cycle(criterion: &mut Criterion) {
             if customer.is_multiple_of(ARCHIVED_EVERY) {
                 log.archive();
             }
-            life_cycle(&mut log, customer)
+            let open = log.open(customer);
+            life_cycle(&mut log, open)
         });
     });
     group.finish();
 }
 
-criterion_group!(benches, bench_sends, bench_life_cycle);
+/// Compares the life cycle with few and with many queues. The load and the skills per agent are the
+/// same, and the conversations rotate through every queue and channel.
+fn bench_queues(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("cell");
+    group
+        .throughput(Throughput::Elements(8))
+        .sample_size(20)
+        .measurement_time(Duration::from_secs(8));
+    for queues in [17, 200] {
+        let text = large_routing::generate(queues, 2_000);
+        let config = codec::routing_toml::parse(&text).expect("a valid configuration");
+        let mut log = staffed_cell(config);
+        let mut customer = 0_usize;
+        group.bench_function(format!("life cycle with {queues} skilled queues"), |bencher| {
+            bencher.iter(|| {
+                customer += 1;
+                if (customer as u64).is_multiple_of(ARCHIVED_EVERY) {
+                    log.archive();
+                }
+                let channels = large_routing::CHANNELS;
+                let open = Open {
+                    account: name(channels[customer / queues % channels.len()]),
+                    queue: Some(name(&large_routing::queue_id(customer % queues))),
+                    ..log.open(customer as u64)
+                };
+                life_cycle(&mut log, open)
+            });
+        });
+    }
+    group.finish();
+}
+
+criterion_group!(benches, bench_sends, bench_life_cycle, bench_queues);
 criterion_main!(benches);

@@ -47,7 +47,11 @@ impl StateMachine for Counter {
         self.0 = 0;
     }
 
-    fn restore(&mut self, _chunks: Vec<Bytes>) -> Result<(), RestoreError> {
+    fn restore(
+        &mut self,
+        _chunks: Vec<Bytes>,
+        _: Option<std::sync::Arc<dyn records::Table>>,
+    ) -> Result<(), RestoreError> {
         Ok(())
     }
 }

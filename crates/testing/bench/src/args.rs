@@ -38,10 +38,8 @@ pub enum BenchCommand {
     Idle(BenchIdleArgs),
     /// Measure the latency of a search in the knowledge base, without servers.
     Articles(BenchArticlesArgs),
-    /// Measure the memory use and read latency of one record store, without servers.
-    Records(BenchRecordsArgs),
-    /// Measure the latency of a ticket view and of a ticket search, without servers.
-    Tickets(BenchTicketsArgs),
+    /// Measure the memory, disk use, restart time and latency of one node with many tickets.
+    History(BenchHistoryArgs),
     /// Measure the latency of reports about 90 days, without servers.
     Reports(BenchReportsArgs),
     /// Compare routing across four sites with a single pooled site.
@@ -133,20 +131,17 @@ pub struct BenchArticlesArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct BenchRecordsArgs {
-    /// Number of records, each with a 500-byte value and one index key.
-    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(100..=10_000_000))]
-    pub records: u32,
-    /// Output format.
-    #[arg(long, value_enum, default_value_t)]
-    pub output: OutputFormat,
-}
-
-#[derive(Debug, Args)]
-pub struct BenchTicketsArgs {
-    /// Number of tickets, each with a description of 25 words.
-    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
+pub struct BenchHistoryArgs {
+    /// Number of worked tickets, each of about 7.6 KB.
+    #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=50_000_000))]
     pub tickets: u32,
+    /// Keep node data in this directory instead of a temporary one. A later run with the same
+    /// directory loads only the tickets that are missing.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Run as the benchmark's loader process, for the node with this configuration.
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub loader_config: Option<PathBuf>,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub output: OutputFormat,

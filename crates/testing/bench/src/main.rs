@@ -22,11 +22,11 @@ mod articles;
 mod backup;
 mod closed_loop;
 mod failover;
+mod history;
 mod idle;
 mod load;
 mod messages;
 mod overload;
-mod record_store;
 mod reports;
 mod routing;
 mod scale;
@@ -34,7 +34,6 @@ mod schedule;
 mod setup;
 mod soak;
 mod streams;
-mod ticket_lists;
 mod usage;
 
 use std::io::Write as _;
@@ -107,12 +106,12 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             print(&report, args.output, |report| vec![report.summary()])
         }
         BenchCommand::Articles(args) => print(&articles::run(&args)?, args.output, articles::lines),
-        BenchCommand::Records(args) => {
-            print(&record_store::run(&args)?, args.output, record_store::lines)
-        }
-        BenchCommand::Tickets(args) => {
-            let report = on_one_thread(async |_| ticket_lists::run(&args).await)?;
-            print(&report, args.output, ticket_lists::lines)
+        BenchCommand::History(args) => {
+            if let Some(config) = &args.loader_config {
+                return history::loader::run(config, args.tickets);
+            }
+            let report = on_one_thread(async |_| history::run(&server()?, &args).await)?;
+            print(&report, args.output, history::lines)
         }
         BenchCommand::Reports(args) => {
             let report = on_one_thread(async |_| reports::run(&args).await)?;

@@ -7,13 +7,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use cli_core::latency::{LatencyHistogram, Percentiles};
 use platform::memory::ManualClock;
 use platform::{Random, WallClock as _};
+use proto_api::rpc::{Rpc, decode_response};
 use reporting::v1::{
     DrillDownReportRequest, ReportGrouping, ReportInterval, ReportQuery, RunReportRequest,
 };
+use requests::methods::{Dispatch, MethodTable};
 use serde::Serialize;
 use service_kit::testing::{self, FixedStaff};
 use service_kit::{Event, Registry, Runner};
@@ -21,13 +23,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::args::BenchReportsArgs;
 use crate::format_latency;
-use crate::ticket_lists::call;
 
 const DAYS: u32 = 90;
 const RUNS: usize = 5;
 /// The log entries between the openings of two conversations.
 const ENTRIES_EACH: u64 = 40;
-/// The most events that may wait for the worker. The feed holds about 26,000 of this size.
+/// The most events that may wait for the worker, which bounds the memory of the feed.
 const BACKLOG_MAX: u64 = 20_000;
 
 /// The result of the report benchmark.
@@ -35,7 +36,7 @@ const BACKLOG_MAX: u64 = 20_000;
 pub struct ReportsReport {
     /// Number of conversations.
     pub conversations: u32,
-    /// What one conversation counts against `records.cell_quota_mib`, in bytes.
+    /// What one conversation counts against the cell's quota, in bytes.
     pub quota_bytes_per_conversation: u64,
     /// Latency of a report by queue and day, with the previous period.
     pub by_queue_and_day_ms: Percentiles,
@@ -84,6 +85,15 @@ fn completed(random: &Random, number: u64, wall_ms: u64) -> Event {
         data: data.map(|(name, value)| (name.to_owned(), value)).collect(),
         ..Event::default()
     }
+}
+
+/// Calls a service in this process as an admin.
+pub async fn call<R: Rpc>(methods: &MethodTable, request: &R) -> anyhow::Result<R::Response> {
+    let Dispatch::Local(handlers) = &methods.get(R::PATH).context(R::PATH)?.dispatch else {
+        bail!("{} has no local handler", R::PATH);
+    };
+    let result = handlers.call(&testing::admin_call(request)).await;
+    decode_response(result).map_err(|refused| anyhow!("{}: {}", R::PATH, refused.message))
 }
 
 async fn measure(run: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<Percentiles> {

@@ -26,8 +26,9 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use cli_core::latency::Percentiles;
 use futures::StreamExt as _;
-use platform::Executor;
-use requests::limits::STREAMS_MAX;
+use platform::real::ProcessUsage;
+use platform::{Executor, ResourceUsage as _};
+use requests::limits::{client_connections, client_streams};
 use serde::Serialize;
 use testkit::bearer::AuthChannel;
 use testkit::cluster::{ClusterSetup, LocalCluster, SITES};
@@ -92,9 +93,11 @@ pub async fn run(
 ) -> anyhow::Result<SoakReport> {
     let (customers, agents) = (args.customers as usize, args.agents as usize);
     let streams = (customers + agents).div_ceil(SITES.len()) + side_load::WALLBOARDS;
+    let memory_bytes = ProcessUsage::current().memory_max_bytes();
+    let streams_max = client_streams(client_connections(0, memory_bytes));
     ensure!(
-        streams <= STREAMS_MAX,
-        "each node would have {streams} streams, but accepts {STREAMS_MAX}; reduce --customers"
+        streams <= streams_max,
+        "each node would have {streams} streams, but accepts {streams_max}; reduce --customers"
     );
     let dir = setup::data_dir(args.data.as_deref())?;
     let routing = dir.path().join("soak-routing.toml");

@@ -23,6 +23,11 @@ pub fn rss_mib(pid: u32) -> f64 {
     status_mib(pid, "VmRSS:")
 }
 
+/// Returns the part of a process's current resident set that no file backs, in MiB.
+pub fn anonymous_rss_mib(pid: u32) -> f64 {
+    status_mib(pid, "RssAnon:")
+}
+
 /// Returns the current resident set size of each node of a cluster, in MiB.
 pub fn rss_mib_by_node(cluster: &LocalCluster) -> Vec<f64> {
     let pids = (0..cluster.nodes.len()).map(|at| cluster.pid(at));

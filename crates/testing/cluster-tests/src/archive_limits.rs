@@ -1,5 +1,5 @@
-//! Tests that repair does not restore data that an archive dropped to stay within its size cap.
-//! They run three nodes in one process.
+//! Tests of the archive's retention, and that repair does not restore data that an archive dropped
+//! to stay within its size cap. They run three nodes in one process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use archive::CellArchive;
 use archive::peer_repair::RepairOutcome;
 use config::Config;
 use platform::{Env, memory};
+use retention::v1::{RetentionSettings, SetRetentionSettingsRequest};
 use server::archive_options;
 use server::dev::{DevCluster, DevOptions, dev_with};
 use storage::archive::ArchiveOptions;
@@ -85,5 +86,22 @@ async fn range_dropped_during_repair_is_not_fetched_again() {
     until_complete(ours).await;
     sleep(PRUNE_WAIT).await;
     assert_eq!(get(ours).await, None);
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn shorter_retention_deletes_the_older_days() {
+    let (env, dev, [old, new]) = two_days_with(63, archive_options).await;
+    let archives = archives(&dev);
+    let store = &archives[0].shared.node_archive.store;
+    let is_stored = async |id: ConversationId| store.get(1, id.index.0).await.unwrap().is_some();
+    assert!(is_stored(old).await);
+    let client = client_of(&env, &dev.api_addresses());
+    let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });
+    client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
+    // A day can expire only once the cell's log has advanced.
+    open_conversation(&client).await;
+    sleep(PRUNE_WAIT).await;
+    assert!(!is_stored(old).await && is_stored(new).await);
     dev.shutdown().await;
 }

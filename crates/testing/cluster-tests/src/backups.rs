@@ -40,10 +40,15 @@ pub(crate) async fn back_up(admin: &Client) -> v1::Backup {
     };
     let set = v1::SetBackupSettingsRequest { settings: Some(settings), ..Default::default() };
     admin.call(set).await.unwrap();
+    back_up_again(admin).await
+}
+
+/// Makes a backup with the current settings.
+pub(crate) async fn back_up_again(admin: &Client) -> v1::Backup {
     admin.call(v1::CreateBackupRequest::default()).await.unwrap();
     let finished = async || {
-        let mut backups = admin.call(v1::ListBackupsRequest {}).await.unwrap().backups;
-        backups.pop().filter(|it| it.state() != BackupState::Running)
+        let backups = admin.call(v1::ListBackupsRequest {}).await.unwrap().backups;
+        backups.into_iter().next().filter(|newest| newest.state() != BackupState::Running)
     };
     let backup = until("the backup finishes", finished).await;
     assert_eq!((backup.state(), &*backup.error), (BackupState::Complete, ""));
@@ -62,7 +67,12 @@ pub(crate) fn node_config(at: usize, data: &str) -> Config {
     config
 }
 
-async fn join(env: &Env, member: &Node, at: usize, data: &str) -> Result<Node, NodeError> {
+pub(crate) async fn join(
+    env: &Env,
+    member: &Node,
+    at: usize,
+    data: &str,
+) -> Result<Node, NodeError> {
     let mut config = node_config(at, data);
     config.cluster.join = vec![member.addresses().peer.to_string()];
     config.cluster.join_token = member.join_token(SITES[at].0);

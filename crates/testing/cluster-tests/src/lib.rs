@@ -28,6 +28,7 @@ mod credentials;
 mod customer_profiles;
 mod desk_tools;
 mod dev_cluster;
+mod disk_records;
 mod divergence;
 mod drain;
 mod drill;

@@ -41,14 +41,16 @@ fn second(replace_damaged: bool) -> Config {
     config
 }
 
-/// Overwrites bytes in the middle of the file in `folder` that has the most written data.
+/// Overwrites bytes in the middle of the file in `folder` that has the most written data. It is not
+/// a table, whose middle may be unused.
 fn damage(disk: &MemoryDisk, folder: &str) {
     let written = |path: &PathBuf| {
         let content = disk.content(path).unwrap_or_default();
         content.iter().rposition(|byte| *byte != 0).unwrap_or(0)
     };
     let paths = disk.paths().into_iter();
-    let paths = paths.filter(|path| path.starts_with(folder));
+    let is_table = |path: &PathBuf| path.extension().is_some_and(|end| end == "records");
+    let paths = paths.filter(|path| path.starts_with(folder) && !is_table(path));
     let path = paths.max_by_key(written).expect("the directory contains a file");
     // Overwrite more bytes than the padding between two records can hold.
     disk.corrupt(&path, written(&path) as u64 / 2, &[0x55; 64]);

@@ -1,8 +1,11 @@
-//! Tests that the cluster keeps the text of each routing configuration version.
+//! Tests that the cluster keeps the text of each routing configuration version, and that it can
+//! use a very large one.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use client::AgentLogin;
+use client::api::OpenRequest;
 use codec::routing_toml::SAMPLE;
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use platform::memory;
@@ -11,8 +14,10 @@ use proto_api::v1::{
     RevertRoutingConfigRequest,
 };
 use server::dev::{DevOptions, dev};
+use testkit::large_routing;
 use tokio::time::timeout;
 
+use crate::conversations::{accept_by_any, client_of, formed_with};
 use crate::credentials::admin_channel;
 
 #[tokio::test(start_paused = true)]
@@ -57,6 +62,47 @@ async fn comments_survive_apply_revert_and_restart() {
     let listed = client.list_routing_configs(ListRoutingConfigsRequest {});
     let versions = listed.await.unwrap().into_inner().versions;
     assert_eq!(versions[1].changes, applied.changes);
+    for node in cluster.nodes() {
+        node.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn last_of_20_000_agents_serves_the_last_of_200_queues() {
+    let env = memory::env(1);
+    // One cell activates the configuration three times instead of nine.
+    let cluster = formed_with(&env, DevOptions { one_cell: true, ..DevOptions::default() }).await;
+    let toml = large_routing::generate(200, 20_000);
+    let mut admin = ClusterServiceClient::new(admin_channel(&env, &cluster.nodes()[1]).await);
+    let apply = ApplyRoutingConfigRequest {
+        request_id: "apply".to_owned(),
+        toml: toml.clone(),
+        expected_version: 1,
+        ..ApplyRoutingConfigRequest::default()
+    };
+    let applied = admin.apply_routing_config(apply).await.unwrap().into_inner();
+    assert_eq!(applied.errors.first(), None);
+    assert_eq!(applied.version, 2);
+    assert!(applied.pending_cells.is_empty());
+    let stored = admin.get_routing_config(GetRoutingConfigRequest::default()).await.unwrap();
+    assert!(stored.into_inner().toml == toml);
+
+    let client = client_of(&env, &cluster.api_addresses()[1..2]);
+    let session = client.agent().start_session(AgentLogin {
+        agent: large_routing::agent_id(19_999),
+        device_id: String::new(),
+        session: 0,
+        ready: true,
+    });
+    let open = OpenRequest {
+        account: "wechat".to_owned(),
+        queue: large_routing::queue_id(199),
+        customer: "ann".to_owned(),
+        text: "hello".to_owned(),
+        ..OpenRequest::default()
+    };
+    let id = client.customer().open(open).await.unwrap().conversation_id;
+    accept_by_any(vec![session], &env, &id).await;
     for node in cluster.nodes() {
         node.kill().await;
     }

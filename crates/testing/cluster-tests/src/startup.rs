@@ -263,7 +263,10 @@ async fn init_refuses_settings_with_which_the_node_could_not_start() {
     let error = init(&global, &env, other_profile).await.unwrap_err();
     assert!(matches!(error, NodeError::Config(_)), "{error}");
     let oversized = InitOptions {
-        routing_config: Some(format!("# {}\n", "x".repeat(1 << 20))),
+        routing_config: Some(format!(
+            "# {}\n",
+            "x".repeat(requests::limits::ROUTING_CONFIG_BYTES_MAX)
+        )),
         ..InitOptions::default()
     };
     let error = init(&global, &env, oversized).await.unwrap_err();

@@ -240,7 +240,11 @@ async fn directory_in_use_or_without_a_log_is_refused() {
 }
 
 /// Polls a verification until it has finished on every replica.
-async fn poll_verification(env: &Env, dev: &DevCluster, proof: &str) -> Vec<ReplicaVerification> {
+pub(crate) async fn poll_verification(
+    env: &Env,
+    dev: &DevCluster,
+    proof: &str,
+) -> Vec<ReplicaVerification> {
     let channel = admin_channel(env, &dev.nodes()[0]).await;
     let mut client = ClusterServiceClient::new(channel);
     let mut request =

@@ -29,7 +29,7 @@ async fn visitor_on(env: &Env, addresses: &[String], account: &str) -> Client {
     anonymous.with_token(&token).unwrap()
 }
 
-async fn open(visitor: &Client) -> Result<String, CallError> {
+pub(crate) async fn open(visitor: &Client) -> Result<String, CallError> {
     let request = OpenRequest {
         language: "en".to_owned(),
         text: "hello".to_owned(),

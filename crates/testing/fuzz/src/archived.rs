@@ -25,7 +25,7 @@ const DAY_MS: u64 = 20_454 * 86_400_000;
 /// Number of records in the archive fixture that all targets use.
 const RECORDS: u64 = 12;
 const OPTIONS: ArchiveOptions =
-    ArchiveOptions { segment_bytes: 64 << 10, archive_days: 90, archive_max_bytes: 1 << 30 };
+    ArchiveOptions { segment_bytes: 64 << 10, archive_max_bytes: 1 << 30 };
 
 fn dir() -> &'static Path {
     Path::new("/archive")

@@ -264,6 +264,11 @@ impl Checker {
         let (checker, previous_hook) = (self.clone(), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
             previous_hook(panic);
+            // redb asserts that its file is complete. The node reports that as damage, which is a
+            // violation unless a fault explains it.
+            if panic.location().is_some_and(|location| location.file().contains("/redb-")) {
+                return;
+            }
             let location = panic.location().map(ToString::to_string);
             let message = panic.payload_as_str().unwrap_or("(no message)");
             let (rule, detail) = no_panics::panicked(message);

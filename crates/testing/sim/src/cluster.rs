@@ -55,6 +55,8 @@ pub struct NodeHost {
     /// True if the node lost its disk but kept its name, which the cluster still assigns to the old
     /// node.
     name_conflict: bool,
+    /// True if a fault has damaged one of the node's tables. The node may find that out at any time.
+    has_damaged_table: bool,
     /// Names that this host used before losing its disk. Those nodes never return.
     former_names: Vec<String>,
     /// The snapshot that a `disk-rollback` fault will restore.
@@ -138,6 +140,7 @@ impl Cluster {
                     bootstraps,
                     has_left: false,
                     name_conflict: false,
+                    has_damaged_table: false,
                     former_names: Vec::new(),
                     snapshot: None,
                     is_rolled_back: false,
@@ -239,6 +242,7 @@ impl Cluster {
         let node = &mut self.nodes[index];
         node.disk = MemoryDisk::default();
         (node.snapshot, node.is_rolled_back) = (None, false);
+        node.has_damaged_table = false;
         node.bootstraps = false;
         node.config.cluster.join = join;
         node.name_conflict = same_name;
@@ -283,10 +287,24 @@ impl Cluster {
         self.start(world, index, params);
     }
 
-    /// Replaces every node that left permanently or that cannot rejoin under its old name.
+    /// Records that a fault has damaged one of a node's tables.
+    pub fn record_table_damage(&mut self, index: usize) {
+        self.nodes[index].has_damaged_table = true;
+    }
+
+    /// Returns the size of every table on the disks of all nodes, in bytes.
+    pub fn table_sizes(&self) -> Vec<u64> {
+        let files = self.nodes.iter().flat_map(|node| node.disk.sizes());
+        let tables = files.filter(|(path, _)| path.extension().is_some_and(|end| end == "records"));
+        tables.map(|(_, bytes)| bytes).collect()
+    }
+
+    /// Replaces every node that left permanently, cannot rejoin under its old name, or has a
+    /// damaged table.
     pub fn replace_lost(&mut self, world: &mut World, params: &RunParams) {
         for index in 0..self.nodes.len() {
-            if self.nodes[index].has_left || self.nodes[index].name_conflict {
+            let node = &self.nodes[index];
+            if node.has_left || node.name_conflict || node.has_damaged_table {
                 self.replace(world, index, params);
             }
         }

@@ -336,6 +336,8 @@ fn print_report(params: &RunParams, report: &RunReport, took_s: f64) {
         report.cross_cell.reservations
     );
     println!("entries with several messages: {}", report.batches);
+    let table_kib = report.table_sizes.iter().sum::<u64>() >> 10;
+    println!("tables of records: {}, {table_kib} KiB", report.table_sizes.len());
     let [done, refused, unknown] = report.calls;
     println!("calls: {done} succeeded, {refused} refused, {unknown} unknown");
     print_linearizability(&report.linearizability);

@@ -77,6 +77,8 @@ pub struct RunReport {
     pub cross_cell: CrossCellTraffic,
     /// Number of log entries that stored more than one message.
     pub batches: u64,
+    /// The size of each table of records at the end of the run, in bytes.
+    pub table_sizes: Vec<u64>,
     /// Number of faults injected, by kind.
     pub faults: BTreeMap<FaultKind, u64>,
     /// Number of processes that exited by themselves, by reason.
@@ -565,6 +567,7 @@ impl Simulation {
             cells: checker.groups(|groups| groups.running_cell_count()),
             cross_cell: checker.groups(|groups| groups.cross_cell),
             batches: checker.groups(|groups| groups.batches),
+            table_sizes: self.cluster.table_sizes(),
             faults: self.faults.counts.clone(),
             exits: self.exits.clone(),
             conversations: checker.guarantees(|guarantees| guarantees.conversations().len()),

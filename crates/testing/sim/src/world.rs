@@ -169,6 +169,7 @@ impl World {
             raft: Executor::new("raft", handle.clone()),
             edge: Executor::new("edge", handle),
             compute: Compute::inline(),
+            disk_reads: Compute::inline(),
             network: Arc::new(HostNet::new(&self.net, host)),
             disk: Arc::new(disk),
             indexes: Arc::new(MemoryIndexes),

@@ -123,6 +123,30 @@ impl LocalCluster {
         Ok(cluster)
     }
 
+    /// Prepares a cluster of one node in `dir`, but does not start it. If `dir` has the node's data
+    /// from an earlier call, the node keeps it and gets new ports.
+    pub async fn single_node(
+        binary: &Path,
+        dir: &Path,
+        routing_config: &Path,
+    ) -> anyhow::Result<Self> {
+        let mut cluster = Self {
+            binary: binary.to_owned(),
+            overrides: Vec::new(),
+            token: String::new(),
+            nodes: vec![LocalNode::prepare(dir, NodeLocation::local(SITES[0]))?],
+        };
+        if !cluster.nodes[0].data.exists() {
+            let mut command = cluster.command(0, &["init", "--single-node"]);
+            let status = command.arg("--routing").arg(routing_config).status().await?;
+            if !status.success() {
+                bail!("`antiphon init` failed with {status}\n{}", cluster.logs());
+            }
+        }
+        cluster.token = admin_token(binary, &cluster.nodes[0].data).await?;
+        Ok(cluster)
+    }
+
     /// Starts the first node of a new cluster and waits until it responds.
     async fn serve_first(&mut self) -> anyhow::Result<()> {
         self.token = admin_token(&self.binary, &self.nodes[0].data).await?;

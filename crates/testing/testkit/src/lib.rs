@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`cluster`] | a cluster of real `antiphon` processes |
 //! | [`cell`], [`group`] | one cell with its actors, on a fake Raft group |
+//! | [`large_routing`] | a routing configuration with many queues and agents |
 //! | [`canaries`] | a search for user data in logs and other output |
 //! | [`damage`] | a byte of a data file to corrupt |
 //! | [`allocator`] | an allocator that counts live bytes |
@@ -19,4 +20,5 @@ pub mod cell;
 pub mod cluster;
 pub mod damage;
 pub mod group;
+pub mod large_routing;
 pub mod reference;

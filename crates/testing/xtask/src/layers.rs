@@ -142,6 +142,12 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
         reason: "an openraft API change must affect only one crate",
     },
     ConfinedPackage {
+        package: "redb",
+        allowed_in: &["storage"],
+        sections: Sections::All,
+        reason: "the records' table must be replaceable within one crate",
+    },
+    ConfinedPackage {
         package: "sled",
         allowed_in: &["storage"],
         sections: Sections::All,
@@ -205,8 +211,11 @@ pub const PURE: &[PureCrates] = &[
         crates: &["types", "acd", "topology", "records"],
         allowed: &[
             "archery",
+            "bytes",
             "caseless",
             "mutants",
+            "prost", // encodes the rows of the record store
+            "prost-derive",
             "records",
             "rpds", // only its ordered maps are used
             "serde",

@@ -352,6 +352,11 @@ class ReportService(Service[C]):
     create_sample_history = Unary("CreateSampleHistory", api.CreateSampleHistoryRequest, api.CreateSampleHistoryResponse)
     delete_sample_history = Unary("DeleteSampleHistory", api.DeleteSampleHistoryRequest, api.DeleteSampleHistoryResponse)
 
+class RetentionService(Service[C]):
+    _name = "antiphon.retention.v1.RetentionService"
+    get_retention_settings = Unary("GetRetentionSettings", api.GetRetentionSettingsRequest, api.GetRetentionSettingsResponse, repeatable=True)
+    set_retention_settings = Unary("SetRetentionSettings", api.SetRetentionSettingsRequest, api.SetRetentionSettingsResponse)
+
 class SearchService(Service[C]):
     _name = "antiphon.search.v1.SearchService"
     search_transcripts = Unary("SearchTranscripts", api.SearchTranscriptsRequest, api.SearchTranscriptsResponse, repeatable=True)
@@ -486,6 +491,7 @@ class Services(Generic[C]):
         self.quality: QualityService[C] = QualityService(caller)
         self.region: RegionService[C] = RegionService(caller)
         self.report: ReportService[C] = ReportService(caller)
+        self.retention: RetentionService[C] = RetentionService(caller)
         self.search: SearchService[C] = SearchService(caller)
         self.simulator: SimulatorService[C] = SimulatorService(caller)
         self.survey: SurveyService[C] = SurveyService(caller)

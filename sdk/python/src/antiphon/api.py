@@ -122,7 +122,7 @@ ReportInterval = Literal["REPORT_INTERVAL_UNSPECIFIED", "REPORT_INTERVAL_QUARTER
 ReportUnit = Literal["REPORT_UNIT_UNSPECIFIED", "REPORT_UNIT_COUNT", "REPORT_UNIT_SECONDS",
     "REPORT_UNIT_RATIO"]
 ReportGapCause = Literal["REPORT_GAP_CAUSE_UNSPECIFIED", "REPORT_GAP_CAUSE_DELAYED",
-    "REPORT_GAP_CAUSE_LOST", "REPORT_GAP_CAUSE_DELETED"]
+    "REPORT_GAP_CAUSE_LOST"]
 FieldKind = Literal["FIELD_KIND_UNSPECIFIED", "FIELD_KIND_TEXT", "FIELD_KIND_NUMBER",
     "FIELD_KIND_DATE", "FIELD_KIND_CHOICE"]
 RuleTrigger = Literal["RULE_TRIGGER_UNSPECIFIED", "RULE_TRIGGER_MATCHED",
@@ -1882,7 +1882,6 @@ class ListTranslationsResponse(Model):
 class AttachmentSettings(Model):
     size_bytes_max: int = 0
     allowed_types: Sequence[str] = ()
-    retention_days: int = 0
 
 class CreateUploadRequest(Model):
     conversation_id: str = ""
@@ -4025,6 +4024,27 @@ class DeleteSampleHistoryRequest(Model):
 
 class DeleteSampleHistoryResponse(Model): ...
 
+class RetentionSettings(Model):
+    transcript_days: int = 0
+    ticket_days: int = 0
+    profile_days: int = 0
+    file_days: int = 0
+    report_days: int = 0
+    audit_days: int = 0
+
+class GetRetentionSettingsRequest(Model): ...
+
+class GetRetentionSettingsResponse(Model):
+    settings: RetentionSettings = UNSET
+    revision: int = 0
+
+class SetRetentionSettingsRequest(Model):
+    request_id: str = ""
+    settings: RetentionSettings = UNSET
+    revision: int = 0
+
+class SetRetentionSettingsResponse(Model): ...
+
 class SearchTranscriptsRequest(Model):
     query: str = ""
     limit: int = 0
@@ -4237,7 +4257,6 @@ class TicketSettings(Model):
     product_team: Sequence[str] = ()
     level_attribute: str = ""
     close_after_days: int = 0
-    retention_days: int = 0
 
 class Department(Model):
     key: str = ""

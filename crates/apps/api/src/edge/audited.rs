@@ -15,7 +15,7 @@ use proto_api::rpc::Schema;
 use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, message_malformed};
-use requests::{CONTROL_GROUP, validate};
+use requests::validate;
 
 /// The reads that are recorded when they succeed for a user or an API key. A cell's leader records
 /// the other reads, because only it knows who handles a conversation.
@@ -194,11 +194,11 @@ impl CallAudit {
         );
         let position = |field: &&str| details.iter().position(|(name, _)| name == field);
         let target = TARGET_FIELDS.iter().find_map(position);
-        // Reads of transcripts grow with the traffic, so each cell stores its own.
-        let read = details.iter().find(|(name, _)| is_read && name == "conversation_id");
-        let read = read.and_then(|(_, id)| validate::conversation(id).ok());
+        // An entry about a conversation stays within the data residency of its cell.
+        let conversation = details.iter().find(|(name, _)| name == "conversation_id");
+        let conversation = conversation.and_then(|(_, id)| validate::conversation(id).ok());
         let event = AuditEvent {
-            group: read.map_or(CONTROL_GROUP, |id| id.cell.0),
+            group: conversation.map_or(AuditEvent::ANY_CELL, |id| id.cell.0),
             principal: principal.map_or_else(|| Principal::default().label(), Principal::label),
             address: call.client_address.clone(),
             action: AuditEvent::action_of(&call.method),
@@ -379,6 +379,16 @@ mod tests {
         let audited = fake.audited.lock().unwrap();
         assert_eq!(audited[0].action, "SupervisorService.PauseQueue");
         assert_eq!(audited[0].refusal, Some(refused.reason()));
+    }
+
+    #[tokio::test]
+    async fn refused_action_on_a_conversation_is_recorded_in_its_cell() {
+        let (edge, fake) = edge();
+        let barge = BargeRequest { conversation_id: "c2-7".into(), ..Default::default() };
+        let mut call = ForwardCall::new(&barge);
+        let audited = edge.audit().begin(&mut call).unwrap().unwrap();
+        audited.finish(&Err(message_malformed())).await;
+        assert_eq!(fake.audited.lock().unwrap()[0].group, 2);
     }
 
     #[tokio::test]

@@ -67,21 +67,32 @@ impl Edge {
         let call = with_timeout_at_most(call, limits::CHECK_CONFIG_WAIT);
         validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
         let active = GetRoutingConfigRequest { version: 0 };
-        let active = self.forward(CONTROL_GROUP, &active, &call).await;
-        let text_differs = active.as_ref().is_ok_and(|config| config.toml != request.toml);
+        let active = self.forward(CONTROL_GROUP, &active, &call).await.ok();
+        let edge = self.clone();
+        let toml = request.toml.clone();
+        Ok(self.0.compute.run(move || edge.compare_routing_config(&toml, active)).await)
+    }
+
+    /// Validates the text of a routing configuration and compares it with the `active` one.
+    fn compare_routing_config(
+        &self,
+        toml: &str,
+        active: Option<proto_api::v1::GetRoutingConfigResponse>,
+    ) -> CheckRoutingConfigResponse {
+        let text_differs = active.as_ref().is_some_and(|config| config.toml != toml);
         // If the control group is unreachable, fall back to the configuration that the local cell
         // has adopted.
         let (current_version, current) = match active {
-            Ok(versioned) => {
+            Some(versioned) => {
                 (versioned.version, codec::routing_toml::parse_unchecked(&versioned.toml).ok())
             }
-            Err(_) => match self.stats_source().routing_config() {
+            None => match self.stats_source().routing_config() {
                 Some(versioned) => (versioned.version.0, Some((*versioned.config).clone())),
                 None => (0, None),
             },
         };
         let misplaced = |versioned: &RoutingConfig| self.locator().placement_errors(versioned);
-        let parsed = config_diff::parse_with_placement(&request.toml, misplaced);
+        let parsed = config_diff::parse_with_placement(toml, misplaced);
         let mut checked = CheckRoutingConfigResponse {
             current_version,
             ..errors_and_warnings(&parsed, current.as_ref(), self.clock().now_ms())
@@ -92,7 +103,7 @@ impl Edge {
             (checked.differences, checked.differences_omitted) =
                 config_diff::list_differences(current.as_ref(), versioned);
         }
-        Ok(checked)
+        checked
     }
 
     async fn verify_cell(

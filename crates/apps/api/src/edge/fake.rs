@@ -221,6 +221,7 @@ pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<Fak
         cluster_admin: fake.clone(),
         node_admin: fake.clone(),
         stats_source: fake.clone(),
+        compute: platform::Compute::inline(),
         locator,
         streams: StreamRegistry::new(2),
         rpc: Arc::new(requests::metrics::RpcMetrics::new([&proto_api::v1::SCHEMA])),

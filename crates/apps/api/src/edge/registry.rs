@@ -33,8 +33,7 @@ impl RegistryState {
 }
 
 impl StreamRegistry {
-    /// Creates a registry that admits up to `limit` concurrent streams (`limits::STREAMS_MAX` is
-    /// recommended).
+    /// Creates a registry that admits up to `limit` concurrent streams.
     pub fn new(limit: usize) -> Self {
         Self {
             shared: Arc::new(RegistryState {

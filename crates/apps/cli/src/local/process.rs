@@ -51,10 +51,13 @@ pub fn run(
         result
     };
     let mut failure = run_node()?;
-    // A node learns of a rollback from its peers while it runs, but can rebuild itself only at
-    // startup.
-    let is_rolled_back = matches!(failure.as_deref(), Some(NodeError::RolledBack { .. }));
-    if is_rolled_back && config.node.replace_damaged {
+    // A node learns of a rollback, or of damage to a cell's table, while it runs or starts the cell.
+    // It can rebuild itself only at startup.
+    let may_rebuild = matches!(
+        failure.as_deref(),
+        Some(NodeError::RolledBack { .. } | NodeError::Snapshots(_) | NodeError::Replica(_))
+    );
+    if may_rebuild && config.node.replace_damaged {
         failure = run_node()?;
     }
     failure.map_or(Ok(Exit::Ok), |error| Err(node_failure(error)))

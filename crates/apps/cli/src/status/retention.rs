@@ -15,10 +15,11 @@ fn retention_columns(
     (days, gib): (u32, u32),
     now_ms: u64,
 ) -> [String; 3] {
+    let period = if days == 0 { "forever".to_owned() } else { format!("{days} d") };
     [
         format!("{} MiB", format_number(bytes >> 20)),
         format_days_ago(oldest_day, now_ms),
-        format!("{days} d, {gib} GiB"),
+        if gib == 0 { period } else { format!("{period}, {gib} GiB") },
     ]
 }
 
@@ -174,12 +175,7 @@ mod tests {
         assert_eq!(words.join(" "), node);
         let lossy = render(api::ArchiveView { complete: true, lost_count: 2, ..archive });
         assert!(lossy.contains("! 2 lost"), "{lossy}");
-        let empty = render(api::ArchiveView {
-            complete: true,
-            retention_days: 90,
-            max_gib: 64,
-            ..Default::default()
-        });
-        assert!(empty.contains("90 d, 64 GiB"), "{empty}");
+        let empty = render(api::ArchiveView { complete: true, ..Default::default() });
+        assert!(empty.contains("forever") && !empty.contains("GiB"), "{empty}");
     }
 }

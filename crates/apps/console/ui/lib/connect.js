@@ -24,6 +24,7 @@ const PACKAGES = {
   ReportService: "reporting",
   ForecastService: "forecasting",
   RegionService: "regions",
+  RetentionService: "retention",
   ScheduleService: "workforce",
   QualityService: "quality",
   CoachingService: "coaching",

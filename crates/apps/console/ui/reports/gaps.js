@@ -10,7 +10,6 @@ const MESSAGES = /** @type {const} */ ({
   REPORT_GAP_CAUSE_UNSPECIFIED: "gapLost",
   REPORT_GAP_CAUSE_DELAYED: "gapDelayed",
   REPORT_GAP_CAUSE_LOST: "gapLost",
-  REPORT_GAP_CAUSE_DELETED: "gapDeleted",
 });
 
 /** @param {reporting.ReportGap} gap */

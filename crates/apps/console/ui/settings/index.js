@@ -31,6 +31,7 @@ import { DeskLists } from "./desk-lists.js";
 import { GetStarted } from "./get-started.js";
 import { t } from "./messages.js";
 import { Preferences } from "./preferences.js";
+import { Retention } from "./retention.js";
 import { Editor } from "./routing/editor.js";
 import { Entries } from "./routing/entries.js";
 import { History } from "./routing/history.js";
@@ -111,7 +112,10 @@ function sectionGroups() {
     },
     {
       title: backups("operations"),
-      sections: [{ name: "backups", title: backups("backups"), icon: "package", View: Backups }],
+      sections: [
+        { name: "backups", title: backups("backups"), icon: "package", View: Backups },
+        { name: "retention", title: t("retention"), icon: "trash-2", View: Retention },
+      ],
     },
   ];
 }

@@ -65,8 +65,8 @@ impl Disk for OverlayDisk {
         self.disk_of(dir).sync_dir(dir).await
     }
 
-    async fn free_space(&self, dir: &Path) -> io::Result<u64> {
-        self.disk_of(dir).free_space(dir).await
+    async fn space(&self, dir: &Path) -> io::Result<platform::DiskSpace> {
+        self.disk_of(dir).space(dir).await
     }
 
     async fn lock(&self, path: &Path) -> io::Result<DiskLock> {

@@ -18,7 +18,8 @@ use super::dir_entries::DirEntryChange;
 use super::faults::{Faults, SyncFault, Unsynced};
 use crate::Random;
 use crate::disk::{
-    Commit, CreateMode, Disk, DiskFile, DiskLock, OpenFileOptions, with_path_context,
+    BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskSpace, OpenFileOptions,
+    with_path_context,
 };
 
 /// An in-memory disk for tests, the simulation and `dev` without a data directory. Clones share the
@@ -216,7 +217,11 @@ impl State {
 
     fn free_bytes(&self) -> u64 {
         let used: u64 = self.names.values().map(|&file| self.files[file].bytes.len() as u64).sum();
-        self.faults.capacity_bytes.unwrap_or(u64::MAX / 2).saturating_sub(used)
+        self.total_bytes().saturating_sub(used)
+    }
+
+    fn total_bytes(&self) -> u64 {
+        self.faults.capacity_bytes.unwrap_or(1 << 40)
     }
 
     fn is_read_only(&self, file: usize) -> bool {
@@ -362,8 +367,10 @@ impl Disk for MemoryDisk {
         })
     }
 
-    async fn free_space(&self, dir: &Path) -> io::Result<u64> {
-        self.run_operation("get the free space of", dir, |state| Ok(state.free_bytes()))
+    async fn space(&self, dir: &Path) -> io::Result<DiskSpace> {
+        self.run_operation("get the free space of", dir, |state| {
+            Ok(DiskSpace { free_bytes: state.free_bytes(), total_bytes: state.total_bytes() })
+        })
     }
 
     async fn lock(&self, path: &Path) -> io::Result<DiskLock> {
@@ -396,6 +403,7 @@ impl Drop for LockGuard {
     }
 }
 
+#[derive(Clone)]
 struct MemoryFile {
     disk: MemoryDisk,
     path: PathBuf,
@@ -428,7 +436,7 @@ impl DiskFile for MemoryFile {
     async fn commit(&self, commit: Commit) -> io::Result<()> {
         let trailer_at = commit.offset + commit.bytes.len() as u64;
         self.run_operation("write", |state| state.write(self.file, commit.offset, commit.bytes))?;
-        self.sync().await?;
+        DiskFile::sync(self).await?;
         // Ignore an error writing the trailer. After a power loss, the next operation fails too.
         drop(
             self.run_operation("write", |state| state.write(self.file, trailer_at, commit.trailer)),
@@ -441,6 +449,37 @@ impl DiskFile for MemoryFile {
     }
 
     async fn truncate(&self, len: u64) -> io::Result<()> {
+        self.set_len(len)
+    }
+
+    async fn sync(&self) -> io::Result<()> {
+        self.sync_delay().await;
+        BlockingFile::sync(self)
+    }
+
+    async fn len(&self) -> io::Result<u64> {
+        BlockingFile::len(self)
+    }
+
+    fn blocking(&self) -> Arc<dyn BlockingFile> {
+        Arc::new(self.clone())
+    }
+}
+
+impl BlockingFile for MemoryFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes =
+            self.run_operation("read", |state| state.read(self.file, offset, buffer.len()))?;
+        buffer[..bytes.len()].copy_from_slice(&bytes);
+        Ok(bytes.len())
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let bytes = Bytes::copy_from_slice(bytes);
+        self.run_operation("write", |state| state.write(self.file, offset, bytes))
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
         self.run_operation("truncate", |state| {
             state.check_space(self.file, len as usize)?;
             state.files[self.file].truncate(len as usize);
@@ -448,12 +487,11 @@ impl DiskFile for MemoryFile {
         })
     }
 
-    async fn sync(&self) -> io::Result<()> {
-        self.sync_delay().await;
+    fn sync(&self) -> io::Result<()> {
         self.run_operation("sync", |state| state.sync(self.file))
     }
 
-    async fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> io::Result<u64> {
         self.run_operation("get the length of", |state| {
             Ok(state.files[self.file].bytes.len() as u64)
         })

@@ -4,6 +4,8 @@ use crate::ResourceUsage;
 
 /// The reported resident memory, in bytes.
 const RESIDENT_BYTES: u64 = 64 << 20;
+/// The reported memory limit, in bytes.
+const MEMORY_MAX_BYTES: u64 = 4 << 30;
 /// The reported number of open files.
 const OPEN_FILES: u64 = 16;
 /// The reported limit on open files.
@@ -20,6 +22,10 @@ impl ResourceUsage for ConstantUsage {
 
     fn resident_bytes(&self) -> Option<u64> {
         Some(RESIDENT_BYTES)
+    }
+
+    fn memory_max_bytes(&self) -> Option<u64> {
+        Some(MEMORY_MAX_BYTES)
     }
 
     fn open_files(&self) -> Option<u64> {

@@ -21,7 +21,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::Throttle;
 use crate::disk::{
-    Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, OpenFileOptions, with_path_context,
+    BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,
+    OpenFileOptions, with_path_context,
 };
 
 /// Maximum number of operations queued for one thread. Each caller awaits its result, so reaching
@@ -208,10 +209,13 @@ impl Disk for RealDisk {
         synced.map_err(|error| with_path_context(error, operation, dir))
     }
 
-    async fn free_space(&self, dir: &Path) -> io::Result<u64> {
+    async fn space(&self, dir: &Path) -> io::Result<DiskSpace> {
         self.run("get the free space of", dir, |dir| {
             let found = rustix::fs::statvfs(dir)?;
-            Ok(found.f_bavail.saturating_mul(found.f_frsize))
+            Ok(DiskSpace {
+                free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+                total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
+            })
         })
         .await
     }
@@ -353,12 +357,44 @@ impl DiskFile for RealFile {
     async fn len(&self) -> io::Result<u64> {
         self.run("get the length of", |file| Ok(file.metadata()?.len())).await
     }
+
+    fn blocking(&self) -> Arc<dyn BlockingFile> {
+        self.file.clone()
+    }
+}
+
+impl BlockingFile for OpenFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.guarded("read", |file| read_into(file, offset, buffer))
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.guarded("write", |file| write_all_at(file, bytes, offset))
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.guarded("resize", |file| file.set_len(len))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.guarded("sync", File::sync_data)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.guarded("get the length of", |file| Ok(file.metadata()?.len()))
+    }
 }
 
 fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {
     let mut buffer = vec![0; len];
+    let filled = read_into(file, offset, &mut buffer)?;
+    buffer.truncate(filled);
+    Ok(buffer.into())
+}
+
+fn read_into(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
-    while filled < len {
+    while filled < buffer.len() {
         match file.read_at(&mut buffer[filled..], offset + filled as u64) {
             Ok(0) => break,
             Ok(read) => filled += read,
@@ -366,8 +402,7 @@ fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {
             Err(error) => return Err(error),
         }
     }
-    buffer.truncate(filled);
-    Ok(buffer.into())
+    Ok(filled)
 }
 
 #[cfg(test)]

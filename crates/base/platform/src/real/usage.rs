@@ -1,8 +1,8 @@
 //! Reads a process's resource usage from Linux's `/proc`, and raises its open file limit.
 //!
-//! Each query reads one small file, and returns `None` if the process has exited.
+//! Each query reads a few small files at most, and returns `None` if the process has exited.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -68,6 +68,11 @@ impl ResourceUsage for ProcessUsage {
         Some(pages * PAGE_BYTES)
     }
 
+    fn memory_max_bytes(&self) -> Option<u64> {
+        let read = |path: &Path| std::fs::read_to_string(path).ok();
+        memory_max_bytes(&self.read("cgroup").unwrap_or_default(), &read)
+    }
+
     fn open_files(&self) -> Option<u64> {
         let open = std::fs::read_dir(self.dir.join("fd")).ok()?;
         u64::try_from(open.count()).ok()
@@ -77,6 +82,27 @@ impl ResourceUsage for ProcessUsage {
         // Reading the limit from `/proc` would itself need a file descriptor.
         self.is_current.then(|| getrlimit(Resource::Nofile).current).flatten()
     }
+}
+
+/// Returns the lowest of the machine's memory and the limits of the control groups that are listed
+/// in `cgroups` and of their ancestors. A container sees its own group as the root.
+fn memory_max_bytes(cgroups: &str, read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    let meminfo = read(Path::new("/proc/meminfo"))?;
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let mut lowest = total.split_whitespace().next()?.parse::<u64>().ok()? * 1_024;
+    for line in cgroups.lines() {
+        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
+            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+            _ => continue,
+        };
+        for ancestor in Path::new(group.trim_start_matches('/')).ancestors() {
+            let text = read(&Path::new(root).join(ancestor).join(file));
+            let limit = text.and_then(|text| text.trim().parse::<u64>().ok());
+            lowest = lowest.min(limit.unwrap_or(u64::MAX));
+        }
+    }
+    Some(lowest)
 }
 
 fn cpu_seconds(stat: &str) -> Option<f64> {
@@ -99,6 +125,23 @@ mod tests {
         let stat = "7 (a) b) S 1 1 1 0 -1 4194560 10 0 0 0 120 30 0 0 20 0 9 0 55";
         assert_eq!(cpu_seconds(stat), Some(1.5));
         assert_eq!(cpu_seconds(""), None);
+    }
+
+    #[test]
+    fn memory_limit_is_the_lowest_of_the_machine_and_the_control_groups() {
+        let files = [
+            ("/proc/meminfo", "MemTotal:       8000 kB\nMemFree: 1 kB\n"),
+            ("/sys/fs/cgroup/slice/node/memory.max", "max\n"),
+            ("/sys/fs/cgroup/slice/memory.max", "5000\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "7000\n"),
+        ];
+        let read = |path: &Path| {
+            let file = files.iter().find(|(name, _)| Path::new(name) == path);
+            file.map(|(_, text)| (*text).to_owned())
+        };
+        assert_eq!(memory_max_bytes("0::/\n", &read), Some(8_192_000));
+        assert_eq!(memory_max_bytes("0::/slice/node\n", &read), Some(5_000));
+        assert_eq!(memory_max_bytes("5:cpu:/\n4:memory:/docker/a\n", &read), Some(7_000));
     }
 
     #[test]

@@ -303,25 +303,33 @@ impl PeerClient {
         };
         let link = self.transport.link(self.target, PeerChannel::Snapshot);
         let snapshot_guard = link.snapshot_lock.lock().await;
+        let rows = file.rows().await.map_err(|error| network_error(&error.to_string()))?;
         let deadline = Instant::now() + self.transport.profile().dial_deadline();
         let call = self.open(PeerChannel::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline).await?;
-        let mut transfer = SnapshotTransfer { call, unacked: 0 };
+        let mut transfer = SnapshotTransfer { call, sent: 0, unacked: 0 };
         let meta = snapshot_header(&file).map_err(|error| network_error(&error.to_string()))?;
         let begin = pb::SnapshotBegin { vote: Some(wire::vote_to_proto(&vote)), meta: Some(meta) };
         transfer.send(Body::SnapshotBegin(begin)).await?;
         let mut reader = file.reader();
-        let mut sequence = 0;
         while let Some(data) =
             reader.next_chunk().await.map_err(|error| self.on_snapshot_read_error(&error))?
         {
-            transfer.wait_for_acks(CHUNKS_IN_FLIGHT_MAX - 1).await?;
-            let crc32c = crc32c::crc32c(&data);
-            let chunk = pb::SnapshotChunk { sequence, crc32c, data };
-            transfer.send(Body::SnapshotChunk(chunk)).await?;
-            transfer.unacked += 1;
-            sequence += 1;
+            transfer.send_chunk(data, false).await?;
         }
-        transfer.send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: sequence })).await?;
+        let mut _log_hold = None;
+        let mut rows = rows.map(|view| view.chunks(Vec::new()));
+        while let Some(mut chunks) = rows.take() {
+            let read = move || chunks.next().map(|chunk| (chunks, chunk));
+            if let Some((rest, chunk)) = self.transport.env.disk_reads.run(read).await {
+                let chunk = chunk.map_err(|error| network_error(&error.to_string()))?;
+                transfer.send_chunk(chunk.into(), true).await?;
+                rows = Some(rest);
+            }
+            if transfer.sent >= LONG_TRANSFER_CHUNKS {
+                _log_hold = self.shared.as_ref().map(|shared| shared.log_holds.clone());
+            }
+        }
+        transfer.send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: transfer.sent })).await?;
         transfer.wait_for_acks(0).await?;
         // The peer does not need the connection to install the snapshot, so let the next transfer
         // start.
@@ -330,13 +338,28 @@ impl PeerClient {
     }
 }
 
+/// After this many chunks, a transfer keeps the leader from purging its log. Otherwise a transfer
+/// that takes longer than the time between two snapshots would be repeated forever.
+const LONG_TRANSFER_CHUNKS: u32 = 64;
+
 /// A snapshot transfer in progress.
 struct SnapshotTransfer {
     call: Call,
+    sent: u32,
     unacked: usize,
 }
 
 impl SnapshotTransfer {
+    async fn send_chunk(&mut self, data: bytes::Bytes, has_rows: bool) -> Rpc<()> {
+        self.wait_for_acks(CHUNKS_IN_FLIGHT_MAX - 1).await?;
+        let crc32c = crc32c::crc32c(&data);
+        let chunk = pb::SnapshotChunk { sequence: self.sent, crc32c, data, has_rows };
+        self.send(Body::SnapshotChunk(chunk)).await?;
+        self.unacked += 1;
+        self.sent += 1;
+        Ok(())
+    }
+
     async fn send(&mut self, body: Body) -> Rpc<()> {
         match tokio::time::timeout(SNAPSHOT_STALL_TIMEOUT, self.call.send(body)).await {
             Ok(Ok(())) => Ok(()),

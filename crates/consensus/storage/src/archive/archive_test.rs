@@ -14,8 +14,7 @@ pub const DAY: u32 = 20_454;
 pub const DAY_MS: u64 = 86_400_000;
 pub const START_MS: u64 = DAY as u64 * DAY_MS;
 /// Options with segments so small that one batch of a few records fills one.
-pub const SMALL: ArchiveOptions =
-    ArchiveOptions { segment_bytes: 600, archive_days: 90, archive_max_bytes: 1 << 30 };
+pub const SMALL: ArchiveOptions = ArchiveOptions { segment_bytes: 600, archive_max_bytes: 1 << 30 };
 
 pub fn dir() -> &'static Path {
     Path::new("/archive")

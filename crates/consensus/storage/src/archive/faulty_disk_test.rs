@@ -65,8 +65,8 @@ impl Disk for FaultyDisk {
         self.inner.sync_dir(dir).await
     }
 
-    async fn free_space(&self, dir: &Path) -> io::Result<u64> {
-        self.inner.free_space(dir).await
+    async fn space(&self, dir: &Path) -> io::Result<platform::DiskSpace> {
+        self.inner.space(dir).await
     }
 
     async fn lock(&self, path: &Path) -> io::Result<DiskLock> {
@@ -108,6 +108,10 @@ impl DiskFile for FaultyFile {
 
     async fn len(&self) -> io::Result<u64> {
         self.inner.len().await
+    }
+
+    fn blocking(&self) -> Arc<dyn platform::BlockingFile> {
+        self.inner.blocking()
     }
 }
 

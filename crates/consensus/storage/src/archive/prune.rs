@@ -145,10 +145,10 @@ impl ArchiveCore {
         let state = self.state.lock();
         let mut doomed = PruneSelection::default();
         for policy in policies {
-            while let Some((file, newest)) = state.oldest_file(policy, &doomed.files)
-                && newest <= policy.expired_upto
-            {
-                doomed.files.insert(file);
+            for (id, file) in state.files.iter().filter(|(id, _)| id.cell == policy.cell) {
+                if file.max_sealed(*id).is_some_and(|newest| newest <= policy.expired_upto) {
+                    doomed.files.insert(*id);
+                }
             }
             let Some(before) = policy.replicated_after else {
                 continue;

@@ -135,22 +135,19 @@ pub(super) fn hash16(parts: &[&[u8]]) -> Hash16 {
     truncated
 }
 
-/// Size and retention limits of the archive. The defaults are the production values.
+/// Size limits of the archive. The defaults are the production values.
 #[derive(Clone, Copy, Debug)]
 pub struct ArchiveOptions {
     /// Size in bytes at which a segment file stops accepting batches. Defaults to 64 MiB.
     pub segment_bytes: u64,
-    /// Number of days that archived conversations are retained. Callers use it to compute each
-    /// [`CellRetention`]. Defaults to 90.
-    pub archive_days: u32,
     /// Total size of all segments, in bytes, above which the oldest files are evicted. Defaults to
-    /// 64 GiB.
+    /// no limit.
     pub archive_max_bytes: u64,
 }
 
 impl Default for ArchiveOptions {
     fn default() -> Self {
-        Self { segment_bytes: 64 << 20, archive_days: 90, archive_max_bytes: 64 << 30 }
+        Self { segment_bytes: 64 << 20, archive_max_bytes: u64::MAX }
     }
 }
 

@@ -42,8 +42,8 @@ pub struct LogRecord {
     pub payload: Bytes,
 }
 
-/// Maximum size of an entry's payload: 2 MiB of content, plus 1 MiB for its envelope.
-pub const PAYLOAD_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// Maximum size of an entry's payload: 12 MiB of content, plus 1 MiB for its envelope.
+pub const PAYLOAD_BYTES_MAX: usize = 13 * 1024 * 1024;
 
 impl LogRecord {
     /// Returns the ID of this entry.

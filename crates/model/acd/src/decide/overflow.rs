@@ -71,7 +71,7 @@ impl State {
     /// configuration.
     pub fn waiting_residencies(&self, queue: &QueueId) -> BTreeMap<&Residency, u8> {
         let mut found = BTreeMap::new();
-        let classes = self.indexes.classes.iter();
+        let classes = self.indexes.classes.with_waiting();
         let classes = classes.filter(|(_, class)| !class.key.residency.is_anywhere());
         for (_, class) in classes.filter(|_| !self.meta.more_due) {
             let lines = class.kinds.iter().filter(|((of, _), _)| of == queue);

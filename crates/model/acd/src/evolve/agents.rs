@@ -42,12 +42,11 @@ impl State {
             .filter(|moved| moved.config_version == active_version);
         let assignment_changed = record.assignment_override != before.assignment_override
             || record.earned_skills().ne(before.earned_skills());
-        if assignment_changed {
-            if let Some(configured) = self.routing_config().and_then(|it| it.agents.get(name)) {
-                record.profile = Arc::new(record.profile_from(configured).into_owned());
-            }
-            self.indexes.classes.profiles_changed();
-            self.indexes.staffing.config_changed();
+        if assignment_changed
+            && let Some(config) = self.routing_config()
+            && let Some(configured) = config.agents.get(name)
+        {
+            record.profile = Arc::new(record.profile_from(configured).into_owned());
         }
         self.update_wrap_up_load(&mut record);
         Arc::make_mut(&mut self.agents).insert(name.clone(), Arc::new(record));

@@ -13,6 +13,7 @@ use crate::queue_stats::QueueRecord;
 use crate::state::State;
 use types::ids::{AccountId, AgentId, ConversationId, LogIndex, QueueId, RoutingConfigVersion};
 use types::routing_config::{Residency, RoutingConfig, VersionedRoutingConfig};
+use types::version::LARGE_CONFIG_VERSION;
 
 impl State {
     pub(super) fn adopt_routing_config(&mut self, adopted: &VersionedRoutingConfig) {
@@ -30,21 +31,31 @@ impl State {
         self.reindex_waiting(&revived, &moved);
         self.adopt_agents(previous.as_deref(), adopted);
         self.drop_unused_configs();
+        self.drop_superseded_agents();
         let (configs, aliases) = (&self.routing_configs, &self.meta.aliases);
         let is_known = |version| configs.contains_key(&version) || aliases.contains_key(&version);
         self.indexes.classes.invalidate_dropped_configs(is_known);
-        let dropped = self.indexes.classes.drop_empty();
-        self.indexes.classes.profiles_changed();
+        self.drop_empty_classes();
         self.indexes.staffing.config_changed();
-        for index in self.indexes.agents.values_mut() {
-            index.class_memberships.retain(|class, _| !dropped.contains(class));
-        }
         let names: Vec<AgentId> = self.agents.keys().cloned().collect();
         for name in names {
             self.reindex_agent(&name);
         }
         self.refresh_contracts();
         self.indexes.classes.mark_all_dirty();
+    }
+
+    /// Removes the agents from the retained versions that are no longer active. Conversations read
+    /// only their rules from such a version, and the agents are nearly all of its size.
+    fn drop_superseded_agents(&mut self) {
+        if self.meta.version < LARGE_CONFIG_VERSION {
+            return;
+        }
+        for (version, config) in &mut self.routing_configs {
+            if *version != self.meta.config_version && !config.agents.is_empty() {
+                Arc::make_mut(config).agents.clear();
+            }
+        }
     }
 
     /// Returns the residency restrictions of channel accounts that the new configuration omits but
@@ -238,5 +249,24 @@ fn new_queue(name: &QueueId, queue_config: &types::routing_config::QueueConfig) 
         parked_from: None,
         overflow_steps: 0,
         requests: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::Command;
+    use crate::testing::*;
+
+    #[test]
+    fn superseded_configuration_keeps_its_rules_without_its_agents() {
+        let mut acd = TestAcd::new();
+        acd.submit(Command::RaiseVersion(LARGE_CONFIG_VERSION)).unwrap();
+        acd.log_in("ana");
+        acd.open_and_accept("max");
+        acd.activate_config(2, test_config());
+        let superseded = acd.state().routing_config_at(RoutingConfigVersion(1)).unwrap();
+        assert_eq!((superseded.queues.len(), superseded.agents.len()), (2, 0));
+        assert_eq!(acd.state().routing_config().unwrap().agents.len(), 3);
     }
 }

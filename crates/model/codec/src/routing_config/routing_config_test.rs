@@ -38,9 +38,9 @@ fn newer_config_format_is_rejected() {
 }
 
 #[test]
-fn config_larger_than_one_mebibyte_is_invalid() {
+fn config_above_the_size_limit_is_invalid() {
     let mut config = empty_routing_config();
-    for n in 0..300 {
+    for n in 0..ROUTING_CONFIG_BYTES_MAX / 4_096 {
         config.skills.insert(format!("s{n}").parse().expect("well formed"), "x".repeat(4_096));
     }
     let problems: Vec<_> =

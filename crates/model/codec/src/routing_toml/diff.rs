@@ -60,8 +60,8 @@ pub fn differences(
     before: Option<&RoutingConfig>,
     after: &RoutingConfig,
 ) -> Vec<SectionDifference> {
-    let (old, old_rows) = split_sections(before);
-    let (new, new_rows) = split_sections(Some(after));
+    let (old, old_rows) = split_sections(before, Some(after));
+    let (new, new_rows) = split_sections(Some(after), before);
     let mut found: Vec<(usize, SectionDifference)> = Vec::new();
     for (sort_key, (part, pairs)) in &old {
         let difference = match new.get(sort_key) {
@@ -89,10 +89,11 @@ type SectionHeader = (&'static str, String);
 
 fn split_sections(
     config: Option<&RoutingConfig>,
+    other: Option<&RoutingConfig>,
 ) -> (BTreeMap<SectionSortKey, (SectionHeader, Pairs)>, Vec<Pairs>) {
     let mut named = BTreeMap::new();
     let mut rows = Vec::new();
-    for section in config.map(sections).unwrap_or_default() {
+    for section in config.map(|config| sections(config, other)).unwrap_or_default() {
         let pairs = flatten_keys(&section);
         match section.kind {
             INTAKE => rows.push(pairs),

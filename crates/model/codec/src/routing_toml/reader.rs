@@ -72,15 +72,25 @@ impl<'d> TomlReader<'d> {
 
     /// Returns all recorded errors, sorted by position.
     pub(super) fn into_errors(self) -> Vec<RoutingTomlError> {
-        let text = self.text;
-        let mut errors: Vec<RoutingTomlError> = self
-            .errors
-            .into_iter()
-            .map(|(at, message, suggestion)| {
-                let (line, column) = line_and_column(text, at);
-                RoutingTomlError { line, column, message, suggestion }
-            })
-            .collect();
+        let mut found = self.errors;
+        found.sort();
+        let mut errors = Vec::new();
+        // Every agent can have an error, so each search starts at the line of the previous one.
+        let mut line_start = 0;
+        let mut lines_before = 0;
+        for (at, message, suggestion) in found {
+            let rest = &self.text[line_start..];
+            let (line, column) = line_and_column(rest, at - line_start);
+            errors.push(RoutingTomlError {
+                line: lines_before + line,
+                column,
+                message,
+                suggestion,
+            });
+            let before = &rest.as_bytes()[..rest.len().min(at - line_start)];
+            line_start += before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+            lines_before += line - 1;
+        }
         errors.sort();
         errors
     }

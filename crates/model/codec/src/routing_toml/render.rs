@@ -25,12 +25,16 @@ pub(super) const INTAKE: &str = "intake";
 /// Renders a routing configuration as the text of a `routing.toml` file.
 pub fn render(config: &RoutingConfig) -> String {
     let mut text = String::new();
-    sections(config).iter().for_each(|section| print(&mut text, section));
+    sections(config, None).iter().for_each(|section| print(&mut text, section));
     text
 }
 
-/// Returns the sections of the rendered configuration, in file order.
-pub(super) fn sections(config: &RoutingConfig) -> Vec<RenderedSection> {
+/// Returns the sections of the rendered configuration, in file order. Omits the agents that are
+/// the same in `other`, so that comparing two large configurations renders only what has changed.
+pub(super) fn sections(
+    config: &RoutingConfig,
+    other: Option<&RoutingConfig>,
+) -> Vec<RenderedSection> {
     let mut builder = TomlBuilder(vec![TomlBuilder::new_section("", "")]);
     builder.text("tenant", config.tenant.as_str());
     policy(&mut builder, &config.policy);
@@ -86,8 +90,10 @@ pub(super) fn sections(config: &RoutingConfig) -> Vec<RenderedSection> {
         queue(&mut builder, config);
     }
     for (id, config) in &config.agents {
-        builder.header("agent", id.as_str());
-        agent(&mut builder, config);
+        if other.and_then(|other| other.agents.get(id)) != Some(config) {
+            builder.header("agent", id.as_str());
+            agent(&mut builder, config);
+        }
     }
     builder.0
 }

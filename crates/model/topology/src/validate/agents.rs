@@ -95,11 +95,10 @@ pub(super) fn require_skill(
     (path, skill, level): (&RoutingKeyPath, &SkillId, Level),
     errors: &mut ErrorCollector,
 ) {
-    errors.require_known(
-        path.clone(),
-        ("skill", skill.as_str()),
-        config.skills.keys().map(SkillId::as_str),
-    );
+    if !config.skills.contains_key(skill) {
+        let known = config.skills.keys().map(SkillId::as_str);
+        errors.require_known(path.clone(), ("skill", skill.as_str()), known);
+    }
     require_level(path, level, errors);
 }
 

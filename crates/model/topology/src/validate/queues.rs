@@ -87,9 +87,8 @@ fn check_staffing(
     (path, id, queue): (&RoutingKeyPath, &QueueId, &QueueConfig),
     errors: &mut ErrorCollector,
 ) {
-    let eligible: Vec<&AgentProfile> =
-        config.agents.values().filter(|agent| queue.is_eligible(agent)).collect();
-    if eligible.is_empty() {
+    let eligible = || config.agents.values().filter(|agent| queue.is_eligible(agent));
+    if eligible().next().is_none() {
         let nearest = requirements::nearest_agent(config, queue);
         errors.add(path.clone(), ValidationProblem::NoEligibleAgent { nearest });
         return;
@@ -99,11 +98,11 @@ fn check_staffing(
         let Some(kind) = config.channels.get(channel) else {
             continue;
         };
-        let can_hold = |agent: &&AgentProfile| {
+        let can_hold = |agent: &AgentProfile| {
             agent.capacity >= kind.cost
                 && agent.count_max.get(channel).is_none_or(|count| *count > 0)
         };
-        if !eligible.iter().any(can_hold) {
+        if !eligible().any(can_hold) {
             let problem = ValidationProblem::ChannelBeyondCapacity {
                 channel: channel.to_string(),
                 cost: kind.cost,

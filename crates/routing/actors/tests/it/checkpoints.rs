@@ -237,7 +237,7 @@ fn restored_replica_verifies_checkpoint_at_snapshot_index() {
     let chunks: Vec<Bytes> = std::iter::from_fn(|| frozen.next_chunk()).map(Bytes::from).collect();
     for machine in [mark.machine, Digest([5; 16])] {
         let (mut restored, _view) = actors::replica(CELL);
-        restored.restore(chunks.clone()).unwrap();
+        restored.restore(chunks.clone(), None).unwrap();
         let stop = apply_checkpoint(&mut restored, ChainHashes { machine, ..mark });
         assert_eq!(stop.is_some(), machine != mark.machine);
     }

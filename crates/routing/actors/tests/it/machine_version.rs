@@ -137,7 +137,7 @@ fn older_replica() -> (CellReplica, ReplicaView) {
     cell.inject_state(InjectedState::OlderVersion);
     let chunks = codec::snapshot::CellChunks::new(cell.freeze());
     let (mut replica, view) = actors::replica(CELL);
-    assert!(replica.restore(chunks.map(Bytes::from).collect()).is_ok());
+    assert!(replica.restore(chunks.map(Bytes::from).collect(), None).is_ok());
     replica.flush();
     (replica, view)
 }
@@ -241,11 +241,11 @@ fn restored(replica: &mut CellReplica, view: &ReplicaView) -> (u64, MachineVersi
 #[test]
 fn newer_snapshot_halts_replica_until_readable_one_is_restored() {
     let (mut replica, view) = actors::replica(CELL);
-    let taken = replica.restore(snapshot(unsupported_version()));
+    let taken = replica.restore(snapshot(unsupported_version()), None);
     assert!(taken.is_ok(), "log replication and voting continue");
     let reason = halt_reason(|| replica.flush());
     assert!(has_upgrade_advice(&reason), "{reason}");
     assert_eq!(*view.applied().borrow(), 0, "nothing from the snapshot is served");
-    assert!(replica.restore(snapshot(NEWEST_VERSION)).is_ok());
+    assert!(replica.restore(snapshot(NEWEST_VERSION), None).is_ok());
     assert_eq!(restored(&mut replica, &view), (7, NEWEST_VERSION));
 }

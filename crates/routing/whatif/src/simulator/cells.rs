@@ -83,6 +83,8 @@ impl SimulatedCell {
         let index = LogIndex(self.cell.applied().0 + 1);
         let entry = Entry { at: CellTime(now_ms), wall_ms: now_ms, command, txn: None };
         let applied = self.cell.apply(index, &entry);
+        // No worker consumes the feed.
+        self.cell.records_mut().clear_feed();
         if let Some(watch) = &mut self.watch {
             let checked = watch.check(self.cell.state(), &entry, &applied);
             self.violations += u64::from(checked.is_err());

@@ -21,11 +21,13 @@ pub trait SearchSource: Send + Sync {
     /// Returns the index's name, such as `tickets`.
     fn index(&self) -> &'static str;
 
-    /// Returns the record kind.
+    /// Returns the record kind. Each record must have the index key
+    /// [`REVISION_INDEX`](crate::REVISION_INDEX), by which the index finds what it has missed.
     fn kind(&self) -> &'static str;
 
     /// Returns a record's content, or `None` to leave it out. The content may include other
-    /// `records` of the cell, but it is read again only when `record` changes.
+    /// `records` of the cell, but it is read again only when `record` changes. Indexes are
+    /// kept on disk, so a change to the content requires a new `FORMAT` in the `search` service.
     fn document(&self, records: &Snapshot, record: &Record) -> Option<SearchDocument>;
 }
 

@@ -378,8 +378,12 @@ impl GroupChecker {
         let Some(ours) = tracker.and_then(|tracker| tracker.verifier.state()) else {
             return Ok(false);
         };
-        deterministic_state::check_full_state(index, ours, cell)
-            .map_err(violation_of(|| format!("node {node} of group {group}")))?;
+        // Like a query, this reads the node's table, so it can meet an injected fault.
+        let compare = || deterministic_state::check_full_state(index, ours, cell);
+        let Ok(compared) = records::try_read(compare) else {
+            return Ok(false);
+        };
+        compared.map_err(violation_of(|| format!("node {node} of group {group}")))?;
         Ok(true)
     }
 

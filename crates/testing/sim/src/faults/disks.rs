@@ -14,6 +14,9 @@ use crate::cluster::Cluster;
 /// Length of the file tail that holds the last few records, in bytes.
 const TAIL_BYTES: u64 = 512;
 
+/// One in this many `bit-flip` faults that hit a table truncates it instead.
+const TRUNCATED_ONE_IN: u64 = 4;
+
 /// A disk with a read fault fails every Nth read, where N is between 1 and this value.
 const READS_MAX: u64 = 4;
 
@@ -64,12 +67,12 @@ pub(super) fn clear_write_faults(faults: &mut Faults) {
     faults.read_only_dir = faults.read_only_dir.filter(|folder| *folder != LOG);
 }
 
-/// Flips one bit in a log, snapshot or archive file of a stopped node. Returns false if there is no
-/// such file.
+/// Flips one bit in a log, snapshot, table or archive file of a stopped node, or sometimes truncates
+/// a table. Returns false if there is no such file.
 ///
 /// The identity file is never corrupted, because losing it is equivalent to losing the disk.
-pub(super) fn flip_bit(cluster: &Cluster, index: usize, draw: u64) -> bool {
-    let disk = &cluster.nodes()[index].disk;
+pub(super) fn flip_bit(cluster: &mut Cluster, index: usize, draw: u64) -> bool {
+    let disk = cluster.nodes()[index].disk.clone();
     let paths_in = |part: &str| -> Vec<_> {
         let paths = disk.paths().into_iter().filter(|path| {
             let content = disk.content(path);
@@ -90,6 +93,13 @@ pub(super) fn flip_bit(cluster: &Cluster, index: usize, draw: u64) -> bool {
     let content = disk.content(path).unwrap_or_default();
     let last = content.iter().rposition(|byte| *byte != 0);
     let len = last.map_or(1, |last| last as u64 + 1);
+    if path.extension().is_some_and(|extension| extension == "records") {
+        cluster.record_table_damage(index);
+        if (draw >> 16).is_multiple_of(TRUNCATED_ONE_IN) {
+            disk.truncate_file(path, (draw / 7) % len);
+            return true;
+        }
+    }
     // Sometimes target the last records, where corruption is easy to mistake for a torn write.
     let back = if draw.is_multiple_of(3) { len.min(TAIL_BYTES) } else { len };
     disk.corrupt(path, len - 1 - (draw / 7) % back, &[1 << (draw % 8)]);

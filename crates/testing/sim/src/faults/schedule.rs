@@ -79,7 +79,7 @@ pub enum FaultKind {
     ReadsFail,
     /// A disk runs out of space.
     DiskFull,
-    /// A bit flips in a file while the node is down.
+    /// A bit flips in a file, or a table is truncated, while the node is down.
     BitFlip,
     /// The last archive segment is truncated while the node is down.
     ArchiveTail,

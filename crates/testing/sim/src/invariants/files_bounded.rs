@@ -1,5 +1,5 @@
 //! Invariant: disk usage is bounded. A node compacts its log after snapshots and leaks no snapshot
-//! files.
+//! files or tables.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ const SEGMENTS_OPEN: u64 = 2;
 /// segment or a follower catching up.
 const OVERSIZE_BYTES: u64 = 4 << 20;
 /// Maximum snapshots per Raft group: the current one, the previous one while it is being read, one
-/// being received and one being built.
+/// being received and one being built. Each can have its own table.
 const SNAPSHOTS_PER_GROUP: usize = 4;
 
 /// Bytes that may be appended to a log between two runs of the task that snapshots and compacts it.
@@ -41,12 +41,14 @@ pub struct FileLimits {
 /// Checks the files of one node, given as (path, size in bytes).
 ///
 /// # Errors
-/// Fails if the log size or the number of snapshots exceeds its bound.
+/// Fails if the log size or the number of snapshots or tables exceeds its bound.
 pub fn check<'f>(
     limits: FileLimits,
     files: impl IntoIterator<Item = (&'f Path, u64)>,
 ) -> CheckResult {
-    let (mut log_bytes, mut snapshots) = (0, Vec::new());
+    let mut log_bytes = 0;
+    let mut snapshots = Vec::new();
+    let mut tables = Vec::new();
     for (path, bytes) in files {
         let name = path.file_name().map(|name| name.to_string_lossy());
         let name = name.unwrap_or_default();
@@ -55,6 +57,8 @@ pub fn check<'f>(
             log_bytes += if is_of_log { bytes } else { 0 };
         } else if name.contains(".snap") {
             snapshots.push(name);
+        } else if name.ends_with(".records") {
+            tables.push(name);
         }
     }
     let segments = SEGMENTS_MAX + SEGMENTS_WHILE_DUE + SEGMENTS_OPEN;
@@ -64,10 +68,12 @@ pub fn check<'f>(
         return Err((RULE, detail));
     }
     let limit = SNAPSHOTS_PER_GROUP * limits.groups;
-    if snapshots.len() > limit {
-        let (count, names) = (snapshots.len(), snapshots.join(", "));
-        let detail = format!("there are {count} snapshots, above the limit of {limit}: {names}");
-        return Err((RULE, detail));
+    for (what, names) in [("snapshots", snapshots), ("tables", tables)] {
+        if names.len() > limit {
+            let (count, names) = (names.len(), names.join(", "));
+            let detail = format!("there are {count} {what}, above the limit of {limit}: {names}");
+            return Err((RULE, detail));
+        }
     }
     Ok(())
 }
@@ -105,8 +111,8 @@ pub fn check_group(bounds: LogBounds, usage: LogUsage) -> CheckResult {
         );
         return Err((RULE, detail));
     }
-    // A snapshot is due when the payloads appended reach twice the size of the last one. Records
-    // are up to twice as large as their payloads.
+    // A snapshot is due at the latest when the payloads appended reach twice the size of the last
+    // one, without its table. Records are up to twice as large as their payloads.
     let due = bounds.snapshot_log_bytes.max(2 * bounds.snapshot_bytes);
     let limit = 2 * due + SINCE_BYTES_MIN;
     if usage.since_bytes > limit {
@@ -154,9 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn detects_leaked_snapshots() {
-        let names: Vec<String> = (0..9).map(|n| format!("snap/{n}.snap")).collect();
-        let files = names.iter().map(|name| (Path::new(name.as_str()), 1));
-        assert_eq!(check(LIMITS, files).unwrap_err().0, RULE);
+    fn detects_leaked_snapshots_and_tables() {
+        for extension in ["snap", "records"] {
+            let names: Vec<String> = (0..9).map(|n| format!("snap/{n}.{extension}")).collect();
+            let files = names.iter().map(|name| (Path::new(name.as_str()), 1));
+            assert_eq!(check(LIMITS, files).unwrap_err().0, RULE);
+        }
     }
 }

@@ -10,6 +10,8 @@ use super::CheckResult;
 pub struct RecordFacts {
     /// The group and the ID of every record whose creation was acknowledged.
     pub acknowledged: Vec<(u32, String)>,
+    /// The highest acknowledged version of each record that the load changes, by ID.
+    pub versions: BTreeMap<String, u32>,
     /// The highest sequence number that a worker has seen, by group.
     seen: BTreeMap<u32, u64>,
 }
@@ -39,6 +41,15 @@ pub fn check_present(id: &str, is_present: bool) -> CheckResult {
         return Ok(());
     }
     let detail = format!("record {id} is missing");
+    Err(("an acknowledged transaction is never lost", detail))
+}
+
+/// Checks the version that a linearizable read found against one that was acknowledged before it.
+pub fn check_version(id: &str, acknowledged: u32, found: u32) -> CheckResult {
+    if found >= acknowledged {
+        return Ok(());
+    }
+    let detail = format!("record {id} has version {found}, but had reached {acknowledged}");
     Err(("an acknowledged transaction is never lost", detail))
 }
 

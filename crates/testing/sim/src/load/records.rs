@@ -1,5 +1,6 @@
 //! The record load. It runs inside every node, as a service does: it competes with the other nodes for
-//! unique keys, reads acknowledged records back, and consumes the event feeds with a worker.
+//! unique keys, reads acknowledged records back, updates and deletes older ones, and consumes the event
+//! feeds with a worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,9 @@ use tokio::time::sleep;
 
 use crate::checker::{Checker, ViolationReport};
 use crate::invariants::CheckResult;
-use crate::invariants::records_consistent::{check_present, check_unexpired, check_unique};
+use crate::invariants::records_consistent::{
+    check_present, check_unexpired, check_unique, check_version,
+};
 use crate::world::BEGIN_MS;
 
 /// The number of transactions that one process attempts. Faults restart processes often.
@@ -65,6 +68,30 @@ impl Entity for Claim {
 
     fn unique_keys(&self) -> Vec<String> {
         vec![self.name.clone()]
+    }
+}
+
+/// The version of a [`Revised`] record that has been deleted.
+const DELETED: u32 = u32::MAX;
+
+/// A record that is updated, and finally deleted. Every update changes its index key.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Revised {
+    #[prost(string, tag = "1")]
+    id: String,
+    #[prost(uint32, tag = "2")]
+    version: u32,
+}
+
+impl Entity for Revised {
+    const KIND: &'static str = "revised";
+
+    fn id(&self) -> String {
+        self.id.clone()
+    }
+
+    fn unique_keys(&self) -> Vec<String> {
+        vec![format!("{}/{}", self.id, self.version)]
     }
 }
 
@@ -127,6 +154,7 @@ async fn claim(store: &Store, random: &Random, checker: &Checker) -> Result<(), 
     let mut transaction = Transaction::default();
     transaction.create(&claim);
     transaction.create(&Expiring { id: claim.id.clone() });
+    transaction.create(&Revised { id: claim.id.clone(), version: 0 });
     if store.commit(group, transaction).await?.is_some() {
         checker.records(|facts| facts.acknowledged.push((group, claim.id.clone())));
     }
@@ -146,6 +174,37 @@ async fn read_back(store: &Store, random: &Random, checker: &Checker) -> Result<
         report(checker, group, check_present(&id, found.is_some()));
         let found = store.get::<Expiring>(group, &id).await?;
         report(checker, group, check_unexpired(&id, found.is_some()));
+        revise(store, random, checker, (group, &id)).await?;
+    }
+    Ok(())
+}
+
+/// Checks that a record has kept its acknowledged changes, and then updates or deletes it. By now it
+/// is usually in a table.
+async fn revise(
+    store: &Store,
+    random: &Random,
+    checker: &Checker,
+    (group, id): (u32, &str),
+) -> Result<(), Refusal> {
+    let acknowledged = checker.records(|facts| facts.versions.get(id).copied().unwrap_or(0));
+    let stored = store.get::<Revised>(group, id).await?;
+    let found = stored.as_ref().map_or(DELETED, |stored| stored.value.version);
+    report(checker, group, check_version(id, acknowledged, found));
+    let Some(stored) = stored else {
+        return Ok(());
+    };
+    let version = if random.below(2) == 0 { DELETED } else { found + 1 };
+    let mut transaction = Transaction::default();
+    match version {
+        DELETED => transaction.require_unchanged(&stored).delete::<Revised>(id),
+        _ => transaction.update(&stored, &Revised { id: id.to_owned(), version }),
+    };
+    if store.commit(group, transaction).await?.is_some() {
+        checker.records(|facts| {
+            let known = facts.versions.entry(id.to_owned()).or_default();
+            *known = version.max(*known);
+        });
     }
     Ok(())
 }

@@ -64,7 +64,6 @@ export function Attachments() {
           hint: t("sizeMaxHint"),
           attributes: { required: true, min: 0, max: 25, step: "any" },
         }),
-        field("retentionDays", t("retention"), { kind: "number", attributes: { required: true, min: 1, max: 3_650 } }),
       ],
     },
     {

@@ -122,7 +122,7 @@ function saveLimits({ limit, ...settings }, revision) {
 }
 
 function Limits() {
-  /** @param {"closeAfterDays" | "retentionDays"} name @param {number} max */
+  /** @param {"closeAfterDays"} name @param {number} max */
   const days = (name, max) => field(name, t(name), { kind: "number", attributes: { required: true, min: 1, max } });
   const groups = () => [
     {
@@ -142,7 +142,7 @@ function Limits() {
       fields: [field("productTeam", t("members"), { kind: "checks", options: staffOptions() })],
     },
     { title: t("levels"), text: t("levelsText"), fields: [field("levelAttribute", t("levelAttribute"))] },
-    { title: t("lifetime"), fields: [days("closeAfterDays", 365), days("retentionDays", 3_650)] },
+    { title: t("lifetime"), fields: [days("closeAfterDays", 365)] },
   ];
   return html`<${Page} title=${t("limits")}>
     ${whenLoaded(useQuery(loadLimits, []), (initial) => html`<${RevisionForm} groups=${groups()} initial=${initial} load=${loadLimits} save=${saveLimits} />`)}

@@ -1,0 +1,130 @@
+//! `antiphon retention`: shows and changes how long data is kept.
+
+use ::retention::v1 as api;
+use clap::Args;
+use cli_core::connection::CliConnection;
+use cli_core::error::{CliError, Exit};
+use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
+
+use crate::command::{Command, command, group, with_args};
+
+/// The period that means forever.
+const FOREVER: u32 = 0;
+/// The longest period that has an end.
+const DAYS_MAX: u32 = 36_500;
+
+pub(crate) const COMMAND: Command = group("retention")
+    .about("Show or change how long data is kept.")
+    .subcommands(&[command("show", &with_args(show)), command("set", &with_args(set))]);
+
+fn parse_period(text: &str) -> Result<u32, String> {
+    match text.parse::<u32>() {
+        Ok(days @ 1..=DAYS_MAX) => Ok(days),
+        _ if text == "forever" => Ok(FOREVER),
+        _ => Err(format!("expected `forever`, or a number of days from 1 to {DAYS_MAX}")),
+    }
+}
+
+fn is_shorter(days: u32, before: u32) -> bool {
+    days != FOREVER && (before == FOREVER || days < before)
+}
+
+/// Returns each period with its name, in the order of the flags.
+fn periods(settings: &mut api::RetentionSettings) -> [(&'static str, &mut u32); 6] {
+    [
+        ("transcripts", &mut settings.transcript_days),
+        ("tickets", &mut settings.ticket_days),
+        ("profiles", &mut settings.profile_days),
+        ("files", &mut settings.file_days),
+        ("reports", &mut settings.report_days),
+        ("audit entries", &mut settings.audit_days),
+    ]
+}
+
+/// Show the retention periods.
+#[derive(Args)]
+struct ShowArgs {}
+
+async fn show(conn: &CliConnection, _: ShowArgs) -> Result<(), CliError> {
+    let current = conn.client.call(api::GetRetentionSettingsRequest {}).await?;
+    if conn.output == OutputFormat::Json {
+        return json::print("GetRetentionSettingsResponse", &current);
+    }
+    let mut settings = current.settings.unwrap_or_default();
+    for (name, days) in periods(&mut settings) {
+        let period = match *days {
+            FOREVER => "forever".to_owned(),
+            1 => "1 day".to_owned(),
+            days => format!("{days} days"),
+        };
+        outln!("{name:15}{period}");
+    }
+    Ok(())
+}
+
+/// Change retention periods. Each is a number of days, or `forever`.
+///
+/// A period also applies to existing data, so a shorter one permanently deletes what is older.
+#[derive(Args)]
+struct SetArgs {
+    /// How long a conversation is kept after its end.
+    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    transcripts: Option<u32>,
+    /// How long a closed ticket is kept.
+    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    tickets: Option<u32>,
+    /// How long a customer's profile is kept after the last contact or edit.
+    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    profiles: Option<u32>,
+    /// How long a file is kept after its upload.
+    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    files: Option<u32>,
+    /// How long the history for reports is kept.
+    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    reports: Option<u32>,
+    /// How long an audit entry is kept.
+    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    audit: Option<u32>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
+    let current = conn.client.call(api::GetRetentionSettingsRequest {}).await?;
+    let mut settings = current.settings.unwrap_or_default();
+    let given =
+        [args.transcripts, args.tickets, args.profiles, args.files, args.reports, args.audit];
+    let mut shortened = Vec::new();
+    for ((name, period), days) in periods(&mut settings).into_iter().zip(given) {
+        let days = days.unwrap_or(*period);
+        if is_shorter(days, *period) {
+            shortened.push(format!("{name} older than {days} days"));
+        }
+        *period = days;
+    }
+    if !shortened.is_empty() {
+        let question = format!("Permanently delete {}?", shortened.join(", "));
+        Terminal::detect().confirm(&question, args.yes)?;
+    }
+    let request = api::SetRetentionSettingsRequest {
+        request_id: String::new(),
+        settings: Some(settings),
+        revision: current.revision,
+    };
+    conn.submit(request, "changed the retention periods").await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forever_is_the_longest_period_and_is_never_written_as_zero() {
+        assert_eq!(parse_period("forever"), Ok(FOREVER));
+        assert!(parse_period("0").is_err());
+        assert!(is_shorter(DAYS_MAX, FOREVER) && is_shorter(1, 2));
+        assert!(!is_shorter(FOREVER, 1) && !is_shorter(2, 2));
+    }
+}

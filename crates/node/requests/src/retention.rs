@@ -1,0 +1,127 @@
+//! How long each class of data is kept: one record in the control group.
+//!
+//! A record that belongs to a class stores the class and the *start* of its period in place of an
+//! expiry, so a change of the period applies to existing data. Such a value lies two million years
+//! ahead, and code that takes it for a time deletes nothing.
+//!
+//! Invariant: the local replica may be stale, so it only tells whether to look closer. Nothing is
+//! deleted until the control group's leader has confirmed the period.
+
+use std::ops::Range;
+
+use prost::Message as _;
+use records::{Key, Query, QueryResult, Records};
+
+/// The position of the class in an expiry. The start of the period is below it.
+const CLASS_SHIFT: u32 = 56;
+const DAY_MS: u64 = 86_400_000;
+
+/// Data that shares a retention period. The numbers are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DataClass {
+    /// Archived conversations, and the records that describe them.
+    Transcripts = 1,
+    /// Closed tickets.
+    Tickets = 2,
+    /// Customer profiles.
+    Profiles = 3,
+    /// The files of conversations and tickets.
+    Files = 4,
+    /// The history that reports are computed from.
+    Reports = 5,
+    /// Audit entries.
+    Audit = 6,
+}
+
+impl DataClass {
+    /// Every class.
+    pub const ALL: [Self; 6] =
+        [Self::Transcripts, Self::Tickets, Self::Profiles, Self::Files, Self::Reports, Self::Audit];
+
+    /// Returns the `expires_at_ms` of a record whose period starts at `start_wall_ms`. A later start
+    /// gives a greater value.
+    pub fn expiry(self, start_wall_ms: u64) -> u64 {
+        ((self as u64) << CLASS_SHIFT) + start_wall_ms.min((1 << CLASS_SHIFT) - 1)
+    }
+
+    /// Returns true if an `expires_at_ms` comes from this class's [`Self::expiry`].
+    pub fn owns(self, expiry: u64) -> bool {
+        expiry >> CLASS_SHIFT == self as u64
+    }
+}
+
+/// The retention periods in days, where 0 means forever.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Retention {
+    /// The period of [`DataClass::Transcripts`].
+    #[prost(uint32, tag = "1")]
+    pub transcript_days: u32,
+    /// The period of [`DataClass::Tickets`].
+    #[prost(uint32, tag = "2")]
+    pub ticket_days: u32,
+    /// The period of [`DataClass::Profiles`].
+    #[prost(uint32, tag = "3")]
+    pub profile_days: u32,
+    /// The period of [`DataClass::Files`].
+    #[prost(uint32, tag = "4")]
+    pub file_days: u32,
+    /// The period of [`DataClass::Reports`].
+    #[prost(uint32, tag = "5")]
+    pub report_days: u32,
+    /// The period of [`DataClass::Audit`].
+    #[prost(uint32, tag = "6")]
+    pub audit_days: u32,
+}
+
+impl Retention {
+    /// The kind of the record.
+    pub const RECORD_KIND: &'static str = "retention_settings";
+    /// The ID of the record.
+    pub const ID: &'static str = "cluster";
+
+    /// Returns the periods that apply until some are stored. Only the audit log has one, because
+    /// the control group holds its part of it in memory.
+    pub fn initial() -> Self {
+        Self { audit_days: 365, ..Self::default() }
+    }
+
+    /// Returns the query for the record.
+    pub fn query() -> Query {
+        Query::Get(Key::new(Self::RECORD_KIND, Self::ID))
+    }
+
+    /// Reads the result of [`Self::query`]. A corrupt record keeps everything forever.
+    pub fn from_result(result: &QueryResult) -> Self {
+        match result.records.first() {
+            Some(record) => Self::decode(&*record.value).unwrap_or_default(),
+            None => Self::initial(),
+        }
+    }
+
+    /// Reads the periods from a replica of the control group, which may be stale.
+    pub fn from_replica(control: &Records) -> Self {
+        Self::from_result(&control.query(&Self::query()))
+    }
+
+    /// Returns a class's period in days, or `None` for forever.
+    pub fn days(&self, class: DataClass) -> Option<u32> {
+        let days = match class {
+            DataClass::Transcripts => self.transcript_days,
+            DataClass::Tickets => self.ticket_days,
+            DataClass::Profiles => self.profile_days,
+            DataClass::Files => self.file_days,
+            DataClass::Reports => self.report_days,
+            DataClass::Audit => self.audit_days,
+        };
+        (days != 0).then_some(days)
+    }
+
+    /// Returns the values of `expires_at_ms` whose period has ended at `now_ms`, by class.
+    pub fn expired(&self, now_ms: u64) -> Vec<Range<u64>> {
+        let ended = |class: DataClass| {
+            let start_ms = now_ms.checked_sub(u64::from(self.days(class)?) * DAY_MS)?;
+            Some(class.expiry(0)..class.expiry(start_ms) + 1)
+        };
+        DataClass::ALL.into_iter().filter_map(ended).collect()
+    }
+}

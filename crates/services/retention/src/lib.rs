@@ -1,0 +1,77 @@
+//! The RPCs that read and change the retention periods.
+//!
+//! `service-kit` enforces the periods for records, and `archive` for transcripts.
+
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use service_kit::{Registry, Retention, ServiceContext, Store, Stored};
+
+service_kit::include_messages!("antiphon.retention");
+
+service_kit::declare_handlers!(|store: &Store, request, call| {
+    v1::GetRetentionSettingsRequest => get(store).await,
+    v1::SetRetentionSettingsRequest => set(store, request, call).await,
+});
+
+/// Adds the service to a node.
+pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    registry.serve(&v1::SCHEMA, &[declare], context.store.clone());
+}
+
+async fn get(store: &Store) -> Result<v1::GetRetentionSettingsResponse, Refusal> {
+    let Stored { value, revision } = store.settings::<Retention>(Retention::ID).await?;
+    let settings = Some(v1::RetentionSettings {
+        transcript_days: value.transcript_days,
+        ticket_days: value.ticket_days,
+        profile_days: value.profile_days,
+        file_days: value.file_days,
+        report_days: value.report_days,
+        audit_days: value.audit_days,
+    });
+    Ok(v1::GetRetentionSettingsResponse { settings, revision })
+}
+
+async fn set(
+    store: &Store,
+    request: &v1::SetRetentionSettingsRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetRetentionSettingsResponse, Refusal> {
+    let periods = request.settings.as_ref().map_or_else(Retention::default, |given| Retention {
+        transcript_days: given.transcript_days,
+        ticket_days: given.ticket_days,
+        profile_days: given.profile_days,
+        file_days: given.file_days,
+        report_days: given.report_days,
+        audit_days: given.audit_days,
+    });
+    store.set_settings(call, &request.request_id, &periods, request.revision).await
+}
+
+#[cfg(test)]
+mod tests {
+    use service_kit::testing;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_audit_log_expires_until_periods_are_set() {
+        let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
+        let store = &context.store;
+        let defaults = v1::RetentionSettings { audit_days: 365, ..Default::default() };
+        assert_eq!(get(store).await.unwrap().settings, Some(defaults));
+        let request = v1::SetRetentionSettingsRequest {
+            request_id: "r1".to_owned(),
+            settings: Some(v1::RetentionSettings {
+                transcript_days: 1,
+                ticket_days: 2,
+                profile_days: 3,
+                file_days: 4,
+                report_days: 5,
+                audit_days: 0,
+            }),
+            revision: 0,
+        };
+        set(store, &request, &testing::admin_call(&request)).await.unwrap();
+        assert_eq!(get(store).await.unwrap().settings, request.settings);
+    }
+}

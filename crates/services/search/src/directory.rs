@@ -1,0 +1,117 @@
+//! Where the indexes are stored: `search/CELL` for transcripts, and `search/CELL.INDEX` for records.
+//!
+//! A node without a real disk keeps them in memory. The index library bypasses `env.disk`.
+
+use std::path::{Path, PathBuf};
+
+use fulltext::{Index, Writer};
+use platform::Env;
+use service_kit::ServiceContext;
+
+use crate::indexes::Failure;
+
+/// The free disk space below which an index does not grow, to leave it to the log.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+/// On a small disk, that space is the disk's size divided by this number.
+const FREE_SHARE_DIVISOR: u64 = 20;
+
+/// Returns the directory of the indexes, or `None` if the node has no real disk. Only the indexes of
+/// a real disk need free space.
+pub(crate) fn root(context: &ServiceContext) -> Option<PathBuf> {
+    (context.env.indexes.min_free_bytes() > 0).then(|| context.data_dir.join("search"))
+}
+
+/// Returns the names of the index directories that exist.
+pub(crate) async fn names(context: &ServiceContext) -> Vec<String> {
+    match root(context) {
+        Some(root) => context.env.disk.list_dirs(&root).await.unwrap_or_default(),
+        None => Vec::new(),
+    }
+}
+
+/// Deletes the indexes of all cells but the named ones.
+pub(crate) async fn sweep(context: &ServiceContext, root: &Path, cells: &[String]) {
+    for name in names(context).await {
+        if !cells.iter().any(|cell| belongs_to(&name, cell)) {
+            let path = root.join(name);
+            context.env.compute.run(move || remove(&path)).await;
+        }
+    }
+}
+
+fn belongs_to(name: &str, cell: &str) -> bool {
+    name.split('.').next() == Some(cell)
+}
+
+/// Deletes the directory of an index.
+pub(crate) fn remove(directory: &Path) {
+    if let Err(error) = std::fs::remove_dir_all(directory)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(directory = %directory.display(), %error, "cannot delete a search index");
+    }
+}
+
+/// Returns true if the index in an existing directory, or in memory, may grow.
+pub(crate) async fn has_room(env: &Env, directory: Option<&Path>) -> bool {
+    let Some(directory) = directory else {
+        return true;
+    };
+    env.disk.space(directory).await.ok().is_none_or(|space| {
+        space.free_bytes >= FREE_BYTES_MIN.min(space.total_bytes / FREE_SHARE_DIVISOR)
+    })
+}
+
+/// An index with its writer.
+pub(crate) struct Opened {
+    pub(crate) index: Index,
+    pub(crate) writer: Writer,
+    /// The checkpoint of the last commit. Empty for a new index.
+    pub(crate) checkpoint: String,
+}
+
+/// Opens an index, or starts an empty one if it is damaged or its checkpoint is not usable.
+pub(crate) fn open(
+    directory: Option<&Path>,
+    is_usable: &dyn Fn(&str) -> bool,
+) -> Result<Opened, Failure> {
+    let Some(directory) = directory else {
+        return in_memory();
+    };
+    let open = || {
+        std::fs::create_dir_all(directory).ok()?;
+        let index = Index::open(directory).ok()?;
+        let checkpoint = index.checkpoint().ok()?;
+        let is_new = checkpoint.is_empty() && index.documents() == 0;
+        if !is_new && !is_usable(&checkpoint) {
+            return None;
+        }
+        let writer = index.writer().ok()?;
+        Some(Opened { index, writer, checkpoint })
+    };
+    let opened = open().or_else(|| {
+        let path = directory.display();
+        tracing::warn!(directory = %path, "cannot open a search index; building it again");
+        remove(directory);
+        open()
+    });
+    opened.ok_or(Failure::Unavailable)
+}
+
+/// Creates an empty index in memory.
+pub(crate) fn in_memory() -> Result<Opened, Failure> {
+    let index = Index::in_memory()?;
+    let writer = index.writer()?;
+    Ok(Opened { index, writer, checkpoint: String::new() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_kinds_of_index_belong_to_exactly_their_cell() {
+        assert!(belongs_to("c1", "c1") && belongs_to("c1.tickets", "c1"));
+        assert!(!belongs_to("c10", "c1") && !belongs_to("c10.tickets", "c1"));
+    }
+}

@@ -1,0 +1,117 @@
+//! Reports how much of each cell this node's disk can hold. See [`requests::disk_room`].
+
+use std::time::Duration;
+
+use platform::DiskSpace;
+use proto_api::v1::Refusal;
+use requests::CONTROL_GROUP;
+use requests::disk_room::{DISK_ROOM, DiskRoom};
+
+use crate::{DAY_MS, Entity as _, ServiceContext, Transaction};
+
+/// How often the node looks at its disk.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// How long the report of a node that has left counts.
+const LIFETIME_MS: u64 = DAY_MS;
+/// The disk that records take with their indexes, in percent of their size in the quota.
+const DISK_USE_PERCENT: u64 = 150;
+/// The topic of the problem of a disk that is nearly full.
+const TOPIC: &str = "disk";
+
+crate::entity!(|room| DiskRoom {
+    kind: DISK_ROOM,
+    id: format!("{}/{}", room.cell, room.node),
+    expires_at_ms: room.wall_ms + LIFETIME_MS,
+});
+
+/// Returns the free space that is left to the log, so that a cell can still serve and delete.
+fn reserved_bytes(space: DiskSpace) -> u64 {
+    (space.total_bytes / 20).min(1 << 30)
+}
+
+fn problem(space: DiskSpace) -> Option<String> {
+    let free_mib = space.free_bytes >> 20;
+    (space.free_bytes < (space.total_bytes / 10).min(5 << 30)).then(|| {
+        format!(
+            "the disk has only {free_mib} MiB free; when it is full, anonymous visitors are \
+             refused first, and then all new data; enlarge the disk or shorten the retention"
+        )
+    })
+}
+
+/// Reports the room on this node's disk, from which the cells' quotas follow, until the node stops.
+pub fn report_disk_room(context: &ServiceContext) {
+    let task = context.stop.clone().run_until_cancelled_owned(run(context.clone()));
+    context.env.edge.spawn("disk room", task).detach();
+}
+
+async fn run(context: ServiceContext) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if let Ok(space) = context.env.disk.space(&context.data_dir).await {
+            context.problems.set(TOPIC, problem(space));
+            // Without a control leader, the quotas stay as they are.
+            drop(report(&context, space).await);
+        }
+    }
+}
+
+async fn report(context: &ServiceContext, space: DiskSpace) -> Result<(), Refusal> {
+    let store = &context.store;
+    let used = |cell| Some((cell, store.replica(cell)?.records().usage().bytes));
+    let cells = Vec::from_iter(store.cells().into_iter().filter_map(used));
+    let spare_bytes = space.free_bytes.saturating_sub(reserved_bytes(space));
+    let control = store.local_control();
+    let mut writes = Transaction::default();
+    for (cell, used_bytes) in &cells {
+        let mut room = DiskRoom {
+            cell: *cell,
+            node: context.node_name.clone(),
+            wall_ms: context.now_ms(),
+            ..DiskRoom::default()
+        };
+        let last = control.get::<DiskRoom>(&room.id())?.map(|stored| stored.value);
+        let last = last.unwrap_or_default();
+        room.peak_bytes = last.peak_bytes.max(*used_bytes);
+        let share_bytes = spare_bytes / cells.len() as u64 / DISK_USE_PERCENT * 100;
+        room.capacity_bytes = room.peak_bytes + share_bytes;
+        let has_changed =
+            room.capacity_bytes.abs_diff(last.capacity_bytes) > last.capacity_bytes / 200;
+        if has_changed || room.wall_ms.abs_diff(last.wall_ms) > LIFETIME_MS / 2 {
+            writes.put(&room).use_reserve();
+        }
+    }
+    if !writes.is_empty() {
+        store.commit(CONTROL_GROUP, writes).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+
+    const GIB: u64 = 1 << 30;
+
+    #[tokio::test(start_paused = true)]
+    async fn quota_follows_the_free_space() {
+        let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
+        let quota_gib = async |free_gib| {
+            let space = DiskSpace { free_bytes: free_gib * GIB + 1_000, total_bytes: 500 * GIB };
+            report(&context, space).await.unwrap();
+            context.store.quota_bytes(1) / GIB
+        };
+        // Two cells share the disk.
+        assert_eq!(quota_gib(301).await, 97);
+        assert_eq!(quota_gib(1).await, 0);
+        assert_eq!(quota_gib(61).await, 17);
+    }
+
+    #[test]
+    fn nearly_full_disk_is_a_problem() {
+        let space = |free_gib| DiskSpace { free_bytes: free_gib * GIB, total_bytes: 100 * GIB };
+        assert!(problem(space(6)).is_none());
+        assert!(problem(space(4)).unwrap().contains("4096 MiB"));
+    }
+}

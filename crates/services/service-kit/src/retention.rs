@@ -1,0 +1,128 @@
+//! Deletes the records whose retention period has ended. See [`requests::retention`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use ports::RecordReplica;
+use proto_api::v1::Refusal;
+use records::{Precondition, Record};
+use requests::retention::Retention;
+use tokio::time::{sleep, timeout};
+
+use crate::deletion_log::DeletionLog;
+use crate::runner::log_failure;
+use crate::{ServiceContext, Settings, Snapshot, Timer, Transaction};
+
+/// How often a leader looks for expired records.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a full batch.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of records of one kind in a batch.
+const BATCH_MAX: usize = 100;
+/// The time for a batch. It bounds the age of the settings that a deletion relies on.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Settings for Retention {
+    const KIND: &'static str = Self::RECORD_KIND;
+    // Shortening a period is the way out of a full store.
+    const RESERVED: bool = true;
+
+    fn scope(&self) -> &str {
+        Self::ID
+    }
+
+    fn defaults() -> Self {
+        Self::initial()
+    }
+}
+
+/// Enforces the retention periods in a group that this node leads.
+pub(crate) struct Enforcer<'a> {
+    pub(crate) context: &'a ServiceContext,
+    pub(crate) group: u32,
+    pub(crate) replica: &'a dyn RecordReplica,
+    pub(crate) timers: &'a [Arc<dyn Timer>],
+}
+
+impl Enforcer<'_> {
+    /// Deletes expired records. Never returns.
+    pub(crate) async fn run(self) {
+        let log = platform::Throttle::default();
+        let mut deleted = DeletionLog::new(self.group);
+        loop {
+            let mut pause = INTERVAL;
+            for batch in self.candidates().await.unwrap_or_default() {
+                match timeout(BATCH_TIMEOUT, self.delete(batch, &mut deleted)).await {
+                    Ok(Ok(BATCH_MAX)) => pause = BACKLOG_INTERVAL,
+                    Ok(Err(refused)) => log_failure(&log, (self.group, "retention"), &refused),
+                    Ok(Ok(_)) | Err(_) => {}
+                }
+            }
+            deleted.log_if_due();
+            sleep(pause).await;
+        }
+    }
+
+    /// Returns one batch for each kind that has expired records, going by the local settings.
+    async fn candidates(&self) -> Result<Vec<Vec<Arc<Record>>>, Refusal> {
+        let store = &self.context.store;
+        let ended =
+            Retention::from_replica(&store.local_control().0).expired(self.context.now_ms());
+        if ended.is_empty() || !self.context.env.clock.may_delete() {
+            return Ok(Vec::new());
+        }
+        let select = move |records: &Snapshot| {
+            let mut batches = Vec::new();
+            for kind in records.0.kinds() {
+                let expired =
+                    ended.iter().flat_map(|range| records.0.expiring(kind, range.clone()));
+                let batch = Vec::from_iter(expired.take(BATCH_MAX));
+                if !batch.is_empty() {
+                    batches.push(batch);
+                }
+            }
+            Ok(batches)
+        };
+        store.read(self.replica.records(), select).await
+    }
+
+    /// Deletes those records of one kind that have expired according to the control group's leader,
+    /// and returns how many were handled.
+    async fn delete(
+        &self,
+        mut batch: Vec<Arc<Record>>,
+        deleted: &mut DeletionLog,
+    ) -> Result<usize, Refusal> {
+        let store = &self.context.store;
+        let confirmed = store.settings::<Retention>(Retention::ID).await?.value;
+        let ended = confirmed.expired(self.context.now_ms());
+        batch.retain(|record| ended.iter().any(|range| range.contains(&record.expires_at_ms)));
+        let Some(first) = batch.first().filter(|_| self.context.env.clock.may_delete()) else {
+            return Ok(0);
+        };
+        let kind = first.key.kind();
+        let timer = self.timers.iter().find(|timer| timer.kind() == kind && timer.cascades());
+        if let Some(timer) = timer {
+            if timer.is_outbound() && store.is_outbound_paused() {
+                return Ok(0);
+            }
+            let firing = Vec::from_iter(batch.iter().map(|record| timer.fire(self.group, record)));
+            for result in join_all(firing).await {
+                result?;
+            }
+            return Ok(batch.len());
+        }
+        let mut writes = Transaction::default();
+        for record in &batch {
+            let unchanged = Precondition::Revision(record.key.clone(), record.revision);
+            writes.txn.preconditions.push(unchanged);
+            writes.txn.deletes.push(record.key.clone());
+        }
+        let keys = writes.txn.deletes.clone();
+        if store.commit(self.group, writes).await?.is_some() {
+            deleted.add(&keys);
+        }
+        Ok(keys.len())
+    }
+}

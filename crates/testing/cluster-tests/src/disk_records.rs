@@ -1,0 +1,310 @@
+//! Tests of cells whose records are only on disk.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bootstrap::NodeError;
+use bootstrap::replace::is_corruption;
+use config::Config;
+use platform::Env;
+use platform::memory::{self, MemoryDisk};
+use proto_api::v1::ErrorReason;
+use proto_api::v1::replica_verification::State;
+use server::dev::{DevCluster, DevOptions};
+use server::{InitOptions, Node};
+use service_kit::{Entity, Transaction};
+use tokio::time::timeout;
+use types::ids::CellId;
+use types::version::DISK_RECORDS_VERSION;
+
+use crate::backups::{back_up, back_up_again, join, newest_backup, node_config};
+use crate::channel_failover::until;
+use crate::conversations::{WAIT, client_of, formed_with, open_conversation_as};
+use crate::dev_cluster::status_until;
+use crate::divergence::wait_for_hash_chain;
+use crate::recover::{is_fully_replicated, options, start_and_wait_ready};
+use crate::verification::poll_verification;
+use crate::visitors;
+
+const CELL: u32 = 1;
+/// The number of parcels in one transaction, which is all that most tests store.
+const BATCH: u32 = 100;
+const CONTENT_BYTES: usize = 2_048;
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Parcel {
+    #[prost(uint32, tag = "1")]
+    number: u32,
+    #[prost(bytes = "vec", tag = "2")]
+    content: Vec<u8>,
+}
+
+impl Entity for Parcel {
+    const KIND: &'static str = "parcel";
+
+    fn id(&self) -> String {
+        format!("{:06}", self.number)
+    }
+}
+
+/// Returns a parcel whose content depends on its number and cannot be compressed.
+fn parcel(number: u32) -> Parcel {
+    let random = platform::Random::from_seed(number.into());
+    let words = std::iter::repeat_with(|| random.next_u64().to_le_bytes());
+    Parcel { number, content: words.flatten().take(CONTENT_BYTES).collect() }
+}
+
+fn writes(numbers: std::ops::Range<u32>) -> Transaction {
+    let mut writes = Transaction::default();
+    for number in numbers {
+        writes.put(&parcel(number));
+    }
+    writes
+}
+
+/// Stores batches of parcels, and moves them out of the memory and the snapshots of `nodes`.
+async fn store_on_disk(nodes: &[Node], batches: u32) {
+    for first in (0..batches).map(|batch| batch * BATCH) {
+        nodes[0].store().commit(CELL, writes(first..first + BATCH)).await.unwrap();
+    }
+    for node in nodes {
+        let has_all = async || {
+            let has_all = node.inspector().with_cell(CellId(CELL), |cell, _| {
+                let stored = cell.state().records().usage_of(Parcel::KIND).records;
+                cell.version() >= DISK_RECORDS_VERSION && stored == u64::from(batches * BATCH)
+            });
+            has_all?.then_some(())
+        };
+        until("the replica has every parcel", has_all).await;
+        // The first snapshot still contains the rows that it moves to the table.
+        let cell = node.cells().all().remove(0);
+        for _ in 0..2 {
+            cell.group.snapshot().await.unwrap();
+        }
+        assert_on_disk(node);
+    }
+}
+
+#[track_caller]
+fn assert_on_disk(node: &Node) {
+    let records = node.store().replica(CELL).unwrap().records();
+    assert!(records.has_table());
+    assert!(records.unmerged_bytes() < records.usage_of(Parcel::KIND).bytes / 2);
+}
+
+/// Reads the first batch of parcels through the cell's leader.
+async fn assert_readable(node: &Node) {
+    for number in [0, BATCH / 2, BATCH - 1] {
+        let wanted = parcel(number);
+        let read = async || node.store().get::<Parcel>(CELL, &wanted.id()).await.ok();
+        let found = until("the cell has a leader", read).await;
+        assert!(found.is_some_and(|found| found.value == wanted), "parcel {number}");
+    }
+}
+
+fn env_with_disk(seed: u64) -> (Env, MemoryDisk) {
+    let disk = MemoryDisk::default();
+    (Env { disk: Arc::new(disk.clone()), ..memory::env(seed) }, disk)
+}
+
+/// Returns the configuration of a node that keeps no log behind its snapshots.
+fn single_config() -> Config {
+    let mut config = node_config(0, "sha");
+    config.raft.trailing_entries = 0;
+    config.limits.log_segment_mib = 1;
+    config
+}
+
+async fn single_node(env: &Env, batches: u32) -> Node {
+    let options = InitOptions {
+        single_node: true,
+        one_cell: true,
+        routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
+        ..InitOptions::default()
+    };
+    server::init(&single_config(), env, options).await.unwrap();
+    let node = start_and_wait_ready(env, single_config()).await.unwrap();
+    store_on_disk(std::slice::from_ref(&node), batches).await;
+    node
+}
+
+async fn three_nodes(env: &Env) -> DevCluster {
+    let dev = formed_with(env, DevOptions { one_cell: true, ..options() }).await;
+    wait_for_hash_chain(&dev).await;
+    store_on_disk(dev.nodes(), 1).await;
+    dev
+}
+
+/// Flips a bit in the content of one parcel, in the table of a stopped node.
+fn damage_table(disk: &MemoryDisk, data_dir: &str) {
+    let mut paths = disk.paths().into_iter().filter(|path| path.starts_with(data_dir));
+    let path = paths.find(|path| path.extension().is_some_and(|end| end == "records")).unwrap();
+    let content = disk.content(&path).unwrap();
+    let stored = parcel(BATCH / 2).content;
+    for at in (0..content.len()).filter(|at| content[*at..].starts_with(&stored[..16])) {
+        disk.corrupt(&path, at as u64, &[1]);
+    }
+}
+
+/// Starts a node, and returns the error with which it stops.
+async fn run_until_failure(env: &Env, config: Config) -> Arc<NodeError> {
+    let env = Env { random: env.random.fork(), ..env.clone() };
+    let node = match server::run(config, env).await {
+        Ok(node) => node,
+        Err(error) => return Arc::new(error),
+    };
+    let failure = timeout(WAIT, node.failure()).await.expect("the node stops");
+    node.kill().await;
+    failure
+}
+
+#[tokio::test(start_paused = true)]
+async fn table_survives_a_restart_a_failover_to_new_replicas_and_a_recovery() {
+    let env = memory::env(611);
+    // A recovery starts from the snapshot only if the log has lost its first segment. The control
+    // group gives that up once there are more than 16.
+    let node = single_node(&env, 100).await;
+    let is_compacted = async || {
+        let journal = env.disk.list(Path::new("/cluster/sha/journal")).await.ok()?;
+        journal.iter().any(|name| name.contains(".wal")).then_some(())
+    };
+    until("the first segment leaves the log", is_compacted).await;
+    node.kill().await;
+    let first = start_and_wait_ready(&env, single_config()).await.unwrap();
+    assert_readable(&first).await;
+    assert_on_disk(&first);
+
+    let others =
+        [join(&env, &first, 1, "fra").await.unwrap(), join(&env, &first, 2, "iad").await.unwrap()];
+    status_until(&env, &first, is_fully_replicated).await;
+    for other in &others {
+        // A node learns from the control group that it has become a voter.
+        let has_all = async || {
+            let parcels = other.store().replica(CELL)?.records().usage_of(Parcel::KIND);
+            (parcels.records == u64::from(100 * BATCH)).then_some(())
+        };
+        until("the new voter has every parcel", has_all).await;
+        assert_on_disk(other);
+    }
+    first.kill().await;
+    assert_readable(&others[0]).await;
+    for other in &others {
+        other.kill().await;
+    }
+
+    server::recover(&node_config(0, "sha"), &env).await.unwrap();
+    let node = start_and_wait_ready(&env, node_config(0, "sha")).await.unwrap();
+    assert_readable(&node).await;
+    assert_on_disk(&node);
+    node.kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_backup_skips_unchanged_records_and_restores_all_of_them() {
+    let env = memory::env(612);
+    let node = single_node(&env, 20).await;
+    let admin = client_of(&env, &[node.addresses().api.to_string()]);
+    let uploaded_bytes = |backup: backup::v1::Backup| -> u64 {
+        backup.parts.iter().map(|part| part.uploaded_bytes).sum()
+    };
+    let first = uploaded_bytes(back_up(&admin).await);
+    let late = parcel(9_999);
+    node.store().commit(CELL, writes(late.number..late.number + 1)).await.unwrap();
+    node.cells().all().remove(0).group.snapshot().await.unwrap();
+    let second = uploaded_bytes(back_up_again(&admin).await);
+    assert!(second < first / 2, "{second} after {first} bytes");
+    let backup = newest_backup(&env, &node).await;
+    node.kill().await;
+
+    let config = node_config(0, "sha-new");
+    server::restore((&config, &env), &backup, &[CELL]).await.unwrap();
+    let restored = start_and_wait_ready(&env, config).await.unwrap();
+    assert_readable(&restored).await;
+    assert_on_disk(&restored);
+    assert!(restored.store().get::<Parcel>(CELL, &late.id()).await.unwrap().is_some());
+    restored.kill().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn live_and_offline_verification_read_the_table() {
+    let (env, disk) = env_with_disk(613);
+    let dev = three_nodes(&env).await;
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "live")).await.unwrap();
+    assert!(reports.iter().all(|report| report.state() == State::Passed), "{reports:?}");
+    dev.shutdown().await;
+    let passes = async || {
+        let verified = verify::verify_directory(env.disk.clone(), Path::new("/cluster/fra")).await;
+        verified.is_ok_and(|found| found.groups.iter().all(|group| group.violation.is_none()))
+    };
+    assert!(passes().await);
+    damage_table(&disk, "/cluster/fra");
+    assert!(!passes().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn damaged_table_stops_the_node_which_is_then_rebuilt_from_its_peers() {
+    let (env, disk) = env_with_disk(614);
+    let dev = three_nodes(&env).await;
+    let [sha, fra, iad] = dev.nodes() else {
+        panic!("expected three nodes");
+    };
+    fra.kill().await;
+    damage_table(&disk, "/cluster/fra");
+    let mut config = node_config(1, "fra");
+    config.node.name = "fra-n1".to_owned();
+    config.node.replace_damaged = true;
+    let failure = run_until_failure(&env, config.clone()).await;
+    assert!(is_corruption(&failure), "{failure}");
+
+    let rebuilt = start_and_wait_ready(&env, config).await.unwrap();
+    assert_ne!(rebuilt.identity().node_id, fra.identity().node_id);
+    let id = parcel(BATCH / 2).id();
+    let read = async || {
+        let id = id.clone();
+        let found = rebuilt.store().read_local(CELL, move |records| records.get::<Parcel>(&id));
+        found.await.ok()?
+    };
+    assert!(until("the replica catches up", read).await.value == parcel(BATCH / 2));
+    for node in [sha, iad, &rebuilt] {
+        node.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_node_with_a_damaged_table_stops_and_names_the_restore_command() {
+    let (env, disk) = env_with_disk(615);
+    single_node(&env, 1).await.kill().await;
+    damage_table(&disk, "/cluster/sha");
+    // The first run finds the damage, and the second one refuses to start the cell.
+    for _ in 0..2 {
+        let failure = run_until_failure(&env, single_config()).await.to_string();
+        assert!(failure.contains("`antiphon backup restore`"), "{failure}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disk_refuses_records_and_anonymous_visitors_until_space_is_freed() {
+    let (env, disk) = env_with_disk(616);
+    let node = single_node(&env, 1).await;
+    let addresses = [node.addresses().api.to_string()];
+    let visitor = visitors::visitor(&env, &addresses).await;
+    // Only a part of the space that is reserved for the log remains.
+    let used_bytes: u64 = disk.sizes().iter().map(|(_, bytes)| bytes).sum();
+    disk.faults(|faults| faults.capacity_bytes = Some(used_bytes + used_bytes / 25));
+    let store = node.store();
+    let stored_bytes = store.replica(CELL).unwrap().records().usage().bytes;
+    let is_full = async || (store.quota_bytes(CELL) < stored_bytes).then_some(());
+    until("the quota follows the disk", is_full).await;
+
+    let refused = store.commit(CELL, writes(BATCH..BATCH + 1)).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::RecordQuotaExceeded);
+    assert_readable(&node).await;
+    assert!(visitors::open(&visitor).await.is_err());
+    open_conversation_as(&client_of(&env, &addresses), "ann").await;
+
+    disk.faults(|faults| faults.capacity_bytes = None);
+    let commit = async || store.commit(CELL, writes(BATCH..BATCH + 1)).await.ok();
+    until("writes are accepted again", commit).await;
+    visitors::open(&visitor).await.unwrap();
+    node.kill().await;
+}
