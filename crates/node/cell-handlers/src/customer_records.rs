@@ -1,5 +1,5 @@
 //! Applies the records of the `customers` service: erasure tombstones and routing facts. Also
-//! keeps the last of the disk for known customers.
+//! refuses anonymous visitors when the disks are nearly full.
 //!
 //! The records are read from the local replica. A cell without such records computes no hash.
 
