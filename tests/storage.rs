@@ -92,14 +92,13 @@ async fn corrupt_acknowledged_record_stops_node_with_instructions() -> anyhow::R
     let status = cluster.wait_for_exit(1, EXIT_TIMEOUT).await?;
     assert!(!status.success());
     let output = cluster.log_output(1);
-    assert!(output.contains("is damaged") && output.contains("antiphon join"), "{output}");
+    assert!(output.contains("is damaged") && output.contains("replace_damaged=true"), "{output}");
     // The other two nodes keep serving.
     open_conversations(&cluster, "after").await?;
     rejoin_under_new_name(&cluster, 1).await
 }
 
-/// Follows the advice in the startup error for a corrupt log: joins a new, empty node at the failed
-/// node's addresses, and checks that it serves clients.
+/// Joins a new, empty node at the failed node's addresses, and checks that it serves clients.
 async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::Result<()> {
     let dir = temp_dir()?;
     let old = &cluster.nodes[failed];

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use assist::v1 as api;
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
@@ -108,27 +108,28 @@ async fn update(
 
 /// Add a model endpoint, or change the given settings of one.
 #[derive(Args)]
+#[command(group(ArgGroup::new("changes").required(true).multiple(true)))]
 struct SetEndpointArgs {
     /// Endpoint name.
     name: String,
     /// Base URL of an OpenAI-compatible API, usually ending in /v1.
-    #[arg(long)]
+    #[arg(long, group = "changes")]
     url: Option<String>,
     /// Name of the secret that holds the API key. If empty, no key is sent.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", group = "changes")]
     secret: Option<String>,
     /// Model for bots and agent assist.
-    #[arg(long, value_name = "MODEL")]
+    #[arg(long, value_name = "MODEL", group = "changes")]
     chat_model: Option<String>,
     /// Model for semantic search.
-    #[arg(long, value_name = "MODEL")]
+    #[arg(long, value_name = "MODEL", group = "changes")]
     embedding_model: Option<String>,
     /// Sites at which the endpoint processes data, separated by commas. If empty, it serves only
     /// the accounts that have no residency.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', group = "changes")]
     sites: Option<Vec<String>>,
     /// Most tokens in any reply, or 0 for no limit.
-    #[arg(long, value_name = "TOKENS")]
+    #[arg(long, value_name = "TOKENS", group = "changes")]
     reply_tokens_max: Option<u32>,
 }
 

@@ -1,6 +1,6 @@
 //! `antiphon coaching`: scorecards, training and load limits.
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::{format_timestamp, parse_timestamp};
@@ -339,20 +339,21 @@ fn print_plans(plans: &[api::DevelopmentPlan]) {
 
 /// Change an agent's onboarding period, limits or earned skills.
 #[derive(Args)]
+#[command(group(ArgGroup::new("changes").required(true).multiple(true)))]
 struct SetLimitsArgs {
     /// Agent's ID.
     agent: String,
     /// Most conversations at once, or 0 for no cap. It ends with the onboarding period.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", group = "changes")]
     concurrent: Option<u32>,
     /// Length of the onboarding period from now, or 0 for none.
-    #[arg(long, value_name = "DAYS")]
+    #[arg(long, value_name = "DAYS", group = "changes")]
     onboarding_days: Option<u32>,
     /// Most conversations per local day, or 0 for no limit.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", group = "changes")]
     daily: Option<u32>,
     /// Earned skill to withdraw. May be repeated.
-    #[arg(long, value_name = "SKILL")]
+    #[arg(long, value_name = "SKILL", group = "changes")]
     withdraw_skill: Vec<String>,
     #[command(flatten)]
     idempotency: IdempotencyArgs,

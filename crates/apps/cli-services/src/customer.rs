@@ -6,7 +6,7 @@ mod import;
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_pair, parse_reason};
 use cli_core::connection::{CliConnection, Target};
 use cli_core::date::format_timestamp;
@@ -17,6 +17,7 @@ use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
 use client::{Client, Options};
 use customers::v1 as api;
+use proto_api::v1::ErrorReason;
 
 use crate::command::{Command, command, group, standalone, with_args};
 
@@ -83,6 +84,22 @@ async fn find(client: &Client, customer: &str) -> Result<api::Customer, CliError
         }
     }
     Ok(client.call(request).await?.customer.unwrap_or_default())
+}
+
+/// Returns the identity that `customer` names, if it names one that has no profile.
+async fn identity_without_profile(
+    client: &Client,
+    customer: &str,
+) -> Result<Option<api::IdentityKey>, CliError> {
+    let Ok(IdentityArg(key)) = customer.parse() else {
+        return Ok(None);
+    };
+    let request = api::GetCustomerRequest { identity: Some(key.clone()), ..Default::default() };
+    match client.call(request).await {
+        Ok(_) => Ok(None),
+        Err(error) if error.reason == ErrorReason::NotFound => Ok(Some(key)),
+        Err(error) => Err(error.into()),
+    }
 }
 
 async fn owner_of(client: &Client, key: &api::IdentityKey) -> Result<String, CliError> {
@@ -272,6 +289,9 @@ async fn create(conn: &CliConnection, args: CreateArgs) -> Result<Exit, CliError
 
 /// Change a profile's details. An empty value removes one.
 #[derive(Args)]
+#[command(group(ArgGroup::new("changes").required(true).multiple(true).args([
+    "name", "language", "region", "time_zone", "level", "tags", "fields", "external_id",
+])))]
 struct UpdateArgs {
     /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
     customer: String,
@@ -419,6 +439,9 @@ struct EraseArgs {
 }
 
 async fn erase(conn: &CliConnection, args: EraseArgs) -> Result<Exit, CliError> {
+    if let Some(key) = identity_without_profile(&conn.client, &args.customer).await? {
+        return erase_without_profile(conn, key, args).await;
+    }
     let found = find(&conn.client, &args.customer).await?;
     let question = format!("Permanently erase all data of {}?", identities(&found));
     Terminal::detect().confirm(&question, args.yes)?;
@@ -427,6 +450,27 @@ async fn erase(conn: &CliConnection, args: EraseArgs) -> Result<Exit, CliError> 
         request_id: String::new(),
         customer_id: found.customer_id,
         reason: args.reason,
+        identity: None,
     };
     conn.submit(request, &done).await
+}
+
+async fn erase_without_profile(
+    conn: &CliConnection,
+    key: api::IdentityKey,
+    args: EraseArgs,
+) -> Result<Exit, CliError> {
+    let customer = args.customer;
+    let question = format!("Permanently erase all data of {customer}, who has no profile?");
+    Terminal::detect().confirm(&question, args.yes)?;
+    let request = api::EraseCustomerRequest {
+        reason: args.reason,
+        identity: Some(key),
+        ..Default::default()
+    };
+    conn.show(request, |erased| match erased.identities {
+        0 => eprintln!("found nothing about {customer}; check the account and the address"),
+        _ => eprintln!("erased {customer}"),
+    })
+    .await
 }

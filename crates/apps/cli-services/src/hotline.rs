@@ -1,7 +1,7 @@
 //! `antiphon hotline`: configures how calls are distributed among the sites' PBXs.
 
 use ::hotline::v1 as api;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{format_number, new_table, or_dash, render_table};
@@ -55,18 +55,19 @@ fn print_list(listed: api::ListHotlinesResponse) {
 
 /// Create or change a hotline. Settings that are not given stay as they are.
 #[derive(Args)]
+#[command(group(ArgGroup::new("changes").required(true).multiple(true)))]
 struct SetArgs {
     /// Channel account.
     account: String,
     /// Dialed number, as in the request URI, such as `+498001234567`.
-    #[arg(long)]
+    #[arg(long, group = "changes")]
     number: Option<String>,
     /// Comma-separated IP addresses or CIDR ranges that may send calls. Replaces the current list.
-    #[arg(long = "source", value_name = "CIDR", value_delimiter = ',')]
+    #[arg(long = "source", value_name = "CIDR", value_delimiter = ',', group = "changes")]
     sources: Option<Vec<String>>,
     /// A PBX as `SITE,URI,WEIGHT` or `SITE,URI,WEIGHT,QUEUE`, such as `fra,sip:support@10.1.0.5,3`.
     /// The queue's opening hours apply to it. Can be repeated, and replaces the current list.
-    #[arg(long = "pbx", value_name = "PBX", value_parser = parse_pbx)]
+    #[arg(long = "pbx", value_name = "PBX", value_parser = parse_pbx, group = "changes")]
     targets: Option<Vec<api::HotlineTarget>>,
 }
 

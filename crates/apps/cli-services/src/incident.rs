@@ -1,6 +1,6 @@
 //! `antiphon incident`: opens, changes and reviews incidents.
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use cli_core::args::{ConnectionArgs, IdempotencyArgs, assign};
 use cli_core::connection::CliConnection;
 use cli_core::date::{format_timestamp, parse_timestamp};
@@ -220,6 +220,11 @@ async fn open(conn: &CliConnection, args: OpenArgs) -> Result<Exit, CliError> {
 ///
 /// Details that you do not specify stay the same.
 #[derive(Args)]
+#[command(group(ArgGroup::new("changes").required(true).multiple(true).args([
+    "title", "no_notice", "kind", "severity", "description", "sites", "accounts", "queues",
+    "responders", "notice", "workaround", "recovery", "hotline", "announcement", "starts", "ends",
+    "playbook",
+])))]
 struct UpdateArgs {
     #[command(flatten)]
     target: IncidentTarget,

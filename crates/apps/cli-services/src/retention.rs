@@ -1,7 +1,7 @@
 //! `antiphon retention`: shows and changes how long data is kept.
 
 use ::retention::v1 as api;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::terminal::Terminal;
@@ -67,24 +67,25 @@ async fn show(conn: &CliConnection, _: ShowArgs) -> Result<(), CliError> {
 ///
 /// A period also applies to existing data, so a shorter one permanently deletes what is older.
 #[derive(Args)]
+#[command(group(ArgGroup::new("changes").required(true).multiple(true)))]
 struct SetArgs {
     /// How long a conversation is kept after its end.
-    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     transcripts: Option<u32>,
     /// How long a closed ticket is kept.
-    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     tickets: Option<u32>,
     /// How long a customer's profile is kept after the last contact or edit.
-    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     profiles: Option<u32>,
     /// How long a file is kept after its upload.
-    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     files: Option<u32>,
     /// How long the history for reports is kept.
-    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     reports: Option<u32>,
     /// How long an audit entry is kept.
-    #[arg(long, value_name = "DAYS", value_parser = parse_period)]
+    #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     audit: Option<u32>,
     /// Skip the confirmation prompt.
     #[arg(long)]
@@ -119,6 +120,13 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn set_requires_a_period() {
+        let command = || SetArgs::augment_args(clap::Command::new("set"));
+        assert!(command().try_get_matches_from(["set", "--yes"]).is_err());
+        assert!(command().try_get_matches_from(["set", "--files=1", "--audit=2"]).is_ok());
+    }
 
     #[test]
     fn forever_is_the_longest_period_and_is_never_written_as_zero() {

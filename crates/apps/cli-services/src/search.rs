@@ -6,6 +6,7 @@ use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 
 use crate::command::{Command, command, with_args};
 
@@ -24,12 +25,34 @@ struct SearchArgs {
 
 async fn search(conn: &CliConnection, args: SearchArgs) -> Result<Exit, CliError> {
     let request = api::SearchTranscriptsRequest { query: args.words.join(" "), limit: args.limit };
-    conn.show(request, print_matches).await
+    let found = conn.client.call(request).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("SearchTranscriptsResponse", &found)?,
+        OutputFormat::Table => print_matches(found.clone()),
+    }
+    Ok(exit_for_search(&found.missing_cells))
+}
+
+/// Returns the exit code of a search. If a cell is missing, prints a warning and returns
+/// [`Exit::Degraded`].
+pub(crate) fn exit_for_search(missing_cells: &[String]) -> Exit {
+    if missing_cells.is_empty() {
+        return Exit::Ok;
+    }
+    eprintln!(
+        "results are incomplete; these cells are unavailable, or their search index is not ready: \
+         {}; search again in a moment, or try: antiphon status",
+        missing_cells.join(", ")
+    );
+    Exit::Degraded
 }
 
 fn print_matches(found: api::SearchTranscriptsResponse) {
     if found.matches.is_empty() {
-        return eprintln!("No conversation matches.");
+        if found.missing_cells.is_empty() {
+            eprintln!("No conversation matches.");
+        }
+        return;
     }
     let mut table = new_table(&["CONVERSATION", "OPENED", "CUSTOMER", "QUEUE", "TEXT"]);
     for hit in found.matches {

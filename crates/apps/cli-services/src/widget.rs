@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use ::widget::v1 as api;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use cli_core::OutputFormat;
 use cli_core::args::assign;
 use cli_core::connection::CliConnection;
@@ -59,42 +59,43 @@ fn settings_table(settings: api::WidgetSettings) -> String {
 
 /// Change a widget's settings. Settings that are not given stay as they are.
 #[derive(Args)]
+#[command(group(ArgGroup::new("changes").required(true).multiple(true)))]
 struct SetArgs {
     /// Channel account.
     account: String,
     /// Whether the widget is served.
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", group = "changes")]
     enabled: Option<bool>,
     /// Comma-separated origins whose pages may embed the widget, such as
     /// `https://www.example.com`. An empty value removes them all.
-    #[arg(long, value_delimiter = ',', value_name = "ORIGIN")]
+    #[arg(long, value_delimiter = ',', value_name = "ORIGIN", group = "changes")]
     origins: Option<Vec<String>>,
     /// Accent color, such as `#3355ff`. An empty value selects the default.
-    #[arg(long, value_name = "COLOR")]
+    #[arg(long, value_name = "COLOR", group = "changes")]
     accent: Option<String>,
     /// PNG, JPEG or WebP image of at most 48 KiB.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "changes")]
     logo: Option<PathBuf>,
     /// Remove the logo.
-    #[arg(long, conflicts_with = "logo")]
+    #[arg(long, conflicts_with = "logo", group = "changes")]
     no_logo: bool,
     /// Whether the pre-chat form asks for a name.
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", group = "changes")]
     ask_name: Option<bool>,
     /// Whether the pre-chat form asks for an email address.
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", group = "changes")]
     ask_email: Option<bool>,
     /// Language of the texts that this command sets.
     #[arg(long, default_value = "en", value_parser = service_kit::locales::languages())]
     language: String,
     /// Heading, normally the company's name.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", group = "changes")]
     title: Option<String>,
     /// Welcome text.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", group = "changes")]
     greeting: Option<String>,
     /// Text that is shown outside opening hours.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", group = "changes")]
     closed: Option<String>,
 }
 

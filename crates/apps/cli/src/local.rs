@@ -288,8 +288,44 @@ fn node_failure(error: impl Borrow<NodeError>) -> CliError {
         | NodeError::RepeatedCorruption { .. } => {
             failure.with_hint("the steps in the message above")
         }
+        _ if error.reason() == "DATA_DAMAGED" => failure.with_hint("antiphon verify --data DIR"),
         _ => failure.with_hint("antiphon preflight, and antiphon verify --data DIR"),
     }
+}
+
+/// Converts the error of the node that `file` configures, like [`node_failure`]. For damaged data,
+/// the next step is a rebuild from the node's peers, or a restore if it has none.
+fn run_failure(error: &NodeError, config: &Config, file: &Path) -> CliError {
+    let failure = node_failure(error);
+    let has_steps = matches!(error, NodeError::DataDir(_) | NodeError::RepeatedCorruption { .. });
+    if error.reason() != "DATA_DAMAGED" || has_steps {
+        return failure;
+    }
+    let dir = &config.node.data_dir;
+    let file = file.display();
+    failure.with_hint(match (has_peers(config), error.is_log_lost()) {
+        (false, false) => format!(
+            "antiphon backup restore --from BACKUP_URL --config {file} --data {dir}, after moving \
+             the contents of {dir} elsewhere; this node has no peers to rebuild it from"
+        ),
+        (false, true) => format!(
+            "mount the log's disk; if it is lost, move the contents of {dir} elsewhere and run \
+             antiphon backup restore --from BACKUP_URL --config {file} --data {dir}"
+        ),
+        (true, false) => format!(
+            "antiphon serve --config {file} --set node.replace_damaged=true, to rebuild this node \
+             from its peers; if no other replica is left, see \"Node down\" in the runbook"
+        ),
+        (true, true) => "mount the log's disk; if it is lost, replace this node with antiphon \
+                         join and antiphon node replace, as in \"Node down\" in the runbook"
+            .to_owned(),
+    })
+}
+
+/// Returns true if the node knows the address of another node.
+fn has_peers(config: &Config) -> bool {
+    let saved = std::fs::read(Path::new(&config.node.data_dir).join(server::PEERS_FILE));
+    !config.cluster.join.is_empty() || saved.is_ok_and(|peers| !peers.is_empty())
 }
 
 /// Returns the suggested next step after the cluster refuses a join for `reason`.
@@ -329,6 +365,20 @@ mod tests {
         ] {
             assert_eq!(node_failure(error).reason.as_deref(), Some(reason));
         }
+    }
+
+    #[test]
+    fn damage_suggests_a_restore_unless_the_node_has_peers() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::default();
+        config.node.data_dir = dir.path().display().to_string();
+        let file = "1.records".into();
+        let error = storage::SnapshotError::Damaged { file, offset: 0, what: "it is missing" };
+        let error = NodeError::Snapshots(error);
+        let hint = || run_failure(&error, &config, Path::new("node.toml")).hint.unwrap();
+        assert!(hint().starts_with("antiphon backup restore --from BACKUP_URL --config node.toml"));
+        std::fs::write(dir.path().join(server::PEERS_FILE), "fra:7401").unwrap();
+        assert!(hint().starts_with("antiphon serve --config node.toml --set node.replace_damaged"));
     }
 
     #[test]

@@ -83,7 +83,7 @@ pub fn read_failure(error: &VerifyError) -> CliError {
         }
         VerifyError::NotFound { .. } => CliError::usage(failure.message),
         VerifyError::Log(_) | VerifyError::Snapshot(_) => failure.with_reason("VERIFY_FAILED"),
-        VerifyError::Io(_) => failure,
+        VerifyError::Io(_) | VerifyError::Scratch(_) => failure,
     }
 }
 

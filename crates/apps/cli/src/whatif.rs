@@ -229,11 +229,14 @@ fn read_history(
     include_synthetic: bool,
     progress: &ProgressLine,
 ) -> Result<Recorder, CliError> {
+    let scratch_dir = tempfile::tempdir()?;
     let production = server::production(Threads::default())?;
+    let env = production.env();
+    let scratch = (&env, scratch_dir.path());
     let mut opened = Vec::new();
     for (at, dir) in (0..).zip(dirs) {
         progress.update(at, || format!("reading {}", dir.display()));
-        let directory = production.block_on(DataDirectory::open(production.env().disk, dir));
+        let directory = production.block_on(DataDirectory::open(env.disk.clone(), dir));
         opened.push(directory.map_err(|error| read_failure(&error))?);
     }
     let cells_present: Vec<_> = opened.iter().map(DataDirectory::cells).collect();
@@ -245,7 +248,7 @@ fn read_history(
         let mut recorder = Recorder::new(requested.clone()).include_synthetic(include_synthetic);
         let newest_ms = directory.newest_wall_ms();
         let replayed =
-            production.block_on(directory.replay(&wanted, &mut |cell, entry, applied| {
+            production.block_on(directory.replay(&wanted, scratch, &mut |cell, entry, applied| {
                 progress.update(entry.wall_ms / HOUR_MS, || {
                     let at = date::format_timestamp(entry.wall_ms);
                     format!("replaying the log of {}: {at}", dir.display())
@@ -281,6 +284,8 @@ fn read_failure(error: &VerifyError) -> CliError {
         VerifyError::NotFound { .. } => verify::read_failure(error).with_hint(
             "the same command with --data DIR, where DIR is a node's data directory or a copy of one",
         ),
+        VerifyError::Scratch(_) => verify::read_failure(error)
+            .with_hint("the same command with TMPDIR set to a private disk with enough space"),
         _ => verify::read_failure(error),
     }
 }

@@ -737,8 +737,7 @@ async fn follow_profile(mut control: ControlStateWatch, host: Host) {
 /// Spawns the task that applies reloaded configuration to the running node.
 pub(crate) fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
     let stop = node.stop.token().clone();
-    let memory_bytes = env.usage.memory_max_bytes();
-    let watcher = apply_config_changes(node.live.subscribe(), node.clone(), memory_bytes, stop);
+    let watcher = apply_config_changes(node.live.subscribe(), node.clone(), env.clone(), stop);
     env.edge.spawn("config watcher", watcher).detach();
 }
 
@@ -872,15 +871,19 @@ fn spawn_control_watchers(
     env.edge.spawn("readiness", readiness.run(stop.clone())).detach();
 }
 
-/// Applies reloaded connection limits to the API server until `stop` is canceled.
+/// Logs the connection limits and applies reloaded ones to the API server until `stop` is canceled.
 async fn apply_config_changes(
     mut config: watch::Receiver<Config>,
     node: Arc<RunningNode>,
-    memory_bytes: Option<u64>,
+    env: Env,
     stop: CancellationToken,
 ) {
+    let memory_bytes = env.usage.memory_max_bytes();
     loop {
         let room = connection_limits(&config.borrow_and_update(), memory_bytes);
+        let open_files_max = env.usage.open_files_max().unwrap_or(u64::MAX);
+        let connections = room.connections.min(Port::Api.connections_max(open_files_max));
+        tracing::info!(connections, "the effective client connection limit");
         node.api.set_limits(room);
         tokio::select! {
             biased;

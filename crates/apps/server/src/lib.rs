@@ -23,6 +23,8 @@ mod local_cluster;
 mod metrics;
 #[cfg(test)]
 mod reference_test;
+#[cfg(test)]
+mod resident_kinds_test;
 mod services;
 mod start;
 mod transcripts;
@@ -34,9 +36,10 @@ pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{
     RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
 };
+pub use bootstrap::replace::PEERS_FILE;
 pub use bootstrap::secret::BootstrapSecret;
 pub use bootstrap::token::JoinTokens;
-pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
+pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, check_snapshots, init};
 pub use control_state::CONTROL_NAME;
 pub use disk_tokens::{first_recovery_key, recovery_token, setup_token};
 pub use introspect::{NodeInspector, ReplicaObservation};

@@ -3,7 +3,7 @@
 //! Each variant indicates whether the operation may still take effect. Proposal and read errors are
 //! in `ports`.
 
-use storage::GroupId;
+use storage::{GroupId, SnapshotError};
 
 /// An error starting a group.
 #[derive(Debug, thiserror::Error)]
@@ -15,6 +15,14 @@ pub enum StartError {
         group: GroupId,
         /// A description of the storage failure.
         reason: String,
+    },
+    /// The snapshot or its table is damaged.
+    #[error("failed to start {group}: {damage}")]
+    Damaged {
+        /// The group that failed to start.
+        group: GroupId,
+        /// The damaged file.
+        damage: SnapshotError,
     },
 }
 

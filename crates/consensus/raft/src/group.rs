@@ -135,13 +135,24 @@ impl Host {
         machine: AnyMachine,
     ) -> BoxFuture<'_, Result<Arc<RunningGroup>, StartError>> {
         let group = spec.group;
+        let snapshots = spec.snapshots.clone();
         let starting = start(self.clone(), spec, machine);
         // openraft spawns its tasks on the runtime that starts it, which must be the `raft`
         // executor.
         let spawned = self.transport.env.raft.spawn("raft-start", starting);
         Box::pin(async move {
             let started = spawned.await.unwrap_or_else(|end| Err(end.to_string()));
-            started.map_err(|reason| StartError::Storage { group, reason })
+            let reason = match started {
+                Ok(running) => return Ok(running),
+                Err(reason) => reason,
+            };
+            // openraft reports a storage error only as text.
+            Err(match snapshots.verify(group).await {
+                Err(damage @ storage::SnapshotError::Damaged { .. }) => {
+                    StartError::Damaged { group, damage }
+                }
+                _ => StartError::Storage { group, reason },
+            })
         })
     }
 }

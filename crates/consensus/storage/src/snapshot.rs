@@ -6,7 +6,8 @@
 //! contain.
 //!
 //! A snapshot's file name may include the number of a [`Table`], which holds the rest of its state.
-//! One rename therefore replaces both. A table is removed when no snapshot names it.
+//! One rename therefore replaces both. A table is removed when no snapshot names it. The name also
+//! has the revision that the table had reached, so that an older copy of the table is detected.
 //!
 //! A file consists of a header, a metadata part, the chunks and a footer. The metadata and each
 //! chunk are stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
@@ -24,7 +25,7 @@ use parking_lot::Mutex;
 use platform::{Compute, CreateMode, Disk, DiskFile, DiskQueue, Env, OpenFileOptions};
 
 use crate::table::{TableDisk, TableFile, damage_marker};
-use crate::{GroupId, Table, TableView, WalOpenError};
+use crate::{GroupId, Table, TableView};
 
 /// Maximum size of a chunk in bytes. It is twice what a state machine produces, which leaves space
 /// for framing.
@@ -54,14 +55,7 @@ pub enum SnapshotError {
     #[error("snapshot I/O failed: {0}")]
     Io(#[from] io::Error),
     /// A snapshot or its table failed validation.
-    #[error(
-        "the file {} is damaged at byte {offset}: {what}. A running node replaces a damaged .snap \
-         file by itself. Otherwise this node has lost data. {}. {}. If the cluster has no other \
-         node, restore a backup into an empty directory with `antiphon backup restore`",
-        file.display(),
-        WalOpenError::MANUAL_REPLACEMENT_HELP,
-        WalOpenError::AUTO_REPLACEMENT_HELP
-    )]
+    #[error("the file {} is damaged at byte {offset}: {what}", file.display())]
     Damaged {
         /// The path of the file.
         file: PathBuf,
@@ -170,7 +164,7 @@ impl SnapshotStore {
         meta: Bytes,
     ) -> Result<SnapshotWriter, SnapshotError> {
         self.inner.remove_unfinished().await?;
-        let name = SnapshotName { group, number: self.inner.take_sequence(), table: None };
+        let name = SnapshotName::new(group, self.inner.take_sequence());
         let name = format!("{name}{TEMP_SUFFIX}");
         let guard = WriterGuard { inner: self.inner.clone(), name };
         self.inner.writing.lock().insert(guard.name.clone());
@@ -232,21 +226,30 @@ impl SnapshotStore {
     /// Fails if a disk operation fails. The next call removes the remaining files.
     pub async fn remove_group(&self, group: GroupId) -> io::Result<()> {
         let _finish_guard = self.inner.finish_lock.lock().await;
-        self.inner.remove_older(SnapshotName { group, number: u64::MAX, table: None }).await
+        self.inner.remove_older(SnapshotName::new(group, u64::MAX)).await
     }
 
-    /// Verifies the current snapshot of every group by reading it completely. Its table is only opened,
-    /// which finds the damage that an earlier run has recorded.
+    /// [Verifies](Self::verify) the current snapshot of every group.
     ///
     /// # Errors
     /// Fails at the first damaged snapshot or disk error.
     pub async fn verify_all(&self) -> Result<(), SnapshotError> {
         for group in self.groups().await? {
-            if let Some(current) = self.current(group).await? {
-                current.table().await?;
-                let mut reader = current.reader();
-                while reader.next_chunk().await?.is_some() {}
-            }
+            self.verify(group).await?;
+        }
+        Ok(())
+    }
+
+    /// Verifies the current snapshot of `group`, if any, by reading it completely. Its table is only
+    /// opened, which finds an outdated file and the damage that has already been detected.
+    ///
+    /// # Errors
+    /// Fails on damage or a disk error.
+    pub async fn verify(&self, group: GroupId) -> Result<(), SnapshotError> {
+        if let Some(current) = self.current(group).await? {
+            current.rows().await?;
+            let mut reader = current.reader();
+            while reader.next_chunk().await?.is_some() {}
         }
         Ok(())
     }
@@ -481,7 +484,9 @@ impl SnapshotWriter {
         }
         let number = inner.take_sequence();
         let table = self.table.as_ref().map(|table| table.0.number);
-        let name = SnapshotName { group: self.group, number, table };
+        let table_revision =
+            self.table.as_ref().map_or(0, |table| table.0.revision.load(Ordering::Relaxed));
+        let name = SnapshotName { group: self.group, number, table, table_revision };
         let path = inner.dir.join(name.to_string());
         inner.disk.rename(&inner.dir.join(&self.guard.name), &path).await?;
         inner.disk.sync_dir(&inner.dir).await?;
@@ -570,7 +575,7 @@ impl Snapshot {
         }
         self.check_current().await?;
         let path = store.table_path(name.group, number);
-        let table = Table::open(&store.table_disk, path, number).await?;
+        let table = Table::open(&store.table_disk, path, number, name.table_revision).await?;
         tables.insert(number, Arc::downgrade(&table.0));
         Ok(Some(table))
     }
@@ -665,21 +670,28 @@ impl SnapshotFile {
     }
 }
 
-/// The name of a finished snapshot's file: `GROUP-NUMBER.snap` or `GROUP-NUMBER-TABLE.snap`.
+/// The name of a finished snapshot's file: `GROUP-NUMBER[-TABLE[-REVISION]].snap`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct SnapshotName {
     group: GroupId,
     number: u64,
     table: Option<u64>,
+    /// The lowest revision that the table may have. The name omits it if it is 0.
+    table_revision: u64,
 }
 
 impl SnapshotName {
+    fn new(group: GroupId, number: u64) -> Self {
+        Self { group, number, table: None, table_revision: 0 }
+    }
+
     fn parse(name: &str) -> Option<Self> {
-        let mut parts = name.strip_suffix(".snap")?.splitn(3, '-');
+        let mut parts = name.strip_suffix(".snap")?.splitn(4, '-');
         Some(Self {
             group: GroupId(parts.next()?.parse().ok()?),
             number: parts.next()?.parse().ok()?,
             table: parts.next().map(str::parse).transpose().ok()?,
+            table_revision: parts.next().map_or(Ok(0), str::parse).ok()?,
         })
     }
 }
@@ -687,10 +699,13 @@ impl SnapshotName {
 impl std::fmt::Display for SnapshotName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:010}-{:016}", self.group.0, self.number)?;
-        match self.table {
-            Some(table) => write!(f, "-{table:016}.snap"),
-            None => f.write_str(".snap"),
+        if let Some(table) = self.table {
+            write!(f, "-{table:016}")?;
         }
+        if self.table_revision > 0 {
+            write!(f, "-{}", self.table_revision)?;
+        }
+        f.write_str(".snap")
     }
 }
 

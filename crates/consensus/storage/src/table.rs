@@ -67,6 +67,8 @@ pub(crate) struct TableFile {
     opened: Mutex<Option<Arc<Opened>>>,
     health: Mutex<Arc<FileHealth>>,
     imported_chunks: AtomicU64,
+    /// The highest revision that a view has had. The file has lost a write if it has a lower one.
+    pub(crate) revision: AtomicU64,
 }
 
 /// A database, which is usable until its file's first failure.
@@ -94,11 +96,12 @@ impl Table {
         Ok(table)
     }
 
-    /// Opens a table that a snapshot names.
+    /// Opens a table that a snapshot names. It is damaged if it is older than `revision_min`.
     pub(crate) async fn open(
         disk: &TableDisk,
         path: PathBuf,
         number: u64,
+        revision_min: u64,
     ) -> Result<Self, SnapshotError> {
         let damaged = |offset, what| SnapshotError::Damaged { file: path.clone(), offset, what };
         match disk.disk.read(&damage_marker(&path), 8).await {
@@ -114,7 +117,9 @@ impl Table {
             }
             opened => opened?,
         };
-        table.view().await?;
+        if table.view().await?.0.revision < revision_min {
+            return Err(damaged(0, "the file is older than its snapshot"));
+        }
         Ok(table)
     }
 
@@ -135,6 +140,7 @@ impl Table {
             opened: Mutex::default(),
             health: Mutex::default(),
             imported_chunks: AtomicU64::new(0),
+            revision: AtomicU64::new(0),
         })))
     }
 
@@ -176,6 +182,9 @@ impl Table {
             let stored = rows.get(REVISION_KEY)?.and_then(|row| row.value().try_into().ok());
             let stored = stored.ok_or_else(|| redb::Error::Corrupted(String::new()))?;
             let revision = u64::from_le_bytes(stored);
+            if revision < table.revision.fetch_max(revision, Relaxed) {
+                return Err(redb::Error::Corrupted(String::new()));
+            }
             Ok(TableView(Arc::new(View { rows, revision, _opened: opened, table: owner })))
         })
         .await

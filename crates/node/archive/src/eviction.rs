@@ -23,10 +23,10 @@ use storage::archive::{ArchiveError, ChainError, Hash16, SealPosition};
 use tokio::time::sleep;
 use types::ids::{CellId, LogIndex, NodeId};
 
-use super::CellArchive;
 use super::peer_rpc::PEER_CALL_TIMEOUT;
 use super::quorum::{RangeDigest, VoterReport, can_evict, chain_hashes, quorum_day};
 use super::record::record_hash;
+use super::{CellArchive, DAY_MS};
 
 /// Interval at which the leader asks the voters whether they have archived the conversations that
 /// are due for eviction from memory.
@@ -54,11 +54,14 @@ struct EvictionCandidate {
     hashes: Arc<[Hash16]>,
     /// Digest and count of `hashes`.
     range_digest: RangeDigest,
+    /// The day on which the last of the conversations ended, in days since 1970-01-01.
+    ended_day: u32,
 }
 
 impl EvictionCandidate {
-    fn new(after: LogIndex, upto: LogIndex, hashes: Vec<Hash16>) -> Self {
-        Self { after, upto, range_digest: RangeDigest::from_hashes(&hashes), hashes: hashes.into() }
+    fn new(after: LogIndex, upto: LogIndex, hashes: Vec<Hash16>, ended_day: u32) -> Self {
+        let range_digest = RangeDigest::from_hashes(&hashes);
+        Self { after, upto, range_digest, hashes: hashes.into(), ended_day }
     }
 }
 
@@ -145,8 +148,10 @@ impl EvictionPoller {
         };
         let sealed = sealed.into_iter().filter(|(index, _)| *index <= upto);
         let sealed: Vec<_> = sealed.map(|(_, conversation)| conversation).collect();
-        let candidate =
-            EvictionCandidate::new(after, upto, self.archive.compute_hashes(sealed).await);
+        let ended_ms = sealed.iter().map(|conversation| conversation.last_wall_ms()).max();
+        let ended_day = u32::try_from(ended_ms.unwrap_or_default() / DAY_MS).unwrap_or(u32::MAX);
+        let hashes = self.archive.compute_hashes(sealed).await;
+        let candidate = EvictionCandidate::new(after, upto, hashes, ended_day);
         self.candidate = (!candidate.hashes.is_empty()).then(|| candidate.clone());
         self.rounds = 0;
         candidate
@@ -199,13 +204,15 @@ fn parse_report(answer: Option<ArchiveDigestResponse>) -> (Option<RangeDigest>, 
 }
 
 /// Builds the command that evicts archived conversations from memory. The cell records evictions as
-/// one range per day. If `day` is earlier than the day of the last range, the last range is
-/// extended.
+/// one range per day. That is the day on which the conversations ended, so that an outage does not
+/// extend their retention, but at most `day`. If it is earlier than the day of the last range, the
+/// last range is extended.
 fn eviction_command(
     record: &ArchiveRecord,
     candidate: &EvictionCandidate,
     (day, keep_from_day): (u32, u32),
 ) -> ArchivedUpto {
+    let day = day.min(candidate.ended_day);
     let day = record.ranges.last().map_or(day, |last| last.day.max(day));
     let start = record.digest_before(day).0;
     ArchivedUpto {
@@ -321,7 +328,7 @@ mod tests {
     }
 
     fn candidate() -> EvictionCandidate {
-        EvictionCandidate::new(LogIndex(20), LogIndex(30), vec![[7; 16], [8; 16]])
+        EvictionCandidate::new(LogIndex(20), LogIndex(30), vec![[7; 16], [8; 16]], 102)
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //!
 //! See `anti_entropy` and `writer` for repair, and `orphan_gc` for cells that this node has left.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use acd::archive::ArchivedRange;
@@ -17,7 +18,8 @@ use super::{CellArchive, NodeArchive};
 
 /// Interval at which the archive store's reports of corrupt files are passed to the affected cells.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval at which old days are pruned.
+/// Interval at which the size cap is enforced and the archives of former cells are pruned. A day
+/// that a cell lets expire does not wait for it, and is pruned within `SCRUB_INTERVAL`.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(600);
 /// Interval between scrub steps, which reread archive files to detect corruption. Each step reads
 /// `SCRUB_BYTES`, which adds up to 360 MiB per hour. The audit journal's limits are enforced at the
@@ -32,6 +34,8 @@ pub struct ArchiveMaintenance<C> {
     cells: C,
     /// Retention rules for the cells that this node has left, as of the last pruning pass.
     orphaned: Vec<CellRetention>,
+    /// The log index up to which each cell's days had expired at the last pruning pass.
+    expired_upto: BTreeMap<u32, u64>,
     prune_at: Instant,
     scrub_at: Instant,
 }
@@ -50,6 +54,7 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
             node_archive,
             cells,
             orphaned: Vec::new(),
+            expired_upto: BTreeMap::new(),
             prune_at: now + NOTICE_INTERVAL,
             scrub_at: now,
         }
@@ -72,7 +77,11 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
         }
         if now >= self.scrub_at {
             self.scrub_at = now + SCRUB_INTERVAL;
-            self.node_archive.refresh_stats(&self.retention_rules()).await;
+            let rules = self.retention_rules();
+            if rules.iter().any(|rule| self.has_newly_expired(rule)) {
+                self.prune_at = now;
+            }
+            self.node_archive.refresh_stats(&rules).await;
             self.sweep_journal().await;
             if let Err(error) = self.node_archive.store.scrub_step(SCRUB_BYTES).await {
                 tracing::debug!(%error, "archive scrub step failed");
@@ -107,9 +116,15 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
         keeps
     }
 
+    fn has_newly_expired(&self, rule: &CellRetention) -> bool {
+        rule.expired_upto > self.expired_upto.get(&rule.cell).copied().unwrap_or_default()
+    }
+
     async fn prune(&mut self) {
         self.orphaned = self.node_archive.orphan_retention().await;
-        let pruned = self.node_archive.store.prune(self.retention_rules()).await;
+        let rules = self.retention_rules();
+        self.expired_upto = rules.iter().map(|rule| (rule.cell, rule.expired_upto)).collect();
+        let pruned = self.node_archive.store.prune(rules).await;
         // If the node later rejoins a cell whose records it pruned, its archive must not count as
         // complete.
         let gone = |archive: &CellArchive| {

@@ -1,7 +1,8 @@
 //! Errors that prevent a node from starting.
 //!
-//! Each message states what failed and what to do next. Problems on a running node are reported by
-//! the `status` crate.
+//! Each message states what failed and what to do next. For damaged data, that depends on whether
+//! the node has peers, so the command line adds it. Problems on a running node are reported by the
+//! `status` crate.
 
 use std::io;
 use std::net::SocketAddr;
@@ -239,7 +240,11 @@ impl NodeError {
             | Self::DataDir(DataDirError::IdentityLost { .. })
             | Self::Log(WalOpenError::Damaged { .. })
             | Self::Snapshots(SnapshotError::Damaged { .. })
-            | Self::Replica(ReplicaStartError::LogLost { .. }) => "DATA_DAMAGED",
+            | Self::Group(raft::StartError::Damaged { .. })
+            | Self::Replica(
+                ReplicaStartError::LogLost { .. }
+                | ReplicaStartError::Group(raft::StartError::Damaged { .. }),
+            ) => "DATA_DAMAGED",
             Self::Disk(error) => match error.kind() {
                 io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable => "ADDRESS_UNAVAILABLE",
                 io::ErrorKind::StorageFull => "DISK_FULL",
@@ -250,6 +255,12 @@ impl NodeError {
                 "START_FAILED"
             }
         }
+    }
+
+    /// Returns true if a replica's log is empty although it has run before. Its disk may only be
+    /// unmounted.
+    pub fn is_log_lost(&self) -> bool {
+        matches!(self, Self::Replica(cells::group_markers::ReplicaStartError::LogLost { .. }))
     }
 
     /// Returns the error for a conflict of the node named `node`, whose data directory is `dir`.

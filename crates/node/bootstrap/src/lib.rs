@@ -173,6 +173,17 @@ pub async fn check_recorded_conflict(config: &Config, env: &Env) -> Result<(), N
     }
 }
 
+/// Checks the snapshots of a stopped node, and that none of their tables is missing, outdated or
+/// known to be damaged. Does not lock or change the directory, which need not exist.
+///
+/// # Errors
+/// Returns [`NodeError::Snapshots`] for damage or a read error.
+pub async fn check_snapshots(config: &Config, env: &Env) -> Result<(), NodeError> {
+    let dir = Path::new(&config.node.data_dir).join("snapshots");
+    let snapshots = storage::SnapshotStore::open_read_only(env.disk.clone(), &dir);
+    Ok(snapshots.verify_all().await?)
+}
+
 /// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets
 /// smaller caches.
 const SMALL_SEGMENT_MIB: u32 = 8;

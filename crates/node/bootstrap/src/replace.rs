@@ -33,7 +33,7 @@ use crate::{NodeError, join};
 
 /// The file that lists the peers' addresses, one per line, so that a node with a corrupt log can
 /// still find its cluster.
-const PEERS_FILE: &str = "peers";
+pub const PEERS_FILE: &str = "peers";
 /// The file that records the node ID that this node used before its data was found corrupt, until
 /// that ID is removed from the cluster.
 const FORMER_FILE: &str = "former.toml";

@@ -9,7 +9,7 @@ use prost::Message as _;
 use proto_api::v1::{Principal, Refusal, Role};
 use records::{Key, Records};
 use requests::customer_records::{IDENTITY, RoutingFacts, TOMBSTONE, Tombstone, identity_id};
-use requests::disk_room::disk_quota_bytes;
+use requests::disk_room::anonymous_quota_bytes;
 use requests::errors::disks_full;
 use types::ids::{AccountId, ConversationId, CustomerKey};
 use types::routing_config::{ATTRIBUTES_MAX, CustomerAttribute, RoutingConfig};
@@ -80,8 +80,8 @@ impl LeaderHandler {
         });
     }
 
-    /// Refuses a new conversation of an anonymous visitor once the records have filled the disks.
-    /// The headroom above the quota is for customers who are known, and for unfinished work.
+    /// Refuses a new conversation of an anonymous visitor once the disks are nearly full. The
+    /// remaining room is for staff, for customers who are known, and for unfinished work.
     pub(crate) fn check_disk_room(
         &self,
         open: &Open,
@@ -90,7 +90,7 @@ impl LeaderHandler {
         let Some(control) = self.control_records.as_ref().filter(|_| is_anonymous(caller)) else {
             return Ok(());
         };
-        let quota_bytes = disk_quota_bytes(&control(), self.cell.0);
+        let quota_bytes = anonymous_quota_bytes(&control(), self.cell.0);
         let is_refused = self.handle.view().with(|cell, _| {
             let customer = cell.state().customer(&open.account, &open.customer);
             cell.state().records().usage().bytes >= quota_bytes

@@ -82,8 +82,7 @@ pub enum ReplicaStartError {
     /// The log of a Raft group that previously ran on this node is empty.
     #[error(
         "{group} previously ran on this node, but its log in {dir} is empty; refusing to start \
-         because a node that lost its log could vote twice. {}",
-        storage::WalOpenError::MANUAL_REPLACEMENT_HELP
+         because a node that lost its log could vote twice"
     )]
     LogLost {
         /// The name of the Raft group.

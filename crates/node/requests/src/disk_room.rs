@@ -33,6 +33,17 @@ pub struct DiskRoom {
     /// When the node reported this, in Unix milliseconds.
     #[prost(uint64, tag = "5")]
     pub wall_ms: u64,
+    /// The least part of the quota that is not for anonymous visitors.
+    #[prost(uint64, tag = "6")]
+    pub staff_bytes: u64,
+}
+
+impl DiskRoom {
+    /// Returns the capacity without the headroom.
+    fn quota_bytes(&self) -> u64 {
+        let step_bytes = (self.capacity_bytes / (8 + HEADROOM_STEPS)).min(STEP_BYTES_MAX);
+        self.capacity_bytes - HEADROOM_STEPS * step_bytes
+    }
 }
 
 /// Returns the size of one step of the headroom above a quota: an eighth, and at most 1 GiB.
@@ -43,14 +54,28 @@ pub fn headroom_step_bytes(quota_bytes: u64) -> u64 {
 /// Returns the quota at which a cell, with all of its headroom, fits on a majority of its replicas.
 /// `control` are the records of the control group.
 pub fn disk_quota_bytes(control: &Records, cell: u32) -> u64 {
+    limit_on_majority(control, cell, DiskRoom::quota_bytes)
+}
+
+/// Returns the size of a cell's records from which anonymous visitors are refused. It is at least
+/// one step below [`disk_quota_bytes`], so that staff can still add data.
+pub fn anonymous_quota_bytes(control: &Records, cell: u32) -> u64 {
+    limit_on_majority(control, cell, |room| {
+        let quota_bytes = room.quota_bytes();
+        quota_bytes.saturating_sub(headroom_step_bytes(quota_bytes).max(room.staff_bytes))
+    })
+}
+
+/// Returns the highest `limit` that a majority of a cell's replicas reach.
+fn limit_on_majority(control: &Records, cell: u32, limit: fn(&DiskRoom) -> u64) -> u64 {
     let scan = Scan::prefix(DISK_ROOM, Order::Id, &format!("{cell}/"));
     let stored = control.query(&Query::Scan(scan)).records;
     let rooms = stored.iter().filter_map(|record| DiskRoom::decode(&*record.value).ok());
-    let mut capacities = Vec::from_iter(rooms.map(|room| room.capacity_bytes));
-    capacities.sort_unstable();
-    let median = capacities.get(capacities.len().saturating_sub(1) / 2);
-    let capacity = median.copied().unwrap_or(UNKNOWN_CAPACITY_BYTES);
-    capacity - HEADROOM_STEPS * (capacity / (8 + HEADROOM_STEPS)).min(STEP_BYTES_MAX)
+    let mut limits = Vec::from_iter(rooms.map(|room| limit(&room)));
+    limits.sort_unstable();
+    let median = limits.get(limits.len().saturating_sub(1) / 2);
+    let unknown = DiskRoom { capacity_bytes: UNKNOWN_CAPACITY_BYTES, ..DiskRoom::default() };
+    median.copied().unwrap_or_else(|| limit(&unknown))
 }
 
 #[cfg(test)]

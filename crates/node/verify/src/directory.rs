@@ -1,8 +1,8 @@
 //! Offline verification and replay of a data directory, either a copy or that of a stopped node.
 //!
 //! The directory is never modified, and one that is in use is refused. Memory use is one log
-//! segment plus the state machines, regardless of the length of the log. The `live` module verifies
-//! a running node.
+//! segment plus the state machines. The journal can be much longer than the log, so its replay moves
+//! the cells' records to temporary tables. The `live` module verifies a running node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,12 +14,12 @@ use acd::Cell;
 use bytes::Bytes;
 use codec::snapshot::{ControlChunks, StateHash};
 use control_state::CONTROL_GROUP;
-use platform::{Disk, DiskLock};
+use platform::{Disk, DiskLock, Env};
 use prost::Message;
 use proto_internal::raft::v1::SnapshotMeta;
 use raft::decode_command;
 use storage::{
-    ChainHash, GroupId, LogScan, ScannedRecord, SnapshotError, SnapshotStore, WalOpenError,
+    ChainHash, GroupId, LogScan, ScannedRecord, SnapshotError, SnapshotStore, Table, WalOpenError,
     read_identity_from,
 };
 use tokio::time::Instant;
@@ -35,6 +35,8 @@ use super::{RuleViolation, VerifyReport, hex, rules};
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
 const LOCK: &str = "lock";
+/// The memory of a replayed cell's records at which they are moved to a temporary table.
+const UNMERGED_BYTES_MAX: u64 = 1 << 20;
 
 /// Reason that a data directory could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -64,6 +66,9 @@ pub enum VerifyError {
     /// A snapshot is corrupt.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
+    /// A temporary table could not be written.
+    #[error("cannot store the replayed records in the temporary directory: {0}")]
+    Scratch(io::Error),
 }
 
 /// A snapshot loaded from disk.
@@ -117,7 +122,7 @@ pub async fn verify_directory(
 ) -> Result<DirectoryReport, VerifyError> {
     let mut directory = DataDirectory::read(disk.clone(), dir, ScanScope::Log).await?;
     let ReplayResult { groups, control, cells, .. } =
-        directory.apply(None, &mut |_, _, _| {}).await?;
+        directory.apply(None, None, &mut |_, _, _| {}).await?;
     Ok(DirectoryReport {
         groups,
         control,
@@ -175,20 +180,26 @@ impl DataDirectory {
     /// Replays all entries of the given cells and of the control group. Calls `observer` with the
     /// result of each cell entry, in log order within each cell.
     ///
+    /// Stores the cells' records in the temporary directory `scratch`, which the caller deletes.
+    ///
     /// # Errors
-    /// See [`verify_directory`].
+    /// Fails like [`verify_directory`], and if `scratch` cannot be written.
     pub async fn replay(
         mut self,
         cells: &BTreeSet<CellId>,
+        (env, scratch): (&Env, &Path),
         observer: ReplayObserver<'_>,
     ) -> Result<ReplayResult, VerifyError> {
-        self.apply(Some(cells), observer).await
+        let scratch = SnapshotStore::open(env, scratch).await;
+        let scratch = scratch.map_err(|error| VerifyError::Scratch(io::Error::other(error)))?;
+        self.apply(Some(cells), Some(&scratch), observer).await
     }
 
     /// Replays the given cells, or all cells if `cells` is `None`.
     async fn apply(
         &mut self,
         cells: Option<&BTreeSet<CellId>>,
+        scratch: Option<&SnapshotStore>,
         observer: ReplayObserver<'_>,
     ) -> Result<ReplayResult, VerifyError> {
         let FirstPass { mut groups, loaded, .. } = std::mem::take(&mut self.first_pass);
@@ -210,7 +221,12 @@ impl DataDirectory {
                 }
             })
             .await?
-        {}
+        {
+            let Some(scratch) = scratch else { continue };
+            for (group, replay) in &mut replays {
+                replay.store_records(*group, scratch).await.map_err(VerifyError::Scratch)?;
+            }
+        }
         let states = replays.values().filter_map(|replay| replay.verifier.state());
         let cells = states.cloned().collect();
         let (reports, control) = finish(replays, groups);
@@ -385,6 +401,8 @@ struct GroupReplay {
     verifier: Verifier,
     filter: CommittedFilter,
     from_snapshot: Option<u64>,
+    /// The temporary table that holds the records, once there are many.
+    table: Option<Table>,
     /// Index and hash of a snapshot to compare the replayed state with. Set if the log reaches back
     /// past the snapshot.
     compare_at: Option<(u64, [u8; 32])>,
@@ -417,6 +435,7 @@ impl GroupReplay {
             verifier,
             filter,
             from_snapshot: from.map(|loaded| loaded.index),
+            table: None,
             compare_at: compared.map(|loaded| (loaded.index, loaded.hash)),
             first: None,
             violation,
@@ -444,13 +463,40 @@ impl GroupReplay {
         self.elapsed_us += u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
     }
 
+    /// Moves a cell's records from memory to a table in `scratch`, if there are many.
+    async fn store_records(&mut self, group: GroupId, scratch: &SnapshotStore) -> io::Result<()> {
+        // A replay from a snapshot reads the node's own table, and adds only the entries after it.
+        let records = self.verifier.records_mut().filter(|_| self.from_snapshot.is_none());
+        let Some(records) = records.filter(|records| records.unmerged_bytes() > UNMERGED_BYTES_MAX)
+        else {
+            return Ok(());
+        };
+        let table = match self.table.clone() {
+            Some(table) => table,
+            None => {
+                let table = scratch.create_table(group).await.map_err(io::Error::other)?;
+                table.initialize().await.map_err(io::Error::other)?;
+                attach(records, &table).await?;
+                self.table.insert(table).clone()
+            }
+        };
+        table.merge(records.seal()).await.map_err(io::Error::other)?;
+        attach(records, &table).await
+    }
+
     /// Compares the replayed state with the snapshot if the snapshot was taken at `index`.
     fn compare(&mut self, index: u64) {
         let Some((_, theirs)) = self.compare_at.filter(|(at, _)| *at == index) else {
             return;
         };
-        // A replay from the first entry has no table, so hashing it cannot fail.
-        let cell = self.verifier.state().and_then(|cell| hash_of(cell).ok());
+        let cell = match self.verifier.state().map(hash_of).transpose() {
+            Ok(cell) => cell,
+            Err(error) => {
+                let unreadable = RuleViolation::new(index, rules::READABLE, error.to_string());
+                self.violation.get_or_insert(unreadable);
+                return;
+            }
+        };
         let Some(ours) = cell.or_else(|| self.verifier.control_state().map(hash_of_control)) else {
             return;
         };
@@ -495,6 +541,12 @@ impl GroupReplay {
             violation: violation.or(unreadable),
         }
     }
+}
+
+/// Gives `records` the latest view of their table.
+async fn attach(records: &mut records::Records, table: &Table) -> io::Result<()> {
+    let view = table.view().await.map_err(io::Error::other)?;
+    records.set_table(Arc::new(view)).map_err(io::Error::other)
 }
 
 /// Checks that a snapshot can be decoded and that the running hash of the log that it records

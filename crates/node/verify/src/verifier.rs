@@ -123,6 +123,14 @@ impl Verifier {
         }
     }
 
+    /// Returns the replayed cell's records, to move them to a table.
+    pub(crate) fn records_mut(&mut self) -> Option<&mut records::Records> {
+        match &mut self.machine {
+            ReplayMachine::Cell(verifier) => Some(verifier.cell.records_mut()),
+            ReplayMachine::Control(_) => None,
+        }
+    }
+
     /// Returns the replayed control state, or `None` for a cell.
     pub fn control_state(&self) -> Option<&ControlStateMachine> {
         match &self.machine {

@@ -1,6 +1,7 @@
 //! Copies files to nodes of two sites, and fetches them from those nodes.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -30,6 +31,16 @@ const RETRY_MS: u64 = 2_000;
 pub(crate) fn unavailable(problem: &str) -> Refusal {
     let message = format!("{problem}; retry after a short delay");
     refusal(ErrorReason::NodeUnreachable, message).retry(RETRY_MS)
+}
+
+/// Returns the refusal for a failed operation on this node's files. It has a retry hint even if
+/// there is no room, so that a file from a channel is held.
+fn disk_refusal(error: &io::Error) -> Refusal {
+    if error.kind() != io::ErrorKind::StorageFull {
+        return unavailable(&error.to_string());
+    }
+    let message = format!("there is no room for files until an operator makes some: {error}");
+    refusal(ErrorReason::ResourceExhausted, message).retry(RETRY_MS)
 }
 
 pub(crate) fn allows(residency: &Residency, site: &str) -> bool {
@@ -114,9 +125,14 @@ impl Attachments {
                 Some((Err(refused), node)) => {
                     places.remove(&spread.place(&node));
                     let node = node.name;
-                    let error = refused.message;
+                    let error = refused.message.as_str();
                     tracing::warn!(node, error, "cannot store an attachment");
-                    failure.message = format!("too few sites can store the file: {error}");
+                    // A lack of room lasts longer than other failures, so it takes precedence.
+                    if refused.reason() == ErrorReason::ResourceExhausted {
+                        failure = refused;
+                    } else if failure.reason() != ErrorReason::ResourceExhausted {
+                        failure.message = format!("too few sites can store the file: {error}");
+                    }
                 }
                 None => return Ok(holders),
             }
@@ -213,7 +229,7 @@ impl Attachments {
                 missing.map(|names| Blobs { names }.encode_to_vec().into())
             }
         };
-        result.map_err(|error| unavailable(&error.to_string()))
+        result.map_err(|error| disk_refusal(&error))
     }
 }
 

@@ -158,6 +158,9 @@ impl Attachments {
             if let Some(same) = owned.iter().find(|file| file.value.sha256 == new.sha256) {
                 return Ok(same.value.clone());
             }
+            if is_anonymous {
+                store.check_room_for_anonymous(cell)?;
+            }
             let (quota, owner) = match is_anonymous {
                 true => (Quota::ANONYMOUS_OWNER, "the customer"),
                 false if new.owner == IMAGES_OWNER => (Quota::IMAGES, "the knowledge base"),

@@ -123,8 +123,8 @@ impl ProblemSource for Attachments {
                 .then(|| "the copies of its files are being checked".to_owned()),
         };
         let full_disk = self.local.lacks_disk_space().then(|| {
-            "files are refused, because the remaining disk space is reserved for the log; free up \
-             space or enlarge the disk"
+            "the node has no room for files, because the remaining disk space is reserved for the \
+             log; free up space or enlarge the disk"
                 .to_owned()
         });
         problem.into_iter().chain(full_disk).collect()
@@ -136,8 +136,9 @@ impl ProblemSource for Attachments {
             scope: String::new(),
             used: self.local.used_bytes(),
             limit: self.local.quota_bytes(self.local.used_bytes()),
-            advice: "at 100%, the node accepts no files; enlarge the disk, shorten the retention \
-                     of files, or raise attachments.local_quota_mib if it is set",
+            advice: "the node has no room for the files of anonymous visitors, and at 100% for any \
+                     files; enlarge the disk, shorten the retention of files, or raise \
+                     attachments.local_quota_mib if it is set",
         }]
     }
 }

@@ -17,9 +17,9 @@ use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 use service_kit::ServiceContext;
 use tokio::time::Instant;
 
-use crate::MIB;
 use crate::model::{Blob, content_hash, is_hex, parse_blob};
 use crate::stored::{ReadChunk, WriteChunk};
+use crate::{MIB, SIZE_BYTES_MAX};
 
 /// The name of the directory.
 const DIRECTORY: &str = "attachments";
@@ -32,6 +32,8 @@ const TRANSFER_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 const RESERVED_SEGMENTS: u64 = 64;
 /// The free space that must remain in addition to those segments.
 const RESERVED_MIB: u64 = 256;
+/// The reserve is at most the size of the disk divided by this.
+const RESERVED_SHARE_DIVISOR: u64 = 10;
 /// The least that a file counts against the quota. This bounds the number of files.
 const FILE_BYTES_MIN: u64 = 32 * 1024;
 
@@ -67,7 +69,8 @@ pub(crate) struct LocalFiles {
     configured_bytes: u64,
     /// The free space beyond the reserve, when it was last checked.
     spare_bytes: AtomicU64,
-    reserved_bytes: u64,
+    /// The free space that files leave on a large disk.
+    reserved_bytes_max: u64,
     /// Locked while a directory is counted or loses or gains a finished file.
     totals: tokio::sync::Mutex<Totals>,
     /// The sum of the totals.
@@ -78,8 +81,6 @@ pub(crate) struct LocalFiles {
     transfers: Mutex<BTreeMap<String, Instant>>,
     /// The number of files that were found damaged.
     lost_files: AtomicU64,
-    /// True from the refusal of a file for lack of disk space until there is space again.
-    lacks_disk_space: AtomicBool,
 }
 
 fn size_of_blob(blob: &str) -> io::Result<u64> {
@@ -108,13 +109,12 @@ impl LocalFiles {
             data_dir: context.data_dir.clone(),
             configured_bytes: u64::from(config.attachments.local_quota_mib) * MIB,
             spare_bytes: AtomicU64::new(u64::MAX),
-            reserved_bytes: (segments_mib + RESERVED_MIB) * MIB,
+            reserved_bytes_max: (segments_mib + RESERVED_MIB) * MIB,
             totals: tokio::sync::Mutex::default(),
             finished_bytes: AtomicU64::new(0),
             is_counted: AtomicBool::new(false),
             transfers: Mutex::default(),
             lost_files: AtomicU64::new(0),
-            lacks_disk_space: AtomicBool::new(false),
         }
     }
 
@@ -138,32 +138,29 @@ impl LocalFiles {
         }
     }
 
-    /// Returns true if the files take three quarters of their quota, which may grow with the disk.
-    pub(crate) fn is_nearly_full(&self) -> bool {
-        let used_bytes = self.used_bytes();
-        used_bytes > self.quota_bytes(used_bytes) / 4 * 3
-    }
-
     pub(crate) fn lost_files(&self) -> u64 {
         self.lost_files.load(Ordering::Relaxed)
     }
 
+    /// Returns true if a file of the largest size did not fit when the disk was last measured.
     pub(crate) fn lacks_disk_space(&self) -> bool {
-        self.lacks_disk_space.load(Ordering::Relaxed)
+        self.spare_bytes.load(Ordering::Relaxed) < SIZE_BYTES_MAX
     }
 
-    /// Returns true if a file fits on the disk and leaves the reserve free.
-    pub(crate) async fn check_disk_space(&self, size: u64) -> io::Result<bool> {
-        let fits = self.measure_disk().await? >= self.reserved_bytes + size;
-        self.lacks_disk_space.store(!fits, Ordering::Relaxed);
-        Ok(fits)
-    }
-
-    /// Returns the free space in bytes, and adapts the quota to it.
-    async fn measure_disk(&self) -> io::Result<u64> {
-        let free_bytes = self.env.disk.free_space(&self.data_dir.join(DIRECTORY)).await?;
-        self.spare_bytes.store(free_bytes.saturating_sub(self.reserved_bytes), Ordering::Relaxed);
-        Ok(free_bytes)
+    /// Returns the free space beyond the reserve in bytes, and adapts the quota to it.
+    pub(crate) async fn measure_disk(&self) -> io::Result<u64> {
+        let disk = &self.env.disk;
+        // The directory may be on a disk of its own. Otherwise, the first file creates it.
+        let space = match disk.space(&self.data_dir.join(DIRECTORY)).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                disk.space(&self.data_dir).await?
+            }
+            measured => measured?,
+        };
+        let share_bytes = space.total_bytes / RESERVED_SHARE_DIVISOR;
+        let spare_bytes = space.free_bytes.saturating_sub(self.reserved_bytes_max.min(share_bytes));
+        self.spare_bytes.store(spare_bytes, Ordering::Relaxed);
+        Ok(spare_bytes)
     }
 
     fn dir_of(&self, name: &str) -> PathBuf {
@@ -177,7 +174,7 @@ impl LocalFiles {
         self.finished_bytes.store(others + *total, Ordering::Relaxed);
     }
 
-    /// Counts all files, unless that has been done. Uploads do not wait for it.
+    /// Counts all files and logs the quota, unless that has been done. Uploads do not wait for it.
     pub(crate) async fn count(&self) -> io::Result<()> {
         if self.is_counted.load(Ordering::Relaxed) {
             return Ok(());
@@ -188,9 +185,13 @@ impl LocalFiles {
                 self.blobs(cell, &shard).await?;
             }
         }
-        if self.used_bytes() > 0 {
-            self.measure_disk().await?;
-        }
+        self.measure_disk().await?;
+        let used_bytes = self.used_bytes();
+        tracing::info!(
+            quota_mib = self.quota_bytes(used_bytes) / MIB,
+            used_mib = used_bytes / MIB,
+            "the effective attachment quota"
+        );
         self.is_counted.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -310,7 +311,7 @@ impl LocalFiles {
     async fn admit(&self, name: &str, size: u64, is_anonymous: bool) -> io::Result<()> {
         let full = |why: &str| Err(io::Error::new(io::ErrorKind::StorageFull, why));
         self.env.disk.create_dir_all(&self.dir_of(name)).await?;
-        if !self.check_disk_space(size).await? {
+        if self.measure_disk().await? < size {
             return full("the remaining disk space is reserved for the log");
         }
         let _totals = self.totals.lock().await;
@@ -319,8 +320,8 @@ impl LocalFiles {
         if used_bytes + size > quota_bytes {
             return full("the files have reached their quota");
         }
-        if is_anonymous && used_bytes + size > quota_bytes / 4 * 3 {
-            return full("the last quarter of the quota for files is not for anonymous visitors");
+        if is_anonymous && used_bytes + size > quota_bytes / 5 * 4 {
+            return full("the last fifth of the quota for files is not for anonymous visitors");
         }
         self.transfers.lock().insert(name.to_owned(), Instant::now());
         Ok(())

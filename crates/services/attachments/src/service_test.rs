@@ -372,6 +372,29 @@ async fn full_nodes_refuse_uploads() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn small_disk_takes_files_and_says_when_it_has_no_room() {
+    let mut env = platform::memory::env(1);
+    let disk = platform::memory::MemoryDisk::default();
+    env.disk = Arc::new(disk.clone());
+    disk.faults(|faults| faults.capacity_bytes = Some(700 << 20));
+    let cluster = Cluster::on(env, ManualClock::default(), config::Config::default());
+    cluster.put(0).await.unwrap();
+    let lacks_room = || cluster.problems(0).concat().contains("no room for files");
+    assert!(!lacks_room());
+
+    disk.faults(|faults| faults.capacity_bytes = Some(1 << 20));
+    sleep(Duration::from_secs(6)).await;
+    assert!(lacks_room());
+    let refused = cluster.nodes[0].put(&owner("ann"), "", "abc".into()).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::ResourceExhausted);
+    assert!(refused.message.contains("no room for files"), "{refused:?}");
+
+    disk.faults(|faults| faults.capacity_bytes = None);
+    sleep(Duration::from_secs(6)).await;
+    assert!(!lacks_room());
+}
+
+#[tokio::test(start_paused = true)]
 async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
     let cluster = Cluster::start();
     cluster.restrict(&["fra", "iad"]);
@@ -556,11 +579,19 @@ async fn anonymous_visitors_leave_disk_space_for_others() {
     let mut config = config::Config::default();
     config.attachments.local_quota_mib = 1;
     let cluster = Cluster::with(config);
-    let text = vec![b'a'; 800 * 1024];
+    let text = vec![b'a'; 900 * 1024];
     let refused = cluster.upload("eve", "", &text).await;
-    assert_eq!(refused["code"], "unavailable");
+    assert_eq!(refused["code"], "resource_exhausted");
     let ann = owner("ann");
     cluster.nodes[0].put(&ann, "", text.into()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn anonymous_uploads_leave_room_for_the_records_of_others() {
+    let cluster = Cluster::start();
+    testing::leave_room_for_staff_only(&cluster.nodes[0].context.store, 1).await;
+    assert_eq!(cluster.upload("eve", "", b"a").await["code"], "resource_exhausted");
+    cluster.put(0).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

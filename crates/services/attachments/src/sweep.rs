@@ -29,6 +29,8 @@ use crate::stored::{Blobs, File};
 
 /// How often a node looks for a change that calls for a sweep.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a node measures its free disk space between sweeps.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest time between two sweeps while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// The longest time between two sweeps.
@@ -86,6 +88,7 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
     let sweeping = async move {
         let mut swept = None;
         let mut next = Instant::now();
+        let mut next_measurement = next + MEASURE_INTERVAL;
         let mut failures = 0;
         while let Some(service) = weak.upgrade() {
             let now = Some(service.circumstances());
@@ -107,9 +110,10 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
                 };
                 next = Instant::now() + pause;
             }
-            if service.local.lacks_disk_space() || service.local.is_nearly_full() {
+            if Instant::now() >= next_measurement {
                 // A disk that does not answer keeps the problem.
-                service.local.check_disk_space(0).await.ok();
+                service.local.measure_disk().await.ok();
+                next_measurement = Instant::now() + MEASURE_INTERVAL;
             }
             drop(service);
             sleep(WATCH_INTERVAL).await;

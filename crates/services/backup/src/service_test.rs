@@ -350,8 +350,9 @@ async fn later_backup_rewrites_only_the_pages_of_attachments_that_changed() {
     let second = node.back_up().await;
     assert_eq!((&*second.error, second.parts[0].files), ("", 7));
     let is_old = |path: &&PathBuf| path.to_string_lossy().contains(&first);
-    // In each of the two cells, the six files remain, and three of the four pages.
-    assert_eq!(node.stored().iter().filter(is_old).count(), 2 * (6 + 3));
+    // In each of the two cells, the six files remain, and three of the four pages. So do the
+    // snapshots of all three groups.
+    assert_eq!(node.stored().iter().filter(is_old).count(), 2 * (6 + 3) + 3);
 
     let restored = Path::new("/restored");
     node.read(node.key()).await.unwrap().extract_files(1, restored).await.unwrap();

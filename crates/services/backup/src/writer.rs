@@ -77,8 +77,8 @@ struct PartWriter<'a> {
     existing: ObjectNames,
     /// The files in the previous backup's index by path, if all of their pieces still exist.
     previous: BTreeMap<String, File>,
-    /// The chunks of the previous backup's table that still exist, by hash.
-    previous_rows: BTreeMap<Bytes, Object>,
+    /// The chunks of the previous backup's snapshot and table that still exist, by hash.
+    previous_chunks: BTreeMap<Bytes, Object>,
     /// The subdirectories that have been written to.
     shards: Mutex<BTreeSet<String>>,
     next_number: AtomicU64,
@@ -102,9 +102,10 @@ impl Service {
             names.into_iter().for_each(|name| existing.insert(&name));
         }
         // If the previous index is unreadable, everything is uploaded again.
-        let PartIndex { files: mut previous, mut rows, pages, .. } =
+        let PartIndex { files: mut previous, snapshot, rows, pages } =
             objects.index(job.parent.as_ref()).await.unwrap_or_default();
-        rows.retain(|chunk| existing.contains(&chunk.name));
+        let mut chunks = [snapshot, rows].concat();
+        chunks.retain(|chunk| existing.contains(&chunk.name));
         previous.retain(|file| is_intact(file, &existing));
         let writer = PartWriter {
             service: self,
@@ -113,7 +114,7 @@ impl Service {
             objects,
             existing,
             previous: previous.into_iter().map(|file| (file.path.clone(), file)).collect(),
-            previous_rows: rows.into_iter().map(|chunk| (chunk.hash.clone(), chunk)).collect(),
+            previous_chunks: chunks.into_iter().map(|chunk| (chunk.hash.clone(), chunk)).collect(),
             shards: Mutex::default(),
             next_number: AtomicU64::new(0),
             uploaded_bytes: AtomicU64::new(0),
@@ -188,12 +189,12 @@ impl PartWriter<'_> {
         }
     }
 
-    /// Stores data as a new object, unless `previous` or a chunk of the previous table has the
+    /// Stores data as a new object, unless `previous` or a chunk of the previous backup has the
     /// same content.
     async fn store(&self, data: Bytes, previous: Option<&Object>) -> Result<Object> {
         let hash = self.objects.hash(data.clone()).await;
         let same = previous.filter(|previous| previous.hash == hash);
-        if let Some(same) = same.or_else(|| self.previous_rows.get(&hash)) {
+        if let Some(same) = same.or_else(|| self.previous_chunks.get(&hash)) {
             return Ok(same.clone());
         }
         let name = format!("{}.{}", self.backup_id, self.next_number.fetch_add(1, Relaxed));

@@ -188,6 +188,9 @@ impl Attempt<'_> {
             return Err(permission_denied(message));
         }
         let cell = (context.cluster).cell_for_customer(&open.account, &open.customer)?;
+        if self.is_anonymous() {
+            context.store.check_room_for_anonymous(cell)?;
+        }
         self.admit(cell, &open.account, &open.customer, account.queue.as_str()).await?;
         Ok(context.api.call_as_system(&open).await?.conversation_id)
     }

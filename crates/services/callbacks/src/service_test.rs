@@ -318,6 +318,16 @@ async fn anonymous_callbacks_to_one_number_are_limited_until_one_ends() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nearly_full_disks_refuse_anonymous_callbacks_first() {
+    let fixture = Fixture::new();
+    testing::leave_room_for_staff_only(&fixture.context.store, 1).await;
+    let refused = fixture.call(visitor("eve"), &call_me("")).await;
+    assert_eq!(refused, Err(ErrorReason::ResourceExhausted));
+    let verified = Principal { verified: true, ..visitor("ann") };
+    fixture.call(verified, &call_me("")).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn timer_notices_a_missed_end_and_erasure_deletes_the_callback() {
     let fixture = Fixture::new();
     fixture.call(visitor("ann"), &call_me("")).await.unwrap();

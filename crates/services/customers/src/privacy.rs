@@ -3,6 +3,8 @@
 //! Erasure goes from the leaves to the root: the other services need the conversations' IDs, which
 //! the tombstones hide, and a repeat needs the profile. So it can be repeated after any step.
 //!
+//! A profile is optional: tickets and transcripts can outlive it, and a ticket does not create one.
+//!
 //! Until the tombstones are written, a service can still read a conversation and store something
 //! about it, such as a translation. The services therefore erase once more after that.
 
@@ -14,7 +16,7 @@ use proto_api::v1::{
     ConversationState, ConversationSummary, EndConversationRequest, ErrorReason, Refusal,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, refusal};
+use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
 use requests::{customer_records, limits, validate};
 use serde_json::{Value, json};
 use service_kit::{
@@ -22,8 +24,9 @@ use service_kit::{
     not_allowed, principal,
 };
 
+use crate::directory::within_lease;
 use crate::history::{ended_request, open_request};
-use crate::model::{cell_of, hash_of};
+use crate::model::{address_of, cell_of, hash_of};
 use crate::stored::{Erasure, Profile};
 use crate::{Service, v1};
 
@@ -49,7 +52,31 @@ fn require_complete(missing_cells: &[String], damaged: u32) -> Result<(), Refusa
     Err(refusal(ErrorReason::QuorumLost, message).retry(limits::RETRY_QUORUM_MS))
 }
 
+/// The customer that a request names.
+enum Target {
+    /// The ID of a profile.
+    Profile(String),
+    /// An identity that has no profile.
+    Identity(Address),
+}
+
 impl Service {
+    async fn target(&self, id: &str, key: Option<&v1::IdentityKey>) -> Result<Target, Refusal> {
+        if id.is_empty() == key.is_none() {
+            let problem = "or identity is required; set only one of them";
+            return Err(field_invalid("customer_id", problem));
+        }
+        if key.is_none() {
+            return Ok(Target::Profile(id.to_owned()));
+        }
+        let identity = address_of(key)?;
+        // The audit log names a customer only by the request's `customer_id`.
+        if self.lookup(&identity).await?.profile.is_some() {
+            return Err(field_invalid("identity", "has a profile; set customer_id instead"));
+        }
+        Ok(Target::Identity(identity))
+    }
+
     fn personal_data(&self) -> Vec<Arc<dyn PersonalData>> {
         let services = self.context.links.personal_data.lock();
         services.iter().filter_map(Weak::upgrade).collect()
@@ -129,6 +156,20 @@ impl Service {
         Ok(json!(records).to_string())
     }
 
+    /// Returns true if an export of the identity would contain a conversation or a record.
+    async fn has_data(&self, identity: Address) -> Result<bool, Refusal> {
+        let (subject, _) = self.subject(identity).await?;
+        if !subject.conversation_ids.is_empty() {
+            return Ok(true);
+        }
+        for service in self.personal_data() {
+            if !service.export(&subject).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
         for service in self.personal_data() {
             service.erase(subject).await?;
@@ -199,7 +240,14 @@ async fn export(
     request: &v1::ExportCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::ExportCustomerResponse, Refusal> {
-    let profile = service.visible(&request.customer_id, call).await?.value;
+    let profile = match service.target(&request.customer_id, request.identity.as_ref()).await? {
+        Target::Profile(id) => service.visible(&id, call).await?.value,
+        Target::Identity(identity) => {
+            let mut unsaved = Profile::default();
+            unsaved.add(&identity)?;
+            unsaved
+        }
+    };
     // A customer who merely claimed an address must not receive its owner's conversations.
     if let Some(claimed) = (profile.members.iter()).find(|member| !profile.is_established(member)) {
         return Err(not_allowed(format!(
@@ -225,7 +273,7 @@ async fn export(
         false => String::new(),
     };
     Ok(v1::ExportCustomerResponse {
-        customer: Some(profile.to_api()),
+        customer: (!profile.id.is_empty()).then(|| profile.to_api()),
         conversations,
         next_page_token,
         records_json,
@@ -235,6 +283,40 @@ async fn export(
 async fn erase(
     service: &Service,
     request: &v1::EraseCustomerRequest,
+    call: &ForwardCall,
+) -> Result<v1::EraseCustomerResponse, Refusal> {
+    let request_id = request.request_id.as_str();
+    match service.target(&request.customer_id, request.identity.as_ref()).await? {
+        Target::Profile(id) => erase_profile(service, &id, request_id, call).await,
+        Target::Identity(identity) => {
+            erase_without_profile(service, &identity, request_id, call).await
+        }
+    }
+}
+
+async fn erase_without_profile(
+    service: &Service,
+    identity: &Address,
+    request_id: &str,
+    call: &ForwardCall,
+) -> Result<v1::EraseCustomerResponse, Refusal> {
+    let cell = service.cells(identity)?.first().copied();
+    let cell = cell.ok_or_else(|| internal("the cluster has no cell"))?;
+    let rule = || async {
+        let identities = u32::from(service.has_data(identity.clone()).await?);
+        service.erase_identity(identity.clone()).await?;
+        // The transaction carries only the audit entry and the response.
+        let mut writes = Transaction::default();
+        writes.use_reserve();
+        Ok((writes, v1::EraseCustomerResponse { identities }))
+    };
+    within_lease(service.context.store.write(call, (cell, request_id), rule)).await
+}
+
+async fn erase_profile(
+    service: &Service,
+    id: &str,
+    request_id: &str,
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {
     let rule = |found: Stored<Profile>| async move {
@@ -260,6 +342,5 @@ async fn erase(
         });
         Ok((writes, v1::EraseCustomerResponse { identities }))
     };
-    let target = (request.customer_id.as_str(), request.request_id.as_str());
-    service.change(call, target, rule).await
+    service.change(call, (id, request_id), rule).await
 }

@@ -500,7 +500,7 @@ async fn claimed_identity_blocks_an_export_and_gains_nothing_from_a_merge() {
     let claimed = "mail-us:victim@example.com";
     let added = fixture.add(Role::Agent, &eve, identity(claimed, false));
     added.await.unwrap();
-    let export = ExportCustomerRequest { customer_id: eve.clone(), page_token: String::new() };
+    let export = ExportCustomerRequest { customer_id: eve.clone(), ..Default::default() };
     let refused = fixture.call(export.clone()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
     fixture.merge(&ann, &eve).await.unwrap();
@@ -564,13 +564,13 @@ async fn erasure_can_be_repeated_after_a_cell_failed() {
     fixture.import(ANN).await;
     let customer_id = fixture.id_of(MAIL).await;
     fixture.merge(&customer_id, &fixture.id_of("c1-3").await).await.unwrap();
-    let export =
-        ExportCustomerRequest { customer_id: customer_id.clone(), page_token: String::new() };
+    let export = ExportCustomerRequest { customer_id: customer_id.clone(), ..Default::default() };
     assert!(fixture.call(export).await.unwrap().records_json.contains("c1-3"));
     let erase = EraseCustomerRequest {
         request_id: fixture.id(),
         customer_id,
         reason: "request 7".to_owned(),
+        identity: None,
     };
     fixture.memory.groups[2].set_quorum(false);
     assert!(fixture.call(erase.clone()).await.is_err());
@@ -588,6 +588,39 @@ async fn erasure_can_be_repeated_after_a_cell_failed() {
     }
     let listed = fixture.call(SearchCustomersRequest::default()).await.unwrap();
     assert_eq!(listed.customers, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_identity_without_a_profile_is_exported_and_erased_by_itself() {
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
+    let export = |text| ExportCustomerRequest { identity: key(text), ..Default::default() };
+    let erase = |text| EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id: String::new(),
+        reason: "request 9".to_owned(),
+        identity: key(text),
+    };
+    assert_eq!(fixture.call(export(MAIL)).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
+    assert_eq!(fixture.call(erase(MAIL)).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
+
+    let exported = fixture.call(export(CONVERSATIONS[2])).await.unwrap();
+    assert!(exported.customer.is_none() && exported.records_json.contains("c1-3"));
+    assert_eq!(fixture.call(erase(CONVERSATIONS[2])).await.unwrap().identities, 1);
+    assert!(fixture.others.0.lock().contains(&"c1-3".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasure_of_an_unknown_identity_reports_that_nothing_was_found() {
+    let fixture = Fixture::new();
+    fixture.context.links.personal_data.lock().clear();
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id: String::new(),
+        reason: "request 10".to_owned(),
+        identity: key("web-us:misspelled"),
+    };
+    assert_eq!(fixture.call(erase).await.unwrap().identities, 0);
 }
 
 /// A service that stores its data again for as long as the customer has no tombstone.
@@ -623,6 +656,7 @@ async fn data_that_is_stored_during_an_erasure_is_erased() {
         request_id: fixture.id(),
         customer_id: fixture.id_of("c1-3").await,
         reason: "request 8".to_owned(),
+        identity: None,
     };
     fixture.call(erase).await.unwrap();
     assert!(!*translator.has_data.lock());

@@ -216,7 +216,9 @@ impl Forecaster {
         let config = self.context.routing_config()?;
         let history = links.history.get()?;
         let now_ms = self.context.now_ms();
-        let waits = history.waits(now_ms.saturating_sub(28 * DAY_MS)..now_ms);
+        // A repeated call asks for the same period, so that it joins a slow scan.
+        let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
+        let waits = history.waits(end_ms.saturating_sub(28 * DAY_MS)..end_ms);
         let (waits, _) = self.waits.get("", now_ms, waits).await?;
         let names = regions_of(queue, &waits.rows, &config);
         let mut regions = links.regions.get()?.list()?;

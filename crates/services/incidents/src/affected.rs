@@ -3,6 +3,8 @@
 //!
 //! A sweep of the open conversations finds those that were there first. The cells' feeds report the
 //! later ones. Events name no customer, so the worker leaves a [`Sighting`] for a timer to look up.
+//!
+//! Invariant: a sighting counts by the time and the queue of its event, however late it is handled.
 
 use std::sync::Arc;
 
@@ -16,13 +18,13 @@ use requests::errors::outcome_unknown;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, Scan,
-    Snapshot, Stored, Timer, Transaction, is_transient, locales,
+    Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, MINUTE_MS, PersonalData,
+    Scan, Snapshot, Stored, Timer, Transaction, is_transient, locales,
 };
 
 use crate::notices::{self, Shown};
 use crate::stored::{Affected, IncidentRecord, Sighting, Sweep};
-use crate::{Service, model, promptly, texts};
+use crate::{Service, follow_up, model, promptly, texts};
 
 /// How long an affected customer is kept, in milliseconds.
 pub(crate) const RETENTION_MS: u64 = 90 * DAY_MS;
@@ -33,6 +35,8 @@ const SWEEP_PAGE_SIZE: u32 = 500;
 const SWEEP_CONCURRENCY: usize = 16;
 /// How long a move waits for its channel's incident to open, in milliseconds.
 const MOVE_DELAY_MS: u64 = 3_000;
+/// How long before an incident opens a move still counts for it, in milliseconds.
+const MOVE_LEAD_MS: u64 = MINUTE_MS;
 
 /// Returns the index key of an identity. The length keeps account and customer apart.
 pub(crate) fn identity_key(account: &str, customer: &str) -> String {
@@ -58,13 +62,22 @@ service_kit::entity!(|sighting| Sighting {
     kind: "incident_sighting",
     // A full store must not block the worker's cursor.
     reserved: true,
-    id: sighting.conversation_id.clone(),
+    id: format!("{}/{}", sighting.conversation_id, sighting.wall_ms),
     due_at_ms: sighting.wall_ms + if sighting.moved { MOVE_DELAY_MS } else { 0 },
     // The time is that of the event, which a stalled worker can handle days later.
     expires_at_ms: sighting.wall_ms + 7 * DAY_MS,
 });
 
-/// Leaves a sighting for an event of a cell's feed that concerns an open incident.
+impl Sighting {
+    /// Returns true if the incident was open at the time of the event.
+    fn is_during(&self, incident: &IncidentRecord) -> bool {
+        let lead_ms = if self.moved { MOVE_LEAD_MS } else { 0 };
+        incident.opened_wall_ms <= self.wall_ms + lead_ms
+            && (incident.is_open() || self.wall_ms <= incident.resolved_wall_ms)
+    }
+}
+
+/// Leaves a sighting for an event of a cell's feed that concerns an incident.
 pub(crate) fn handle_event(
     service: &Service,
     records: &Snapshot,
@@ -82,21 +95,28 @@ pub(crate) fn handle_event(
     let account = fact("account").unwrap_or_default();
     let queue = fact("toQueue").or(fact("queue")).unwrap_or_default();
     let view = service.board.view();
-    let is_relevant = moved || view.covering(account, queue).next().is_some();
+    let mut seen = Sighting {
+        conversation_id: event.subject.clone(),
+        wall_ms: entry.wall_ms,
+        abandoned,
+        moved,
+        queue: queue.to_owned(),
+    };
+    let concerns = |shown: &Shown| {
+        seen.is_during(&shown.record) && shown.record.covers(view.config.as_deref(), account, queue)
+    };
+    let is_relevant = moved || view.incidents.iter().any(concerns);
     if !is_relevant
         || fact("synthetic").is_some()
         || records.0.usage_of(Affected::KIND).records >= RECORDS_MAX
     {
         return Ok(());
     }
-    let earlier = writes.latest::<Sighting>(records, &event.subject)?;
-    let earlier = earlier.unwrap_or_default();
-    writes.overwrite(&Sighting {
-        conversation_id: event.subject.clone(),
-        wall_ms: entry.wall_ms,
-        abandoned: abandoned || earlier.abandoned,
-        moved: moved || earlier.moved,
-    });
+    if let Some(earlier) = writes.latest::<Sighting>(records, &seen.id())? {
+        seen.abandoned |= earlier.abandoned;
+        seen.moved |= earlier.moved;
+    }
+    writes.overwrite(&seen);
     Ok(())
 }
 
@@ -117,10 +137,7 @@ impl Timer for SightingTimer {
         let due = Stored::<Sighting>::decode(due)?;
         let view = service.board.view();
         let seen = &due.value;
-        let was_open = |shown: &&Shown| {
-            let lifetime = shown.record.opened_wall_ms..=shown.record.resolved_wall_ms;
-            shown.record.is_open() || lifetime.contains(&seen.wall_ms)
-        };
+        let was_open = |shown: &&Shown| seen.is_during(&shown.record);
         let incidents: Vec<_> = view.incidents.iter().filter(was_open).collect();
         if !incidents.is_empty()
             && let Some(found) = conversation(service, &seen.conversation_id).await?
@@ -130,7 +147,7 @@ impl Timer for SightingTimer {
             }
         }
         let mut writes = Transaction::default();
-        (writes.require_unchanged(&due)).delete::<Sighting>(&seen.conversation_id);
+        (writes.require_unchanged(&due)).delete::<Sighting>(&seen.id());
         service.context.store.commit(group, writes).await.map(drop)
     }
 }
@@ -199,7 +216,10 @@ async fn record(
     seen: &Sighting,
 ) -> Result<(), Refusal> {
     let config = service.context.cluster.routing_config();
-    if found.synthetic || !(shown.record).covers(config.as_deref(), &found.account, &found.queue) {
+    let covers = |queue: &str| shown.record.covers(config.as_deref(), &found.account, queue);
+    let is_in_scope = covers(&found.queue);
+    let was_in_scope = if seen.queue.is_empty() { is_in_scope } else { covers(&seen.queue) };
+    if found.synthetic || !was_in_scope {
         return Ok(());
     }
     let store = &service.context.store;
@@ -218,12 +238,16 @@ async fn record(
     let mut after = before.as_ref().map_or(new, |stored| stored.value.clone());
     after.abandoned |= seen.abandoned;
     after.moved |= seen.moved;
-    after.is_notified = after.is_notified || post_notice(service, shown, found).await?;
+    after.is_notified =
+        after.is_notified || (is_in_scope && post_notice(service, shown, found).await?);
     if before.as_ref().is_some_and(|stored| stored.value == after) {
         return Ok(());
     }
     let mut writes = Transaction::default();
     writes.create_or_update(before.as_ref(), &after);
+    if before.is_none() && !shown.record.is_open() {
+        promptly(follow_up::restart(service, cell, after.incident, &mut writes)).await?;
+    }
     let committed = promptly(store.commit(cell, writes)).await?;
     committed.map(drop).ok_or_else(outcome_unknown)
 }

@@ -50,6 +50,23 @@ pub(crate) async fn distribute(service: &Service, incident: &IncidentRecord) -> 
     overrides::commit_in_all_cells(service, &writes).await
 }
 
+/// Adds the writes that make a cell's mailing read its list again, so that it finds a customer that
+/// `writes` adds. The mailing starts once the messages that it has already scheduled are due.
+pub(crate) async fn restart(
+    service: &Service,
+    cell: u32,
+    incident: u64,
+    writes: &mut Transaction,
+) -> Result<(), Refusal> {
+    let id = model::record_id(incident);
+    let due_wall_ms = service.context.now_ms() + PAGE_SPAN_MS;
+    match service.context.store.get::<Mailing>(cell, &id).await? {
+        Some(read) => writes.put(&Mailing { cursor: String::new(), due_wall_ms, ..read.value }),
+        None => writes.require_absent::<Mailing>(&id),
+    };
+    Ok(())
+}
+
 pub(crate) struct MailingTimer(pub(crate) Arc<Service>);
 
 #[async_trait::async_trait]
@@ -76,6 +93,9 @@ impl Timer for MailingTimer {
         let mut writes = Transaction::default();
         let mut at_ms = self.0.context.now_ms();
         for found in &page.items {
+            if found.value.follow_up() != FollowUpState::Unspecified {
+                continue;
+            }
             let scheduled = Affected {
                 follow_up: FollowUpState::Pending.into(),
                 compensation: compensation.clone(),

@@ -300,13 +300,18 @@ impl Fixture {
     }
 
     async fn event(&self, group: usize, kind: &str, subject: &str) {
+        self.event_at(group, kind, subject, self.now_ms()).await;
+    }
+
+    /// Lets the worker handle an event that happened at `wall_ms`.
+    async fn event_at(&self, group: usize, kind: &str, subject: &str, wall_ms: u64) {
         let event = Event {
             kind: kind.to_owned(),
             subject: subject.to_owned(),
             data: vec![("queue".to_owned(), QUEUE.to_owned())],
             ..Event::default()
         };
-        self.memory.groups[group].append_event(event, self.now_ms());
+        self.memory.groups[group].append_event(event, wall_ms);
         self.run_for(1).await;
     }
 
@@ -621,10 +626,42 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
     assert!(review.markdown.starts_with("# INC-1: Secret \\| title\n"));
 }
 
-#[test]
-fn sighting_outlasts_a_worker_that_is_days_late() {
-    let sighting = crate::stored::Sighting::default();
-    assert!(service_kit::Entity::expires_at_ms(&sighting) > 2 * service_kit::DAY_MS);
+#[tokio::test(start_paused = true)]
+async fn customer_whose_event_is_handled_days_late_is_affected_and_receives_the_follow_up() {
+    let fixture = Fixture::start();
+    fixture.wait("c1-1", "mail-us", "max@");
+    let incident_id = fixture.open(details(QUEUE)).await;
+    let during_ms = fixture.now_ms();
+    fixture.run_for(6).await;
+    fixture.resolve(&incident_id).await;
+    let follow_up = SendFollowUpRequest {
+        request_id: String::new(),
+        incident_id,
+        follow_up: Some(FollowUp { texts: texts(&[("en", "Sorry")]), compensation: String::new() }),
+    };
+    fixture.ok(follow_up).await;
+    fixture.run_for(15).await;
+
+    fixture.clock.advance_ms(2 * DAY_MS);
+    fixture.wait("c1-2", "mail-us", "ann@");
+    // The conversation has since been transferred out of the incident's scope.
+    fixture.fake.0.lock().conversations[1].queue = "city-zh".to_owned();
+    fixture.event_at(1, "conversation.opened", "c1-2", during_ms).await;
+    fixture.run_for(10).await;
+    let sent = ["max@", "ann@"].map(|to| (to.to_owned(), "Sorry".to_owned()));
+    assert_eq!(fixture.fake.0.lock().sent, sent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_event_from_before_an_incident_affects_no_customer() {
+    let fixture = Fixture::start();
+    let before_ms = fixture.now_ms() + 1;
+    fixture.clock.advance_ms(DAY_MS);
+    fixture.open(details(QUEUE)).await;
+    fixture.run_for(10).await;
+    fixture.wait("c1-1", "web-us", "ann");
+    fixture.event_at(1, "conversation.abandoned", "c1-1", before_ms).await;
+    assert_eq!(fixture.affected().await, []);
 }
 
 #[tokio::test(start_paused = true)]

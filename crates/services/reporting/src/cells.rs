@@ -1,7 +1,8 @@
 //! Runs a scan for every cell, each on a node that has a replica: this one, or else the nearest.
 //!
 //! Invariant: a replica is scanned only once it has reached the revision that the cell's leader
-//! reported, so a result never goes back in time, whichever node computes it.
+//! reported, whichever node computes the result. Only a slow scan, which later calls share, can be
+//! older than the call.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,17 +20,18 @@ use tokio::time::timeout;
 
 use crate::Reporting;
 use crate::calendar::too_many_rows;
+use crate::jobs::until_done;
 use crate::measures::Sums;
-use crate::stored::{CellRows, CellScan, FactBlock, Row};
+use crate::stored::{CellRows, CellScan, FactBlock, Output, Row};
 use crate::v1::ReportGap;
 
 /// The name of the peer method.
 pub(crate) const METHOD: &str = "reporting.scan";
 /// How long a replica may take to catch up with its leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a cell may take for a whole scan, including the wait for other scans. It exceeds
-/// [`CELL_WAIT`], because the read that precedes the scan may take that long.
-const SCAN_WAIT: Duration = CELL_WAIT.saturating_add(Duration::from_secs(2));
+/// How long a cell may take for a whole scan, including the wait for other scans. A cell that is
+/// silent counts as missing after [`CELL_WAIT`].
+const SCAN_WAIT: Duration = Duration::from_secs(15 * 60);
 
 /// Where the cells are.
 pub trait Placement: Send + Sync {
@@ -71,7 +73,7 @@ impl Gathered {
 }
 
 impl Reporting {
-    /// Scans all cells. Fails only if the result has too many rows.
+    /// Scans all cells, which can take minutes. Fails only if the result has too many rows.
     pub(crate) async fn gather(&self, scan: &CellScan) -> Result<Gathered, Refusal> {
         let cells = self.context.store.cells();
         let read = |cell| self.scan_cell(cell, scan.clone());
@@ -102,7 +104,7 @@ impl Reporting {
         let latest = timeout(CELL_WAIT, context.store.query(cell, nothing, None)).await;
         let latest = latest.map_err(|_| read_timed_out())??;
         (scan.cell, scan.revision) = (cell, latest.revision);
-        if let Ok(found) = self.scan_here(scan.clone()).await {
+        if let Ok(found) = until_done(|| self.scan_here(scan.clone())).await {
             return Ok(found);
         }
         let hosts = self.placement.hosts(cell);
@@ -122,9 +124,9 @@ impl Reporting {
     async fn scan_at(&self, node: &str, mut scan: CellScan) -> Option<CellRows> {
         let mut rows = Vec::new();
         loop {
-            let request = scan.encode_to_vec().into();
-            let call = self.context.peers.call(node, METHOD, request, CELL_WAIT);
-            let mut page = CellRows::decode(call.await.ok()?).ok()?;
+            let request = Bytes::from(scan.encode_to_vec());
+            let call = || self.context.peers.call(node, METHOD, request.clone(), CELL_WAIT);
+            let mut page = CellRows::decode(until_done(call).await.ok()?).ok()?;
             scan.limit = scan.limit.saturating_sub(page.rows.len() as u32);
             scan.after = page.rows.last().cloned();
             rows.append(&mut page.rows);
@@ -146,15 +148,17 @@ impl Reporting {
         };
         let caught_up = timeout(CATCH_UP_TIMEOUT, caught_up).await.ok().flatten();
         caught_up.ok_or_else(|| not_leader(None))?;
-        // The job keeps the permit, because it runs to its end even if the caller has left.
-        let permit = self.scans.clone().acquire_owned().await;
-        let records = replica.records();
+        // All pages of sums or statuses come from one job.
+        let after = scan.after.clone().filter(|_| scan.output() == Output::Facts);
         let service = self.clone();
-        let job = move || {
-            let _permit = permit;
-            records.read(|records| service.scan_records(&scan, &Snapshot(records)))
+        let read = move |whole: &CellScan| -> Result<CellRows, Refusal> {
+            let records = replica.records();
+            let found = records.read(|records| service.scan_records(whole, &Snapshot(records)));
+            found.map_err(records_unreadable)?
         };
-        self.context.env.compute.run(job).await.map_err(records_unreadable)?
+        let mut found = self.jobs.run(CellScan { after, ..scan.clone() }, read).await?;
+        found.rows.retain(|row| scan.is_wanted(row.order()));
+        Ok(found)
     }
 
     fn scan_records(&self, scan: &CellScan, records: &Snapshot) -> Result<CellRows, Refusal> {

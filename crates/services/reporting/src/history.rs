@@ -9,6 +9,7 @@ use service_kit::{
 };
 
 use crate::cells::Gathered;
+use crate::jobs::promptly;
 use crate::measures::{Measure, Sum, Sums};
 use crate::scan::SEPARATOR;
 use crate::stored::{CellScan, NameFilter, Output};
@@ -77,7 +78,7 @@ impl History for Reporting {
         edges.push(wall_ms.end.max(wall_ms.start));
         let scan =
             CellScan { edges, slots, filters: vec![only(Queue, queue)], ..CellScan::default() };
-        let found = self.gather(&scan).await?;
+        let found = promptly(self.gather(&scan)).await?;
         Ok(found.convert(Sum::Offered, |slot, _, sums| QueueDemand {
             queue: queue.to_owned(),
             start_wall_ms: (first + slot) * HALF_HOUR_MS,

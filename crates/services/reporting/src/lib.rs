@@ -8,6 +8,7 @@
 //! | `measures` | The additive sums, and the definition of each measure. |
 //! | `calendar` | Periods and intervals in a time zone. |
 //! | `scan`, `cells` | The scan of one replica, and the calls that run it for every cell. |
+//! | `jobs` | The scans that a node runs in the background, and their results. |
 //! | `reports`, `export` | The RPCs that read, and reports as CSV and as text. |
 //! | `subscriptions` | Delivery by email. |
 //! | `history` | The link through which other services read the history. |
@@ -28,6 +29,7 @@ mod export_test;
 mod facts;
 mod gaps;
 mod history;
+mod jobs;
 mod lookup;
 mod measures;
 mod recorder;
@@ -43,7 +45,6 @@ mod subscriptions;
 use std::sync::Arc;
 
 use service_kit::{Registry, ServiceContext, StaffDirectory};
-use tokio::sync::Semaphore;
 
 pub use cells::Placement;
 pub use export::{format_value, warnings};
@@ -52,8 +53,6 @@ service_kit::include_messages!("antiphon.reporting", stored);
 
 /// The longest period of a report, which bounds the work of a scan. The period may be of any age.
 const PERIOD_DAYS_MAX: u64 = 400;
-/// The number of scans that may occupy a node's compute threads at the same time.
-const SCANS_MAX: usize = 2;
 
 /// The service's state on one node.
 #[derive(Clone)]
@@ -61,7 +60,7 @@ struct Reporting {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
     placement: Arc<dyn Placement>,
-    scans: Arc<Semaphore>,
+    jobs: Arc<jobs::Jobs>,
 }
 
 /// Adds the service to a node.
@@ -71,12 +70,22 @@ pub fn register(
     staff: Arc<dyn StaffDirectory>,
     placement: Arc<dyn Placement>,
 ) {
+    install(context, registry, staff, placement);
+}
+
+/// Adds the service to a node, and returns it.
+fn install(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    staff: Arc<dyn StaffDirectory>,
+    placement: Arc<dyn Placement>,
+) -> Arc<Reporting> {
     service_kit::use_links!(registry, context.links, [channels]);
     let service = Arc::new(Reporting {
         context: context.clone(),
         staff,
         placement,
-        scans: Arc::new(Semaphore::new(SCANS_MAX)),
+        jobs: Arc::new(jobs::Jobs::new(context)),
     });
     context.links.history.set(&(service.clone() as _));
     context.peers.serve(cells::METHOD, &(service.clone() as _));
@@ -84,5 +93,6 @@ pub fn register(
     let sender = subscriptions::Sender(service.clone());
     registry.timers.push(Arc::new(sender));
     let handlers = [reports::declare, subscriptions::declare, sample::declare];
-    registry.serve(&v1::SCHEMA, &handlers, service);
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
+    service
 }

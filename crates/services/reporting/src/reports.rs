@@ -9,11 +9,12 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::limits::PageLimits;
-use service_kit::{invalid_page_token, principal};
+use service_kit::{DAY_MS, MINUTE_MS, invalid_page_token, principal};
 
 use crate::calendar::{Calendar, Intervals, ROWS_MAX, too_many_rows};
 use crate::cells::Gathered;
 use crate::facts::describes_agents;
+use crate::jobs::promptly;
 use crate::measures::{MEASURES, Measure, Sum, Sums};
 use crate::scan::{SKIPPED, UNGROUPED};
 use crate::stored::{CellScan, NameFilter, Output, Row};
@@ -29,11 +30,11 @@ service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
     v1::ListReportMeasuresRequest => Ok(measures()),
     v1::RunReportRequest => {
         let plan = Plan::of_call(service, request.query.as_ref(), call)?;
-        service.report(&plan, request.compare).await
+        promptly(service.report(&plan, request.compare)).await
     },
     v1::ExportReportRequest => {
         let plan = Plan::of_call(service, request.query.as_ref(), call)?;
-        let report = service.report(&plan, false).await?;
+        let report = promptly(service.report(&plan, false)).await?;
         Ok(v1::ExportReportResponse {
             csv: export::csv(&plan, &report),
             missing_sites: report.missing_sites,
@@ -106,6 +107,17 @@ impl Plan {
         })
     }
 
+    /// Returns the period to compare with. After the first week of a period that is not over, its
+    /// end moves only every 15 minutes, so that a repeated call finds the scan that it started.
+    fn previous(&self) -> Range<u64> {
+        let now_ms = match (self.period.start + 7 * DAY_MS..self.period.end).contains(&self.now_ms)
+        {
+            true => self.now_ms - self.now_ms % (15 * MINUTE_MS),
+            false => self.now_ms,
+        };
+        self.calendar.previous(&self.period, now_ms)
+    }
+
     fn scan(&self, period: &Range<u64>) -> Result<CellScan, Refusal> {
         let Intervals { edges, slots } = self.calendar.divide(period, self.interval)?;
         let is_grouped = self.group_by != ReportGrouping::Unspecified;
@@ -155,10 +167,7 @@ impl Reporting {
         let scan = plan.scan(&plan.period)?;
         let earlier = async {
             match compare {
-                true => {
-                    let period = plan.calendar.previous(&plan.period, plan.now_ms);
-                    self.gather(&plan.scan(&period)?).await
-                }
+                true => self.gather(&plan.scan(&plan.previous())?).await,
                 false => Ok(Gathered::default()),
             }
         };
@@ -221,7 +230,7 @@ async fn rising_topics(
         interval: ReportInterval::Unspecified,
         ..Plan::of_call(service, request.query.as_ref(), call)?
     };
-    let report = service.report(&plan, true).await?;
+    let report = promptly(service.report(&plan, true)).await?;
     let rows = report.rows.into_iter().filter(|row| !row.key.is_empty());
     let rising = rows.filter_map(|row| {
         let now = *row.values.get("offered")?;
@@ -268,7 +277,7 @@ async fn drill_down(
     };
     let is_other = |slot: &&mut u32| request.hour_of_week.is_some_and(|hour| hour != **slot);
     (scan.slots.iter_mut().filter(is_other)).for_each(|slot| *slot = SKIPPED);
-    let found = service.gather(&scan).await?;
+    let found = promptly(service.gather(&scan)).await?;
     let (page, rest) = found.rows.split_at(found.rows.len().min(size));
     let last = page.last().filter(|_| !rest.is_empty());
     Ok(v1::DrillDownReportResponse {

@@ -63,7 +63,7 @@ impl CellScan {
         Ok(found)
     }
 
-    fn is_wanted(&self, order: (u64, &str)) -> bool {
+    pub(crate) fn is_wanted(&self, order: (u64, &str)) -> bool {
         self.after.as_ref().is_none_or(|row| row.order() < order)
     }
 

@@ -68,6 +68,7 @@ impl crate::Placement for World {
 
 struct Fixture {
     context: ServiceContext,
+    service: Arc<crate::Reporting>,
     world: Arc<World>,
     memory: Arc<MemoryStore>,
     clock: ManualClock,
@@ -93,7 +94,7 @@ impl Fixture {
         let world = Arc::<World>::default();
         let mut registry = Registry::default();
         context.links.channels.set(&(world.clone() as _));
-        crate::register(
+        let service = crate::install(
             &context,
             &mut registry,
             Arc::new(FixedStaff(&[("sue", Role::Supervisor)])),
@@ -102,6 +103,7 @@ impl Fixture {
         Runner::start(&context, registry.workers, registry.timers);
         Self {
             context,
+            service,
             world,
             memory,
             clock,
@@ -273,6 +275,32 @@ async fn missing_site_is_named_and_limits_apply() {
     assert_eq!(fixture.total("occupancy").await, None);
     fixture.memory.groups[2].set_quorum(false);
     assert_eq!(fixture.report(ReportQuery::default()).await.missing_sites, ["sha"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_yearly_report_is_refused_until_it_is_complete() {
+    let fixture = Fixture::with_history().await;
+    let year = ReportQuery { days: 365, ..ReportQuery::default() };
+    let request = v1::RunReportRequest { query: Some(year.clone()), compare: true };
+    let busy = fixture.service.jobs.long.permits.acquire().await.unwrap();
+    for _ in 0..20 {
+        assert_eq!(fixture.call(request.clone()).await, Err(ErrorReason::ResourceExhausted));
+        fixture.pass(6_000).await;
+    }
+    assert_eq!(fixture.total("offered").await, Some(4.0), "a short report does not wait");
+    drop(busy);
+
+    // The scans finish without a caller, and the next call needs no further scan.
+    fixture.pass(0).await;
+    let busy = fixture.service.jobs.long.permits.acquire().await.unwrap();
+    let report = fixture.report(year.clone()).await;
+    assert!(report.missing_sites.is_empty());
+    assert_eq!(report.total.unwrap().values["offered"], 4.0);
+    drop(busy);
+
+    fixture.complete("c1-31", HOUR_MS, ANSWERED);
+    tokio::time::sleep(Duration::from_secs(600)).await;
+    assert_eq!(fixture.report(year).await.total.unwrap().values["offered"], 5.0);
 }
 
 #[tokio::test(start_paused = true)]

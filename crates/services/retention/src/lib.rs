@@ -4,7 +4,8 @@
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::{Registry, Retention, ServiceContext, Store, Stored};
+use requests::CONTROL_GROUP;
+use service_kit::{DataClass, Registry, Retention, ServiceContext, Store, Stored, check_revision};
 
 service_kit::include_messages!("antiphon.retention");
 
@@ -44,7 +45,36 @@ async fn set(
         report_days: given.report_days,
         audit_days: given.audit_days,
     });
-    store.set_settings(call, &request.request_id, &periods, request.revision).await
+    let rule = || async {
+        let before = store.settings::<Retention>(Retention::ID).await?;
+        check_revision(Retention::RECORD_KIND, before.revision, request.revision)?;
+        let mut writes = store.replace(&periods, request.revision).await?;
+        for class in DataClass::ALL {
+            let old = before.value.days(class);
+            let new = periods.days(class);
+            if old != new {
+                let change = format!("{}->{}", period_text(old), period_text(new));
+                writes.audit_detail(class_name(class), change);
+            }
+        }
+        Ok((writes, v1::SetRetentionSettingsResponse {}))
+    };
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+}
+
+fn class_name(class: DataClass) -> &'static str {
+    match class {
+        DataClass::Transcripts => "transcripts",
+        DataClass::Tickets => "tickets",
+        DataClass::Profiles => "profiles",
+        DataClass::Files => "files",
+        DataClass::Reports => "reports",
+        DataClass::Audit => "audit",
+    }
+}
+
+fn period_text(days: Option<u32>) -> String {
+    days.map_or_else(|| "forever".to_owned(), |days| format!("{days}d"))
 }
 
 #[cfg(test)]

@@ -52,7 +52,9 @@ pub(crate) fn remove(directory: &Path) {
     }
 }
 
-/// Returns true if the index in an existing directory, or in memory, may grow.
+/// Returns true if the index in an existing directory, or in memory, may be written.
+///
+/// Deletions need room too, and a write that fails discards the index.
 pub(crate) async fn has_room(env: &Env, directory: Option<&Path>) -> bool {
     let Some(directory) = directory else {
         return true;

@@ -50,7 +50,8 @@ async fn search(
     let mut missing = BTreeSet::from_iter(answers.missing_cells);
     let mut hits = Vec::new();
     for (cell, found) in answers.cells.into_iter().zip(answers.found) {
-        hits.extend(found.into_iter().map(|hit| (cell, hit)));
+        missing.extend(found.outdated.then(|| group_name(cell)));
+        hits.extend(found.hits.into_iter().map(|hit| (cell, hit)));
     }
     hits.sort_by(|(_, a), (_, b)| (a.archived.cmp(&b.archived)).then(b.score.total_cmp(&a.score)));
 

@@ -42,7 +42,7 @@ pub(crate) enum Failure {
     Unavailable,
     /// The update has made progress, but the index is incomplete until a later one.
     Behind,
-    /// The index must grow, but the disk is nearly full.
+    /// The disk is nearly full, and there is no view to search in the meantime.
     DiskFull,
     /// The index must be built again.
     Damaged,
@@ -243,8 +243,8 @@ fn count(records: &Records, source: &dyn SearchSource) -> u64 {
 
 fn disk_full(cell: u32, index: &str) -> String {
     format!(
-        "the search index of the {index} in {} cannot grow, because the disk is nearly full; this \
-         node answers no searches in it; enlarge the disk or shorten the retention",
+        "the search index of the {index} in {} cannot grow, because the disk is nearly full; new \
+         or unindexed data is not searchable on this node; enlarge the disk or shorten the retention",
         group_name(cell)
     )
 }
@@ -276,7 +276,10 @@ async fn run<I: Indexer>(
             true => Err(Failure::Damaged),
             false => indexer.update(&pool, records, is_searched).await,
         };
-        let is_full = matches!(result, Err(Failure::DiskFull));
+        let is_full = match &result {
+            Ok(view) => view.as_ref().is_some_and(|view| view.is_outdated),
+            Err(failure) => *failure == Failure::DiskFull,
+        };
         context.problems.set(&topic, is_full.then(|| disk_full(cell, index)));
         if matches!(result, Err(Failure::Damaged)) {
             let cell = group_name(cell);

@@ -1,4 +1,6 @@
 //! Sends a query to a node that has the cell's index: this one if possible, or else the nearest.
+//!
+//! An index that is outdated because of a full disk answers only if no other node does better.
 
 use std::time::Duration;
 
@@ -8,7 +10,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, message_malformed, refusal};
 use requests::limits;
 use service_kit::{PeerHandler, Search, SearchHit, SearchQuery, group_name};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Service;
 use crate::model::HITS_MAX;
@@ -20,6 +22,8 @@ pub(crate) const METHOD: &str = "search.query";
 const PEER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The limit for all nodes together.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The limit for all nodes together once there are hits from an outdated index.
+const OUTDATED_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn not_ready(cell: u32) -> Refusal {
     let cell = group_name(cell);
@@ -28,17 +32,18 @@ fn not_ready(cell: u32) -> Refusal {
 }
 
 impl Service {
-    /// Returns the hits of the first node that can answer.
-    pub(crate) async fn lookup(&self, query: IndexQuery) -> Result<Vec<IndexHit>, Refusal> {
+    /// Returns the hits of the first index that is up to date, or else of the first outdated one.
+    pub(crate) async fn lookup(&self, query: IndexQuery) -> Result<IndexHits, Refusal> {
         let found = timeout(LOOKUP_TIMEOUT, self.ask_hosts(&query)).await;
-        let found = found.ok().flatten().ok_or_else(|| not_ready(query.cell))?;
-        Ok(found.hits)
+        found.ok().flatten().ok_or_else(|| not_ready(query.cell))
     }
 
     async fn ask_hosts(&self, query: &IndexQuery) -> Option<IndexHits> {
-        if let Ok(hits) = self.indexes.search(query.clone()).await {
-            return Some(hits);
-        }
+        let deadline = Instant::now() + OUTDATED_TIMEOUT;
+        let mut outdated = match self.indexes.search(query.clone()).await {
+            Ok(hits) if !hits.outdated => return Some(hits),
+            other => other.ok(),
+        };
         let context = &self.context;
         let hosts = self.cells.hosts(query.cell);
         let mut nodes = context.cluster.nodes();
@@ -48,11 +53,16 @@ impl Service {
         let request = Bytes::from(query.encode_to_vec());
         for node in nodes {
             let call = (context.peers).call(&node.name, METHOD, request.clone(), PEER_TIMEOUT);
-            if let Ok(response) = call.await {
-                return IndexHits::decode(response).ok();
+            let response = match outdated.is_some() {
+                true => timeout_at(deadline, call).await.ok().and_then(Result::ok),
+                false => call.await.ok(),
+            };
+            match response.and_then(|bytes| IndexHits::decode(bytes).ok()) {
+                Some(hits) if !hits.outdated => return Some(hits),
+                other => outdated = outdated.or(other),
             }
         }
-        None
+        outdated
     }
 }
 
@@ -78,7 +88,7 @@ impl Search for Service {
             limit: query.limit.min(HITS_MAX) as u32,
             agent: String::new(),
         };
-        let hits = self.lookup(query).await?.into_iter();
+        let hits = self.lookup(query).await?.hits.into_iter();
         let hit = |IndexHit { id, score, .. }| SearchHit { id, score };
         Ok(hits.map(hit).collect())
     }

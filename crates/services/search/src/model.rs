@@ -98,11 +98,17 @@ pub(crate) struct View {
     archive: Option<Index>,
     /// The identity terms of each agent's current customers.
     customers: Arc<BTreeMap<String, Vec<String>>>,
+    /// True if the index may lack new data, because the disk is nearly full.
+    pub(crate) is_outdated: bool,
 }
 
 impl View {
     pub(crate) fn of(current: Index) -> Self {
-        Self { current, archive: None, customers: Arc::default() }
+        Self { current, archive: None, customers: Arc::default(), is_outdated: false }
+    }
+
+    pub(crate) fn outdated(self, is_outdated: bool) -> Self {
+        Self { is_outdated, ..self }
     }
 
     pub(crate) fn with_archive(self, archive: Option<Index>) -> Self {
@@ -152,7 +158,7 @@ impl View {
                 limit *= 8;
             }
         }
-        Ok(IndexHits { hits })
+        Ok(IndexHits { hits, outdated: self.is_outdated })
     }
 }
 

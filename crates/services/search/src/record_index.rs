@@ -106,7 +106,7 @@ impl State {
         })
     }
 
-    /// Indexes and commits one batch.
+    /// Indexes and commits one batch. Writes nothing while the disk is nearly full.
     fn update(&mut self, records: Records) -> Result<View, Failure> {
         // After a restart, the replica may still be applying entries that the index has seen.
         if records.revision() < self.checkpoint.newest_revision {
@@ -117,6 +117,11 @@ impl State {
         }
         self.checkpoint.newest_revision = records.revision();
         self.index.maintain()?;
+        if !self.has_room {
+            let is_built = self.checkpoint.after_id.is_none();
+            let view = View::of(self.index.clone()).outdated(true);
+            return is_built.then_some(view).ok_or(Failure::DiskFull);
+        }
         let updated = records.read(|records| self.catch_up(&Snapshot(records)));
         updated.map_err(|_| Failure::Unavailable)??;
         Ok(View::of(self.index.clone()))
@@ -205,9 +210,6 @@ impl State {
     fn put(&mut self, records: &Snapshot, record: &Record) -> Result<(), Failure> {
         if self.stop.is_cancelled() {
             return Err(Failure::Unavailable);
-        }
-        if !self.has_room {
-            return Err(Failure::DiskFull);
         }
         let content = self.source.document(records, record).unwrap_or_default();
         let id = record.key.id();
@@ -337,6 +339,9 @@ mod tests {
         let updated = open(directory.path(), "a", &records).update(records.clone());
         assert_eq!(updated.err(), Some(Failure::Behind));
         let mut state = open(directory.path(), "a", &records);
+        state.has_room = false;
+        assert_eq!(state.update(records.clone()).err(), Some(Failure::DiskFull));
+        state.has_room = true;
         assert!(state.update(records).is_ok());
         assert_eq!(state.index.documents(), 6_000);
     }

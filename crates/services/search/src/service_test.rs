@@ -165,6 +165,15 @@ impl Fixture {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 
+    async fn fill_disk(&self) {
+        let disk = &self.context.env.disk;
+        disk.create_dir_all(Path::new("/data")).await.unwrap();
+        let options = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
+        let filler = disk.open(Path::new("/data/filler"), options).await.unwrap();
+        filler.write_at(0, vec![0; 99].into()).await.unwrap();
+        self.disk.faults(|faults| faults.capacity_bytes = Some(100));
+    }
+
     /// Writes 5,600 records, which is more than a batch and than the store's list of changes.
     async fn write_many(&self, kind: &str) {
         for batch in 0..4 {
@@ -217,7 +226,7 @@ impl Fixture {
             limit: 10,
             agent: caller.agent.clone(),
         });
-        sorted(hits.await.unwrap().into_iter().map(|hit| hit.id))
+        sorted(hits.await.unwrap().hits.into_iter().map(|hit| hit.id))
     }
 
     async fn search(&self, query: &str) -> Result<v1::SearchTranscriptsResponse, Refusal> {
@@ -304,25 +313,56 @@ async fn record_index_reads_each_record_of_a_long_backlog_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn record_index_that_cannot_grow_is_reported_and_not_searched() {
-    let fixture = Fixture::new();
+async fn record_index_that_cannot_grow_is_reported_and_still_searched() {
+    let mut fixture = Fixture::new();
     fixture.write("note", &[("a", b"bag")], &[]).await;
     assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
-    let disk = &fixture.context.env.disk;
-    disk.create_dir_all(Path::new("/data")).await.unwrap();
-    let options = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
-    let filler = disk.open(Path::new("/data/filler"), options).await.unwrap();
-    filler.write_at(0, vec![0; 99].into()).await.unwrap();
-    fixture.disk.faults(|faults| faults.capacity_bytes = Some(100));
-    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
-
+    fixture.fill_disk().await;
     fixture.write("note", &[("b", b"bag")], &[]).await;
-    assert!(fixture.notes("bag", 9).await.unwrap_err().retry_after_ms > 0);
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
+    fixture.restart(|_| {}).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
     tokio::time::sleep(Duration::from_secs(86_400)).await;
     assert!(fixture.context.problems.list()[0].contains("the notes in c1 cannot grow"));
+
     fixture.disk.faults(|faults| faults.capacity_bytes = None);
     assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
     assert!(fixture.context.problems.list().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn transcript_index_that_cannot_grow_is_reported_and_still_searched() {
+    let mut fixture = Fixture::new();
+    let admin = staff(Role::Admin, "");
+    fixture.cells.archive.lock().push(ended("a", "ann", 1));
+    assert_eq!(fixture.hits(&admin).await, "a");
+    fixture.fill_disk().await;
+    fixture.cells.archive.lock().push(ended("b", "bob", 1));
+    fixture.cells.recent.lock().push(ended("c", "cy", 2));
+    assert_eq!(fixture.hits(&admin).await, "ac");
+    fixture.restart(|_| {}).await;
+    assert_eq!(fixture.hits(&admin).await, "ac");
+    assert_eq!(fixture.search("unknown").await.unwrap().missing_cells, ["c1"]);
+    tokio::time::sleep(Duration::from_secs(86_400)).await;
+    assert!(fixture.context.problems.list()[0].contains("the transcripts in c1 cannot grow"));
+
+    fixture.disk.faults(|faults| faults.capacity_bytes = None);
+    assert_eq!(fixture.hits(&admin).await, "abc");
+    assert!(fixture.context.problems.list().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_a_full_disk_prefers_another_nodes_index() {
+    let mut asking = Fixture::new();
+    let host = Fixture::new();
+    *host.cells.archive.lock() = vec![ended("a", "ann", 1)];
+    *asking.cells.archive.lock() = vec![ended("a", "ann", 1)];
+    asking.fill_disk().await;
+    asking.context.node_name = "fra-n2".to_owned();
+    asking.restart(|_| {}).await;
+    let handler: Arc<dyn service_kit::PeerHandler> = host.service.clone();
+    asking.context.peers.serve(crate::lookup::METHOD, &handler);
+    assert_eq!(asking.hits(&staff(Role::Admin, "")).await, "a");
 }
 
 #[tokio::test(start_paused = true)]

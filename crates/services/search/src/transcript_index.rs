@@ -87,7 +87,6 @@ impl Archived {
     /// Removes expired days and erased customers. This precedes every addition, so the index has
     /// none of the conversations that a customer opened after the erasure.
     fn prune(&mut self, records: &Records, expired_upto: u64) -> Result<(), Failure> {
-        self.index.maintain()?;
         let checkpoint = &mut self.checkpoint;
         for day in checkpoint.days.extract_if(.., |day| *day <= expired_upto) {
             self.writer.delete_matching(&model::day_term(day));
@@ -123,6 +122,15 @@ impl Archived {
         }
         Ok(())
     }
+}
+
+/// The archived part after an update.
+#[derive(Default)]
+struct Progress {
+    /// `None` if the archive has never had a conversation.
+    index: Option<Index>,
+    /// True if conversations are left out, because the disk is nearly full.
+    is_outdated: bool,
 }
 
 struct Recent {
@@ -208,20 +216,29 @@ impl TranscriptIndex {
         Ok(self.archived.insert(Arc::new(Mutex::new(opened))).clone())
     }
 
-    /// Catches up with the archive. Returns `None` if it has never had a conversation.
+    /// Catches up with the archive. Writes nothing while the disk is nearly full.
     async fn update_archived(
         &mut self,
         pool: &Compute,
         records: Records,
-    ) -> Result<Option<Index>, Failure> {
+    ) -> Result<Progress, Failure> {
         let retained = self.cells.retained(self.cell);
         if retained == crate::Retained::default() {
-            return Ok(None);
+            return Ok(Progress::default());
         }
         let archived = self.open(pool).await?;
         let part = archived.clone();
         let snapshot = records.clone();
-        let prune = move || part.lock().prune(&snapshot, retained.expired_upto);
+        let index = Some(archived.lock().index.clone());
+        let may_write = directory::has_room(&self.env, self.directory.as_deref()).await;
+        let prune = move || {
+            let mut part = part.lock();
+            part.index.maintain()?;
+            match may_write {
+                true => part.prune(&snapshot, retained.expired_upto),
+                false => Ok(()),
+            }
+        };
         blocking(pool, prune).await?;
         let mut position = archived.lock().checkpoint.position;
         let mut pages = 0;
@@ -233,8 +250,8 @@ impl TranscriptIndex {
                 if pages == PAGES_PER_COMMIT {
                     return Err(Failure::Behind);
                 }
-                if !directory::has_room(&self.env, self.directory.as_deref()).await {
-                    return Err(Failure::DiskFull);
+                if !may_write || !directory::has_room(&self.env, self.directory.as_deref()).await {
+                    return Ok(Progress { index, is_outdated: true });
                 }
                 let page = self.cells.archived(self.cell, position, end.0).await;
                 let page = page.map_err(|_| Failure::Unavailable)?;
@@ -254,7 +271,7 @@ impl TranscriptIndex {
                 blocking(pool, add).await?;
             }
         }
-        Ok(Some(archived.lock().index.clone()))
+        Ok(Progress { index, is_outdated: false })
     }
 }
 
@@ -276,8 +293,12 @@ impl Indexer for TranscriptIndex {
             false => None,
         };
         self.recent.take_if(|kept| kept.1.elapsed() >= RECENT_IDLE);
-        let archived = self.update_archived(pool, records).await?;
-        Ok(recent.map(|view| view.with_archive(archived)))
+        let Progress { index, is_outdated } = self.update_archived(pool, records).await?;
+        match recent {
+            Some(view) => Ok(Some(view.with_archive(index).outdated(is_outdated))),
+            None if is_outdated => Err(Failure::DiskFull),
+            None => Ok(None),
+        }
     }
 
     fn discard(self) {

@@ -15,6 +15,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const LIFETIME_MS: u64 = DAY_MS;
 /// The disk that records take with their indexes, in percent of their size in the quota.
 const DISK_USE_PERCENT: u64 = 150;
+/// The largest change of a capacity that is not reported. It must be well below a step of the
+/// headroom, or the quota would fall by several steps at once.
+const UNREPORTED_BYTES_MAX: u64 = 128 << 20;
 /// The topic of the problem of a disk that is nearly full.
 const TOPIC: &str = "disk";
 
@@ -27,6 +30,12 @@ crate::entity!(|room| DiskRoom {
 /// Returns the free space that is left to the log, so that a cell can still serve and delete.
 fn reserved_bytes(space: DiskSpace) -> u64 {
     (space.total_bytes / 20).min(1 << 30)
+}
+
+/// Returns the least space that staff can still fill once anonymous visitors are refused. On a disk
+/// of ordinary size, it exceeds what the log and the snapshots take and release again.
+fn staff_bytes(space: DiskSpace) -> u64 {
+    (space.total_bytes / 50).min(1 << 30)
 }
 
 fn problem(space: DiskSpace) -> Option<String> {
@@ -61,6 +70,7 @@ async fn report(context: &ServiceContext, space: DiskSpace) -> Result<(), Refusa
     let used = |cell| Some((cell, store.replica(cell)?.records().usage().bytes));
     let cells = Vec::from_iter(store.cells().into_iter().filter_map(used));
     let spare_bytes = space.free_bytes.saturating_sub(reserved_bytes(space));
+    let share_of = |disk_bytes: u64| disk_bytes / cells.len() as u64 / DISK_USE_PERCENT * 100;
     let control = store.local_control();
     let mut writes = Transaction::default();
     for (cell, used_bytes) in &cells {
@@ -68,15 +78,15 @@ async fn report(context: &ServiceContext, space: DiskSpace) -> Result<(), Refusa
             cell: *cell,
             node: context.node_name.clone(),
             wall_ms: context.now_ms(),
+            staff_bytes: share_of(staff_bytes(space)),
             ..DiskRoom::default()
         };
         let last = control.get::<DiskRoom>(&room.id())?.map(|stored| stored.value);
         let last = last.unwrap_or_default();
         room.peak_bytes = last.peak_bytes.max(*used_bytes);
-        let share_bytes = spare_bytes / cells.len() as u64 / DISK_USE_PERCENT * 100;
-        room.capacity_bytes = room.peak_bytes + share_bytes;
-        let has_changed =
-            room.capacity_bytes.abs_diff(last.capacity_bytes) > last.capacity_bytes / 200;
+        room.capacity_bytes = room.peak_bytes + share_of(spare_bytes);
+        let unreported_bytes = (last.capacity_bytes / 200).min(UNREPORTED_BYTES_MAX);
+        let has_changed = room.capacity_bytes.abs_diff(last.capacity_bytes) > unreported_bytes;
         if has_changed || room.wall_ms.abs_diff(last.wall_ms) > LIFETIME_MS / 2 {
             writes.put(&room).use_reserve();
         }
@@ -89,6 +99,8 @@ async fn report(context: &ServiceContext, space: DiskSpace) -> Result<(), Refusa
 
 #[cfg(test)]
 mod tests {
+    use requests::disk_room::anonymous_quota_bytes;
+
     use super::*;
     use crate::testing;
 
@@ -106,6 +118,31 @@ mod tests {
         assert_eq!(quota_gib(301).await, 97);
         assert_eq!(quota_gib(1).await, 0);
         assert_eq!(quota_gib(61).await, 17);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn quota_of_a_large_disk_falls_in_small_steps() {
+        let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
+        let quota_bytes = async |free_gib: u64| {
+            let space = DiskSpace { free_bytes: free_gib * GIB, total_bytes: 2_000 * GIB };
+            report(&context, space).await.unwrap();
+            context.store.quota_bytes(1)
+        };
+        let before = quota_bytes(1_900).await;
+        assert!(quota_bytes(1_899).await < before);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn anonymous_visitors_are_refused_while_staff_have_room() {
+        let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
+        let anonymous_bytes = async |free_gib: u64| {
+            let space = DiskSpace { free_bytes: free_gib * GIB, total_bytes: 50 * GIB };
+            report(&context, space).await.unwrap();
+            anonymous_quota_bytes(&context.store.local_control().0, 1)
+        };
+        assert_eq!(anonymous_bytes(40).await + GIB, context.store.quota_bytes(1));
+        assert_eq!(anonymous_bytes(2).await, 0);
+        assert!(context.store.quota_bytes(1) > 200 << 20);
     }
 
     #[test]

@@ -15,9 +15,9 @@ use prost::Message;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Query, QueryResult, Record, Records, Scan, Txn, TxnCommitted, TxnError};
-use requests::disk_room::disk_quota_bytes;
+use requests::disk_room::{anonymous_quota_bytes, disk_quota_bytes};
 use requests::errors::{
-    RefusalExt as _, field_invalid, internal, not_found, records_unreadable, refusal,
+    RefusalExt as _, disks_full, field_invalid, internal, not_found, records_unreadable, refusal,
 };
 use requests::{CONTROL_GROUP, validate};
 use ring::{digest, hmac};
@@ -123,6 +123,17 @@ impl Store {
             0 => on_disk,
             mib => on_disk.min(u64::from(mib) << 20),
         }
+    }
+
+    /// Checks that a cell's disks have room for new data of anonymous visitors. On a node without
+    /// a replica of the cell, the cell counts as empty.
+    ///
+    /// # Errors
+    /// Returns `RESOURCE_EXHAUSTED` if the remaining room is for staff and known customers.
+    pub fn check_room_for_anonymous(&self, cell: u32) -> Result<(), Refusal> {
+        let used_bytes = self.replica(cell).map_or(0, |replica| replica.records().usage().bytes);
+        let quota_bytes = anonymous_quota_bytes(&self.local_control().0, cell);
+        if used_bytes < quota_bytes { Ok(()) } else { Err(disks_full()) }
     }
 
     /// Returns what an operator can do about a group that has reached its quota.
@@ -378,9 +389,13 @@ impl<'a> Write<'a> {
         response: Vec<u8>,
     ) -> Result<Option<Vec<u8>>, Refusal> {
         let store = self.store;
+        let mut attached = self.attached.clone();
+        if let Some(entry) = attached.puts.first_mut() {
+            entry.value = [&entry.value[..], &transaction.audit_details[..]].concat().into();
+        }
         let mut txn = store.finish(self.group, transaction);
-        txn.quota_bytes += self.attached.bytes();
-        txn.puts.extend(self.attached.puts.iter().cloned());
+        txn.quota_bytes += attached.bytes();
+        txn.puts.extend(attached.puts);
         txn.request_id.clone_from(&self.request_id);
         txn.response = store.fingerprint(store.keyring.active(), self.call).unwrap_or_default();
         txn.response.extend(&response);

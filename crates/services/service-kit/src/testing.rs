@@ -295,6 +295,23 @@ pub async fn fill(store: &Store, group: u32, headroom: crate::Headroom) {
     }
 }
 
+/// Reports disks on which a cell has room for staff, but not for anonymous visitors.
+///
+/// # Panics
+/// Panics if the control group has no quorum.
+pub async fn leave_room_for_staff_only(store: &Store, cell: u32) {
+    let mut writes = crate::Transaction::default();
+    writes.put(&requests::disk_room::DiskRoom {
+        cell,
+        capacity_bytes: 1 << 30,
+        staff_bytes: 1 << 30,
+        // The report must not expire.
+        wall_ms: u64::MAX / 2,
+        ..Default::default()
+    });
+    store.commit(requests::CONTROL_GROUP, writes).await.expect("the control group has a quorum");
+}
+
 /// Replaces the retention periods.
 ///
 /// # Panics

@@ -42,6 +42,30 @@ pub struct Transaction {
     adds_data: bool,
     /// The headroom that the caller has chosen.
     pub(crate) headroom: Option<Headroom>,
+    /// An encoded audit record that has only details. Protobuf merges concatenated messages, so
+    /// appending it to the call's audit record adds them.
+    pub(crate) audit_details: Vec<u8>,
+}
+
+/// The part of `antiphon.audit.store.v1.StoredEntry` that a rule can extend.
+#[derive(Clone, prost::Message)]
+struct AuditRecord {
+    #[prost(message, optional, tag = "1")]
+    entry: Option<AuditEntry>,
+}
+
+#[derive(Clone, prost::Message)]
+struct AuditEntry {
+    #[prost(message, repeated, tag = "8")]
+    details: Vec<AuditDetail>,
+}
+
+#[derive(Clone, prost::Message)]
+struct AuditDetail {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    value: String,
 }
 
 impl Transaction {
@@ -57,6 +81,16 @@ impl Transaction {
     /// Returns the size that counts against the limit of 1 MiB.
     pub fn bytes(&self) -> u64 {
         self.txn.bytes()
+    }
+
+    /// Adds a fact that the request lacks, such as a replaced value, to the audit entry that
+    /// [`Store::write`](crate::Store::write) commits. The value must be at most 160 bytes long, and
+    /// contain no message text and no secret.
+    pub fn audit_detail(&mut self, name: &str, value: String) -> &mut Self {
+        let details = vec![AuditDetail { name: name.to_owned(), value }];
+        let record = AuditRecord { entry: Some(AuditEntry { details }) };
+        self.audit_details.extend(prost::Message::encode_to_vec(&record));
+        self
     }
 
     /// Writes an entity whether or not it exists, provided that its unique keys are free.

@@ -126,14 +126,19 @@ impl Surveys {
     }
 
     /// Returns the writes that store the answers that the record lacks, and their consequences.
-    pub(crate) fn save(&self, current: &mut Current) -> Result<Transaction, Refusal> {
+    /// The customer gave those answers at `given_ms`.
+    pub(crate) fn save(
+        &self,
+        current: &mut Current,
+        given_ms: u64,
+    ) -> Result<Transaction, Refusal> {
         let Current { stored, survey } = current;
         let mut writes = Transaction::default();
         let before = stored.as_ref().map(|stored| stored.value.clone());
         let before = before.unwrap_or_default();
         if survey.answers() != before.answers() {
             let settings = self.settings(&survey.account)?;
-            survey.conclude(&before, &settings, self.context.now_ms(), &mut writes);
+            survey.conclude(&before, &settings, given_ms, self.context.now_ms(), &mut writes);
             writes.create_or_update(stored.as_ref(), survey);
             writes.use_headroom(service_kit::Headroom::Upkeep);
         }
@@ -179,7 +184,7 @@ impl Surveys {
             if is_first_score && !model::is_ticket(&survey.id) {
                 self.rate(survey).await?;
             }
-            let writes = self.save(&mut current)?;
+            let writes = self.save(&mut current, self.context.now_ms())?;
             Ok((writes, current.survey.for_customer(self.context.now_ms())))
         };
         let store = &self.context.store;

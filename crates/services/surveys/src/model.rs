@@ -6,7 +6,9 @@
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use requests::{CONTROL_GROUP, validate};
-use service_kit::{Address, DAY_MS, DataClass, Event, RetryPolicy, Transaction, not_allowed};
+use service_kit::{
+    Address, DAY_MS, DataClass, Event, MINUTE_MS, RetryPolicy, Transaction, not_allowed,
+};
 use text::is_blank;
 
 use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};
@@ -134,15 +136,17 @@ impl Survey {
     }
 
     /// Adds the events and the tasks for the answers that `before` lacks, and completes the record.
+    /// The customer gave those answers at `given_ms`.
     pub(crate) fn conclude(
         &mut self,
         before: &Self,
         settings: &Settings,
+        given_ms: u64,
         now_ms: u64,
         writes: &mut Transaction,
     ) {
         if self.answered_wall_ms == 0 {
-            self.answered_wall_ms = now_ms;
+            self.answered_wall_ms = given_ms;
             self.expires_wall_ms = DataClass::Transcripts.expiry(self.closes_wall_ms.max(now_ms));
         }
         let has_new_score = before.score != self.score;
@@ -155,7 +159,11 @@ impl Survey {
             writes.put(&Delivery::from(Task::new(&self.id, Step::Thank, now_ms)));
         }
         if has_new_score {
-            writes.event(self.event("survey.scored"));
+            let mut scored = self.event("survey.scored");
+            if given_ms + MINUTE_MS < now_ms {
+                scored.data.push(("scoredWallMs".to_owned(), given_ms.to_string()));
+            }
+            writes.event(scored);
         }
         writes.event(self.event("survey.answered"));
     }

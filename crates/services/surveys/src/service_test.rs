@@ -462,3 +462,23 @@ async fn supervisors_page_through_all_cells_and_see_only_their_queues() {
     assert_eq!(summary.answered, 2);
     assert_eq!(summary.missing_cells, ["c2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn rating_that_is_handled_a_day_late_keeps_its_time() {
+    let fixture = Fixture::start();
+    fixture.close("c1-1").await;
+    let rate =
+        api::RateRequest { conversation_id: "c1-1".to_owned(), score: 5, ..Default::default() };
+    fixture.world.0.lock().rate(&rate).unwrap();
+    let rated_ms = fixture.clock.now_ms();
+    let rated = Event {
+        kind: "conversation.rated".to_owned(),
+        subject: "c1-1".to_owned(),
+        ..Event::default()
+    };
+    fixture.memory.groups[1].append_event(rated, rated_ms);
+    fixture.pass(DAY_MS).await;
+    let survey = fixture.context.store.existing::<Survey>(1, "c1-1").await.unwrap();
+    assert_eq!(survey.value.answered_wall_ms, rated_ms);
+    assert!(fixture.scored()[0].ends_with(&format!("scoredWallMs={rated_ms}")));
+}

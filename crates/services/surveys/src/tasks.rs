@@ -75,7 +75,7 @@ impl Timer for Tasks {
         let result = match task.step() {
             Step::Open => service.open(cell, task).await,
             Step::FollowUp => service.follow_up(cell, &task.survey_id).await,
-            _ => service.import(cell, &task.survey_id).await,
+            _ => service.import(cell, task).await,
         };
         let retry = task.postponed(service.context.now_ms());
         service.settle(cell, (&due, &retry), result).await
@@ -134,9 +134,10 @@ impl Surveys {
         Err(refused)
     }
 
-    async fn import(&self, cell: u32, id: &str) -> Result<Transaction, Refusal> {
-        match self.current(cell, id).await? {
-            Some(mut current) => self.save(&mut current),
+    /// Stores the engine's rating under the time of its event.
+    async fn import(&self, cell: u32, task: &Task) -> Result<Transaction, Refusal> {
+        match self.current(cell, &task.survey_id).await? {
+            Some(mut current) => self.save(&mut current, task.created_wall_ms),
             None => Ok(Transaction::default()),
         }
     }

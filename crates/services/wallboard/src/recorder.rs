@@ -9,7 +9,7 @@ use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{
     CONTROL_GROUP, Entity, FeedEvent, MINUTE_MS, ServiceContext, Snapshot, Stored, Timer,
-    Transaction, Worker,
+    Transaction, Worker, WorkerBacklog,
 };
 
 use crate::figures;
@@ -78,8 +78,9 @@ fn tally_of(entry: &FeedEvent) -> Option<Tally> {
     if fact("synthetic").is_some() {
         return None;
     }
+    let scored_ms = fact("scoredWallMs").and_then(|wall_ms| wall_ms.parse().ok());
     let mut tally = Tally {
-        slice_wall_ms: period_start(entry.wall_ms, SLICE_MS),
+        slice_wall_ms: period_start(scored_ms.unwrap_or(entry.wall_ms), SLICE_MS),
         site: fact("site")?,
         queue: fact("queue")?,
         ..Tally::default()
@@ -112,6 +113,12 @@ fn add(mut sum: Tally, other: Tally) -> Tally {
 pub(crate) struct Sampler(pub(crate) ServiceContext);
 
 impl Sampler {
+    /// Returns true if the cell's feed shows activity that the worker has not noted yet.
+    async fn is_worker_behind(&self, cell: u32) -> Result<bool, Refusal> {
+        let backlog = move |records: &Snapshot| WorkerBacklog::of(&Tallier, cell, records);
+        Ok(self.0.store.read_local(cell, backlog).await?.pending_wall_ms.is_some())
+    }
+
     /// Stores the sample of an interval unless another cell has, and returns it.
     async fn sample(&self, wall_ms: u64) -> Result<Sample, Refusal> {
         let store = &self.0.store;
@@ -142,9 +149,11 @@ impl Timer for Sampler {
         // A sample that fails is not retried, and leaves a gap in the trend.
         let sampled = self.sample(period_start(now_ms, SAMPLE_INTERVAL_MS)).await;
         let is_empty = |sample: &Sample| sample.total.unwrap_or_default().waiting == 0;
+        let is_idle =
+            now_ms >= due.value.active_until_wall_ms && sampled.as_ref().is_ok_and(is_empty);
         let mut writes = Transaction::default();
         writes.require_unchanged(&due);
-        if now_ms >= due.value.active_until_wall_ms && sampled.as_ref().is_ok_and(is_empty) {
+        if is_idle && !self.is_worker_behind(group).await? {
             writes.delete::<Sampling>(SINGLETON);
         } else {
             writes.put(&Sampling { due_wall_ms: next_due_ms(group, now_ms), ..due.value });

@@ -16,9 +16,10 @@ use proto_api::v1::{
 use records::Event;
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{MemoryStore, admin_call, context, serve_api};
-use service_kit::{Dispatcher, HOUR_MS, Registry, Runner};
+use service_kit::{Dispatcher, HOUR_MS, Registry, Runner, Store, Transaction};
 
 use crate::model::{SAMPLE_INTERVAL_MS, WINDOW_MS};
+use crate::stored::Sampling;
 use crate::v1::*;
 
 type SharedStats = Arc<Mutex<RealtimeStats>>;
@@ -28,11 +29,16 @@ struct Fixture {
     clock: ManualClock,
     methods: MethodTable,
     stats: SharedStats,
+    store: Store,
     _api: Arc<dyn Dispatcher>,
 }
 
 impl Fixture {
     fn start() -> Self {
+        Self::start_with(|_| ())
+    }
+
+    fn start_with(change: fn(&mut Registry)) -> Self {
         let mut env = platform::memory::env(1);
         let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
@@ -50,6 +56,7 @@ impl Fixture {
         let stats = SharedStats::default();
         let mut registry = Registry::default();
         crate::register(&context, &mut registry);
+        change(&mut registry);
         Runner::start(&context, registry.workers, registry.timers);
         let fixture = Self {
             _api: serve_api(&context, engine, stats.clone()),
@@ -57,6 +64,7 @@ impl Fixture {
             clock,
             methods: registry.methods,
             stats,
+            store: context.store.clone(),
         };
         fixture.set_waiting(0);
         fixture
@@ -226,6 +234,28 @@ async fn samples_are_taken_only_while_there_is_activity() {
     fixture.advance(4 * HOUR_MS).await;
     let usage = |group: usize| fixture.memory.groups[group].records().usage().records;
     assert_eq!(usage(0), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn trend_continues_while_the_worker_is_stalled() {
+    let fixture = Fixture::start_with(|registry| registry.workers.clear());
+    let now_ms = fixture.clock.now_ms();
+    let mut writes = Transaction::default();
+    writes.put(&Sampling { due_wall_ms: now_ms + 1, active_until_wall_ms: now_ms });
+    fixture.store.commit(1, writes).await.unwrap();
+    fixture.emit(1, "conversation.opened", &[]);
+    fixture.intervals(6).await;
+    assert_eq!(fixture.waiting_trend().await, [(0, false); 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn score_that_was_given_a_day_ago_is_not_current() {
+    let fixture = Fixture::start();
+    let scored_ms = (fixture.clock.now_ms() - 24 * HOUR_MS).to_string();
+    fixture.emit(1, "survey.scored", &[("score", "1"), ("scoredWallMs", scored_ms.as_str())]);
+    fixture.advance(0).await;
+    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
+    assert_eq!(board.total.unwrap().ratings, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -235,7 +235,8 @@ async fn start(cluster: &mut LocalCluster, loaded: &Loaded) -> anyhow::Result<f6
 /// missing. A sparse file is longer than that.
 fn allocated_mib(path: &Path) -> f64 {
     match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| allocated_mib(&entry.path())).sum(),
+        // The `sum` of no floats is -0.0.
+        Ok(entries) => entries.flatten().fold(0.0, |mib, entry| mib + allocated_mib(&entry.path())),
         // A block has 512 bytes.
         Err(_) => path.metadata().map_or(0.0, |file| file.blocks() as f64 / 2_048.0),
     }
@@ -289,5 +290,11 @@ mod tests {
         let file = std::fs::File::create(dir.path().join("snapshots/table")).unwrap();
         file.set_len(100 << 20).unwrap();
         assert!(allocated_mib(dir.path()) < 1.0);
+    }
+
+    #[test]
+    fn empty_directory_is_printed_without_a_sign() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(format!("{:.1}", allocated_mib(dir.path())), "0.0");
     }
 }

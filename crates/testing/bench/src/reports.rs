@@ -5,6 +5,7 @@
 //! cells in parallel. The figures exclude the round trip to a quorum.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -127,8 +128,10 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
             sleep(Duration::from_millis(10)).await;
         }
     }
+    // The service reuses the result of a slow scan, so consecutive queries have different periods.
+    let queries = AtomicU32::new(0);
     let query = |group_by: ReportGrouping, interval: ReportInterval| ReportQuery {
-        days: DAYS,
+        days: DAYS + queries.fetch_add(1, Ordering::Relaxed) % RUNS as u32,
         group_by: group_by.into(),
         interval: interval.into(),
         ..ReportQuery::default()
@@ -148,7 +151,7 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
         ensure!(found == Some(count as f64), "the report has {found:?} conversations");
         Ok(())
     };
-    let first_page = DrillDownReportRequest {
+    let first_page = || DrillDownReportRequest {
         query: Some(query(none, whole)),
         measure: "offered".to_owned(),
         ..DrillDownReportRequest::default()
@@ -161,7 +164,7 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
         by_agent_ms: measure(async || report(ReportGrouping::Agent, whole, false).await).await?,
         heat_map_ms: measure(async || report(none, ReportInterval::HourOfWeek, false).await)
             .await?,
-        drill_down_ms: measure(async || call(&registry.methods, &first_page).await.map(drop))
+        drill_down_ms: measure(async || call(&registry.methods, &first_page()).await.map(drop))
             .await?,
     })
 }

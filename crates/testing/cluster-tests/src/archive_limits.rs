@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use archive::CellArchive;
 use archive::peer_repair::RepairOutcome;
+use client::api::ErrorReason;
 use config::Config;
 use platform::{Env, memory};
 use retention::v1::{RetentionSettings, SetRetentionSettingsRequest};
@@ -17,9 +18,14 @@ use types::ids::ConversationId;
 
 use crate::archiving::{SEAL_WAIT, archives, evicted, message, send_and_close, until_complete};
 use crate::conversations::{client_of, open_conversation, slow_heartbeat_options, wait_ready};
+use crate::search_stories::found;
 
 /// Time to wait until the next pruning pass has run.
 pub(crate) const PRUNE_WAIT: Duration = Duration::from_secs(601);
+/// The time within which every node deletes a day whose retention period has ended.
+const EXPIRY_WAIT: Duration = Duration::from_secs(15);
+/// The time within which the nodes follow a jump of all their clocks.
+const CLOCK_WAIT: Duration = Duration::from_secs(30);
 
 /// Starts three nodes whose archives have space for only the newest day, and evicts two
 /// conversations on two different days. The older conversation is returned first.
@@ -50,6 +56,7 @@ pub(crate) async fn two_days_with(
         sleep(SEAL_WAIT).await;
         ids.push(evicted(&dev, &id).await);
         clock.advance_ms(86_400_000);
+        sleep(CLOCK_WAIT).await;
     }
     (env, dev, [ids[0], ids[1]])
 }
@@ -90,18 +97,46 @@ async fn range_dropped_during_repair_is_not_fetched_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn shorter_retention_deletes_the_older_days() {
+async fn shorter_retention_promptly_deletes_the_older_days_of_an_idle_cell() {
     let (env, dev, [old, new]) = two_days_with(63, archive_options).await;
     let archives = archives(&dev);
-    let store = &archives[0].shared.node_archive.store;
-    let is_stored = async |id: ConversationId| store.get(1, id.index.0).await.unwrap().is_some();
-    assert!(is_stored(old).await);
     let client = client_of(&env, &dev.api_addresses());
+    assert_eq!(found(&client, "old").await.len(), 1);
     let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });
     client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
-    // A day can expire only once the cell's log has advanced.
-    open_conversation(&client).await;
-    sleep(PRUNE_WAIT).await;
-    assert!(!is_stored(old).await && is_stored(new).await);
+    sleep(EXPIRY_WAIT).await;
+    for archive in &archives {
+        let store = &archive.shared.node_archive.store;
+        assert_eq!(store.get(1, old.index.0).await.unwrap(), None);
+        assert!(store.get(1, new.index.0).await.unwrap().is_some());
+    }
+    assert_eq!(found(&client, "old").await, [""; 0]);
+    assert_eq!(found(&client, "new").await.len(), 1);
+    let refused = client.customer().transcript(&old.to_string()).await.err();
+    assert_eq!(refused.unwrap().reason, ErrorReason::ConversationNotFound);
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn transcript_that_is_archived_late_expires_by_the_day_of_its_end() {
+    let clock = Arc::new(memory::ManualClock::default());
+    let env = Env { clock: clock.clone(), ..memory::env(64) };
+    let options = DevOptions { port: 0, ..slow_heartbeat_options() };
+    let dev = dev_with(env.clone(), options, archive_options).await.unwrap();
+    wait_ready(&dev).await;
+    let client = client_of(&env, &dev.api_addresses());
+    let id = open_conversation(&client).await;
+    send_and_close(&client, &message(&id, "1", "late")).await;
+    clock.advance_ms(3 * 86_400_000);
+    sleep(SEAL_WAIT).await;
+    let id = evicted(&dev, &id).await;
+    assert_eq!(found(&client, "late").await.len(), 1);
+    let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });
+    client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
+    sleep(EXPIRY_WAIT).await;
+    for archive in archives(&dev) {
+        assert_eq!(archive.shared.node_archive.store.get(1, id.index.0).await.unwrap(), None);
+    }
+    assert_eq!(found(&client, "late").await, [""; 0]);
     dev.shutdown().await;
 }

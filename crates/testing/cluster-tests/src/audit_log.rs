@@ -6,6 +6,7 @@ use audit::v1::{AuditEntry, ListAuditEntriesRequest};
 use client::Client;
 use client::api::{GetConversationRequest, OpenRequest, PauseQueueRequest};
 use platform::memory;
+use retention::v1::{RetentionSettings, SetRetentionSettingsRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::conversations::{WAIT, client_of, formed};
@@ -55,5 +56,18 @@ async fn supervisor_action_with_its_reason_and_staff_read_are_recorded() {
     };
     let read = timeout(WAIT, flushed).await.expect("the buffer is flushed");
     assert_eq!(facts(&read), format!("user:system:recovery {id} OK"));
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn retention_change_is_recorded_with_the_old_and_new_periods() {
+    let env = memory::env(367);
+    let dev = formed(&env, false).await;
+    let client = client_of(&env, &dev.api_addresses());
+    let settings = Some(RetentionSettings { ticket_days: 30, ..Default::default() });
+    client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
+    let entry = entries(&client, "SetRetentionSettings").await.remove(0);
+    let details = entry.details.iter().map(|detail| format!("{}={}", detail.name, detail.value));
+    assert_eq!(Vec::from_iter(details), ["tickets=forever->30d", "audit=365d->forever"]);
     dev.shutdown().await;
 }

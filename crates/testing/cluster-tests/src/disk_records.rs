@@ -1,6 +1,6 @@
 //! Tests of cells whose records are only on disk.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bootstrap::NodeError;
@@ -135,10 +135,32 @@ async fn three_nodes(env: &Env) -> DevCluster {
     dev
 }
 
+fn table_path(disk: &MemoryDisk, data_dir: &str) -> PathBuf {
+    let mut paths = disk.paths().into_iter().filter(|path| path.starts_with(data_dir));
+    paths.find(|path| path.extension().is_some_and(|end| end == "records")).unwrap()
+}
+
+/// Stops a node, and puts back the table that it had two checkpoints earlier.
+async fn stop_with_outdated_table(env: &Env, disk: &MemoryDisk, node: &Node, data_dir: &str) {
+    let path = table_path(disk, data_dir);
+    let copy = disk.content(&path).unwrap();
+    for number in BATCH..BATCH + 2 {
+        node.store().commit(CELL, writes(number..number + 1)).await.unwrap();
+        let is_applied = async || {
+            let parcels = node.store().replica(CELL)?.records().usage_of(Parcel::KIND);
+            (parcels.records > u64::from(number)).then_some(())
+        };
+        until("the replica has the parcel", is_applied).await;
+        node.cells().all().remove(0).group.snapshot().await.unwrap();
+    }
+    node.kill().await;
+    let name = path.file_name().unwrap().to_str().unwrap();
+    storage::files::write(env, path.parent().unwrap(), name, copy.into()).await.unwrap();
+}
+
 /// Flips a bit in the content of one parcel, in the table of a stopped node.
 fn damage_table(disk: &MemoryDisk, data_dir: &str) {
-    let mut paths = disk.paths().into_iter().filter(|path| path.starts_with(data_dir));
-    let path = paths.find(|path| path.extension().is_some_and(|end| end == "records")).unwrap();
+    let path = table_path(disk, data_dir);
     let content = disk.content(&path).unwrap();
     let stored = parcel(BATCH / 2).content;
     for at in (0..content.len()).filter(|at| content[*at..].starts_with(&stored[..16])) {
@@ -199,14 +221,29 @@ async fn table_survives_a_restart_a_failover_to_new_replicas_and_a_recovery() {
     node.kill().await;
 }
 
+fn uploaded_bytes(backup: backup::v1::Backup) -> u64 {
+    backup.parts.iter().map(|part| part.uploaded_bytes).sum()
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_backup_skips_the_records_that_are_still_in_memory() {
+    let env = memory::env(631);
+    let node = single_node(&env, 1).await;
+    for first in (1..50).map(|batch| batch * BATCH) {
+        node.store().commit(CELL, writes(first..first + BATCH)).await.unwrap();
+    }
+    let admin = client_of(&env, &[node.addresses().api.to_string()]);
+    let first = uploaded_bytes(back_up(&admin).await);
+    let second = uploaded_bytes(back_up_again(&admin).await);
+    assert!(second < first / 3, "{second} after {first} bytes");
+    node.kill().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn second_backup_skips_unchanged_records_and_restores_all_of_them() {
     let env = memory::env(612);
     let node = single_node(&env, 20).await;
     let admin = client_of(&env, &[node.addresses().api.to_string()]);
-    let uploaded_bytes = |backup: backup::v1::Backup| -> u64 {
-        backup.parts.iter().map(|part| part.uploaded_bytes).sum()
-    };
     let first = uploaded_bytes(back_up(&admin).await);
     let late = parcel(9_999);
     node.store().commit(CELL, writes(late.number..late.number + 1)).await.unwrap();
@@ -271,15 +308,63 @@ async fn damaged_table_stops_the_node_which_is_then_rebuilt_from_its_peers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn single_node_with_a_damaged_table_stops_and_names_the_restore_command() {
+async fn single_node_with_a_damaged_table_stops_and_names_the_file() {
     let (env, disk) = env_with_disk(615);
     single_node(&env, 1).await.kill().await;
+    server::check_snapshots(&single_config(), &env).await.unwrap();
     damage_table(&disk, "/cluster/sha");
     // The first run finds the damage, and the second one refuses to start the cell.
     for _ in 0..2 {
-        let failure = run_until_failure(&env, single_config()).await.to_string();
-        assert!(failure.contains("`antiphon backup restore`"), "{failure}");
+        let failure = run_until_failure(&env, single_config()).await;
+        assert_eq!(failure.reason(), "DATA_DAMAGED", "{failure}");
+        let message = failure.to_string();
+        assert!(message.contains(".records is damaged") && message.len() < 250, "{message}");
     }
+    assert!(server::check_snapshots(&single_config(), &env).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_an_outdated_table_is_rebuilt_from_its_peers() {
+    let (env, disk) = env_with_disk(617);
+    let dev = three_nodes(&env).await;
+    let [sha, fra, iad] = dev.nodes() else {
+        panic!("expected three nodes");
+    };
+    stop_with_outdated_table(&env, &disk, fra, "/cluster/fra").await;
+    let mut config = node_config(1, "fra");
+    config.node.name = "fra-n1".to_owned();
+    config.node.replace_damaged = true;
+    let rebuilt = start_and_wait_ready(&env, config).await.unwrap();
+    assert_ne!(rebuilt.identity().node_id, fra.identity().node_id);
+    for node in [sha, iad, &rebuilt] {
+        node.kill().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_node_with_an_outdated_table_stops_and_names_the_file() {
+    let (env, disk) = env_with_disk(618);
+    let node = single_node(&env, 1).await;
+    stop_with_outdated_table(&env, &disk, &node, "/cluster/sha").await;
+    let failure = run_until_failure(&env, single_config()).await;
+    assert_eq!(failure.reason(), "DATA_DAMAGED", "{failure}");
+    assert!(failure.to_string().contains(".records is damaged"), "{failure}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn replay_of_the_journal_moves_records_out_of_memory() {
+    let env = memory::env(619);
+    single_node(&env, 30).await.kill().await;
+    let directory = verify::DataDirectory::open(env.disk.clone(), Path::new("/cluster/sha"));
+    let directory = directory.await.unwrap();
+    let cells = directory.cells().into_keys().collect();
+    let scratch = (&env, Path::new("/scratch"));
+    let replayed = directory.replay(&cells, scratch, &mut |_, _, _| {}).await.unwrap();
+    for report in &replayed.groups {
+        assert!(report.from_snapshot.is_none() && report.violation.is_none(), "{report:?}");
+    }
+    let records = replayed.cells[0].state().records();
+    assert!(records.unmerged_bytes() < records.usage_of(Parcel::KIND).bytes / 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -47,6 +47,7 @@ async fn conversation_is_found_across_a_leader_change_until_its_customer_is_eras
         request_id: String::new(),
         customer_id: client.call(create).await.unwrap().customer_id,
         reason: "requested".to_owned(),
+        identity: None,
     };
     client.call(erase).await.unwrap();
     assert_eq!(found(&client, "hello").await, [format!("{later} hello")]);

@@ -2926,6 +2926,7 @@ class SetCrmSettingsResponse(Model): ...
 class ExportCustomerRequest(Model):
     customer_id: str = ""
     page_token: str = ""
+    identity: IdentityKey = UNSET
 
 class ExportCustomerResponse(Model):
     customer: Customer = UNSET
@@ -2937,6 +2938,7 @@ class EraseCustomerRequest(Model):
     request_id: str = ""
     customer_id: str = ""
     reason: str = ""
+    identity: IdentityKey = UNSET
 
 class EraseCustomerResponse(Model):
     identities: int = 0

@@ -18,7 +18,7 @@ use customers::v1::ExportCustomerRequest;
 use proto_api::v1::ErrorReason;
 use serde_json::json;
 
-use super::{connect, find};
+use super::{connect, find, identity_without_profile};
 use crate::attachment;
 
 /// Write a customer's profile, records, transcripts and files to a new directory.
@@ -41,10 +41,11 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
     }
     let client = connect(&args.conn)?.client;
     let target = Target::from_args(&args.conn.nodes)?;
-    let mut request = ExportCustomerRequest {
-        customer_id: find(&client, &args.customer).await?.customer_id,
-        page_token: String::new(),
-    };
+    let mut request = ExportCustomerRequest::default();
+    match identity_without_profile(&client, &args.customer).await? {
+        Some(identity) => request.identity = Some(identity),
+        None => request.customer_id = find(&client, &args.customer).await?.customer_id,
+    }
     let partial = tempfile::Builder::new()
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir_in(to.parent().unwrap_or(to));
@@ -55,9 +56,12 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
     loop {
         let page = client.call(request.clone()).await?;
         if request.page_token.is_empty() {
-            let profile = page.customer.unwrap_or_default();
-            let profile = json::to_value("antiphon.customers.v1.Customer", &profile)?;
-            write(&dir.join("profile.json"), format!("{profile:#}\n"))?;
+            if let Some(profile) = &page.customer {
+                let profile = json::to_value("antiphon.customers.v1.Customer", profile)?;
+                write(&dir.join("profile.json"), format!("{profile:#}\n"))?;
+            } else {
+                eprintln!("{} has no profile", args.customer);
+            }
             write(&dir.join("records.json"), page.records_json)?;
         }
         for conversation in page.conversations {

@@ -10,6 +10,7 @@ use cli_core::{OutputFormat, json};
 use tickets::v1 as api;
 
 use super::StatusArg;
+use crate::search::exit_for_search;
 
 /// The largest page of `ListTickets`, and therefore the most results of a search.
 const PAGE_SIZE_MAX: u32 = 100;
@@ -136,6 +137,10 @@ pub(super) async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, C
     }
     if let Some(note) = cut_off_note(&filter.query, args.limit, all.tickets.len()) {
         eprintln!("{note}");
+    }
+    // A saved view can contain a search.
+    if args.view.is_some() || !filter.query.trim().is_empty() {
+        return Ok(exit_for_search(&all.missing_cells));
     }
     Ok(exit_for_missing_cells(&all.missing_cells))
 }

@@ -17,7 +17,7 @@ use platform::real::Threads;
 use tokio::time::{Instant, timeout};
 
 use crate::args::PreflightArgs;
-use crate::local::{process, settings};
+use crate::local::{has_peers, process, settings};
 
 /// Connection timeout, long enough for a peer on another continent.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -73,7 +73,9 @@ pub fn check(args: PreflightArgs, terminal: Terminal) -> Result<Exit, CliError> 
 async fn run_checks(config: &Config, env: &Env) -> Vec<PreflightFinding> {
     let mut findings = vec![check_configuration(config)];
     findings.push(check_port(env, "listen.api", config.listen.api).await);
-    findings.push(check_port(env, "listen.peer", config.listen.peer).await);
+    let peer_port = check_port(env, "listen.peer", config.listen.peer).await;
+    let is_stopped = peer_port.verdict == CheckOutcome::Ok;
+    findings.push(peer_port);
     // The configuration check already reports an invalid admin address.
     if let Ok(Some(admin)) = config.listen.admin() {
         findings.push(check_port(env, "listen.admin", admin).await);
@@ -87,6 +89,15 @@ async fn run_checks(config: &Config, env: &Env) -> Vec<PreflightFinding> {
             false => CheckOutcome::Failed,
         };
         findings.push(PreflightFinding::new("data", verdict, error.to_string()));
+    }
+    // The files of a running node change while they are read.
+    if is_stopped && let Err(error) = server::check_snapshots(config, env).await {
+        let is_damage = error.reason() == "DATA_DAMAGED";
+        let verdict = match is_damage && config.node.replace_damaged && has_peers(config) {
+            true => CheckOutcome::Warning,
+            false => CheckOutcome::Failed,
+        };
+        findings.push(PreflightFinding::new("snapshots", verdict, error.to_string()));
     }
     findings.extend(check_peers(env, config).await);
     findings.push(check_open_files());

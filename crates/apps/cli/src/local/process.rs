@@ -4,7 +4,7 @@
 //! immediately. SIGHUP reloads the configuration. Draining is implemented in the `server` crate.
 
 use std::io::IsTerminal as _;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use server::{Node, NodeError, ProcessHandles};
 use telemetry::log::{LogContext, LogHandles, LogOptions, subscriber};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::local::node_failure;
+use crate::local::run_failure;
 use crate::local::settings::{self, ConfigLayers};
 use crate::local::systemd;
 use crate::permissions::restrict_data_dir;
@@ -37,6 +37,7 @@ pub fn run(
 ) -> Result<Exit, CliError> {
     let config = &layered.config;
     let context = LogContext { site: config.site.name.clone(), node: config.node_name() };
+    let file = layers.path();
     let process = ProcessHandles {
         logs: Some(init_logging(config, context)?),
         settings: Some(Arc::new(layers)),
@@ -45,7 +46,7 @@ pub fn run(
     let mut run_node = || {
         let production = server::production(Threads::default())?;
         let started = || on_started.take().into_iter().for_each(|call| call());
-        let serving = serve(layered.clone(), production.env(), process.clone(), started);
+        let serving = serve(&layered, &file, production.env(), process.clone(), started);
         let result = production.block_on(serving);
         production.shutdown(SHUTDOWN_GRACE);
         result
@@ -60,7 +61,7 @@ pub fn run(
     if may_rebuild && config.node.replace_damaged {
         failure = run_node()?;
     }
-    failure.map_or(Ok(Exit::Ok), |error| Err(node_failure(error)))
+    failure.map_or(Ok(Exit::Ok), |error| Err(run_failure(&error, config, &file)))
 }
 
 /// Installs the node's logger as the global tracing subscriber.
@@ -94,21 +95,22 @@ pub fn shutdown_executors(production: Production) {
 
 /// Starts a node and waits until it stops. Returns its fatal error, or `None` after a signal.
 async fn serve(
-    layered: LayeredConfig,
+    layered: &LayeredConfig,
+    file: &Path,
     env: Env,
     process: ProcessHandles,
     on_started: impl FnOnce(),
 ) -> Result<Option<Arc<NodeError>>, CliError> {
-    let data_dir = PathBuf::from(&layered.config.node.data_dir);
+    let config = &layered.config;
     let mut signals = ShutdownSignals::listen()?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let starting = server::run_in_process(layered, env.clone(), process);
+    let starting = server::run_in_process(layered.clone(), env.clone(), process);
     let node = tokio::select! {
         biased;
         () = signals.next() => return Ok(None),
-        started = starting => started.map_err(node_failure)?,
+        started = starting => started.map_err(|error| run_failure(&error, config, file))?,
     };
-    if let Some(warning) = restrict_data_dir(&data_dir) {
+    if let Some(warning) = restrict_data_dir(Path::new(&config.node.data_dir)) {
         tracing::warn!("{warning}");
     }
     on_started();

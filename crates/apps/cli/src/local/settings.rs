@@ -39,6 +39,11 @@ impl ConfigLayers {
         Self { had_file: config_path(&args).exists(), args, overrides }
     }
 
+    /// Returns the path of the configuration file, which need not exist.
+    pub fn path(&self) -> PathBuf {
+        config_path(&self.args)
+    }
+
     /// Requires the file on every reload, for a command that writes it during startup.
     pub fn with_file(self) -> Self {
         Self { had_file: true, ..self }

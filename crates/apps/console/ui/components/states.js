@@ -90,8 +90,10 @@ export function whenLoaded({ data, error, reload }, render) {
   <//>`;
 }
 
-/** Names the cells whose data is missing, or shows nothing. @param {{cells: string[]}} props */
-export function PartialBanner({ cells }) {
+/** Names the cells whose data is missing, or shows nothing. @param {{cells: string[], isSearch?: boolean}} props */
+export function PartialBanner({ cells, isSearch }) {
   if (cells.length === 0) return null;
-  return html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("partial", { cells: cells.join(", ") })}</p></div>`;
+  const names = { cells: cells.join(", ") };
+  const text = isSearch ? t("partialSearch", names) : t("partial", names);
+  return html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${text}</p></div>`;
 }

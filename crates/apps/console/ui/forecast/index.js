@@ -6,7 +6,7 @@ import { CurrentDialog } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
-import { connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/connection.js";
 import { addDays } from "../lib/dates.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
@@ -23,7 +23,11 @@ function QueueForecast({ queue, queues }) {
   const query = useQuery(
     async (signal) => {
       const [forecast, stored] = await Promise.all([
-        connection.call("ForecastService/GetForecast", { queue, startDate: week, days: 7 }, { signal }),
+        connection.call(
+          "ForecastService/GetForecast",
+          { queue, startDate: week, days: 7 },
+          { ...HISTORY_CALL, signal },
+        ),
         connection.call("ForecastService/GetForecastSettings", { queue }, { signal }),
       ]);
       return { queue, forecast, stored };

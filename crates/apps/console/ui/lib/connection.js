@@ -22,6 +22,8 @@ const CREDENTIAL_REASONS = new Set(["UNAUTHENTICATED", "TOKEN_EXPIRED"]);
 const LASTING_REASONS = new Set(["QUEUE_CLOSED", "QUEUE_PAUSED", "QUEUE_FULL", "WRAP_UP_TOO_EARLY"]);
 const ATTEMPT_MS = 6_000;
 const PATIENCE_MS = 20_000;
+/** The options of a call that reads months of history, which the node does in the background. */
+export const HISTORY_CALL = { busyMs: 15 * 60_000 };
 const BACKOFF_MAX_MS = 3_000;
 /** How often the page checks that its node still answers. A dead network does not close a stream. */
 const PROBE_INTERVAL_MS = 5_000;
@@ -139,8 +141,9 @@ export class Connection {
    * @template {keyof Calls} Method
    * @param {Method} method
    * @param {CallRequest<Method>} request
-   * @param {{signal?: AbortSignal, patienceMs?: number, timeoutMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
+   * @param {{signal?: AbortSignal, patienceMs?: number, busyMs?: number, timeoutMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
    *   `anonymous` sends no token. `avoidSite` sends the call to a node at any other site.
+   *   `busyMs` replaces `patienceMs` while the node answers `RESOURCE_EXHAUSTED`.
    * @returns {Promise<Calls[Method]["response"]>}
    * @throws {ApiError}
    */
@@ -153,12 +156,12 @@ export class Connection {
    * Repeats `send` until it succeeds, fails permanently or has failed for `patienceMs`. The options are those of `call`.
    * @template T
    * @param {(url: string, token: string) => Promise<T>} send
-   * @param {{signal?: AbortSignal, patienceMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
+   * @param {{signal?: AbortSignal, patienceMs?: number, busyMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
    * @returns {Promise<T>}
    * @throws {ApiError}
    */
-  async retry(send, { signal, patienceMs = PATIENCE_MS, anonymous, avoidSite } = {}) {
-    const deadline = Date.now() + patienceMs;
+  async retry(send, { signal, patienceMs = PATIENCE_MS, busyMs = patienceMs, anonymous, avoidSite } = {}) {
+    const startedMs = Date.now();
     for (let attempt = 0; ; attempt++) {
       const [url, token] = [this.#target(avoidSite, attempt), anonymous ? "" : this.token];
       try {
@@ -169,6 +172,7 @@ export class Connection {
         const error = toApiError(thrown);
         if (signal?.aborted) throw error;
         const delayMs = await this.#recover(error, url, token, attempt);
+        const deadline = startedMs + (error.reason === "RESOURCE_EXHAUSTED" ? busyMs : patienceMs);
         if (delayMs === undefined || (delayMs > 0 && Date.now() + delayMs > deadline)) throw error;
         await sleep(delayMs, signal);
       }

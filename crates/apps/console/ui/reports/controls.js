@@ -5,7 +5,7 @@ import { Dialog } from "../components/dialog.js";
 import { Field, Select } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { whenLoaded } from "../components/states.js";
-import { connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
 import { keyText } from "./labels.js";
@@ -20,7 +20,10 @@ function FilterDialog({ view, onClose }) {
   const [property, setProperty] = useState(/** @type {import("./state.js").Property} */ ("queue"));
   const groupBy = grouping(property);
   const query = { ...view.query, groupBy, filters: view.query.filters.filter((filter) => filter.property !== groupBy) };
-  const report = useQuery((signal) => connection.call("ReportService/RunReport", { query }, { signal }), [query]);
+  const report = useQuery(
+    (signal) => connection.call("ReportService/RunReport", { query }, { ...HISTORY_CALL, signal }),
+    [query],
+  );
   const submit = async (/** @type {Record<string, string>} */ { value = "" }) => setQuery({ [property]: value });
   return html`<${Dialog} title=${t("addFilter")} submitLabel=${t("apply")} disabled=${!report.data?.rows.length} onSubmit=${submit} onClose=${onClose}>
     <${Select} label=${t("property")} value=${property} options=${PROPERTIES.map((name) => [name, t(name)])} onChange=${setProperty} />

@@ -5,7 +5,7 @@ import { Dialog } from "../components/dialog.js";
 import { usePages } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
-import { connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/connection.js";
 import { UNKNOWN, dateTime } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { GapBanners } from "./gaps.js";
@@ -25,7 +25,8 @@ export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOf
   };
   const request = { query: narrowed, measure: measure.id, hourOfWeek };
   const { query, footer } = usePages(
-    (pageToken, signal) => connection.call("ReportService/DrillDownReport", { ...request, pageToken }, { signal }),
+    (pageToken, signal) =>
+      connection.call("ReportService/DrillDownReport", { ...request, pageToken }, { ...HISTORY_CALL, signal }),
     (page) => page.conversations,
   );
   const at = (/** @type {number | Int64} */ wallMs) => dateTime(wallMs, { timeZone: view.timeZone });

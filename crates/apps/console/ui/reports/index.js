@@ -6,7 +6,7 @@ import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { connection } from "../lib/connection.js";
+import { HISTORY_CALL, connection } from "../lib/connection.js";
 import { saveCsv } from "../lib/download.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";
@@ -23,11 +23,15 @@ const POLL_MS = 30_000;
 
 /** @param {import("./state.js").View["tableQuery"] | {interval: reporting.ReportInterval}} query */
 const useReport = (query, compare = false) =>
-  useQuery((signal) => connection.call("ReportService/RunReport", { query, compare }, { signal }), [query], POLL_MS);
+  useQuery(
+    (signal) => connection.call("ReportService/RunReport", { query, compare }, { ...HISTORY_CALL, signal }),
+    [query],
+    POLL_MS,
+  );
 
 /** @param {import("./state.js").View} view */
 async function exportTable({ tableQuery: query }) {
-  const { csv, missingSites, gaps } = await connection.call("ReportService/ExportReport", { query });
+  const { csv, missingSites, gaps } = await connection.call("ReportService/ExportReport", { query }, HISTORY_CALL);
   saveCsv(csv, `report-${query.fromDate}-${query.toDate}.csv`);
   if (missingSites.length > 0) toast(common("partial", { cells: missingSites.join(", ") }), "bad");
   if (gaps[0]) toast(gapText(gaps[0]), "bad");
@@ -46,7 +50,7 @@ export function Screen() {
   const hours = useReport({ ...view.query, interval: intervalOf("hour_of_week") });
   const table = useReport(view.tableQuery);
   const topics = useQuery(
-    (signal) => connection.call("ReportService/ListRisingTopics", { query: view.query }, { signal }),
+    (signal) => connection.call("ReportService/ListRisingTopics", { query: view.query }, { ...HISTORY_CALL, signal }),
     [view.query],
     POLL_MS,
   );

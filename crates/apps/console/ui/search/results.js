@@ -33,7 +33,7 @@ function Group({ title, load }) {
     <header><h2 class="grow">${title}</h2><span class="muted sm" role="status">${summary}</span></header>
     ${whenLoaded(
       result,
-      ({ rows, missingCells = [] }) => html`<${PartialBanner} cells=${missingCells} />
+      ({ rows, missingCells = [] }) => html`<${PartialBanner} cells=${missingCells} isSearch />
         ${
           rows.length > 0
             ? html`<ul>${rows.slice(0, ROWS_MAX).map((row) => html`<li>${row}</li>`)}</ul>`

@@ -116,7 +116,7 @@ export function TicketList({ viewId, view, query }) {
     <div ref=${root} class="scroll listing">${whenLoaded(
       page,
       ({ tickets, missingCells }) => html`
-        <${ErrorBanner} error=${page.error} /><${PartialBanner} cells=${missingCells} />
+        <${ErrorBanner} error=${page.error} /><${PartialBanner} cells=${missingCells} isSearch=${isSearch} />
         <p class="sr" role="status">${t("ticketCount", { count: tickets.length })}</p>
         ${
           tickets.length > 0

@@ -34,8 +34,9 @@ use crate::replica::{ReplicaShared, SnapshotBody, snapshot_header};
 use crate::types::{LeaderId, Member, Types, Vote};
 use crate::wire::{self, BadMessage};
 
-/// Maximum number of snapshot chunks in flight. Sustains 16 MiB/s at a 250 ms round-trip time.
-const CHUNKS_IN_FLIGHT_MAX: usize = 4;
+/// Maximum number of snapshot chunks in flight. They average 256 KiB, so this sustains 16 MiB/s at a
+/// 250 ms round-trip time.
+const CHUNKS_IN_FLIGHT_MAX: usize = 16;
 /// How long a snapshot transfer may make no progress. The receiver needs time to write, sync and
 /// load the state.
 const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(60);

@@ -43,7 +43,7 @@ async fn damage_before_a_later_batch_is_fatal_even_without_its_marker() {
     disk.corrupt(&segment(1), at + 8, &[0xff; 24]);
     let error = try_open(&disk, OPTIONS).await.err().unwrap();
     assert!(matches!(error, WalOpenError::Damaged { .. }), "{error}");
-    assert!(error.to_string().contains("new node ID"), "{error}");
+    assert!(error.to_string().contains("0000000001.wal"), "{error}");
 }
 
 #[tokio::test]

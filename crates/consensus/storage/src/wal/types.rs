@@ -164,12 +164,9 @@ pub enum WalOpenError {
     Io(#[from] io::Error),
     /// Acknowledged data has been lost. The node must not vote or acknowledge appends.
     #[error(
-        "acknowledged data in the write-ahead log is damaged: {what}, file {}, byte {offset}{}. \
-         This node must not vote again with this data. {}. {}",
+        "acknowledged data in the write-ahead log is damaged: {what}, file {}, byte {offset}{}",
         file.display(),
-        describe_entry(*.group, *.index),
-        Self::MANUAL_REPLACEMENT_HELP,
-        Self::AUTO_REPLACEMENT_HELP
+        describe_entry(*.group, *.index)
     )]
     Damaged {
         /// The path of the segment file.
@@ -197,20 +194,6 @@ pub enum WalOpenError {
         /// The newest format version that this binary supports.
         known: u8,
     },
-}
-
-impl WalOpenError {
-    /// Operator instructions for manually replacing a node whose data is no longer safe to vote
-    /// with.
-    pub const MANUAL_REPLACEMENT_HELP: &str = "Keep the data directory, but do not start a node on it; the cluster continues with its \
-     other voters. To replace the node, join a new one with a different name and an empty \
-     directory: `antiphon join HOST:PORT --config NEWFILE --site SITE --node NEWNAME --data \
-     NEWDIR --token TOKEN`, where HOST:PORT is the peer address of a healthy node and TOKEN is from \
-     `antiphon token join`. Then run `antiphon node \
-     replace NAME --with NEWNAME` to transfer this node's voter roles to the new node ID";
-    /// Operator instructions for making a node with damaged data replace itself automatically.
-    pub const AUTO_REPLACEMENT_HELP: &str = "Alternatively, start this node once with `antiphon serve --set node.replace_damaged=true`, \
-     which performs these steps automatically and moves the damaged data aside";
 }
 
 fn describe_entry(group: Option<GroupId>, index: Option<u64>) -> String {

@@ -1,6 +1,8 @@
 //! Splits a stream of length-prefixed records into chunks, and reads the records back.
 //!
-//! A chunk is at most `CHUNK_BYTES_MAX` bytes, and a record may span chunks.
+//! A chunk is at most `CHUNK_BYTES_MAX` bytes, and a record may span chunks. A record ends its
+//! chunk depending on a hash of its bytes, as in content-defined chunking. A change to some records
+//! therefore leaves the other chunks as they were, and a backup can skip them.
 
 use std::borrow::Cow;
 
@@ -8,6 +10,17 @@ use prost::Message;
 
 use super::CHUNK_BYTES_MAX;
 use crate::error::CodecError;
+
+/// A chunk has at least this size, unless it is the last one.
+const CHUNK_BYTES_MIN: usize = 64 << 10;
+/// The average distance between the records that end a chunk.
+const SPACING_BYTES: usize = 192 << 10;
+
+/// Returns true if a chunk ends with this encoded record. The chance is proportional to its size.
+fn ends_chunk(record: &[u8]) -> bool {
+    let [first, second, third, fourth, ..] = *blake3::hash(record).as_bytes();
+    u32::from_le_bytes([first, second, third, fourth]) as usize % SPACING_BYTES < record.len()
+}
 
 /// Writes length-prefixed records and splits the output into chunks.
 #[derive(Default)]
@@ -18,7 +31,7 @@ pub(super) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    /// Returns the next chunk, taking records from `next` until it is full. Appends the `tail`
+    /// Returns the next chunk, taking records from `next` until it ends. Appends the `tail`
     /// record after the last one. Returns `None` when everything has been emitted.
     pub(super) fn next_chunk<R: Message>(
         &mut self,
@@ -29,7 +42,11 @@ impl ChunkWriter {
             match next() {
                 Some(record) => {
                     self.records += 1;
+                    let start = self.pending.len();
                     self.append(&record);
+                    if self.pending.len() >= CHUNK_BYTES_MIN && ends_chunk(&self.pending[start..]) {
+                        break;
+                    }
                 }
                 None => {
                     self.ended = true;
@@ -148,6 +165,20 @@ mod tests {
             found.push(read.text.len());
         }
         assert_eq!(found, [10, 3 * CHUNK_BYTES_MAX, 20, CHUNK_BYTES_MAX - 7, 0]);
+    }
+
+    #[test]
+    fn removing_the_first_record_changes_only_the_first_chunks() {
+        let chunks_from = |first: u32| {
+            let mut labels =
+                (first..2_000).map(|number| Label { id: number.to_string(), ..label(4_000) });
+            let mut writer = ChunkWriter::default();
+            Vec::from_iter(std::iter::from_fn(|| writer.next_chunk(|| labels.next(), |_| label(0))))
+        };
+        let before = chunks_from(0);
+        let after = chunks_from(1);
+        let changed = after.iter().filter(|chunk| !before.contains(chunk)).count();
+        assert!(changed * 4 < after.len(), "{changed} of {} chunks changed", after.len());
     }
 
     #[test]
