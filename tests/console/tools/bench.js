@@ -179,6 +179,9 @@ async function transcript({ cluster, newPage }) {
   const { team, desk, composer } = await openDesk(cluster, newPage);
   const { conversationId } = await team.openConversation();
   await acceptOffer(desk);
+  // Without a first reply, the conversation would return to its queue after two minutes.
+  await composer.fill("One moment, please.");
+  await composer.press("Enter");
   const say = (text) => cluster.api("ConversationService/Send", { requestId: newId(), conversationId, text });
   await inParallel(TRANSCRIPT_MESSAGES - 1, (at) =>
     say(`Message ${at}: my flight was moved, and I would like to take an earlier one.`),
