@@ -146,7 +146,7 @@ impl ConversationGenerator {
             number(&mut content, 4, at);
             let mut item = Vec::new();
             number(&mut item, 1, message + 1);
-            number(&mut item, 2, at - START_MS + DAY_MS);
+            number(&mut item, 2, at + DAY_MS - START_MS);
             number(&mut item, 3, at);
             bytes(&mut item, 4, &content);
             bytes(&mut out, 36, &item);
