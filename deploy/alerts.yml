@@ -261,11 +261,13 @@ groups:
           summary: "The longest wait in queue {{ $labels.queue }} is {{ $value }} s, more than twice its service level threshold"
           runbook: "runbook.md#queue-wait-high"
 
+      # A visitor who has written and leaves is counted as a left message instead of an abandonment.
       - alert: AbandonRateHigh
         expr: |
           sum by (cell, queue) (
               increase(antiphon_conversations_abandoned_total[15m])
             - increase(antiphon_conversations_abandoned_short_total[15m])
+            + increase(antiphon_conversations_left_message_total[15m])
           )
             / sum by (cell, queue) (increase(antiphon_conversations_offered_total[15m])) > 0.1
           and sum by (cell, queue) (increase(antiphon_conversations_offered_total[15m])) >= 10
@@ -273,10 +275,11 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The abandon rate of queue {{ $labels.queue }} is {{ $value | humanizePercentage }}"
+          summary: "{{ $value | humanizePercentage }} of the customers in queue {{ $labels.queue }} left before an answer"
           runbook: "runbook.md#abandon-rate-high"
 
-      # Summed over all cells, because agents of any site can serve a queue.
+      # Summed over all cells, because agents of any site can serve a queue. Email and other asynchronous
+      # conversations can wait for the next shift, so they do not count.
       - alert: NoAgentsReady
         expr: |
           sum by (queue) (antiphon_queue_waiting) > 0
@@ -285,7 +288,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "Queue {{ $labels.queue }} has {{ $value }} waiting conversation(s) and no ready agents"
+          summary: "Queue {{ $labels.queue }} has {{ $value }} waiting live chat(s) and no ready agents"
           runbook: "runbook.md#no-agents-ready"
 
       - alert: CellAlarm
@@ -357,14 +360,14 @@ groups:
 
       - alert: ChannelOutboxGrowing
         expr: |
-          sum by (account) (antiphon_channel_outbox_conversations) > 20
-          and sum by (account) (antiphon_channel_outbox_conversations)
-            > sum by (account) (antiphon_channel_outbox_conversations offset 10m)
+          sum by (account) (antiphon_channel_outbox_threads) > 20
+          and sum by (account) (antiphon_channel_outbox_threads)
+            > sum by (account) (antiphon_channel_outbox_threads offset 10m)
         for: 10m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $value }} conversations on channel account {{ $labels.account }} have unsent replies"
+          summary: "{{ $value }} tickets on channel account {{ $labels.account }} have unsent replies"
           runbook: "runbook.md#channel-outbox-growing"
 
   - name: antiphon-backups

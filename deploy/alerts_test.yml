@@ -399,7 +399,9 @@ tests:
       - series: 'antiphon_conversations_offered_total{cell="main", queue="sales", site="fra", instance="fra"}'
         values: "0+1x120"
       - series: 'antiphon_conversations_abandoned_total{cell="main", queue="sales", site="fra", instance="fra"}'
-        values: "0+0.5x120"
+        values: "0+0.07x120"
+      - series: 'antiphon_conversations_left_message_total{cell="main", queue="sales", site="fra", instance="fra"}'
+        values: "0+0.07x120"
       - series: 'antiphon_conversations_abandoned_short_total{cell="main", queue="sales", site="fra", instance="fra"}'
         values: "0x120"
     promql_expr_test:
@@ -538,9 +540,9 @@ tests:
         values: "1x35"
       - series: 'antiphon_channel_up{account="mail", instance="sha"}'
         values: "0x35"
-      - series: 'antiphon_channel_outbox_conversations{account="wechat", instance="fra"}'
+      - series: 'antiphon_channel_outbox_threads{account="wechat", instance="fra"}'
         values: "0x4 5+5x30"
-      - series: 'antiphon_channel_outbox_conversations{account="mail", instance="fra"}'
+      - series: 'antiphon_channel_outbox_threads{account="mail", instance="fra"}'
         values: "200-5x35"
     alert_rule_test:
       - { alertname: ChannelDown, eval_time: 5m, exp_alerts: [] }

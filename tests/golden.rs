@@ -77,17 +77,15 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
     node.ensure_prints(&show, &["Guten Tag", "Ich habe eine Frage."]).await
 }
 
-/// Waits until a search by text finds the archived conversation.
-async fn wait_until_found(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()> {
-    let id = saved(machine, "archived-id")?;
-    wait_until("the archive to be indexed", || async {
-        let expected = [id.as_str(), "Wo ist mein Paket?"];
-        node.ensure_prints("search Paket", &expected).await.is_ok()
+/// Waits until a search by text finds the ticket that [`check_search_index`] has created.
+async fn wait_until_found(node: &Node<'_>) -> anyhow::Result<()> {
+    wait_until("the ticket to be indexed", || async {
+        node.ensure_prints("search Teekanne", &["Teekanne-zerbrochen"]).await.is_ok()
     })
     .await
 }
 
-/// Checks that the node indexes its archive on disk, and does so again after damage to the index.
+/// Checks that the node indexes its tickets on disk, and does so again after damage to the index.
 async fn check_search_index(machine: &Machine, node: Node<'_>) -> anyhow::Result<()> {
     let dictionaries = || -> anyhow::Result<_> {
         let mut files = machine.files()?;
@@ -95,7 +93,8 @@ async fn check_search_index(machine: &Machine, node: Node<'_>) -> anyhow::Result
         ensure!(!files.is_empty(), "no index is on disk");
         Ok(files)
     };
-    wait_until_found(machine, &node).await?;
+    node.succeed("ticket create Teekanne-zerbrochen --account golden --customer erika").await?;
+    wait_until_found(&node).await?;
     node.kill().await?;
     let mut damaged = dictionaries()?;
     for (path, bytes) in &mut damaged {
@@ -103,7 +102,7 @@ async fn check_search_index(machine: &Machine, node: Node<'_>) -> anyhow::Result
         fs::write(path, bytes)?;
     }
     let node = serve(machine).await?;
-    wait_until_found(machine, &node).await?;
+    wait_until_found(&node).await?;
     node.kill().await?;
     let is_rebuilt = dictionaries()?.keys().all(|it| !damaged.contains_key(it));
     ensure!(is_rebuilt, "the damaged index is still in use");

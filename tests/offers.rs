@@ -81,8 +81,13 @@ async fn accept_of_expired_offer_is_refused(
     let late = accept(session, &offer, client.request_id());
     let refused = refusal(client.agent().accept_offer(late).await);
     assert_eq!(refused.reason, ErrorReason::OfferEnded, "{refused:?}");
-    let close = api::CloseRequest { conversation_id: opened.conversation_id, ..Default::default() };
-    client.customer().close(close).await?;
+    let end = api::EndConversationRequest {
+        conversation_id: opened.conversation_id,
+        supervisor: "mia".to_owned(),
+        reason: "done".to_owned(),
+        ..Default::default()
+    };
+    client.supervisor().end_conversation(end).await?;
     Ok(())
 }
 

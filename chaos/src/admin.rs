@@ -46,7 +46,7 @@ impl Admin {
     }
 
     /// Calls a method, such as `channels.v1.ChannelService/ListChannels`, on one node after another
-    /// until it succeeds or is refused as invalid.
+    /// until it succeeds, is refused as invalid, or names a revision that is stale.
     pub(crate) async fn call(&self, method: &str, request: Value) -> anyhow::Result<Value> {
         let deadline = Instant::now() + PATIENCE;
         let mut attempts = 0;
@@ -63,7 +63,9 @@ impl Admin {
             if let Ok((200, body)) = &outcome {
                 return serde_json::from_str(body).with_context(|| format!("{method}: {body}"));
             }
-            let is_final = matches!(outcome, Ok((400, _))) || Instant::now() >= deadline;
+            let is_stale = request.get("revision").is_some() && matches!(outcome, Ok((409, _)));
+            let is_final =
+                is_stale || matches!(outcome, Ok((400, _))) || Instant::now() >= deadline;
             ensure!(!is_final, "{method} failed: {outcome:?}");
             attempts += 1;
             sleep(POLL_INTERVAL).await;

@@ -188,9 +188,7 @@ impl ChannelLoad {
         });
         run_all(writes).await?;
         let count = |snapshot: &Snapshot| {
-            let found = snapshot.values().filter(|it| it.state() == state);
-            let placed = found.filter(|it| it.position > 0 || !it.agent.is_empty());
-            placed.count()
+            snapshot.values().filter(|conversation| conversation.state() == state).count()
         };
         let wanted = customers.len();
         let snapshot = settle(async || self.snapshot().await, |it| count(it) == wanted).await?;
@@ -292,6 +290,10 @@ impl ChannelLoad {
         let outage = self.outage.context("the scenario has no fault")?;
         let findings = settle(async || self.compare(outage).await, |it| it.lost == 0).await?;
         let routes = settle(async || self.routes().await, |it| it.misrouted == 0).await?;
+        let unsent = settle(async || self.count_unsent().await, |count| *count == 0).await?;
+        if unsent > 0 {
+            self.violations.push(format!("tickets do not show {unsent} replies as sent"));
+        }
         let mut down_us = self.down_us.lock().clone();
         let detected_us = outage.stopped.and_then(|it| down_us.remove(it.name()));
         let detected_us = detected_us.and_then(|at_us| at_us.checked_sub(outage.began_us));
@@ -360,6 +362,22 @@ impl ChannelLoad {
         let transcripts = run_all(reads).await?;
         let log = self.provider.log.lock().clone();
         Ok(audit::messages(&transcripts, &log, outage))
+    }
+
+    /// Counts the replies that the customers' tickets do not show as sent.
+    async fn count_unsent(&self) -> anyhow::Result<usize> {
+        let reads = self.customers.iter().map(async |customer| {
+            let request = json!({"conversationId": self.conversation(customer)?});
+            self.admin.call("tickets.v1.TicketService/GetTicket", request).await
+        });
+        let tickets = run_all(reads).await?;
+        let entries = tickets.iter().flat_map(|ticket| items(&ticket["entries"]));
+        let unsent = entries.filter(|entry| {
+            entry["kind"] == "ENTRY_KIND_COMMENT"
+                && entry["actorKind"] == "ACTOR_KIND_STAFF"
+                && entry["delivery"]["state"] != "REPLY_STATE_SENT"
+        });
+        Ok(unsent.count())
     }
 
     /// Reads where each conversation's replies have gone.

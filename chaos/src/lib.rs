@@ -8,7 +8,8 @@
 //! and `report` compares the results with the scenario's limits. No process, mount or namespace
 //! outlives the run.
 //!
-//! In the channel scenarios, the customers write through a fake provider (`channels`).
+//! In the channel scenarios, the customers write through a fake provider (`channels`). The inbox
+//! scenario adds a mailbox, and agents who work on its tickets (`inbox`).
 //!
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
@@ -19,6 +20,7 @@ pub mod client_runtime;
 pub mod damage;
 pub mod disk;
 pub mod faults;
+pub mod inbox;
 pub mod load;
 pub mod machine;
 pub mod metrics;

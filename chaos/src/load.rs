@@ -78,9 +78,10 @@ pub fn routing_config(scenario: &Scenario) -> String {
         waiting_max: queued.max(100),
         abandon_timeout: &format!("{}s", scenario.load.abandon_timeout_s),
     });
-    match scenario.channels {
-        Some(_) => config + &crate::channels::routing_config(scenario),
-        None => config,
+    match (&scenario.channels, &scenario.inbox) {
+        (Some(_), _) => config + &crate::channels::routing_config(scenario),
+        (None, Some(inbox)) => config + &crate::inbox::routing_config(sites[0], inbox),
+        (None, None) => config,
     }
 }
 

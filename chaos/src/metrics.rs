@@ -58,6 +58,12 @@ pub const METRIC_NAMES: &[&str] = &[
     "repeated_max",
     "not_restored",
     "records_lost",
+    "requests_lost",
+    "replies_lost",
+    "misfiled",
+    "view_p95_ms",
+    "ingest_s",
+    "ingest_chat_p99_ms",
 ];
 
 /// The client name in the call history for the reads that fetch every conversation from every node

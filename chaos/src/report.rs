@@ -10,6 +10,7 @@ use serde::Serialize;
 use sim::checker::history::{Call, Outcome};
 
 use crate::channels::ChannelMetrics;
+use crate::inbox::InboxMetrics;
 use crate::metrics::{self, RecoveryTimes, latency_ms, quantile};
 use crate::scenario::Scenario;
 
@@ -111,6 +112,9 @@ pub struct ScenarioReport {
     /// The metrics of a channel scenario. In JSON, they are keys of the report itself.
     #[serde(flatten)]
     pub channels: Option<ChannelMetrics>,
+    /// The metrics of an inbox scenario, which are keys of the report too.
+    #[serde(flatten)]
+    pub inbox: Option<InboxMetrics>,
     /// Number of invariant violations.
     pub violations: usize,
     /// A description of each violation.
@@ -175,6 +179,7 @@ impl ScenarioReport {
         let known = |served: &RecoveryTimes, ms: f64| (served.conversations > 0).then_some(ms);
         let (served, back) = (&self.served_again_ms, &self.isolated_served_again_ms);
         let channels = self.channels.as_ref();
+        let inbox = self.inbox.as_ref();
         match name {
             "lost" => count(self.lost),
             "duplicates" => count(self.duplicates),
@@ -214,6 +219,12 @@ impl ScenarioReport {
             "agents_changed" => count(channels?.agents_changed),
             "replies_reordered" => count(channels?.replies_reordered),
             "repeated_max" => count(channels?.repeated_max),
+            "requests_lost" => count(inbox?.requests_lost),
+            "replies_lost" => count(inbox?.replies_lost),
+            "misfiled" => count(inbox?.misfiled),
+            "view_p95_ms" => Some(inbox?.view_p95_ms),
+            "ingest_s" => Some(inbox?.ingest_s),
+            "ingest_chat_p99_ms" => Some(inbox?.ingest_chat_p99_ms),
             _ => None,
         }
     }
@@ -265,7 +276,8 @@ impl ScenarioReport {
             format!("  failed drains: {failed}, {unclear} of them without a definite result")
         });
         let channels = self.channels.as_ref().map(format_channel_metrics);
-        let lines = [failed, abandon_timeout, frozen, drains, channels];
+        let inbox = self.inbox.as_ref().map(format_inbox_metrics);
+        let lines = [failed, abandon_timeout, frozen, drains, channels, inbox];
         lines.into_iter().flatten().collect()
     }
 
@@ -373,6 +385,20 @@ fn format_channel_metrics(metrics: &ChannelMetrics) -> String {
         metrics.replies_reordered,
         metrics.repeated,
         metrics.repeated_max
+    )
+}
+
+fn format_inbox_metrics(metrics: &InboxMetrics) -> String {
+    format!(
+        "  backlog ingested in {:.0} s ({:.0} mails per second, chat p99 {:.0} ms), slowest view \
+         p95 {:.0} ms, requests lost {}, replies lost {}, misfiled {}",
+        metrics.ingest_s,
+        metrics.ingest_mails_per_s,
+        metrics.ingest_chat_p99_ms,
+        metrics.view_p95_ms,
+        metrics.requests_lost,
+        metrics.replies_lost,
+        metrics.misfiled
     )
 }
 

@@ -26,6 +26,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use crate::channels::ChannelLoad;
 use crate::damage;
 use crate::faults::{FaultInjector, Roles};
+use crate::inbox::InboxLoad;
 use crate::load::{Dialogues, LoadGenerator, routing_config};
 use crate::machine::{self, Machine};
 use crate::metrics::{self, CustomerHistories, DrainOutcome, RecoveryScope, Round, RunTimeline};
@@ -130,7 +131,11 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         scenario_run.prepare_backup(dir.path()).await?;
     }
     let records = scenario_run.store_records().await?;
+    let mut inbox = scenario_run.fill_inbox().await?;
     let (lasted_us, converged) = scenario_run.inject_faults().await?;
+    if let Some(inbox) = &mut inbox {
+        inbox.stop().await?;
+    }
     if let Some(channels) = &mut scenario_run.channels {
         channels.stop().await?;
     }
@@ -142,6 +147,11 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
         scenario_run.record_event("transcripts compared with the provider's log".to_owned());
     }
     scenario_run.read_back().await;
+    if let Some(inbox) = inbox {
+        let fault_us = scenario_run.timeline.rounds.first().map_or(0, |round| round.done_us);
+        inbox.audit(fault_us, &mut scenario_run.report).await?;
+        scenario_run.record_event("tickets compared with the mail server's log".to_owned());
+    }
     scenario_run.count_lost_records(&records).await?;
     scenario_run.destroy_and_restore().await;
     scenario_run.verify_replicas().await;
@@ -245,6 +255,18 @@ impl<'r> ScenarioRun<'r> {
         let target = (self.network, &self.injector.cluster);
         self.channels = Some(ChannelLoad::start((scenario, settings), target, &self.load).await?);
         Ok(())
+    }
+
+    /// Ingests the backlog and starts the work on it, in an inbox scenario.
+    async fn fill_inbox(&mut self) -> anyhow::Result<Option<InboxLoad>> {
+        let Some(settings) = &self.scenario.inbox else {
+            return Ok(None);
+        };
+        let cluster = &self.injector.cluster;
+        let started = InboxLoad::start(settings, self.network, cluster, &self.checker).await;
+        let inbox = started.with_context(|| cluster.logs())?;
+        self.record_event("agents are working on the backlog".to_owned());
+        Ok(Some(inbox))
     }
 
     /// Injects the faults on schedule. Returns the duration of the load and the worst observed

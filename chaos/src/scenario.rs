@@ -63,6 +63,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "channel-egress-cut",
     "channel-leader-killed",
     "client-flood",
+    "inbox-site-killed",
     "low-bandwidth",
     "restore-from-backup",
     "short-stalls",
@@ -119,6 +120,8 @@ pub struct Scenario {
     pub load: Load,
     /// If set, the active and waiting customers write through a fake provider.
     pub channels: Option<Channels>,
+    /// If set, agents also work on a backlog of mail.
+    pub inbox: Option<Inbox>,
     /// The fault schedule, in time order.
     #[serde(default, rename = "fault")]
     pub faults: Vec<Fault>,
@@ -215,6 +218,20 @@ pub struct Channels {
     pub follow_up_ms: u64,
 }
 
+/// The mailbox and the agents who work on its tickets.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Inbox {
+    /// Number of mails that the mailbox has when it is connected.
+    pub backlog: NonZeroUsize,
+    /// The pause between later mails, in milliseconds.
+    pub mail_pause_ms: u64,
+    /// Number of agents who work on mail.
+    pub agents: NonZeroUsize,
+    /// An agent's pause between two tickets, in milliseconds.
+    pub agent_pause_ms: u64,
+}
+
 /// Overrides that `--smoke` applies.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -223,6 +240,8 @@ pub struct Smoke {
     pub active: Option<usize>,
     /// Number of customers who wait in the queue.
     pub waiting: Option<usize>,
+    /// Number of mails in the backlog.
+    pub backlog: Option<NonZeroUsize>,
     /// A factor that scales all durations and fault times.
     pub time_scale: Option<f64>,
     /// Number of fault rounds.
@@ -405,6 +424,7 @@ impl Scenario {
             ensure!(!has_provider_fault, "a provider fault needs `[channels]`");
             return Ok(());
         };
+        ensure!(self.inbox.is_none(), "`[channels]` cannot be combined with `[inbox]`");
         ensure!(!channels.homes.is_empty(), "`homes` must name an adapter");
         let others = self.load.sticky + self.load.short_lived + self.load.abandoning;
         ensure!(
@@ -446,6 +466,9 @@ impl Scenario {
         let smoke = self.smoke.clone();
         self.load.active = smoke.active.unwrap_or(self.load.active);
         self.load.waiting = smoke.waiting.unwrap_or(self.load.waiting);
+        if let Some(inbox) = &mut self.inbox {
+            inbox.backlog = smoke.backlog.unwrap_or(inbox.backlog);
+        }
         self.rounds = smoke.rounds.unwrap_or(self.rounds);
         let times = smoke.time_scale.unwrap_or(1.0);
         self.before_s *= times;

@@ -169,6 +169,18 @@ fn channel_down_has_exactly_enough_agents_for_its_active_customers() {
 }
 
 #[test]
+fn smoke_run_has_a_small_backlog_and_still_must_lose_nothing() {
+    let scenario = find("inbox-site-killed").unwrap();
+    let backlog = |scenario: &Scenario| scenario.inbox.as_ref().unwrap().backlog.get();
+    assert_eq!(backlog(&scenario), 100_000);
+    let short = scenario.into_smoke();
+    assert_eq!(backlog(&short), 500);
+    for metric in ["requests_lost", "replies_lost", "misfiled"] {
+        assert_eq!(short.required[metric], 0.0);
+    }
+}
+
+#[test]
 fn provider_fault_requires_a_provider() {
     let refused = parse_modified("do = \"kill\"", "do = \"cut_provider\"").unwrap_err();
     assert!(format!("{refused:#}").contains("needs `[channels]`"));

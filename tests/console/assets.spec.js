@@ -22,7 +22,7 @@ test("the console runs no injected script and cannot be framed", async ({ browse
   ).resolves.toContain("127.0.0.1:9");
 
   const refused = page.waitForEvent("console", (message) => message.text().includes("frame-ancestors"));
-  await page.evaluate(() => document.body.append(Object.assign(document.createElement("iframe"), { src: "/desk" })));
+  await page.evaluate(() => document.body.append(Object.assign(document.createElement("iframe"), { src: "/inbox" })));
   await refused;
   await page.close();
 });

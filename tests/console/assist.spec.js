@@ -91,7 +91,7 @@ test("an agent without German serves a German customer with a model's help", asy
     toml: edited.toml,
     expectedVersion: version,
   });
-  await signIn(page, cluster.urls.fra, team.agent, "/desk");
+  await signIn(page, cluster.urls.fra, team.agent, "/inbox");
   await goReady(page);
   const { token } = await apiClient(cluster.url)("AuthService/CreateVisitorToken", { account: team.account });
   const customer = apiClient(cluster.url, token);
@@ -164,5 +164,21 @@ test("an agent without German serves a German customer with a model's help", asy
     await button(page, "Resolve").click();
     await button(page, "Summarize conversation").click();
     await expect(page.getByRole("textbox", { name: "Summary" })).toHaveValue("The suitcase is late.");
+  });
+
+  await test.step("a reply to the resolved ticket is translated too, without a conversation", async () => {
+    const { ticket } = await cluster.api("TicketService/GetTicket", { conversationId });
+    const supervisor = await newPerson();
+    await signIn(supervisor, cluster.urls.fra, team.supervisor, `/inbox/all/${ticket.ticketId}`);
+    await supervisor.getByLabel("Translate", { exact: true }).check();
+    await expect(message(supervisor, "Where is my suitcase?")).toContainText("Original Wo ist mein Koffer?");
+    const field = supervisor.getByRole("textbox", { name: "Reply", exact: true });
+    await field.fill("It arrives tomorrow.");
+    await field.press("Enter");
+    async function translatedReplies() {
+      const { entries } = await cluster.api("TicketService/GetTicket", { ticketId: ticket.ticketId });
+      return entries.filter(({ text }) => text === "Er kommt morgen an.");
+    }
+    await expect.poll(translatedReplies).toHaveLength(2);
   });
 });

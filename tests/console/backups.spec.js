@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 
 import { BINARY } from "./support/cluster.js";
-import { PASSWORD, expect, expectAccessible, newId, signIn, test as base } from "./support/fixtures.js";
+import { PASSWORD, expect, expectAccessible, newId, openScreen, signIn, test as base } from "./support/fixtures.js";
 import { run, startProcesses } from "./support/processes.js";
 
 const test = base.extend({
@@ -65,7 +65,7 @@ test("the admin of a single node is warned, configures backups and verifies one"
   await press(page, "Review changes");
   await press(page, "Apply");
   await expect(page.getByText("4 of 5 done")).toBeVisible();
-  await page.getByRole("link", { name: "Wallboard" }).click();
+  await openScreen(page, "Insights", "Wallboard");
   await expect(panel(page, "Sites")).toContainText("Serving");
   await expectAccessible(page, "single-node-wallboard");
   await page.getByRole("link", { name: "Cluster", exact: true }).click();

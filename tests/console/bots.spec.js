@@ -67,7 +67,7 @@ test("a bot answers from an article, collects a field and hands off to an agent"
     await expect(widget.getByText("Your place in line")).toBeVisible();
     await expect(button(widget, "Talk to a person")).toHaveCount(0);
     const desk = await newPerson();
-    await signIn(desk, cluster.url, team.agent, "/desk");
+    await signIn(desk, cluster.url, team.agent, "/inbox");
     await goReady(desk);
     await acceptOffer(desk);
     await expect(message(desk, "Small dogs and cats")).toContainText("Bot");
@@ -106,8 +106,11 @@ test("outside opening hours, the bot takes a ticket, and a supervisor can queue 
   await expect(transcript(widget)).toContainText("Worum geht es?");
   await send(widget, "Mein Koffer fehlt.");
   await expect(transcript(widget)).toContainText(/das Ticket \S+ angelegt/);
-  const subjects = async () => (await cluster.api("TicketService/ListTickets")).tickets.map(({ subject }) => subject);
-  await expect.poll(subjects).toEqual(["Mein Koffer fehlt."]);
+  const filter = { conditions: { accounts: [team.account] } };
+  const { tickets } = await cluster.api("TicketService/ListTickets", { filter });
+  expect(tickets).toMatchObject([{ source: "TICKET_SOURCE_BOT", resolvedWallMs: "0" }]);
+  const { entries } = await cluster.api("TicketService/GetTicket", { ticketId: tickets[0].ticketId });
+  expect(entries.map(({ text }) => text)).toContain("Mein Koffer fehlt.");
 
   const { conversationId } = await team.openConversation();
   await signIn(page, cluster.url, team.supervisor, `/conversations/${conversationId}?view=active`);

@@ -1,7 +1,7 @@
 // The settings for channels, hotlines, callbacks, attachments and the CRM, against a development cluster.
 
 import { addAccounts, signature, startPeer } from "./support/channels.js";
-import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { HOSTILE, expect, expectAccessible, newId, railLink, signIn, test } from "./support/fixtures.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const input = (scope, label) => scope.getByLabel(label, { exact: true });
@@ -81,17 +81,17 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
     "webhook-signature": signature(secret, "1", timestamp, body),
   };
   expect((await fetch(`${cluster.url}/channels/${account}`, { method: "POST", headers, body })).status).toBe(200);
-  await action(page, account, "Rejected messages");
-  await action(page, "", "View the raw text");
-  const raw = dialog.getByRole("region", { name: "Raw text" });
+  await action(page, account, "Suspended mail");
+  await page.getByRole("region", { name: "Suspended mail" }).getByRole("link").click();
+  const raw = page.getByRole("region", { name: "Raw text" });
   await expect(raw).toContainText("<script>alert(1)</script> javascript:alert(1) \\u{202e}gpj.exe");
   expect(await raw.evaluate((element) => element.scrollWidth - element.clientWidth)).toBe(0);
-  await expectAccessible(page, "channels-rejected");
-  await page.keyboard.press("Escape");
-  await action(page, "", "Remove");
-  await submit(page, "Remove");
-  await expect(page.getByText("No rejected messages")).toBeVisible();
+  await expectAccessible(page, "suspended");
+  await page.getByRole("button", { name: "Delete" }).click();
+  await submit(page, "Delete");
+  await expect(page.getByText("No suspended messages")).toBeVisible();
 
+  await railLink(page, "Settings").click();
   await open(page, "Channels");
   const row = page.getByRole("row", { name: new RegExp(`^${account}`) });
   await expect(row).toContainText(/Inbox.*custom.*Up/s);
@@ -103,12 +103,7 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
 
 test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ page, cluster, team, ended }) => {
   const { api } = cluster;
-  const [voice, mailbox] = await addAccounts(cluster, team, { phone: "voice", mail: "email" });
-  await api("ChannelService/SetChannel", {
-    requestId: newId(),
-    account: mailbox,
-    settings: { adapter: "simulated", options: { kind: "mailbox" } },
-  });
+  const [voice] = await addAccounts(cluster, team, { phone: "voice" });
   const dialog = page.getByRole("dialog");
   await signIn(page, cluster.url, "admin", "/settings/hotlines");
   await button(page, "Add a hotline").click();
@@ -135,12 +130,10 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
   await open(page, "Callbacks");
   await page.getByRole("link", { name: team.account }).click();
   await input(page, "Offer a phone call").check();
-  await input(page, "Mailbox for replies").selectOption(mailbox);
   await save(page);
   await expectAccessible(page, "channels-callbacks");
   expect((await api("CallbackService/GetCallbackSettings", { account: team.account })).settings).toEqual({
     phone: true,
-    emailAccount: mailbox,
   });
 
   await open(page, "Attachments");

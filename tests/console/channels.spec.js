@@ -2,6 +2,7 @@
 
 import { acceptOffer, attach, goReady, message, reply, textFile, transcript } from "./support/desk.js";
 import { expect, expectAccessible, signIn, test } from "./support/fixtures.js";
+import { bodyOf, mailFrom } from "./support/inbox.js";
 import { connectChannels } from "./support/simulator.js";
 
 test("a WeChat conversation continues by email during an outage, and returns @gate", async ({
@@ -11,7 +12,7 @@ test("a WeChat conversation continues by email during an outage, and returns @ga
 }) => {
   const channels = await connectChannels(cluster, team);
   const { messenger, mailbox } = await channels.createCustomer();
-  await signIn(page, cluster.url, team.agent, "/desk");
+  await signIn(page, cluster.url, team.agent, "/inbox");
   await goReady(page);
 
   await messenger.write("Where is my boarding pass?");
@@ -30,7 +31,7 @@ test("a WeChat conversation continues by email during an outage, and returns @ga
   // The reply is written before the cluster knows about the outage.
   await channels.setOutage(channels.wechat, true);
   await reply(page, "Your gate is B12.");
-  await expect(transcript(page)).toContainText("WeChat is down. The conversation continues by email.");
+  await expect(transcript(page)).toContainText("WeChat is unavailable. The conversation continues by email.");
   await expect(channel).toHaveText("Email working");
   await mailbox.expectToReceive("Your gate is B12.");
 
@@ -44,7 +45,9 @@ test("a WeChat conversation continues by email during an outage, and returns @ga
   expect(await mailbox.received()).not.toContain("good flight");
 
   await mailbox.write("Thank you!\n> Your gate is B12.");
-  await expect(message(page, "Thank you!")).not.toContainText("B12");
-  await message(page, "Thank you!").getByRole("button", { name: "Show quoted text" }).click();
-  await expect(message(page, "Thank you!")).toContainText("Your gate is B12.");
+  const answer = mailFrom(page, "Li Wei");
+  await expect(bodyOf(answer).getByText("Thank you!")).toBeVisible();
+  await expect(bodyOf(answer).getByText("B12")).toBeHidden();
+  await answer.getByRole("button", { name: "Show quoted history" }).click();
+  await expect(bodyOf(answer).getByText("Your gate is B12.")).toBeVisible();
 });

@@ -7,11 +7,11 @@ import { publishHostPage, transcript, widgetOf } from "./support/widget.js";
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 
 /** Presses Tab until a control has the focus, which proves that the keyboard can reach it. */
-async function tabTo(page, control) {
+async function tabTo(page, control, key = "Tab") {
   await expect(control).toBeVisible();
-  for (let presses = 0; presses < 40; presses++) {
+  for (let presses = 0; presses < 60; presses++) {
     if (await control.evaluate((element) => element === document.activeElement && document.hasFocus())) return;
-    await page.keyboard.press("Tab");
+    await page.keyboard.press(key);
   }
   await expect(control).toBeFocused();
 }
@@ -47,7 +47,7 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
   });
 
   await test.step("the agent signs in and accepts", async () => {
-    await desk.goto(`${cluster.url}/desk`);
+    await desk.goto(`${cluster.url}/inbox`);
     await tabTo(desk, desk.getByLabel("User name"));
     await desk.keyboard.type(team.agent);
     await desk.keyboard.press("Tab");
@@ -72,6 +72,8 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
     await expect(desk.getByText(/is typing/)).toBeAttached();
     await enter(shop, message, ", please.");
     await expect(deskTranscript(desk)).toContainText("Saturday, please.");
+    await enter(desk, reply, "Done.");
+    await expect(transcript(widget)).toContainText("Done.");
   });
 
   await test.step("the agent resolves, and the customer rates", async () => {
@@ -79,8 +81,11 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
     await desk.keyboard.press("e");
     await tabTo(desk, button(desk.getByRole("dialog"), "Resolve"));
     await desk.keyboard.press("Enter");
-    await expect(widget.getByRole("form", { name: "How was your chat with Ada Lovelace?" })).toBeFocused();
-    for (const key of ["Tab", "ArrowRight", "ArrowRight", "ArrowRight", "Tab"]) await shop.keyboard.press(key);
+    await expect(widget.getByRole("form", { name: "How was your chat with Ada Lovelace?" })).toBeVisible();
+    // The customer can still reply, so the survey must not interrupt their typing.
+    await expect(message).toBeFocused();
+    await tabTo(shop, widget.getByRole("radio").last(), "Shift+Tab");
+    for (const key of ["ArrowLeft", "Tab"]) await shop.keyboard.press(key);
     await enter(shop, widget.getByLabel("Comment (optional)"), "Quick");
     await expect(widget.getByText("Thank you for your feedback.")).toBeVisible();
     await shop.keyboard.press("Escape");
@@ -102,5 +107,5 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
       customerDisplayName: "Alex Rivera",
     });
   const texts = (await stored()).items.flatMap((item) => item.message?.text ?? []);
-  expect(texts).toEqual(["Can I move my flight?", "Of course. To which day?", "Saturday, please."]);
+  expect(texts).toEqual(["Can I move my flight?", "Of course. To which day?", "Saturday, please.", "Done."]);
 });

@@ -91,7 +91,7 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await api("CustomerService/CreateCustomer", { requestId: newId(), details, identities });
   await pastConversation(cluster, messenger, "chen-wx", "Can I change my flight?");
 
-  await signIn(page, cluster.url, team.agent, "/desk");
+  await signIn(page, cluster.url, team.agent, "/inbox");
   await goReady(page);
   const { conversationId } = await api("ConversationService/Open", {
     requestId: newId(),
@@ -127,11 +127,13 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await choose(page, "Actions for chen-wx", "Verify with a code");
   await button(dialog, "Send a code").click();
   await expect(dialog).toContainText("The code was sent.");
-  const { messages } = await api("SimulatorService/ListSimulatedMessages", { account: messenger, address: "chen-wx" });
-  const [code] = messages
-    .map(({ text }) => text)
-    .join()
-    .match(/\b\d{6}\b/);
+  async function sentCode() {
+    const request = { account: messenger, address: "chen-wx" };
+    const { messages } = await api("SimulatorService/ListSimulatedMessages", request);
+    return messages.flatMap(({ text }) => text.match(/\b\d{6}\b/) ?? []).at(-1);
+  }
+  await expect.poll(sentCode).toBeDefined();
+  const code = await sentCode();
   await input(dialog, "Code from the customer").fill(code);
   await button(dialog, "Verify").click();
   await expect(dialog.getByRole("alert")).toContainText("Ask the customer to write this code");

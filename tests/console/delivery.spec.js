@@ -1,17 +1,17 @@
-// Files, reply limits, outages without a fallback, outbound conversations and callbacks at the desk.
+// Files, reply limits, outages without a fallback, outbound conversations and callbacks in the inbox.
 
 import { readFile } from "node:fs/promises";
 
 import { acceptOffer, attach, chooseFiles, goReady, message, reply, textFile, transcript } from "./support/desk.js";
 import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { choose } from "./support/inbox.js";
 import { connectChannels } from "./support/simulator.js";
 
 const composer = (page) => page.getByRole("textbox", { name: "Reply", exact: true });
 const alert = (page, text) => page.getByRole("alert").filter({ hasText: text });
 
 async function chooseAction(page, name) {
-  await page.getByRole("button", { name: "More actions" }).click();
-  await page.getByRole("menuitem", { name }).click();
+  await choose(page, "More actions", name);
   return page.getByRole("dialog", { name });
 }
 
@@ -37,7 +37,7 @@ async function holdRequests(page, url) {
 }
 
 test("an agent attaches, sends, previews and downloads files", async ({ page, cluster, team }) => {
-  await signIn(page, cluster.url, team.agent, "/desk");
+  await signIn(page, cluster.url, team.agent, "/inbox");
   await goReady(page);
   const { conversationId } = await team.openConversation("Can you send me the seat map?");
   await acceptOffer(page);
@@ -48,9 +48,9 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
     mimeType: "image/png",
     buffer: Buffer.from("\x7fELF\x02\x01\x01".padEnd(128, "\0"), "latin1"),
   };
-  await chooseFiles(page, [program, textFile("huge.txt", "x".repeat(11 << 20))]);
+  await chooseFiles(page, [program, textFile("huge.txt", "x".repeat(26 << 20))]);
   await expect(alert(page, "photo.png is a type of file that is not allowed.")).toBeVisible();
-  await expect(alert(page, "huge.txt is too large. The limit is 10 MB.")).toBeVisible();
+  await expect(alert(page, "huge.txt is too large. The limit is 25 MB.")).toBeVisible();
   await expect(draft).toHaveCount(0);
   await expectAccessible(page, "desk-upload-errors");
 
@@ -66,22 +66,25 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
   await expect(draft).toHaveText([/pasted\.txt.*kB/, /dropped\.txt.*kB/]);
   await page.getByRole("button", { name: "Remove pasted.txt" }).click();
 
+  // A note's file never joins the reply.
   await page.getByRole("button", { name: "Note", exact: true }).click();
+  await expect(page.getByRole("button", { name: /^Ticket status/ })).toBeVisible();
   await transferFile(transcript(page), "drop", "internal.txt");
-  await expect(alert(page, "A note cannot have files.")).toBeVisible();
+  await expect(draft).toHaveText([/internal\.txt.*kB/]);
   await page.reload();
   await expect(draft).toHaveText([/dropped\.txt/]);
+  await expect(page.getByRole("button", { name: "Hold" })).toBeVisible();
   await attach(page, { name: "seats.png", mimeType: "image/png", buffer: await page.screenshot() });
 
-  // A reply without text is sent, and its preview does not change the layout.
+  // A reply without text is sent, and its preview does not change its size. Later rows can still move it.
   const releaseDownloads = await holdRequests(page, "**/files/*");
   await composer(page).press("Enter");
   const sent = message(page, "dropped.txt");
   await expect(sent).toContainText("Sent");
-  const before = await sent.boundingBox();
+  const { width, height } = await sent.boundingBox();
   releaseDownloads();
   await expect(sent.locator("img")).toHaveJSProperty("naturalWidth", 1440);
-  expect(await sent.boundingBox()).toEqual(before);
+  expect(await sent.boundingBox()).toMatchObject({ width, height });
   const { items } = await cluster.api("SupervisorService/GetTranscript", { conversationId });
   expect(items.at(-1).message.attachments.map(({ name }) => name)).toEqual(["dropped.txt", "seats.png"]);
 
@@ -100,7 +103,7 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
   await expectAccessible(page, "desk-image");
 
   // The shortest retention is a day.
-  await page.route("**/*/GetDownload", (route) =>
+  await page.route(/\/Get(Ticket)?Download$/, (route) =>
     route.fulfill({ status: 404, json: { code: "not_found", reason: "NOT_FOUND" } }),
   );
   await page.reload();
@@ -111,12 +114,13 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
 
 test("an agent writes first with a template, and moves the conversation by hand", async ({ page, cluster, team }) => {
   const templates = [{ name: "delay", language: "en_US", text: "Hello {{1}}, flight {{2}} is delayed." }];
-  const channels = await connectChannels(cluster, team, { templates });
+  // With a fallback, a reply outside the window would go by email.
+  const channels = await connectChannels(cluster, team, { templates, fallbackAccounts: [] });
   const { messenger, mailbox } = await channels.createCustomer();
-  await signIn(page, cluster.url, team.agent, "/desk");
+  await signIn(page, cluster.url, team.agent, "/inbox");
   await goReady(page);
 
-  await page.getByRole("button", { name: "New conversation" }).click();
+  await choose(page, "New", "New conversation");
   const outbound = page.getByRole("dialog", { name: "New conversation" });
   await outbound.getByLabel("Channel").selectOption(channels.wechat);
   await outbound.getByLabel("Address").fill("li-wei");
@@ -127,7 +131,7 @@ test("an agent writes first with a template, and moves the conversation by hand"
   // The customer has never written.
   await expect(alert(page, "The reply window of WeChat is closed.")).toBeVisible();
   await reply(page, "Are you there?");
-  await expect(message(page, "Are you there?")).toContainText(/Not delivered.*The reply window is closed/);
+  await expect(message(page, "Are you there?")).toContainText(/Held.*The reply window is closed/);
   await expectAccessible(page, "desk-window-closed");
   await page.getByRole("button", { name: "Send a template" }).click();
   const template = page.getByRole("dialog", { name: "Send a template" });
@@ -139,7 +143,9 @@ test("an agent writes first with a template, and moves the conversation by hand"
   await messenger.expectToReceive("[delay] Li, LH 728");
   await expect(message(page, "flight LH 728")).toContainText("Sent");
   await messenger.write("Please send the details by email.");
-  await expect(page.getByRole("group", { name: "Channel" })).toContainText("5 replies left");
+  await messenger.expectToReceive("Are you there?");
+  await expect(message(page, "Are you there?")).toContainText("Sent");
+  await expect(page.getByRole("group", { name: "Channel" })).toContainText("4 replies left");
   await expect(alert(page, "reply window")).toHaveCount(0);
 
   const move = await chooseAction(page, "Move to another channel");
@@ -178,23 +184,23 @@ test("replies wait for a channel without a fallback, and a supervisor sees that 
   });
   const supervisor = await newPerson();
   await Promise.all([
-    signIn(page, cluster.url, team.agent, "/desk").then(() => goReady(page)),
+    signIn(page, cluster.url, team.agent, "/inbox").then(() => goReady(page)),
     signIn(supervisor, cluster.url, team.supervisor, "/conversations"),
   ]);
   const stranger = channels.phone(channels.wechat, "stranger", HOSTILE);
   await stranger.write(`${HOSTILE}\n> ${"x".repeat(3_000)}`);
   await acceptOffer(page);
-  await page.getByRole("button", { name: "Show quoted text" }).click();
+  await page.getByRole("button", { name: "Show all" }).click();
   expect(await transcript(page).evaluate((log) => log.scrollWidth - log.clientWidth)).toBe(0);
 
   await channels.setOutage(channels.wechat, true);
   await reply(page, "One moment, please.");
   await expect(alert(page, "WeChat is down. 1 reply is waiting")).toBeVisible();
-  await expect(message(page, "One moment")).toContainText("Pending");
+  await expect(message(page, "One moment")).toContainText(/Held.*It is sent when the channel is back/);
   await expectAccessible(page, "desk-channel-down");
-  await supervisor.goto(page.url().replace("/desk/", "/conversations/"));
+  await supervisor.goto(page.url().replace("/inbox/mine/", "/conversations/"));
   await expect(alert(supervisor, "WeChat is down. 1 reply is waiting")).toBeVisible();
-  await expect(message(supervisor, "One moment")).toContainText("Pending");
+  await expect(message(supervisor, "One moment")).toContainText(/Held.*It is sent when the channel is back/);
   await expectAccessible(supervisor, "observed-channel-down");
   await channels.setOutage(channels.wechat, false);
   await stranger.expectToReceive("One moment, please.");

@@ -1,12 +1,12 @@
-// The agent desk, with customers and supervisors acting through the API.
+// An agent's chats in the inbox, with customers and supervisors acting through the API.
 
 import { apiClient } from "./support/cluster.js";
 import { acceptOffer, goReady, reply, transcript } from "./support/desk.js";
 import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { leaveList, rows, viewLink } from "./support/inbox.js";
 
 const button = (page, name) => page.getByRole("button", { name, exact: true });
 const textbox = (page, name) => page.getByRole("textbox", { name, exact: true });
-const rows = (page) => page.getByRole("tabpanel", { name: "Mine" }).getByRole("link");
 const capacity = (page) => page.locator(".load .num");
 const say = ({ api, conversationId }, text) =>
   api("ConversationService/Send", { requestId: newId(), conversationId, text });
@@ -19,7 +19,7 @@ async function replies({ api, conversationId }) {
 
 /** Signs in as the team's agent, and accepts a new conversation. */
 async function startChat(page, cluster, team, text, name) {
-  await signIn(page, cluster.urls.fra, team.agent, "/desk");
+  await signIn(page, cluster.urls.fra, team.agent, "/inbox");
   await goReady(page);
   const customer = await team.openConversation(text, name);
   await acceptOffer(page);
@@ -39,20 +39,22 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
     shared: true,
   };
   await cluster.api("DeskService/SetCannedReply", { requestId: newId(), reply: canned });
-  await signIn(page, cluster.urls.fra, team.agent, "/desk");
+  await signIn(page, cluster.urls.fra, team.agent, "/inbox");
   await expect(button(page, "Status: Not ready")).toBeVisible();
   await button(page, "Start taking conversations").press("Enter");
   const customer = await team.openConversation("My hotel has not confirmed the booking.");
   const { conversationId } = customer;
   await expect(page.getByRole("group", { name: "Offer from Casey Customer" })).toBeVisible();
-  await expect(page).toHaveTitle(/^\(1\) Desk/);
+  await expect(page).toHaveTitle(/^\(1\) Inbox/);
   await page.keyboard.press("y");
   await expect(textbox(page, "Reply")).toBeFocused();
   await expect(capacity(page)).toHaveText(/^[1-9]\d* \//);
 
   await test.step("a canned reply is not sent until its variables are filled in", async () => {
     await page.keyboard.type(`/${canned.shortcut}`);
-    await expect(page.getByRole("option")).toContainText("Hello Casey Customer, I am Ada Lovelace.");
+    await expect(page.getByRole("listbox").getByRole("option")).toContainText(
+      "Hello Casey Customer, I am Ada Lovelace.",
+    );
     await page.keyboard.press("Enter");
     await page.keyboard.press("Enter");
     await expect(page.getByRole("alert")).toContainText("Replace {{attribute.order}}");
@@ -115,7 +117,7 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
   await page.keyboard.type("Send the confirmation tomorrow.");
   await expectAccessible(page, "desk-wrap-up");
   await button(page, "Finish wrap-up").press("Enter");
-  await expect(page).toHaveURL(/\/desk$/);
+  await expect(page).toHaveURL(/\/inbox\/mine$/);
   expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({
     disposition: "follow-up",
     summary: "Send the confirmation tomorrow.",
@@ -159,7 +161,7 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
     await page.unrouteAll({ behavior: "ignoreErrors" });
     await page.clock.setSystemTime(Date.now());
     await page.goto(url);
-    await expect(page.getByRole("alert")).toContainText("The desk was closed before this reply went out.");
+    await expect(page.getByRole("alert")).toContainText("The inbox was closed before this reply went out.");
     await expect(textbox(page, "Reply")).toHaveValue("A draft");
     expect(await replies(customer)).toEqual(["First", "Second"]);
   });
@@ -179,6 +181,7 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   const tab = await context.newPage();
   await tab.goto(url);
   await expect(textbox(tab, "Reply")).toHaveValue("A draft");
+  await expect(button(tab, "Hold")).toBeVisible();
   const draft = await page.evaluate(() => Object.entries(localStorage).filter(([key]) => /\/reply(Id)?$/.test(key)));
   await textbox(tab, "Reply").press("Enter");
   await expect(transcript(page).getByText("A draft")).toHaveCount(1);
@@ -210,8 +213,9 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   await expect(page.getByText(/set your status to Meeting\. Reason: Fire drill/)).toBeVisible();
   await textbox(page, "Reply").fill("Never sent");
   await cluster.api("SupervisorService/SignOutAgent", { ...order, requestId: newId() });
-  for (const each of [page, tab]) await expect(each.getByText(/You were signed out of the desk/)).toBeVisible();
-  await expect(page.getByLabel("Your unsent text")).toHaveValue("Never sent");
+  for (const each of [page, tab]) await expect(each.getByText(/You were signed out of the inbox/)).toBeVisible();
+  await expect(button(page, "Remove from my list")).toBeVisible();
+  await expect(textbox(page, "Reply")).toHaveValue("Never sent");
   const session = async () => (await cluster.api("SupervisorService/GetAgent", { agent: team.agent })).agent.session;
   expect(await session()).toBe("0");
   await button(tab, "Start a new session").click();
@@ -227,18 +231,18 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
 test("colleagues are mentioned, consulted and given conversations", async ({ page, newPerson, cluster, team }) => {
   const customer = await startChat(page, cluster, team);
   const ben = await newPerson();
-  await signIn(ben, cluster.urls.fra, team.colleague, "/desk");
+  await signIn(ben, cluster.urls.fra, team.colleague, "/inbox");
   await goReady(ben);
 
   await button(page, "Note").click();
   await textbox(page, "Note").fill(`Please look, @${team.colleague.slice(0, -1)}`);
   await page.getByRole("option", { name: /Ben Okafor/ }).click();
   await button(page, "Add note").click();
-  await ben.getByRole("tab", { name: "Mentions 1" }).click();
+  await viewLink(ben, "Mentions 1").click();
   await ben.getByRole("link", { name: /Ada Lovelace.*Please look/ }).click();
   await expect(transcript(ben)).toContainText(`Please look, @${team.colleague}`);
-  await expect(ben.getByRole("tab", { name: "Mentions", exact: true })).toBeVisible();
-  await expect(page.getByLabel("Add a tag")).toHaveCount(1);
+  await expect(viewLink(ben, /^Mentions$/)).toBeVisible();
+  await expect(page.getByRole("combobox", { name: "Tags" })).toHaveCount(1);
   await expect(ben.getByLabel("Add a tag")).toHaveCount(0);
 
   await button(page, "More actions").click();
@@ -265,7 +269,10 @@ test("colleagues are mentioned, consulted and given conversations", async ({ pag
     await acceptOffer(ben);
     await reply(ben, "Ben here.");
     await expect.poll(() => replies(customer)).toEqual(["Ben here."]);
+    await viewLink(ben, "Mentions").click();
+    await expect(ben.getByRole("link", { name: /Please look.*Mention/ })).toBeVisible();
     await expect(ben.getByRole("link", { name: /Consultation/ })).toBeHidden();
+    await ben.goBack();
     await button(page, "Finish wrap-up").click();
     await expect(rows(page)).toHaveCount(0);
   });
@@ -315,7 +322,7 @@ test("the list puts the longest wait first, and hostile or long transcripts stay
 
   const second = await team.openConversation("Still waiting", "Hannah Moore");
   await acceptOffer(page);
-  await page.mouse.move(600, 300);
+  await leaveList(page);
   await expect(rows(page)).toHaveText([/Hannah Moore/, /Eve.*You: Answered.*Replied/]);
 
   // Rows hold still under the pointer.
@@ -324,7 +331,7 @@ test("the list puts the longest wait first, and hostile or long transcripts stay
   await expect(rows(page).last()).toContainText("1 unread");
   await reply(page, "Hello Hannah");
   await expect(rows(page)).toHaveText([/Hannah Moore.*Replied/, /Eve/]);
-  await page.mouse.move(600, 300);
+  await leaveList(page);
   await expect(rows(page)).toHaveText([/Eve/, /Hannah Moore/]);
 
   const { conversationId } = second;
@@ -353,7 +360,7 @@ test("missed offers and a late first reply are explained in the agent's language
     'timers = { offer = "6s", max_missed_offers = 1, missed_offer_backoff = "1s", first_reply_warn = "1s" }';
   const team = await createTeam(cluster, { queueOptions: timers });
   const page = await newPerson({ viewport: { width: 1440, height: 900 } });
-  await signIn(page, cluster.urls.fra, team.agent, "/desk");
+  await signIn(page, cluster.urls.fra, team.agent, "/inbox");
   await goReady(page);
   await team.openConversation("慕尼黑的酒店已经扣款了，但一直没收到确认单。", "陈雨桐");
   await expect(button(page, "Status: Not responding")).toBeVisible();
@@ -394,7 +401,7 @@ test("unfinished work outlasts a timed wrap-up, a transfer and a reload", async 
   const second = await team.openConversation();
   await acceptOffer(page);
   const ben = await newPerson();
-  await signIn(ben, cluster.urls.fra, team.colleague, "/desk");
+  await signIn(ben, cluster.urls.fra, team.colleague, "/inbox");
   await expect(button(ben, "Status: Not ready")).toBeVisible();
   await button(page, "Note").click();
   await textbox(page, "Note").fill("Half a thought");
@@ -410,8 +417,9 @@ test("unfinished work outlasts a timed wrap-up, a transfer and a reload", async 
   await button(dialog, "Transfer").click();
   await expect(page.getByText("The conversation was transferred.")).toBeVisible();
   await page.reload();
-  await expect(page.getByLabel("Your unsent text")).toHaveValue("Half a thought");
-  await button(page, "Remove from my desk").click();
+  await expect(rows(page)).toHaveText([/Casey Customer.*No longer yours/]);
+  await expect(textbox(page, "Note")).toHaveValue("Half a thought");
+  await button(page, "Remove from my list").click();
   await page.reload();
   await expect(page.getByText("You have no conversations.")).toBeVisible();
 
@@ -426,6 +434,8 @@ test("stray typing runs no shortcuts, and a user without an agent gets an explan
   team,
 }) => {
   const { api, conversationId } = await startChat(page, cluster, team);
+  await reply(page, "You are all set.");
+  await expect(transcript(page)).toContainText(/You are all set\..*Sent/);
   await page.clock.setFixedTime(Date.now());
   await page.keyboard.type("Is there anything else");
   await api("ConversationService/Close", { requestId: newId(), conversationId });
@@ -433,11 +443,11 @@ test("stray typing runs no shortcuts, and a user without an agent gets an explan
   await page.keyboard.type("?");
   await expect(page.getByRole("dialog")).toHaveCount(0);
   await button(page, "Finish wrap-up").click();
-  await expect(page).toHaveURL(/\/desk$/);
+  await expect(page).toHaveURL(/\/inbox\/mine$/);
 
   const name = `no-${team.agent}`;
   await cluster.api("UserService/AddUser", { requestId: newId(), name, role: "ROLE_SUPERVISOR", password: PASSWORD });
   const other = await newPerson();
-  await signIn(other, cluster.url, name, "/desk");
+  await signIn(other, cluster.url, name, "/inbox");
   await expect(other.getByText("Your user is not linked to an agent.")).toBeVisible();
 });

@@ -1,7 +1,7 @@
 // Kills the site that both a customer's and an agent's page use, with three real processes.
 
 import { acceptOffer, attach, goReady, reply, textFile, transcript as deskTranscript } from "./support/desk.js";
-import { PASSWORD, createTeam, expect, newId, signIn, test } from "./support/fixtures.js";
+import { PASSWORD, createTeam, expect, newId, railLink, signIn, test } from "./support/fixtures.js";
 import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
 import { openWidget, send, transcript as widgetTranscript } from "./support/widget.js";
 
@@ -35,7 +35,7 @@ test("a conversation continues after kill -9 of the site that both pages use @ga
       role: "ROLE_ADMIN",
       password: PASSWORD,
     });
-    await signIn(agent, cluster.urls.fra, team.agent, "/desk");
+    await signIn(agent, cluster.urls.fra, team.agent, "/inbox");
     await goReady(agent);
     const customer = await newPerson();
     const widget = await openWidget(customer, cluster, team.account, { url: cluster.urls.fra });
@@ -87,7 +87,7 @@ test("a conversation continues after kill -9 of the site that both pages use @ga
     }
 
     // The other screens work too, although the node that served them is gone.
-    await agent.getByRole("link", { name: "Team" }).click();
+    await railLink(agent, "Team").click();
     await expect(agent.getByRole("link", { name: team.team })).toBeVisible();
   } finally {
     await cluster.stop();

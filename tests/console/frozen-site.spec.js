@@ -19,7 +19,7 @@ test("both pages move to another site when their node goes silent", async ({ pag
       role: "ROLE_ADMIN",
       password: PASSWORD,
     });
-    await signIn(agent, cluster.urls.fra, team.agent, "/desk");
+    await signIn(agent, cluster.urls.fra, team.agent, "/inbox");
     await goReady(agent);
     const widget = await openWidget(await newPerson(), cluster, team.account, { url: cluster.urls.fra });
     await send(widget, "customer 1");

@@ -4,13 +4,22 @@ import { readFile } from "node:fs/promises";
 
 import { extendRoutingConfig } from "./support/cluster.js";
 import { acceptOffer, goReady } from "./support/desk.js";
-import { HOSTILE, createTeam, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import {
+  HOSTILE,
+  createTeam,
+  expect,
+  expectAccessible,
+  newId,
+  openScreen,
+  railLink,
+  signIn,
+  test,
+} from "./support/fixtures.js";
 import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const link = (scope, name) => scope.getByRole("link", { name, exact: true });
 const region = (page, name) => page.getByRole("region", { name, exact: true });
-const railLink = (page) => page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: /^Incidents/ });
 const openTab = (page, name) => page.getByRole("tab", { name }).click();
 const SHOWN_LITERALLY = "<img src=x onerror=alert(1)>";
 
@@ -43,7 +52,7 @@ test("an agent's report becomes an incident with a notice and a script", async (
     await ada.getByRole("group", { name: "Queues" }).getByLabel(team.queue).check();
     await button(ada, "Report incident").click();
     await expect(sue.getByText(/INC-\d+ was reported: Bookings fail/)).toBeVisible();
-    await expect(railLink(sue)).toHaveText("Incidents1");
+    await expect(railLink(sue, "Insights")).toHaveText("Insights1");
     await expect(ada.getByText("Reported by Ada Lovelace")).toBeVisible();
     await expect(ada.getByRole("tab")).toHaveText(["Timeline", "Script"]);
     await expect(button(ada, "Dismiss")).toBeHidden();
@@ -52,7 +61,7 @@ test("an agent's report becomes an incident with a notice and a script", async (
   });
 
   await test.step("the supervisor confirms it with a notice", async () => {
-    await railLink(sue).click();
+    await openScreen(sue, "Insights", "Incidents");
     await sue.getByRole("link", { name: /Bookings fail/ }).click();
     await link(sue, "Review and confirm").click();
     await sue.getByLabel("Severity").selectOption("Critical");
@@ -82,7 +91,7 @@ test("an agent's report becomes an incident with a notice and a script", async (
     await expectAccessible(visitor, "status-open");
   });
 
-  await test.step("a script reaches the desk only after approval", async () => {
+  await test.step("a script reaches the inbox only after approval", async () => {
     await ada.getByLabel("Internal note").fill(`${HOSTILE} ${"n".repeat(400)}`);
     await button(ada, "Add note").click();
     await expect(sue.getByRole("tabpanel")).toContainText(SHOWN_LITERALLY);
@@ -97,7 +106,7 @@ test("an agent's report becomes an incident with a notice and a script", async (
     await expect(ada.getByRole("tabpanel")).toContainText("Proposed");
     await expect(button(ada, "Approve")).toBeHidden();
 
-    await link(ada, "Desk").click();
+    await railLink(ada, "Inbox").click();
     await goReady(ada);
     const request = {
       account: team.account,
@@ -129,7 +138,7 @@ test("an agent's report becomes an incident with a notice and a script", async (
     await button(sue, "Resolve").click();
     await submit(sue, "Resolve");
     await expect(button(ada, "Insert script")).toBeHidden();
-    await expect(railLink(sue)).toHaveText("Incidents");
+    await expect(railLink(sue, "Insights")).toHaveText("Insights");
     await expect(region(visitor, "Letzte sieben Tage")).toContainText("Umbuchungen sind nicht möglich.");
     await expect(region(visitor, "Aktuelle Hinweise")).toBeHidden();
   });
@@ -158,7 +167,7 @@ test("a supervisor applies a playbook, resolves the incident, follows up and exp
   });
 
   await test.step("the playbook is applied, undone and applied again", async () => {
-    await railLink(sue).click();
+    await openScreen(sue, "Insights", "Incidents");
     await link(sue, "New incident").click();
     await sue.getByLabel("Title").fill("Refunds are late");
     await sue.getByRole("group", { name: "Channels" }).getByLabel(team.account).check();
@@ -258,7 +267,7 @@ test("an admin schedules a peak, keeps a colleague's change, and follows a faile
   await expectAccessible(page, "incidents-wallboard");
   await link(alerts, "View incident").click();
   await expect(page.getByRole("heading", { level: 1 })).toContainText("Channel messenger is down");
-  await railLink(page).click();
+  await openScreen(page, "Insights", "Incidents");
   await expect(page.getByRole("list", { name: "Active" }).getByRole("link")).toHaveText([
     /messenger is down/,
     /Singles' Day/,

@@ -2,7 +2,7 @@
 
 import { readFile } from "node:fs/promises";
 
-import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { HOSTILE, expect, expectAccessible, newId, railLink, signIn, test } from "./support/fixtures.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const request = (page, kind) =>
@@ -54,9 +54,7 @@ test("requests change the published schedule", async ({ page: ada, cluster, team
 
   await test.step("the colleague accepts, and the supervisor approves and offers overtime", async () => {
     await signIn(ben, cluster.url, team.colleague, "/schedule");
-    await expect(ben.getByRole("navigation", { name: "Main" }).getByRole("link", { name: /Schedule/ })).toContainText(
-      "1",
-    );
+    await expect(railLink(ben, "Workforce")).toContainText("1");
     await button(request(ben, "Shift swap"), "Accept").click();
     await expect(request(ben, "Shift swap")).toContainText("Awaiting approval");
     await signIn(sue, cluster.url, team.supervisor, "/schedule/intraday");

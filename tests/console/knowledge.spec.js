@@ -149,7 +149,7 @@ test("an agent answers with articles and proposes one from the conversation", as
     questions: ["My suitcase is lost again"],
     internal: true,
   });
-  await signIn(page, cluster.url, team.agent, "/desk");
+  await signIn(page, cluster.url, team.agent, "/inbox");
   await goReady(page);
   const { conversationId, api: customer } = await team.openConversation("Can I bring my cello?");
   await acceptOffer(page);

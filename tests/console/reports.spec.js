@@ -130,7 +130,7 @@ test("a region's profile reaches a waiting customer and their agent", async ({ p
   await send(widget, "Hello");
   await expect(transcript(widget).getByText("We will be with you soon.")).toHaveCount(1);
   const desk = await newPerson();
-  await signIn(desk, cluster.url, team.agent, "/desk");
+  await signIn(desk, cluster.url, team.agent, "/inbox");
   await goReady(desk);
   await acceptOffer(desk);
   await expect(tile(desk, "Customer region")).toContainText(/Frankfurt.*in UTC.*Harvest Festival.*Use Sie\./);

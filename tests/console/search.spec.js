@@ -1,7 +1,7 @@
 // The search screen, against a development cluster.
 
-import { acceptOffer, goReady } from "./support/desk.js";
-import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { acceptOffer, goReady, transcript } from "./support/desk.js";
+import { HOSTILE, expect, expectAccessible, newId, signIn, test, typeInPalette } from "./support/fixtures.js";
 
 const group = (page, name) => page.getByRole("region", { name, exact: true });
 
@@ -10,7 +10,7 @@ async function search(page, text) {
   await page.keyboard.press("Enter");
 }
 
-test("one search finds articles, tickets, customers and conversations, within the user's access", async ({
+test("one search finds articles, customers, tickets and their messages, within the user's access", async ({
   page,
   cluster,
   team,
@@ -18,10 +18,10 @@ test("one search finds articles, tickets, customers and conversations, within th
 }) => {
   const { api, url } = cluster;
   const own = await team.openConversation(`我的行李遺失了 ${HOSTILE}`, "Yutong Chen");
-  await signIn(page, url, team.agent, "/desk");
+  await signIn(page, url, team.agent, "/inbox");
   await goReady(page);
   await acceptOffer(page);
-  const other = await api("ConversationService/Open", {
+  await api("ConversationService/Open", {
     requestId: newId(),
     account: "web-de",
     customer: "jm",
@@ -48,34 +48,45 @@ test("one search finds articles, tickets, customers and conversations, within th
     identities,
   });
 
-  await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Search" }).click();
+  // A search screen shows what the index has at that moment.
+  const found = async (query) => (await api("TicketService/ListTickets", { filter: { query } })).tickets;
+  await expect.poll(() => found("行李")).toHaveLength(3);
+
+  await typeInPalette(page, "Müller");
+  await expect(page.getByRole("option", { name: /^Jürgen Müller/ })).toBeVisible();
+  await expectAccessible(page, "palette");
+  await page.keyboard.press("Escape");
+  await typeInPalette(page, "");
+  await page.keyboard.press("ArrowUp");
+  await page.keyboard.press("Enter");
   await expect(page.getByRole("searchbox")).toBeFocused();
   await expectAccessible(page, "search-start");
   await search(page, "行李遗失");
   await expect(group(page, "Articles").getByRole("link")).toContainText("行李遗失怎么办");
   await expect(group(page, "Customers").getByRole("link")).toContainText("Jürgen Müller");
-  await expect(group(page, "Tickets")).toContainText("Nothing matches");
-  await expect(group(page, "Conversations").getByRole("button")).toContainText("我的行李遺失了 <img");
+  await expect(group(page, "Tickets").getByRole("link")).toContainText("我的行李遺失了 <img");
   await search(page, "行李");
-  await expect(group(page, "Tickets").getByRole("link")).toContainText("行李赔偿");
-  await expect(group(page, "Conversations").getByRole("status")).toHaveText("1 found");
-  await group(page, "Conversations").getByRole("button").click();
-  await expect(page.getByRole("dialog").getByRole("log")).toContainText("我的行李遺失了");
-  await expectAccessible(page, "search-transcript");
+  // The agent finds their chat's ticket and the claim, but nothing from the other queue.
+  await expect(group(page, "Tickets").getByRole("link")).toHaveCount(2);
+  await expect(group(page, "Tickets")).toContainText("行李赔偿");
+  await group(page, "Tickets").getByRole("link", { name: "我的行李遺失了" }).click();
+  await expect(transcript(page)).toContainText("我的行李遺失了");
 
   const admin = await newPerson();
   await signIn(admin, url, "admin", "/search?q=行李");
-  await expect(group(admin, "Conversations").getByRole("link")).toHaveCount(2);
-  await expect(group(admin, "Tickets").getByRole("link")).toHaveAttribute("href", `/tickets/${ticket.ticketId}`);
+  const tickets = group(admin, "Tickets").getByRole("link");
+  await expect(tickets).toHaveCount(3);
+  await expect(tickets.filter({ hasText: "行李赔偿" })).toHaveAttribute("href", `/inbox/all/${ticket.ticketId}`);
   await expectAccessible(admin, "search-results");
   expect(await admin.locator("main > .content").evaluate((element) => element.scrollWidth - element.clientWidth)).toBe(
     0,
   );
   await search(admin, "mueller");
   await expect(group(admin, "Customers").getByRole("link")).toContainText("Müller");
+  await expect(group(admin, "Tickets")).toContainText("Nothing matches");
   await search(admin, "Flug");
-  await group(admin, "Conversations").getByRole("link", { name: "Flüge" }).click();
-  await expect(admin).toHaveURL(new RegExp(`/conversations/${other.conversationId}`));
+  await group(admin, "Tickets").getByRole("link").click();
+  await expect(transcript(admin)).toContainText("Meine Flüge");
   await admin.goBack();
   await expect(admin.getByRole("searchbox")).toHaveValue("Flug");
 });

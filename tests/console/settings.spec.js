@@ -351,7 +351,7 @@ test("an admin customizes a widget and the desk's lists", async ({ page, cluster
     },
   });
 
-  await open(page, "Desk lists");
+  await open(page, "Inbox lists");
   const dispositions = page.getByRole("region", { name: "Dispositions" });
   await button(dispositions, "Add").click();
   await dispositions

@@ -37,7 +37,7 @@ test("a new admin gets from an empty cluster to a first answered chat @gate", as
   await send(customer, "Is this thing on?");
 
   await page.bringToFront();
-  await page.getByRole("link", { name: "Open the desk" }).click();
+  await page.getByRole("link", { name: "Open the inbox" }).click();
   await goReady(page);
   await acceptOffer(page);
   await expect(transcript(page)).toContainText("Is this thing on?");

@@ -19,16 +19,12 @@ test("an agent signs in, sees only their own screens, and signs out @gate", asyn
   await page.keyboard.press("Enter");
   await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
-    "Desk",
-    "Tickets",
-    "Team",
+    "Inbox",
     "Customers",
     "Knowledge",
-    "Schedule",
-    "Quality",
-    "Coaching",
-    "Incidents",
-    "Search",
+    "Team",
+    "Insights",
+    "Workforce",
     "Settings",
   ]);
 

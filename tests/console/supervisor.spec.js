@@ -288,18 +288,20 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   cluster,
 }) => {
   const team = await createTeam(cluster, { queueOptions: 'wrap_up = "time-boxed"' });
+  // Ben serves another queue, so only an invitation lets him in.
+  const { colleague } = await createTeam(cluster);
   const [ada, ben] = [await newPerson(), page];
-  await signIn(ada, cluster.url, team.agent, "/desk");
+  await signIn(ada, cluster.url, team.agent, "/inbox");
   await goReady(ada);
   const { conversationId, api: customer } = await team.openConversation("Can I change my flight?");
   await acceptOffer(ada);
   await reply(ada, "Let me check");
 
-  await signIn(ben, cluster.url, team.colleague, `/desk/${conversationId}?tab=mentions`);
+  await signIn(ben, cluster.url, colleague, `/inbox/mentions/${conversationId}`);
   await expect(ben.getByText("Conversation not available")).toBeVisible();
-  await ada.getByRole("button", { name: /^More/ }).click();
+  await button(ada, "More actions").click();
   await ada.getByRole("menuitem", { name: "Consult a colleague" }).click();
-  await ada.getByRole("dialog").getByRole("searchbox").fill(team.colleague);
+  await ada.getByRole("dialog").getByRole("searchbox").fill(colleague);
   await expect(ada.getByRole("dialog").getByRole("radio")).toHaveCount(1);
   await ada.getByRole("radio", { name: /Ben Okafor/ }).check();
   await ada.getByRole("dialog").getByRole("textbox").fill("Is this fare flexible?");
@@ -318,10 +320,10 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await expect(ada.getByText("Consulting Ben Okafor.")).toBeHidden();
 
   await button(ada, "Note").click();
-  await ada.getByRole("textbox", { name: "Note" }).fill(`@${team.colleague} thanks for the help`);
+  await ada.getByRole("textbox", { name: "Note" }).fill(`@${colleague} thanks for the help`);
   await button(ada, "Add note").click();
   await expect(ben.getByRole("link", { name: /unread.*Mention/i })).toBeVisible();
-  await ben.getByRole("link", { name: /Mention/ }).click();
+  await ben.getByRole("link", { name: /unread.*Mention/i }).click();
   await expect(thread(ben).getByText("Ada Lovelace mentioned you")).toBeVisible();
   await expect(ben.getByRole("link", { name: /unread.*Mention/i })).toBeHidden();
 
@@ -329,7 +331,7 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await signIn(sue, cluster.url, team.supervisor, `/conversations/${conversationId}`);
   await button(sue, "Take over").click();
   await confirm(sue, "Take over", "The customer asked for a manager");
-  await expect(sue).toHaveURL(new RegExp(`/desk/${conversationId}`));
+  await expect(sue).toHaveURL(new RegExp(`/inbox/mine/${conversationId}`));
   await expect(sue.getByRole("button", { name: "Status: Not ready" })).toBeVisible();
   await expect(ada.getByText("Sue Tanaka made this change: The customer asked for a manager")).toBeVisible();
   await expect(ada.getByText("returned to its queue")).toBeHidden();
@@ -344,7 +346,7 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   expect(await auditedActions(cluster, team.agent, conversationId)).toEqual(
     expect.arrayContaining(["StartConsultation", "MentionColleagues"]),
   );
-  expect(await auditedActions(cluster, team.colleague, conversationId)).toEqual(
+  expect(await auditedActions(cluster, colleague, conversationId)).toEqual(
     expect.arrayContaining(["Whisper", "EndConsultation"]),
   );
 });

@@ -80,8 +80,11 @@ test("a WeChat customer receives a link, answers it and receives thanks", async 
   });
   const phone = channels.phone(channels.wechat, "li-wei", "Li Wei");
   await phone.write("Where is my boarding pass?");
-  await cluster.api("ConversationService/Close", { requestId: newId(), conversationId: await agent.accept() });
-  await expect.poll(phone.received, { timeout: 10_000 }).toContain("/survey#");
+  const conversationId = await agent.accept();
+  await agent.reply("It is in the app.");
+  await phone.expectToReceive("It is in the app.");
+  await cluster.api("ConversationService/Close", { requestId: newId(), conversationId });
+  await phone.expectToReceive("/survey#");
   const [link] = (await phone.received()).match(/http\S+/);
 
   const browser = await newPerson({ viewport: { width: 375, height: 740 } });
@@ -96,10 +99,17 @@ test("a WeChat customer receives a link, answers it and receives thanks", async 
 });
 
 test("a supervisor adds a note and a tag to an ended conversation", async ({ page, cluster, team }) => {
+  const agent = await logInAgent(cluster, team, page);
   const { conversationId, api } = await team.openConversation();
+  await agent.accept();
+  await agent.reply("One moment, please.");
   await api("ConversationService/Close", { requestId: newId(), conversationId });
+  await agent.finishWrapUp();
+  // The survey exists once the ticket is resolved.
   for (const answers of [{ score: 3 }, { comment: "I gave up waiting." }])
-    await api("SurveyService/AnswerSurvey", { requestId: newId(), surveyId: conversationId, answers });
+    await expect(() =>
+      api("SurveyService/AnswerSurvey", { requestId: newId(), surveyId: conversationId, answers }),
+    ).toPass({ timeout: 20_000 });
   await signIn(page, cluster.url, team.supervisor, `/conversations/${conversationId}`);
   await expect(page.getByRole("group", { name: "Rating" })).toContainText("I gave up waiting.");
   await page.getByLabel("Add a tag").fill("callback");
@@ -109,9 +119,11 @@ test("a supervisor adds a note and a tag to an ended conversation", async ({ pag
   await button(notes, "Save note").click();
   await expect(notes.getByRole("listitem")).toContainText("Sue Tanaka");
   await expect(notes.getByRole("textbox")).toHaveValue("");
-  expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({
-    tags: ["callback"],
-    lateNotes: [{ author: team.supervisor }],
-  });
+  await expect
+    .poll(() => cluster.api("DeskService/GetAnnotations", { conversationId }))
+    .toMatchObject({
+      tags: ["callback"],
+      lateNotes: [{ author: team.supervisor }],
+    });
   await expectAccessible(page, "late-notes");
 });

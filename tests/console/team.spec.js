@@ -98,13 +98,14 @@ test("a team room pages through history, keeps drafts, and never posts twice", a
   await composer(page).dispatchEvent("keydown", { key: "Enter", isComposing: true });
   await page.reload();
   await expect(composer(page)).toHaveValue("我有空");
+  await expect(log(page)).toContainText("Is anyone free?");
 
   // The post is stored, but the page receives an error and cannot see the room.
   const failure = { status: 500, json: { code: "internal", reason: "INTERNAL", message: "injected fault" } };
   await page.route("**/ListTeamMessages", (route) => route.fulfill(failure));
-  await expect(page.getByRole("alert")).toHaveText("Injected fault");
   await page.route("**/PostTeamMessage", (route) => route.fetch().then(() => route.fulfill(failure)), { times: 1 });
   await composer(page).press("Enter");
+  await expect(page.getByRole("alert").filter({ hasText: /^Injected fault$/ })).toBeVisible();
   await expect(log(page).getByRole("alert")).toContainText("Not sent.");
   await expectAccessible(page, "team-failed");
   const retried = page.waitForResponse("**/PostTeamMessage");

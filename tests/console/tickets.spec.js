@@ -1,17 +1,18 @@
-// Tickets in the console, on the desk, in the settings and in the widget.
+// Tickets in the inbox, in the settings and in the widget.
 
 import { readFile } from "node:fs/promises";
 
-import { acceptOffer, chooseFiles, goReady, reply, textFile } from "./support/desk.js";
-import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
-import { openWidget, send, transcript } from "./support/widget.js";
+import { acceptOffer, attach, goReady, reply, textFile } from "./support/desk.js";
+import { HOSTILE, expect, expectAccessible, newId, railLink, signIn, test } from "./support/fixtures.js";
+import { choose, openRow, openView, rows, viewLink } from "./support/inbox.js";
+import { history, openWidget, send, transcript } from "./support/widget.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const input = (scope, name) => scope.getByLabel(name, { exact: true });
 const group = (scope, name) => scope.getByRole("group", { name, exact: true });
 const timeline = (page) => page.getByRole("log", { name: "Timeline" });
 const properties = (page) => page.getByRole("form", { name: "Properties" });
-const view = (page, name) => page.getByRole("navigation", { name: "Views" }).getByRole("link", { name });
+const textbox = (scope, name) => scope.getByRole("textbox", { name, exact: true });
 
 /** Fills the open dialog's controls by label. `true` checks a box. */
 async function fill(page, values) {
@@ -36,7 +37,7 @@ async function download(page, file) {
   return readFile(await saved.path(), "utf8");
 }
 
-test("a question goes from the bot to an agent, a ticket, its resolution and a survey @gate", async ({
+test("a question goes from the bot to an agent, waits for the customer, and ends with a survey @gate", async ({
   page,
   newPerson,
   cluster,
@@ -49,58 +50,62 @@ test("a question goes from the bot to an agent, a ticket, its resolution and a s
   const shop = await newPerson();
   const widget = await openWidget(shop, cluster, team.account, { name: "Alex Rivera" });
 
-  await test.step("the bot hands off, and the agent creates a ticket", async () => {
+  await test.step("the bot hands off, and the agent works on the chat's ticket", async () => {
     await send(widget, "Hello");
     await expect(transcript(widget).getByText("Bot", { exact: true })).toBeVisible();
     await send(widget, "My suitcase did not arrive in Lisbon. I want to talk to a person.");
-    await signIn(page, cluster.url, team.agent, "/desk");
+    await signIn(page, cluster.url, team.agent, "/inbox");
     await goReady(page);
     await acceptOffer(page);
-    await expect(page.getByRole("log", { name: "Transcript" })).toContainText("My suitcase did not arrive in Lisbon");
+    await expect(timeline(page)).toContainText("My suitcase did not arrive in Lisbon");
+    await choose(page, "Priority: Normal", "High");
+    await expect(button(page, "Priority: High")).toBeVisible();
+    await input(properties(page), "Subject").fill("Missing suitcase");
+    await page.keyboard.press("Enter");
+    await expect(page.getByText("The ticket was saved.")).toBeVisible();
     await button(page, "Create ticket").click();
-    await submit(page, "Create", {
-      Subject: "Missing suitcase",
-      Description: "Traced by the handler",
-      Priority: "High",
-      Assignee: team.agent,
-    });
-    await reply(page, "I have opened a ticket for you.");
-    await expect(transcript(widget)).toContainText("I have opened a ticket for you.");
-    await expect(group(page, "Tickets")).toContainText("Missing suitcase");
+    await submit(page, "Create", { Subject: "Trace the suitcase", "Hide the ticket from the customer": true });
+    await expect(group(page, "Tickets")).toContainText("Trace the suitcase");
+    await button(page, "Note").click();
+    await textbox(page, "Note").fill("Traced by the handler");
+    await button(page, "Add note").click();
+    await button(page, "Reply").click();
+    await reply(page, "I am looking for it.");
+    await expect(transcript(widget)).toContainText("I am looking for it.");
     await expectAccessible(page, "desk-tickets");
-    await group(page, "Tickets").getByRole("link").click();
   });
 
-  await test.step("the customer sees only the public reply, with its file", async () => {
-    await input(page, "Public reply").fill(`Is this your baggage tag? ${HOSTILE}`);
-    await chooseFiles(page, [textFile("tag.txt", "LIS 4471")]);
-    await expect(page.getByRole("list", { name: "Attached files" })).toContainText("1 kB");
-    await button(page, "Send and wait").click();
+  await test.step("the customer sees only the replies, with their file", async () => {
+    await textbox(page, "Reply").fill(`Is this your baggage tag? ${HOSTILE}`);
+    await attach(page, textFile("tag.txt", "LIS 4471"));
+    await choose(page, "Other ways to send", "Send and wait");
     await expect(group(page, "Overview")).toContainText(/First response\s*Met\s*Resolution\s*Paused/);
+    await button(page, "Finish wrap-up").click();
     await button(widget, "Back").click();
-    await group(widget, "Your requests")
-      .getByRole("button", { name: /Missing suitcase.*Waiting for you/ })
-      .click();
+    await expect(history(widget)).toHaveText([/Missing suitcase.*(Waiting for you|New reply)/]);
+    await history(widget).click();
+    await expect(widget.getByText("We need your reply to continue.")).toBeVisible();
     await expect(transcript(widget)).toContainText("Is this your baggage tag? <img src=x");
     await expect(transcript(widget)).not.toContainText("Traced by the handler");
-    expect(await download(shop, button(widget, "tag.txt"))).toBe("LIS 4471");
+    expect(await download(shop, widget.getByRole("button", { name: "tag.txt" }))).toBe("LIS 4471");
   });
 
   await test.step("a reply reopens the resolved ticket", async () => {
+    await openView(page, "Waiting for customer");
+    await openRow(page, "Missing suitcase");
     await button(page, "Resolve").click();
-    await expect(widget.getByPlaceholder("Reply to reopen")).toBeVisible();
+    await expect(widget.getByText("a reply reopens your request")).toBeVisible();
     await widget.locator("input[type=file]").setInputFiles(textFile("receipt.txt", "Blue suitcase"));
     await expect(widget.getByRole("list", { name: "Files to send" })).toContainText("receipt.txt");
-    await input(widget, "Write a reply").fill("It has not arrived yet.");
-    await button(widget, "Send").click();
-    await expect(widget.getByText("We are working on your request.")).toBeVisible();
+    await send(widget, "It has not arrived yet.");
+    await acceptOffer(page);
     await expect(timeline(page)).toContainText("Status: Resolved → Open");
     expect(await download(page, timeline(page).getByRole("button", { name: "receipt.txt" }))).toBe("Blue suitcase");
   });
 
   await test.step("the resolution brings the survey", async () => {
-    await input(page, "Public reply").fill("It is at your hotel now.");
-    await button(page, "Send and resolve").click();
+    await textbox(page, "Reply").fill("It is at your hotel now.");
+    await choose(page, "Other ways to send", "Send and resolve");
     await expect(transcript(widget)).toContainText("It is at your hotel now.");
     await expect(widget.getByRole("radio", { name: "Great" }).first()).toBeVisible();
     await expectAccessible(shop, "widget-ticket");
@@ -108,9 +113,9 @@ test("a question goes from the bot to an agent, a ticket, its resolution and a s
     await button(widget, "Send rating").click();
     await expect(widget.getByText("Thank you for your feedback.")).toBeVisible();
     await button(widget, "Back").click();
-    await expect(group(widget, "Your requests")).toContainText("Resolved");
+    await expect(history(widget)).toContainText("Resolved");
     await expectAccessible(shop, "widget-tickets");
-    await group(page, "Overview").getByRole("link", { name: "Alex Rivera" }).click();
+    await page.getByRole("link", { name: "Open the profile" }).click();
     await expect(page.getByRole("region", { name: "Profile" }).getByRole("group", { name: "Tickets" })).toContainText(
       /Missing suitcase\s*Resolved/,
     );
@@ -155,8 +160,8 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
   });
 
   await test.step("the call is logged and dispatched", async () => {
-    await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Tickets" }).click();
-    await button(page, "New ticket").click();
+    await railLink(page, "Inbox").click();
+    await choose(page, "New", "New ticket");
     await submit(page, "Create", {
       "Channel account": team.account,
       "Phone number or address": "+4930123456",
@@ -191,38 +196,48 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
   const other = await newPerson();
 
   await test.step("an agent mentions the supervisor, and adds a sub-task", async () => {
-    await signIn(page, cluster.url, team.agent, `/tickets/${ticket.ticketId}`);
-    await button(page, "Internal comment").click();
-    await input(page, "Internal comment").pressSequentially(`Please check @${team.supervisor.slice(0, -1)}\n`);
-    await button(page, "Add comment").click();
-    await expect(timeline(page).locator("mark")).toHaveText(`@${team.supervisor}`);
+    await signIn(page, cluster.url, team.agent, `/inbox/all/${ticket.ticketId}`);
+    await button(page, "Note").click();
+    await textbox(page, "Note").pressSequentially(`Please check @${team.supervisor.slice(0, -1)}`);
+    await expect(page.getByRole("listbox", { name: "Colleagues" })).toContainText("Sue Tanaka");
+    await page.keyboard.press("Enter");
+    await button(page, "Add note").click();
+    await expect(timeline(page).locator("mark")).toHaveText([`@${team.supervisor}`]);
     await button(page, "Add a sub-task").click();
     await submit(page, "Create", { Subject: "Refund the second charge" });
     await expect(group(page, "Sub-tasks")).toContainText("Refund the second charge");
   });
 
   await test.step("two edits conflict, and neither is lost", async () => {
-    await input(properties(page), "Tags").fill("refund");
-    await input(page, "Internal comment").fill("The bank has confirmed it.");
-    await signIn(other, cluster.url, team.supervisor, "/tickets/notifications");
-    const badge = other
-      .getByRole("navigation", { name: "Main" })
-      .getByRole("link", { name: "Tickets" })
-      .locator(".count");
+    const subject = (person) => input(properties(person), "Subject");
+    await textbox(page, "Note").fill("The bank has confirmed it.");
+    await input(page, "Tags").fill("refund");
+    await page.keyboard.press("Enter");
+    await expect(timeline(page)).toContainText("Tags: refund");
+    await subject(page).fill("Wrong seat, charged twice");
+
+    await signIn(other, cluster.url, team.supervisor, "/inbox/notifications");
+    const badge = railLink(other, "Inbox").locator(".count");
     await expect(badge).toHaveText("1");
     await other.getByRole("link", { name: "You were mentioned" }).click();
     await expect(badge).toHaveCount(0);
-    await input(properties(other), "Priority").selectOption("High");
+    await choose(other, "Priority: Urgent", "High");
+    await expect(timeline(other)).toContainText("Priority: Urgent → High");
+    await subject(other).fill("Seat 14C");
     await button(other, "Save").click();
-    await expect(timeline(page)).toContainText("Priority: Urgent → High");
-    await button(page, "Add comment").click();
-    await expect(page.getByRole("alert")).toContainText("Sue Tanaka: Priority: Urgent → High");
-    await expect(input(page, "Internal comment")).toHaveValue("The bank has confirmed it.");
+    await expect(timeline(page)).toContainText("Subject: Wrong seat → Seat 14C");
+
+    await button(page, "Save").click();
+    await expect(page.getByRole("alert")).toContainText("Sue Tanaka: Subject: Wrong seat → Seat 14C");
+    await expect(subject(page)).toHaveValue("Wrong seat, charged twice");
+    await expect(textbox(page, "Note")).toHaveValue("The bank has confirmed it.");
     await expectAccessible(page, "ticket-conflict");
-    await button(page, "Add comment").click();
-    await expect(timeline(page)).toContainText("Tags: refund");
+    await button(page, "Save").click();
+    await expect(timeline(page)).toContainText("Subject: Seat 14C → Wrong seat, charged twice");
+    await button(page, "Add note").click();
+    await expect(timeline(other)).toContainText("The bank has confirmed it.");
     await expect(timeline(page).getByText("The bank has confirmed it.")).toHaveCount(1);
-    await expect(input(properties(page), "Priority")).toHaveValue("TICKET_PRIORITY_HIGH");
+    await expect(button(page, "Priority: High")).toBeVisible();
   });
 
   await test.step("a compensation above the limit needs approval", async () => {
@@ -241,8 +256,8 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
     });
     await button(page, "Cancel follow-up").click();
     await expect(group(page, "Follow-ups")).toContainText("Canceled");
-    await view(other, "Awaiting approval").click();
-    await other.getByRole("link", { name: "Wrong seat" }).click();
+    await openView(other, "Awaiting approval");
+    await openRow(other, "Wrong seat");
     await button(other, "Approve").click();
     await submit(other, "Approve");
     await expect(timeline(other)).toContainText("Compensation of $60.10 · Approved");
@@ -265,9 +280,8 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
     create(`Checkout ${HOSTILE} ${"W".repeat(120)}`, "Omar"),
     create("行李丢失", "王芳"),
   ]);
-  const rows = page.locator("tbody tr");
-  await signIn(page, cluster.url, team.supervisor, "/tickets");
-  await button(page, "New ticket").click();
+  await signIn(page, cluster.url, team.supervisor, "/inbox/all");
+  await choose(page, "New", "New ticket");
   await submit(page, "Create", { Kind: "problem", Subject: "Payment provider outage" });
   const problemId = page.url().split("/").at(-1);
   await button(page, "Report to the product team").click();
@@ -283,16 +297,18 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
     json.tickets = Array.from({ length: 50 }, (_, at) => ({ ...json.tickets[0], ticketId: `${problemId}${at}` }));
     await route.fulfill({ response, json });
   });
+  await button(page, "Filter").click();
   await page.getByRole("searchbox", { name: "Search tickets" }).fill(problemId);
   await expect(bestMatches).toBeVisible();
 
   await page.getByRole("searchbox", { name: "Search tickets" }).fill("checkout");
-  await expect(rows).toHaveCount(2);
+  await expect(rows(page)).toHaveCount(2);
   await expect(bestMatches).toBeHidden();
   await button(page, "Save as a view").click();
   await submit(page, "Save", { Name: "Checkout" });
-  await expect(view(page, "Checkout 2")).toHaveAttribute("aria-current", "page");
+  await expect(viewLink(page, "Checkout 2")).toHaveAttribute("aria-current", "page");
 
+  await input(page, `Select ${first.ticketId}`).check();
   await input(page, "Select all tickets on this page").check();
   await expectAccessible(page, "tickets");
   const changes = { priority: "TICKET_PRIORITY_URGENT" };
@@ -302,20 +318,21 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
     revision: first.revision,
     changes,
   });
+  await expect(rows(page).filter({ hasText: "Checkout is frozen" })).toContainText("Urgent");
   await button(page, "Edit").click();
   await fill(page, { Problem: problemId });
-  await button(page, "Save").click();
+  await button(page.getByRole("dialog"), "Save").click();
   await expect(page.getByRole("dialog", { name: "1 ticket was not changed" })).toContainText("Checkout is frozen");
   await submit(page, "Close");
-  await expect(rows.filter({ hasText: "Checkout is frozen" })).toContainText("Urgent");
+  await expect(page.getByText("1 selected")).toBeVisible();
   await button(page, "Edit").click();
   await submit(page, "Save", { Problem: problemId });
 
-  await view(page, "Problems").click();
-  await page.getByRole("link", { name: "Payment provider outage" }).click();
+  await openView(page, "Problems");
+  await openRow(page, "Payment provider outage");
   await expect(group(page, "Linked tickets")).toContainText("2 tickets");
   await button(page, "Resolution").click();
-  await input(page, "Resolution").fill("Payments work again.");
+  await textbox(page, "Resolution").fill("Payments work again.");
   await button(page, "Send and resolve").click();
   await expect(group(page, "Linked tickets").getByText("Resolved")).toHaveCount(2);
   await group(page, "Linked tickets").getByRole("link", { name: "Checkout is frozen" }).click();

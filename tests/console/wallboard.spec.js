@@ -61,9 +61,9 @@ async function expectNoOverflow(page) {
   expect(await page.locator("html, main .content, main .scroll, dialog .body").evaluateAll(tooWide)).toEqual([]);
 }
 
-/** Opens a conversation, waits until an agent has it, and ends it with a rating. */
+/** Opens a conversation, waits until an agent has it, and ends it with a rating. A question would stay open. */
 async function serveAndRate({ api }, team, score) {
-  const { conversationId, api: customer } = await team.openConversation();
+  const { conversationId, api: customer } = await team.openConversation("");
   const state = async () => (await api("SupervisorService/GetConversation", { conversationId })).conversation.state;
   await expect.poll(state).toBe("CONVERSATION_STATE_ACTIVE");
   await customer("ConversationService/Close", { requestId: newId(), conversationId });
@@ -96,7 +96,8 @@ test("the figures equal the API's, and a supervisor acts on the alerts @gate", a
   });
 
   await test.step("compare the figures", async () => {
-    const gone = await team.openConversation();
+    // Only a visitor who has written nothing can abandon.
+    const gone = await team.openConversation("");
     await gone.api("ConversationService/Close", { requestId: newId(), conversationId: gone.conversationId });
     await Promise.all([team.openConversation(), team.openConversation()]);
     await expect(async () => {

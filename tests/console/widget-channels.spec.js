@@ -25,11 +25,8 @@ async function addChannel({ api }, team, kind, settings) {
   return account;
 }
 
-async function offerCallbacks(cluster, team) {
-  const settings = { phone: true, emailAccount: await addChannel(cluster, team, "mailbox") };
-  await cluster.api("CallbackService/SetCallbackSettings", { requestId: newId(), account: team.account, settings });
-  return settings.emailAccount;
-}
+const offerCallbacks = ({ api }, { account }) =>
+  api("CallbackService/SetCallbackSettings", { requestId: newId(), account, settings: { phone: true } });
 
 /** Pastes or drops a text file. */
 function transfer(widget, type, name) {
@@ -57,9 +54,9 @@ test("a customer attaches, pastes and drops files, also while a site fails", asy
 
   await test.step("refused files say why, and the others open the conversation", async () => {
     const program = Buffer.concat([Buffer.from("\x7fELF\x02\x01\x01"), Buffer.alloc(200)]);
-    await attach(file("photo.png", photo), file("program.png", program), file("film.mp4", Buffer.alloc(11 << 20)));
+    await attach(file("photo.png", photo), file("program.png", program), file("film.mp4", Buffer.alloc(26 << 20)));
     await expect(row("program.png")).toContainText("This type of file is not allowed.");
-    await expect(row("film.mp4")).toContainText("The limit is 10 MB.");
+    await expect(row("film.mp4")).toContainText("The limit is 25 MB.");
     await expect(row("photo.png").locator("img")).toBeVisible();
     await expectAccessible(page, "widget-files-refused");
     await button(widget, "Remove program.png").click();
@@ -125,7 +122,7 @@ test("a notice follows the customer, who asks for a call and keeps their place",
   const other = await openWidget(chinese, cluster, team.account, { language: "zh-CN" });
   await send(widget, "Where is my booking?");
   const choices = widget.getByRole("group", { name: "Prefer not to wait?" });
-  await expect(choices.getByRole("button")).toHaveText(["Call me back", "Leave a message"]);
+  await expect(choices.getByRole("button")).toHaveText(["Call me back"]);
   await expectAccessible(page, "widget-callback-quiet");
 
   const playbook = { name: team.account, offerCallbacks: true, askToReturnLater: true };
@@ -168,7 +165,6 @@ test("a notice follows the customer, who asks for a call and keeps their place",
     await expect(widget.getByText("We will call you at +49697654321.")).toBeVisible();
     await page.reload();
     await expect(widget.getByText("You keep your place in line, even if")).toBeVisible();
-    await expect(widget.getByRole("definition").first()).toHaveText("2");
     expect(
       (await openIn(cluster, team.queue)).find((conversation) => conversation.customerDisplayName === "Alex"),
     ).toMatchObject({
@@ -183,27 +179,57 @@ test("a notice follows the customer, who asks for a call and keeps their place",
   await expectAccessible(page, "widget-callback-confirmed");
 });
 
-test("outside opening hours, a customer leaves a message", async ({ page, cluster }) => {
+test("outside opening hours, a customer leaves a message and gets mail after confirming", async ({
+  page,
+  newPerson,
+  cluster,
+}) => {
   const [hours, day] = [
     `hours-${newId().slice(0, 6)}`,
     new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10),
   ];
   await extendRoutingConfig(cluster.api, `[hours.${hours}]\ntime_zone = "UTC"\nopen = ["${day} 01:30-05:00"]`);
   const team = await createTeam(cluster, { queueOptions: `hours = "${hours}"` });
-  const mailbox = await offerCallbacks(cluster, team);
-  const widget = await openWidget(page, cluster, team.account, { language: "de", email: "kim@example.com" });
-  await widget.getByRole("button", { name: /^Nachricht hinterlassen/ }).click();
-  await expect(widget.getByLabel("E-Mail-Adresse für unsere Antwort")).toHaveValue("kim@example.com");
-  await widget.getByLabel("Ihr Name").fill("Kim");
-  await widget.getByLabel("Worum geht es?").fill("Mein Koffer fehlt.");
-  await expectAccessible(page, "widget-leave-message");
-  await button(widget, "Nachricht senden").click();
-  await expect(widget.getByText("Wir antworten an kim@example.com.")).toBeVisible();
-  await expect(texts(widget).first()).toHaveText("Mein Koffer fehlt.");
+  await addChannel(cluster, team, "mailbox");
+  const address = `kim-${newId().slice(0, 6)}@example.com`;
+  /** Any mailbox with the same residency can be the one that sends. */
+  async function received() {
+    const { channels } = await cluster.api("ChannelService/ListChannels");
+    const lists = channels.map(({ account }) =>
+      cluster.api("SimulatorService/ListSimulatedMessages", { account, address }).catch(() => ({ messages: [] })),
+    );
+    return (await Promise.all(lists)).flatMap(({ messages }) => messages.map(({ text }) => text)).join("\n");
+  }
+  const widget = await openWidget(page, cluster, team.account, { email: address });
+  await send(widget, "My suitcase is missing.");
+  await expect(widget.getByRole("status")).toContainText("Your message waits until we answer it");
+  const [{ conversationId, asynchronous }] = await openIn(cluster, team.queue);
+  expect(asynchronous).toBe(true);
+
+  await button(widget, "Get the answer by email").click();
+  await expect(widget.getByLabel("Email address")).toHaveValue(address);
+  await expectAccessible(page, "widget-email-form");
+  await button(widget, "Send link").click();
+  await expect(widget.getByText(`follow the link that we sent to ${address}`)).toBeVisible();
+  await button(widget, "Email me this conversation").click();
+  await expect(widget.getByText("as soon as your address is confirmed")).toBeVisible();
   await expectAccessible(page, "widget-message-left");
-  const [{ conversationId, customerDisplayName }] = await openIn(cluster, team.queue);
-  const { route } = await cluster.api("DeliveryService/GetDelivery", { conversationId });
-  expect([customerDisplayName, route.account, route.address]).toEqual(["Kim", mailbox, "kim@example.com"]);
+  await page.close();
+  const { ticketId } = (await cluster.api("TicketService/GetTicket", { conversationId })).ticket;
+  await cluster.api("TicketService/ReplyToTicket", { requestId: newId(), ticketId, text: "We have found it." });
+
+  await expect.poll(received).toContain("/confirm-email");
+  const reader = await newPerson();
+  await reader.goto((await received()).match(/http\S+\/confirm-email\S+/)[0]);
+  await expect(button(reader, "Confirm my address")).toBeVisible();
+  await expectAccessible(reader, "confirm-email");
+  const reach = async () => (await cluster.api("TicketService/GetTicket", { ticketId })).ticket.reach;
+  expect(await reach(), "opening the link confirms nothing").toBe("REACH_EMAIL_UNCONFIRMED");
+  expect(await received()).not.toMatch(/suitcase|found it/);
+  await button(reader, "Confirm my address").click();
+  await expect(reader.getByRole("heading")).toHaveText("Your address is confirmed");
+  await expect.poll(received).toContain("You can reply to this email");
+  await expect.poll(received).toContain("My suitcase is missing.");
 });
 
 /** Opens a conversation on a simulated messenger that falls back to the team's widget, and has the agent accept it. */

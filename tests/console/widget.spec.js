@@ -6,6 +6,7 @@ import { accentTokens } from "../../crates/apps/console/ui/widget/color.js";
 import { extendRoutingConfig } from "./support/cluster.js";
 import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
 import {
+  history,
   identitySigner,
   logInAgent,
   openWidget,
@@ -97,9 +98,10 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     await expect(other.getByRole("link")).toHaveAttribute("href", "https://example.com/trips/42");
     await expect(transcript(other).getByText("Supervisor")).toBeVisible();
     await expect(button(widget, "Open chat")).toBeVisible();
-    await send(other, "That was quick. Thank you!");
+    await send(other, "That was **quick**. Thank you!");
     await page.evaluate(() => window.Antiphon.open());
     await expect(texts(widget).last()).toHaveText("That was quick. Thank you!");
+    await expect(texts(widget).last().locator("b")).toHaveText("quick");
     await expect(widget.getByText("is typing")).toHaveCount(0);
   });
 
@@ -124,6 +126,17 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     await button(widget, "Start a new chat").click();
     await send(widget, "One more thing");
     await expect(texts(other).first()).toHaveText("One more thing");
+  });
+
+  await test.step("the earlier chat stays in the history", async () => {
+    await button(widget, "Back").click();
+    await expect(history(widget)).toHaveText([/One more thing/, /Can I move my Friday flight.*Resolved/s]);
+    await expectAccessible(page, "widget-history");
+    await history(widget).last().click();
+    await expect(transcript(widget)).toContainText("There is no change fee.");
+    await button(widget, "Back").click();
+    await button(widget, "Continue the conversation").click();
+    await expect(texts(widget).first()).toHaveText("One more thing");
   });
 });
 
@@ -294,7 +307,7 @@ test("the home view follows the queue, and names the opening time in the custome
   });
   await expect(widget.getByText(/We open again on .*10:30\sAM GMT\+9/)).toBeVisible();
   await expect(widget.getByText("Gone fishing.")).toBeVisible();
-  await expect(button(widget, "Start a conversation")).toHaveCount(0);
+  await expect(button(widget, "Leave us a message")).toBeVisible();
   await expectAccessible(page, "widget-closed");
 
   const open = await createTeam(cluster);
@@ -306,8 +319,79 @@ test("the home view follows the queue, and names the opening time in the custome
   await button(widget, "Start a conversation").click();
   await cluster.api("SupervisorService/PauseQueue", { queue: open.queue, requestId: newId(), reason: "Test" });
   await send(widget, "Too late");
-  await expect(widget.getByRole("alert")).toContainText("We cannot take new chats right now");
-  await expect(widget.getByRole("textbox")).toHaveValue("Too late");
+  await expect(widget.getByRole("status")).toContainText("Your message waits until we answer it");
+  await expect(texts(widget).first()).toHaveText("Too late");
+  await expect(widget.getByRole("alert")).toHaveCount(0);
+});
+
+test("ending a chat that waits withdraws the request, and closing the widget does not", async ({
+  page,
+  cluster,
+  team,
+}) => {
+  const widget = await openWidget(page, cluster, team.account);
+  await send(widget, "Where is my bag?");
+  await expect(widget.getByText("Your message waits until we answer it")).toBeVisible();
+  await button(widget, "Minimize").click();
+  await page.reload();
+  await button(widget, "Open chat").click();
+  await expect(widget.getByText("Your place in line")).toBeVisible();
+  await button(widget, "End chat").click();
+  await expect(widget.getByRole("heading", { name: "End this chat and withdraw your request?" })).toBeVisible();
+  await button(widget, "Yes, end it").click();
+  await expect(widget.getByText("a reply reopens your request")).toBeVisible();
+  expect((await cluster.api("SupervisorService/ListConversations", { queue: team.queue })).conversations).toEqual([]);
+});
+
+test("a signed-in customer finds a later answer on another device, and reopens the ticket", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
+  const jwt = await identitySigner(cluster, team.account);
+  const first = await openWidget(page, cluster, team.account, { identity: jwt("Jo") });
+  await send(first, "How do I return these shoes?");
+  const agent = await logInAgent(cluster, team, page);
+  const conversationId = await agent.accept();
+  await agent.reply("I will get you a code.");
+  await button(first, "End chat").click();
+  await button(first, "Yes, end it").click();
+  await expect(first.getByText("a reply reopens your request")).toBeVisible();
+  await agent.finishWrapUp();
+  await button(first, "Minimize").click();
+  const { ticketId } = (await cluster.api("TicketService/GetTicket", { conversationId })).ticket;
+  await cluster.api("TicketService/ReplyToTicket", { requestId: newId(), ticketId, text: "Your code is `RX-42`." });
+
+  const phone = await newPerson();
+  const widget = widgetOf(phone);
+  await phone.goto(await publishHostPage(cluster, team.account, { identity: jwt("Jo") }));
+  await button(widget, "Open chat, 1 unread message").click();
+  await history(widget).filter({ hasText: "New reply" }).click();
+  await expect(texts(widget).last()).toHaveText("Your code is RX-42.");
+  await expectAccessible(phone, "widget-earlier-chat");
+  await button(widget, "Minimize").click();
+  await button(widget, "Open chat").click();
+
+  await send(widget, "It does not work.");
+  await expect(button(widget, "End chat")).toBeVisible();
+  await cluster.api("TicketService/ReplyToTicket", { requestId: newId(), ticketId, text: "Try RX-43." });
+  await expect(texts(widget)).toContainText(["How do I return", "RX-42", "It does not work.", "Try RX-43."]);
+});
+
+test("a reply in a live chat is read once the widget says so", async ({ page, cluster, team }) => {
+  const widget = await openWidget(page, cluster, team.account);
+  await send(widget, "How do I return these shoes?");
+  const agent = await logInAgent(cluster, team, page);
+  const conversationId = await agent.accept();
+  await agent.reply("Your code is RX-42.");
+  await expect(texts(widget).last()).toHaveText("Your code is RX-42.");
+  const isRead = async () => {
+    const { ticket, entries } = await cluster.api("TicketService/GetTicket", { conversationId });
+    return ticket.customerReadSequence >= entries.find((entry) => entry.text === "Your code is RX-42.").sequence;
+  };
+  await button(widget, "Minimize").click();
+  await expect.poll(isRead).toBe(true);
 });
 
 test("the widget is small, and loads only on allowed origins", async ({ page, cluster, team }) => {
@@ -342,7 +426,7 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   const texts = [...files].flatMap((url) => url.split("/locales/")[1] ?? []);
   expect(texts).toEqual(["languages.json", "en/widget.json", "en/customer.json"]);
   expect(firstBytes).toBeLessThan(60_000);
-  expect(allBytes).toBeLessThan(90_000);
+  expect(allBytes).toBeLessThan(100_000);
   expect((await download(`${cluster.url}/widget.js`)).length).toBeLessThan(3_000);
 
   await page.evaluate(() => postMessage({ type: "resize", width: "1px", height: "1px", title: "Forged" }, "*"));

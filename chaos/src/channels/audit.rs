@@ -170,10 +170,12 @@ impl Exchange<'_> {
         self.transcript.iter().filter_map(Line::reply)
     }
 
-    /// Returns the index in `received` of a text's first arrival.
+    /// Returns the index in `received` of a text's first arrival. An adapter may have removed the
+    /// marks of its formatting.
     fn arrival(&self, text: &str) -> Option<usize> {
-        let mut received = self.received.iter();
-        received.position(|it| it.text.trim() == text.trim())
+        let plain = |text: &str| text.trim().replace(['*', '_', '`'], "");
+        let wanted = plain(text);
+        self.received.iter().position(|logged| plain(&logged.text) == wanted)
     }
 }
 
@@ -189,10 +191,16 @@ impl Line {
 /// The open conversations at one time, by ID.
 pub(super) type Snapshot = BTreeMap<String, ConversationSummary>;
 
-/// Counts the conversations that had `state` before the fault, and whose state, agent or queue
-/// position differs in any later snapshot.
+/// Counts the conversations that had `state` before the fault, and whose state, agent or place in a
+/// queue differs in any later snapshot.
+///
+/// Asynchronous work has no queue position. Its order follows from when it entered its queue.
 pub(super) fn changed(before: &Snapshot, later: &[Snapshot], state: ConversationState) -> usize {
-    let place = |it: &ConversationSummary| (it.state, it.agent.clone(), it.position);
+    let place = |summary: &ConversationSummary| {
+        let is_queued = summary.state() == ConversationState::Queued;
+        let queued_at_age_ms = is_queued.then_some(summary.age_ms.abs_diff(summary.waited_ms));
+        (summary.state, summary.agent.clone(), summary.queue.clone(), queued_at_age_ms)
+    };
     let differs = |was: &&ConversationSummary| {
         let mut places = later.iter().map(|it| it.get(&was.conversation_id));
         places.any(|now| now.map(place) != Some(place(was)))
@@ -247,6 +255,11 @@ mod tests {
     }
 
     #[test]
+    fn reply_without_its_formatting_has_arrived() {
+        assert_eq!(audit((true, OUTAGE), "**a**", &[(30, Telegram, "a")]).lost, 0);
+    }
+
+    #[test]
     fn conversation_continues_only_if_a_reply_reaches_the_fallback() {
         let log = [(14, Telegram, "moved"), (30, Telegram, "a")];
         let served = audit((true, OUTAGE), "a", &log).served_again_ms;
@@ -266,23 +279,26 @@ mod tests {
 
     #[test]
     fn change_in_any_snapshot_counts() {
-        let queue = |ids: &[&str]| -> Snapshot {
-            let summary = |(id, position): (&&str, u32)| ConversationSummary {
-                conversation_id: (*id).to_owned(),
+        let queue = |age_ms: u64, waits_ms: &[u64]| -> Snapshot {
+            let summary = |waited_ms: &u64| ConversationSummary {
                 state: ConversationState::Queued.into(),
-                position,
+                age_ms,
+                waited_ms: *waited_ms,
                 ..ConversationSummary::default()
             };
-            let summaries = ids.iter().zip(1..).map(summary);
-            summaries.map(|it| (it.conversation_id.clone(), it)).collect()
+            let entry = |(id, waited_ms): (&str, &u64)| {
+                let conversation_id = id.to_owned();
+                (id.to_owned(), ConversationSummary { conversation_id, ..summary(waited_ms) })
+            };
+            ["a", "b"].into_iter().zip(waits_ms).map(entry).collect()
         };
-        let before = queue(&["a", "b", "c"]);
-        let count = |during| {
-            let later = [queue(during), before.clone()];
+        let before = queue(10, &[10, 10]);
+        let count = |waits_ms: &[u64]| {
+            let later = [queue(50, waits_ms), before.clone()];
             changed(&before, &later, ConversationState::Queued)
         };
-        assert_eq!(count(&["a", "b", "c"]), 0);
-        assert_eq!(count(&["a", "c", "b"]), 2);
-        assert_eq!(count(&["a", "b"]), 1);
+        assert_eq!(count(&[50, 50]), 0);
+        assert_eq!(count(&[5, 50]), 1, "the first has entered the queue again");
+        assert_eq!(count(&[50]), 1);
     }
 }

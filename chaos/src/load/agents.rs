@@ -1,5 +1,5 @@
 //! Simulated agents: they accept every offer and reply to customer messages, with one reply in
-//! flight per conversation.
+//! flight per conversation. They close the request of a visitor who has left.
 //!
 //! Occasionally an agent also sends a reply with a stale owner epoch (the conversation's fencing
 //! token), which the server must refuse. The customers are in `customers`.
@@ -62,6 +62,8 @@ struct Assignment {
 enum CompletedAction {
     /// An attempt to accept an offer finished, successfully or not.
     Accepted,
+    /// An attempt to close a conversation finished, successfully or not.
+    Closed,
     /// An attempt to reply in this conversation finished, successfully or not.
     Answered(String),
 }
@@ -132,6 +134,9 @@ impl SimulatedAgent {
                 };
                 let id = summary.conversation_id;
                 readers::observed(&self.ctx, &id, &held.items);
+                if summary.asynchronous && summary.account.starts_with("web-") {
+                    return self.close(id, summary.owner_epoch);
+                }
                 let last_is_from_customer = held.items.iter().rev().find_map(is_from_customer);
                 let held = Assignment {
                     customer: summary.customer,
@@ -169,6 +174,16 @@ impl SimulatedAgent {
             }
             self.answer(&id);
         }
+    }
+
+    /// Closes a conversation that has no visitor, and would otherwise take a chat's place until the
+    /// end of the run. The history allows a conversation to end at any time, so it omits the call.
+    fn close(&mut self, id: String, epoch: u64) {
+        let handle = self.handle.clone();
+        self.actions.push(Box::pin(async move {
+            handle.close(&id, epoch, "the visitor has left").await.ok();
+            CompletedAction::Closed
+        }));
     }
 
     /// Writes to one customer without being asked. Successive turns visit every conversation.

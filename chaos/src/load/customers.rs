@@ -33,6 +33,13 @@ const STAY_MIN: Duration = Duration::from_secs(1);
 /// the disconnects, so that abandon timers are running throughout the run.
 const STAY_JITTER_MS: u64 = 10_000;
 
+/// Whether a conversation starts with a message.
+#[derive(Clone, Copy)]
+enum Opening {
+    Message,
+    Silent,
+}
+
 /// Opens a conversation and sends messages until the load stops.
 pub async fn talk(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
     let Some(opened) = opened(&ctx, &site, &mut signals).await else {
@@ -113,7 +120,7 @@ pub async fn visit_briefly(ctx: ClientCtx, site: String, mut signals: LoadSignal
     let mut visit = 0;
     while !signals.is_stopped() {
         visit += 1;
-        let visit_opened = open_visit(&ctx, (&site, visit), &mut signals).await;
+        let visit_opened = open_visit(&ctx, (&site, visit), Opening::Message, &mut signals).await;
         let Some((mut conversation, mut at)) = visit_opened else {
             return;
         };
@@ -127,13 +134,13 @@ pub async fn visit_briefly(ctx: ClientCtx, site: String, mut signals: LoadSignal
 }
 
 /// Repeatedly joins the queue and disconnects. The time until the conversation is abandoned is
-/// recorded in the history.
+/// recorded in the history. The customer writes nothing, because a message would keep waiting.
 pub async fn leave(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
     let mut stop = signals.stop.clone();
     let mut visit = 0;
     while !signals.is_stopped() {
         visit += 1;
-        let visit_opened = open_visit(&ctx, (&site, visit), &mut signals).await;
+        let visit_opened = open_visit(&ctx, (&site, visit), Opening::Silent, &mut signals).await;
         let Some((mut conversation, mut at)) = visit_opened else {
             return;
         };
@@ -177,7 +184,7 @@ fn is_abandoned(event: &ConversationEvent) -> bool {
 }
 
 async fn opened(ctx: &ClientCtx, site: &str, signals: &mut LoadSignals) -> Option<OpenResponse> {
-    open_as(ctx, (site, &ctx.name), signals).await
+    open_as(ctx, (site, &ctx.name), Opening::Message, signals).await
 }
 
 /// Opens a conversation under a fresh customer ID, made of the client's name and its next visit
@@ -185,10 +192,11 @@ async fn opened(ctx: &ClientCtx, site: &str, signals: &mut LoadSignals) -> Optio
 async fn open_visit(
     ctx: &ClientCtx,
     (site, number): (&str, u32),
+    opening: Opening,
     signals: &mut LoadSignals,
 ) -> Option<(Conversation, StreamPosition)> {
     let customer = format!("{}{}{number}", ctx.name, script::VISIT_SEPARATOR);
-    let opened = open_as(ctx, (site, &customer), signals).await?;
+    let opened = open_as(ctx, (site, &customer), opening, signals).await?;
     let at = StreamPosition::start(&opened);
     let conversation = ctx.client.customer().stream_conversation(&at.id, at.cursor);
     Some((conversation, at))
@@ -197,12 +205,16 @@ async fn open_visit(
 async fn open_as(
     ctx: &ClientCtx,
     (site, customer): (&str, &str),
+    opening: Opening,
     signals: &mut LoadSignals,
 ) -> Option<OpenResponse> {
     while !signals.is_stopped() {
         let mut request = open_request(ctx, site);
         customer.clone_into(&mut request.customer);
-        request.text = next_message(ctx, signals, Speaker::Customer, &ctx.name);
+        request.text = match opening {
+            Opening::Message => next_message(ctx, signals, Speaker::Customer, &ctx.name),
+            Opening::Silent => String::new(),
+        };
         if let Some(opened) = open(ctx, request).await {
             return Some(opened);
         }

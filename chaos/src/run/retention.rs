@@ -8,7 +8,7 @@ use super::ScenarioRun;
 use super::restore::{Stored, upload};
 use crate::admin::{Admin, items, run_all, settle};
 
-/// The number of attachments and of closed tickets for each site.
+/// The number of attachments and of resolved tickets for each site.
 const RECORDS_PER_SITE: usize = 4;
 
 /// The data that was stored before the faults.
@@ -20,7 +20,7 @@ pub(super) struct ExpiringData {
 }
 
 impl ScenarioRun<'_> {
-    /// Stores attachments and closed tickets, which also fills the audit log. Does nothing unless the
+    /// Stores attachments and resolved tickets, which also fills the audit log. Does nothing unless the
     /// scenario has a limit for `records_lost`.
     pub(super) async fn store_records(&self) -> anyhow::Result<Option<ExpiringData>> {
         if !self.scenario.required.contains_key("records_lost") {
@@ -38,7 +38,7 @@ impl ScenarioRun<'_> {
             let conversation = self.checker.guarantees(|known| known.recent(draw));
             let conversation = conversation.context("no conversation")?;
             data.attachments.push(upload(&admin, &conversation, turn).await?);
-            data.tickets.push(closed_ticket(&admin, site).await?);
+            data.tickets.push(resolved_ticket(&admin, site).await?);
         }
         let read = async || audit_entries(&admin).await;
         data.audit_entries = settle(read, |entries| !entries.is_empty()).await?;
@@ -71,7 +71,7 @@ impl ScenarioRun<'_> {
         let lost = kept.iter().filter(|is_kept| !**is_kept).count();
         self.report.records_lost = Some(lost);
         let result = format!(
-            "{} attachments, {} closed tickets and {} audit entries were stored: {lost} lost",
+            "{} attachments, {} resolved tickets and {} audit entries were stored: {lost} lost",
             data.attachments.len(),
             data.tickets.len(),
             data.audit_entries.len()
@@ -81,24 +81,21 @@ impl ScenarioRun<'_> {
     }
 }
 
-async fn closed_ticket(admin: &Admin, site: &str) -> anyhow::Result<Value> {
+async fn resolved_ticket(admin: &Admin, site: &str) -> anyhow::Result<Value> {
     let request = json!({
         "account": format!("web-{site}"),
         "customer": admin.env.random.uuid(),
         "subject": "Lost bag",
     });
     let created = admin.change("tickets.v1.TicketService/CreateTicket", request);
-    let mut ticket = created.await?["ticket"].take();
-    for status in ["TICKET_STATUS_RESOLVED", "TICKET_STATUS_CLOSED"] {
-        let request = json!({
-            "ticketId": ticket["ticketId"],
-            "revision": ticket["revision"],
-            "changes": {"status": status},
-        });
-        let updated = admin.change("tickets.v1.TicketService/UpdateTicket", request);
-        ticket = updated.await?["ticket"].take();
-    }
-    Ok(ticket)
+    let ticket = created.await?["ticket"].take();
+    let request = json!({
+        "ticketId": ticket["ticketId"],
+        "revision": ticket["revision"],
+        "changes": {"status": "TICKET_STATUS_RESOLVED"},
+    });
+    let updated = admin.change("tickets.v1.TicketService/UpdateTicket", request);
+    Ok(updated.await?["ticket"].take())
 }
 
 async fn audit_entries(admin: &Admin) -> anyhow::Result<Vec<Value>> {

@@ -15,6 +15,8 @@ use super::ScenarioRun;
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for one `antiphon verify` command.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The additional time for each mail of a backlog, which takes about eight log entries.
+const VERIFY_MS_PER_MAIL: u64 = 10;
 
 impl ScenarioRun<'_> {
     /// Reads every conversation from every node.
@@ -64,7 +66,9 @@ impl ScenarioRun<'_> {
         let mut command = placement.run(&self.options.antiphon);
         command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
         command.args(args).stdin(Stdio::null()).kill_on_drop(true);
-        match timeout(VERIFY_TIMEOUT, command.output()).await {
+        let mails = self.scenario.inbox.as_ref().map_or(0, |inbox| inbox.backlog.get() as u64);
+        let limit = VERIFY_TIMEOUT + Duration::from_millis(mails * VERIFY_MS_PER_MAIL);
+        match timeout(limit, command.output()).await {
             Ok(Ok(out)) if out.status.success() => {
                 self.report.checks_passed.push(format!("verified: {what}"))
             }

@@ -1,5 +1,5 @@
-//! Generates the service's messages.
+//! Generates the messages that nodes exchange.
 
 fn main() -> proto_build::Result<()> {
-    proto_build::public_package("antiphon.search.v1", &["antiphon.search.store.v1"]).map(drop)
+    proto_build::private_package("antiphon.search.store.v1")
 }

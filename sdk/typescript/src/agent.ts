@@ -98,6 +98,12 @@ export class AgentSession {
     await this.call("AgentService/DeclineOffer", { offerId, reason });
   }
 
+  /** Takes a waiting conversation without an offer. @throws {AntiphonError} With `NOT_OWNER` if a colleague was faster. */
+  async pick(conversationId: string): Promise<void> {
+    const { ownerEpoch } = await this.call("AgentService/PickConversation", { conversationId });
+    this.#own({ conversationId, ownerEpoch });
+  }
+
   /** Sends a message, and resolves when it is durably stored. A conversation's replies are stored in the order of the calls. */
   async reply(conversationId: string, message: string | Pick<RequestOf<"AgentService/Reply">, "text" | "attachments" | "requestId">): Promise<api.ReplyResponse> {
     const { ownerEpoch, writes } = this.#ownership(conversationId);

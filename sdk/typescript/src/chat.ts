@@ -8,7 +8,7 @@ import { Serial } from "./serial.js";
 
 const ENDED_STATES = new Set<api.ConversationState>(["CONVERSATION_STATE_WRAP_UP", "CONVERSATION_STATE_CLOSED", "CONVERSATION_STATE_ABANDONED"]);
 
-/** A customer's conversation. Keep one loop reading it: a waiting conversation without a stream is eventually abandoned. */
+/** A customer's conversation. Keep one loop reading it: without a stream, the customer counts as having left. */
 export class Chat {
   readonly conversationId: string;
   /** The sequence number of the last transcript item that was read. */

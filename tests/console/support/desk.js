@@ -1,9 +1,9 @@
-// Steps at the agent desk that several tests share. They expect the page's language to be English.
+// Steps in an agent's chats that several tests share. They expect the page's language to be English.
 
 import { expect } from "@playwright/test";
 
-/** Returns the open conversation's transcript. */
-export const transcript = (page) => page.getByRole("log", { name: "Transcript" });
+/** Returns the inbox's timeline, or the transcript of a conversation that is monitored. */
+export const transcript = (page) => page.getByRole("log", { name: /^(Timeline|Transcript)$/ });
 
 /** Sets the agent's status to ready. */
 export async function goReady(page) {
@@ -17,7 +17,7 @@ export async function acceptOffer(page) {
   const offer = page.getByRole("group", { name: /^Offer from/ }).first();
   const id = await offer.getAttribute("data-conversation");
   await offer.getByRole("button", { name: "Accept" }).click();
-  await expect(page).toHaveURL(new RegExp(`/desk/${id}$`));
+  await expect(page).toHaveURL(new RegExp(`/inbox/mine/${id}$`));
   await expect(page.getByRole("button", { name: "Resolve", exact: true })).toBeVisible();
 }
 

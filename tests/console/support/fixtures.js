@@ -81,12 +81,28 @@ export async function signIn(page, url, user, path, password = user === "admin" 
   await expect(page.getByRole("navigation", { name: "Main" })).toBeVisible();
 }
 
+/** Returns an entry of the navigation rail. */
+export const railLink = (page, name) => page.getByRole("navigation", { name: "Main" }).getByRole("link", { name });
+
+/** Opens a screen that is a tab of one of the rail's groups. */
+export async function openScreen(page, group, screen) {
+  await railLink(page, group).click();
+  await page.getByRole("navigation", { name: group }).getByRole("link", { name: screen }).click();
+}
+
+/** Opens the command palette, and types into it. */
+export async function typeInPalette(page, text) {
+  await page.keyboard.press("Control+k");
+  await page.getByRole("dialog", { name: "Search and commands" }).getByRole("combobox").fill(text);
+}
+
 /** Checks the page with axe-core in both themes. With SCREENSHOTS=1, it also saves `screenshots/NAME-THEME.png`. */
 export async function expectAccessible(page, name) {
   for (const colorScheme of ["dark", "light"]) {
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
     if (process.env.SCREENSHOTS) await page.screenshot({ path: `screenshots/${name}-${colorScheme}.png` });
-    const { violations } = await new AxeBuilder({ page }).analyze();
+    // A mail is its sender's content, and its frame runs no script, so axe would wait forever.
+    const { violations } = await new AxeBuilder({ page }).exclude("iframe.mail-frame").analyze();
     const found = violations.flatMap(({ id, nodes }) =>
       nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`),
     );

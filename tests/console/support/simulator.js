@@ -19,7 +19,7 @@ export async function connectChannels({ api }, { queue }, settings = {}) {
       account: name,
       settings: { adapter: "simulated", options: { kind }, ...more },
     });
-  await connect(mail, "mailbox", { displayName: "Email" });
+  await connect(mail, "mailbox", { displayName: "Email", publicAddress: "help@example.com" });
   await connect(wechat, "messenger", {
     displayName: "WeChat",
     fallbackAccounts: [mail],
@@ -40,9 +40,25 @@ export async function connectChannels({ api }, { queue }, settings = {}) {
     }
     return {
       received,
-      write: (text) =>
-        api("SimulatorService/SendSimulatedMessage", { requestId: newId(), account: name, address, displayName, text }),
-      expectToReceive: (text) => expect.poll(received, { intervals: [200] }).toContain(text),
+      /** Returns the mails that the customer has received, each with its text, files, headers and HTML. */
+      async mails() {
+        const { messages } = await api("SimulatorService/ListSimulatedMessages", { account: name, address });
+        return messages
+          .filter(({ fromCustomer }) => !fromCustomer)
+          .map(({ text, fileNames, mail }) => ({ text, fileNames, ...mail }));
+      },
+      /** Sends a message. A mail can have `subject`, `cc`, `html`, `inReplyTo` or `raw`, and is otherwise an answer. */
+      write: (text, fields = {}) =>
+        api("SimulatorService/SendSimulatedMessage", {
+          requestId: newId(),
+          account: name,
+          address,
+          displayName,
+          text,
+          ...fields,
+        }),
+      /** Waits for a message. A mail leaves only after the ten seconds in which it can be undone. */
+      expectToReceive: (text) => expect.poll(received, { intervals: [200], timeout: 30_000 }).toContain(text),
     };
   }
   return {

@@ -84,6 +84,9 @@ export async function send(widget, text) {
 /** Returns the list of messages and events. Each message's text is a `.message-text`. */
 export const transcript = (widget) => widget.getByRole("log");
 
+/** Returns the rows of the customer's conversations and tickets on the home view. */
+export const history = (widget) => widget.locator(".my-tickets .option");
+
 /** Logs the team's agent in as ready until `page` closes, and returns their actions. */
 export async function logInAgent({ api, url }, { agent }, page) {
   const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };

@@ -10,7 +10,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { extendRoutingConfig } from "../support/cluster.js";
-import { acceptOffer, goReady } from "../support/desk.js";
+import { acceptOffer, goReady, message, reply } from "../support/desk.js";
 import { createTeam, newId, signIn } from "../support/fixtures.js";
 import { openWidget, send } from "../support/widget.js";
 import { watchNotices } from "./long-poll.js";
@@ -28,7 +28,8 @@ const [LOAD_TARGET_MS, RESPONSE_TARGET_MS] = [1_000, 100];
 /** The pause between two inputs. It keeps the customer within the rate limit for visitors. */
 const PAUSE_MS = 100;
 
-const LAST_MESSAGE = "[role=log] > .msg:last-child";
+/** A change of the ticket can follow the last message. */
+const LAST_MESSAGE = "[role=log] > .msg:nth-last-child(-n + 3)";
 const figures = {};
 
 function report(name, ms, targetMs) {
@@ -129,7 +130,7 @@ async function reportLongestTask(name, page) {
 /** Signs in a new team's agent, and returns their page. */
 async function openDesk(cluster, newPage) {
   const [team, desk] = [await createTeam(cluster), await newProbedPage(newPage)];
-  await signIn(desk, cluster.urls.fra, team.agent, "/desk");
+  await signIn(desk, cluster.urls.fra, team.agent, "/inbox");
   await goReady(desk);
   return { team, desk, composer: desk.getByRole("textbox", { name: "Reply", exact: true }) };
 }
@@ -145,7 +146,7 @@ async function start({ cluster, newPage }) {
       // The previous load fetches the other screens in the background.
       await sleep(1_500);
       if (cache === "cold") await devtools.send("Network.clearBrowserCache");
-      return timeLoad(desk, url, "main:has(textarea) [role=log]", "Where is my suitcase?");
+      return timeLoad(desk, url, "main:has(textarea):has(.load) [role=log]", "Where is my suitcase?");
     });
     report(`Desk interactive, ${cache} cache, median`, percentile(samples, 50), LOAD_TARGET_MS);
   }
@@ -179,11 +180,11 @@ async function transcript({ cluster, newPage }) {
   const { team, desk, composer } = await openDesk(cluster, newPage);
   const { conversationId } = await team.openConversation();
   await acceptOffer(desk);
-  // Without a first reply, the conversation would return to its queue after two minutes.
-  await composer.fill("One moment, please.");
-  await composer.press("Enter");
+  // Without a first reply, the conversation would return to its queue.
+  await reply(desk, "How can I help?");
+  await message(desk, /How can I help\?.*Sent/).waitFor();
   const say = (text) => cluster.api("ConversationService/Send", { requestId: newId(), conversationId, text });
-  await inParallel(TRANSCRIPT_MESSAGES - 1, (at) =>
+  await inParallel(TRANSCRIPT_MESSAGES - 3, (at) =>
     say(`Message ${at}: my flight was moved, and I would like to take an earlier one.`),
   );
   await say("The last message.");

@@ -91,7 +91,7 @@ async function addNote(page, text) {
 
 async function desk({ cluster, newPage }) {
   const page = await newPage();
-  await signIn(page, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
+  await signIn(page, cluster.urls.fra, "mia", "/inbox", DEMO_PASSWORD);
   await goReady(page);
   const later = [];
   for (const {
@@ -150,7 +150,7 @@ async function cluster({ cluster: { urls }, newPage }) {
 async function failover({ cluster, newPage }) {
   const options = (width) => ({ viewport: { width, height: 696 }, reducedMotion: "reduce" });
   const [demo, desk] = [await newPage(options(864)), await newPage(options(520))];
-  await signIn(desk, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
+  await signIn(desk, cluster.urls.fra, "mia", "/inbox", DEMO_PASSWORD);
   await goReady(desk);
   await demo.goto(cluster.urls.fra);
   await button(demo, "Open the chat").click();
@@ -161,8 +161,12 @@ async function failover({ cluster, newPage }) {
   await widgetTranscript(widget)
     .getByText(/Mia.*joined/)
     .waitFor();
-  // The list of conversations is cropped out, so that the text is legible in the README.
-  await desk.locator(".sidebar").evaluate((sidebar) => (sidebar.style.display = "none"));
+  // The views and the list are cropped out, so that the text is legible in the README.
+  await desk.locator("main.inbox").evaluate((inbox) => {
+    inbox.style.gridTemplate = "minmax(0, 1fr) / minmax(0, 1fr)";
+    for (const column of inbox.querySelectorAll(":scope > :is(.views, .list)")) column.style.display = "none";
+    inbox.querySelector(".selection-pane").style.gridArea = "1 / 1";
+  });
   for (const page of [desk, widget])
     await page.getByText(/Reconnecting|Connected through/).waitFor({ state: "hidden" });
 

@@ -13,7 +13,11 @@ const MODULES = [
   ["signals-core", "@preact/signals-core", "@preact/signals-core", "dist/signals-core.mjs"],
   ["signals", "@preact/signals", "@preact/signals", "dist/signals.mjs"],
   ["htm", "htm", "htm", "dist/htm.mjs"],
+  ["squire", "squire-rte", "squire-rte", "dist/squire.mjs"],
+  ["dompurify", "dompurify", "dompurify", "dist/purify.es.mjs"],
 ];
+/** The modules that have only a default export. */
+const DEFAULT_EXPORTS = ["htm", "squire", "dompurify"];
 
 const files = new Map();
 for (const [file, specifier, name, source] of MODULES) {
@@ -21,7 +25,7 @@ for (const [file, specifier, name, source] of MODULES) {
   let code = read(`node_modules/${name}/${source}`).replace(/\/\/# sourceMappingURL.*/, "");
   for (const [other, imported] of MODULES) code = code.replaceAll(`from"${imported}"`, `from"./${other}.js"`);
   files.set(`${file}.js`, `// ${specifier} ${version(name)}. See LICENSES.txt.\n${code.trim()}\n`);
-  files.set(`${file}.d.ts`, `export ${file === "htm" ? "{ default }" : "*"} from "${specifier}";\n`);
+  files.set(`${file}.d.ts`, `export ${DEFAULT_EXPORTS.includes(file) ? "{ default }" : "*"} from "${specifier}";\n`);
 }
 
 /** Returns an icon's shapes as a list of tags with their attributes. */

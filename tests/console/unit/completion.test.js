@@ -9,7 +9,7 @@ import {
   mentionedNames,
   triggerAt,
   withinBytes,
-} from "../../../crates/apps/console/ui/desk/completion.js";
+} from "../../../crates/apps/console/ui/inbox/composer/completion.js";
 
 test("a sign starts a completion, except inside an address", () => {
   const atEnd = (text) => triggerAt(text, text.length);

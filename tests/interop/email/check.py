@@ -1,4 +1,4 @@
-"""Plays customers and an agent on the email channel. `run.sh` starts the servers."""
+"""Plays customers and staff on the email channel. `run.sh` starts the servers."""
 
 import email
 import email.policy
@@ -9,7 +9,6 @@ import json
 import os
 import re
 import smtplib
-import struct
 import sys
 import threading
 import time
@@ -20,9 +19,8 @@ from email.message import EmailMessage
 from pathlib import Path
 
 URL, DIRECTORY, PORT = sys.argv[1], Path(sys.argv[2]), int(sys.argv[3])
-ACCOUNT, ADDRESS, AGENT = "mail-de", "help@x.test", "anna-becker"
-CHANNELS, SUPERVISOR = "channels.v1.ChannelService", "api.v1.SupervisorService"
-agent = {"agent": AGENT}
+ACCOUNT, ADDRESS = "mail-de", "help@x.test"
+CHANNELS, TICKETS = "channels.v1.ChannelService", "tickets.v1.TicketService"
 
 
 def post(method, body, content_type):
@@ -58,34 +56,6 @@ def start(function):
     threading.Thread(target=function, daemon=True).start()
 
 
-def accept_offers():
-    """Reconnects when the stream ends with an error, as it does until the agent's cell has a leader."""
-    while error := run_session():
-        print("the agent's stream ended:", error["message"], file=sys.stderr)
-        time.sleep(0.5)
-
-
-def run_session():
-    hello = {"agent": AGENT, "requestId": "login", "deviceId": "test", "status": {"ready": True}}
-    hello = json.dumps({"hello": hello}).encode()
-    frame = struct.pack(">BI", 0, len(hello)) + hello
-    stream = post("api.v1.AgentService/AgentSession", frame, "application/connect+json")
-    while header := stream.read(5):
-        event = json.loads(stream.read(struct.unpack(">BI", header)[1]))
-        if "error" in event:
-            return event["error"]
-        if "welcome" in event:
-            agent["session"] = event["welcome"]["session"]
-        if offer := event.get("offer"):
-            write("api.v1.AgentService/AcceptOffer", **agent, offerId=offer["offerId"], ownerEpoch=offer["ownerEpoch"])
-
-
-def send_heartbeats():
-    while True:
-        call("api.v1.AgentService/Heartbeat", **agent)
-        time.sleep(2)
-
-
 def connect_channel(**credentials):
     options = {
         "address": ADDRESS,
@@ -110,16 +80,18 @@ def submit(raw, sender):
         smtp.sendmail(sender, [ADDRESS], re.sub(rb"\r?\n", b"\r\n", raw))
 
 
-def send(sender, subject, text, headers=None, charset="utf-8", file=None):
+def send(sender, subject, text, headers=None, charset="utf-8", file=None, html=None):
     mail = EmailMessage(email.policy.SMTP.clone(max_line_length=998))
     mail["From"], mail["To"], mail["Subject"] = sender, ADDRESS, subject
     mail["Message-ID"] = email.utils.make_msgid(domain="x.test")
     for name, value in (headers or {}).items():
         mail[name] = value
     mail.set_content(text, charset=charset, cte="base64")
+    if html:
+        mail.add_alternative(html, subtype="html")
     if file:
-        mail.add_attachment(file, maintype="application", subtype="pdf", filename="Rechnung.pdf")
-    submit(mail.as_bytes(), sender)
+        mail.add_attachment(file[1], maintype="application", subtype="octet-stream", filename=file[0])
+    submit(mail.as_bytes(), email.utils.parseaddr(sender)[1])
     return mail["Message-ID"]
 
 
@@ -130,7 +102,7 @@ def inbox(user):
 
 def received(user, text):
     def find():
-        return next((mail for mail in inbox(user) if text in mail.get_body().get_content()), None)
+        return next((mail for mail in inbox(user) if text in mail.get_body(("plain",)).get_content()), None)
 
     return until(f"a mail with {text!r}", find, seconds=120)
 
@@ -145,87 +117,125 @@ def all_mail_is_stored():
         return not imap.search(None, "UNSEEN")[1][0]
 
 
-def accepted(text):
-    """Waits until the agent has a conversation with this text, and returns it with the message."""
+def entries(ticket):
+    return call(f"{TICKETS}/GetTicket", ticketId=ticket["ticketId"])["entries"]
 
+
+def find_entry(text):
+    """Returns the ticket and the entry that have this text, or None."""
+    for ticket in call(f"{TICKETS}/ListTickets", filter={"conditions": {"accounts": [ACCOUNT]}})["tickets"]:
+        for entry in entries(ticket):
+            if entry.get("mail") and text in entry["text"]:
+                return ticket, entry
+
+
+def arrived(text):
+    return until(f"a ticket with {text!r}", lambda: find_entry(text))
+
+
+def html_of(ticket, entry):
+    return call(f"{TICKETS}/GetTicketMail", ticketId=ticket["ticketId"], sequence=entry["sequence"])["html"]
+
+
+def reply(ticket, text, **request):
+    seen = max(entry["sequence"] for entry in entries(ticket))
+    return write(f"{TICKETS}/ReplyToTicket", ticketId=ticket["ticketId"], text=text, seenSequence=seen, **request)
+
+
+def suspended(sender, automatic=False):
     def find():
-        for conversation in call(f"{SUPERVISOR}/ListConversations", agent=AGENT)["conversations"]:
-            transcript = call(f"{SUPERVISOR}/GetTranscript", conversationId=conversation["conversationId"])
-            for item in transcript["items"]:
-                is_active = transcript["conversation"]["state"] == "CONVERSATION_STATE_ACTIVE"
-                if is_active and text in (item.get("message") or {}).get("text", ""):
-                    return transcript["conversation"], item["message"]
+        listed = call(f"{CHANNELS}/ListSuspendedMessages", account=ACCOUNT, automatic=automatic)["messages"]
+        return next((entry for entry in listed if entry["sender"] == sender), None)
 
-    return until(f"a conversation with {text!r}", find)
+    return until(f"a suspended mail from {sender}", find)
 
 
-def act(action, conversation, **request):
-    target = {name: conversation[name] for name in ("conversationId", "ownerEpoch")}
-    return write(f"api.v1.AgentService/{action}", **agent, **target, **request)
-
-
-def reply_is_threaded_even_after_closing():
+def reply_finds_its_ticket_even_after_the_resolution():
     question = send("ann@x.test", "Mein Paket", "Wo ist es?")
-    first, message = accepted("Wo ist es?")
-    assert "Mein Paket" in message["text"], message
-    act("Reply", first, text="Es kommt morgen.")
+    parcel, _ = arrived("Wo ist es?")
+    send("ann@x.test", "Meine Rechnung", "Sie ist falsch.")
+    invoice, _ = arrived("Sie ist falsch.")
+    assert parcel["subject"] == "Mein Paket" and parcel["ticketId"] != invoice["ticketId"], parcel
+    reply(parcel, "Es kommt morgen.", status="TICKET_STATUS_RESOLVED")
     answer = received("ann@x.test", "Es kommt morgen.")
-    assert answer["Subject"] == "Re: Mein Paket", answer
+    assert answer["Subject"] == "Re: Mein Paket" and answer.get_body(("html",)), answer
     assert answer["In-Reply-To"] == question and "Auto-Submitted" not in answer, answer
 
-    act("CloseConversation", first)
     text = "Es kam nicht.\n\nAm 05.01.2026 um 10:00 schrieb help@x.test:\n> Es kommt morgen.\n"
     follow_up = send("ann@x.test", answer["Subject"], text, {"In-Reply-To": answer["Message-ID"].strip()})
-    second, message = accepted("Es kam nicht.")
-    assert second["previousConversationId"] == first["conversationId"], second
-    assert message["text"].startswith("Es kam nicht.\n> Am 05.01.2026"), message
-    act("Reply", second, text="Wir suchen es.")
+    ticket, entry = arrived("Es kam nicht.")
+    assert ticket["ticketId"] == parcel["ticketId"] and entry["text"] == "Es kam nicht.", entry
+    assert '<div class="quoted">Am 05.01.2026' in html_of(ticket, entry)
+    reply(ticket, "Wir suchen es.", mail={"to": ["ann@x.test"], "bcc": ["li@x.test"]})
     assert received("ann@x.test", "Wir suchen es.")["In-Reply-To"] == follow_up
+    assert "Bcc" not in received("li@x.test", "Wir suchen es.")
 
 
-def bounce_marks_the_reply_as_failed():
-    send("ghost@x.test", "Hallo", "Diese Adresse gibt es nicht.")
-    conversation, _ = accepted("Diese Adresse")
-    sequence = act("Reply", conversation, text="Hallo?")["sequence"]
+def undeliverable_address_is_named():
+    # Postfix accepts the first copy and bounces it, and refuses the second at once.
+    for copy in ("ghost@x.test", "ghost@elsewhere.test"):
+        send("ann@x.test", "Kopie", f"Bitte auch an {copy}.")
+        ticket, _ = arrived(f"Bitte auch an {copy}.")
+        text = f"Die Kopie geht an {copy}."
+        reply(ticket, text, mail={"to": ["ann@x.test"], "cc": [copy]})
+        received("ann@x.test", text)
 
-    def find():
-        delivery = call("channels.v1.DeliveryService/GetDelivery", conversationId=conversation["conversationId"])
-        return next((status for status in delivery["statuses"] if status["sequence"] == sequence), None)
+        def remark():
+            deliveries = (entry.get("delivery") or {} for entry in entries(ticket))
+            return next((each for each in deliveries if copy in each.get("reason", "")), None)
 
-    status = until("the bounce", find)
-    assert status["state"] == "DELIVERY_STATE_FAILED" and "550" in status["reason"], status
+        delivery = until("the remark", remark)
+        assert delivery["state"] == "REPLY_STATE_SENT", delivery
 
 
-def automatic_reply_is_not_answered_but_a_chinese_mail_is():
+def mail_from_lists_forms_and_unchecked_senders_is_delivered():
+    group = {"List-ID": "<support.x.test>", "Precedence": "list", "X-Original-From": "Ann <ann@x.test>"}
+    send("\"'Ann' via Support\" <support@x.test>", "Gruppe", "Durch die Gruppe.", group)
+    assert arrived("Durch die Gruppe.")[0]["customer"] == "ann@x.test"
+    send("noreply@x.test", "Formular", "Aus dem Formular.", {"Reply-To": "li@x.test"})
+    assert arrived("Aus dem Formular.")[1]["mail"]["replyTo"]["address"] == "li@x.test"
+    send("li@x.test", "DMARC", "Ohne Richtlinie.", {"Authentication-Results": "mx.x.test; dmarc=fail (p=none)"})
+    assert arrived("Ohne Richtlinie.")[1]["mail"]["warning"] == "SENDER_WARNING_FAILED_CHECKS"
+
+
+def html_and_every_file_are_kept():
+    table = "<table><tr><td>Zelt</td><td>120</td></tr></table><script>alert(1)</script>"
+    send("ann@x.test", "Bestellung", "Cannot show HTML.", html=table, file=("winmail.dat", b"\x78\x9f\x3e\x22\0"))
+    ticket, entry = arrived("Zelt | 120")
+    html = html_of(ticket, entry)
+    assert "<td>Zelt</td>" in html and "script" not in html, html
+    assert [file["name"] for file in entry["attachments"]] == ["winmail.dat"], entry
+
+
+def automatic_reply_opens_nothing_but_a_chinese_mail_does():
     send("bob@x.test", "Abwesend", "Ich bin im Urlaub.", {"Auto-Submitted": "auto-replied"})
-    until("the automatic reply", all_mail_is_stored)
-    send("li@x.test", "订单", "我的订单在哪里？", charset="gbk", file=b"%PDF-1.4\n%%EOF\n")
-    conversation, message = accepted("我的订单在哪里？")
-    files = [(file["name"], file["contentType"]) for file in message["attachments"]]
-    assert files == [("Rechnung.pdf", "application/pdf")], message
-    act("Reply", conversation, text="明天送达。")
+    suspended("bob@x.test", automatic=True)
+    send("li@x.test", "订单", "我的订单在哪里？", charset="gbk", file=("Rechnung.pdf", b"%PDF-1.4\n%%EOF\n"))
+    ticket, entry = arrived("我的订单在哪里？")
+    files = [(file["name"], file["contentType"]) for file in entry["attachments"]]
+    assert files == [("Rechnung.pdf", "application/pdf")], entry
+    reply(ticket, "明天送达。")
     received("li@x.test", "明天送达。")
-    assert not inbox("bob@x.test")
+    assert not inbox("bob@x.test") and not find_entry("Ich bin im Urlaub.")
 
 
-def oversized_mail_is_kept_for_the_admin():
-    submit(b"From: big@x.test\n\n" + (b"x" * 998 + b"\n") * 50_000, "big@x.test")
-
-    def find():
-        rejected = call(f"{CHANNELS}/ListRejectedMessages", account=ACCOUNT)["messages"]
-        return next((entry for entry in rejected if entry["sender"] == "big@x.test"), None)
-
-    entry = until("the rejected mail", find)
-    assert int(entry["sizeBytes"]) >= 50_000_000 and "larger than" in entry["reason"], entry
+def forged_and_oversized_mail_can_be_released():
+    send("eve@x.test", "Konto", "Bin ich es?", {"Authentication-Results": "mx.x.test; dmarc=fail (p=reject)"})
+    send("big@x.test", "Film", "Der Film ist lang.", file=("film.mp4", bytes(37_000_000)))
+    for sender, cause, text in (("eve@x.test", "FORGED", "Bin ich es?"), ("big@x.test", "TOO_LARGE", "Der Film")):
+        entry = suspended(sender)
+        assert entry["cause"] == f"SUSPENSION_CAUSE_{cause}" and not find_entry(text), entry
+        write(f"{CHANNELS}/ReleaseSuspendedMessage", id=entry["id"])
+        arrived(text)
 
 
 def reply_waits_while_the_password_is_expired():
-    conversation, _ = accepted("Es kam nicht.")
+    ticket, _ = arrived("Es kam nicht.")
     users = DIRECTORY / "users"
     valid = users.read_text()
     users.write_text(valid.replace("secret", "another secret", 1))
     until("a failed probe", lambda: any("refused the credentials" in error for error in probe_errors()))
-    act("Reply", conversation, text="Wir haben es gefunden.")
+    reply(ticket, "Wir haben es gefunden.")
 
     def is_unhealthy():
         return call(f"{CHANNELS}/GetChannel", account=ACCOUNT)["channel"]["health"] != "CHANNEL_HEALTH_UP"
@@ -262,8 +272,7 @@ def oauth2_replaces_the_password():
     url = f"http://127.0.0.1:{PORT + 5}/token"
     connect_channel(password="", oauth_token_url=url, oauth_client_id="antiphon", oauth_client_secret="secret")
     send("li@x.test", "订单", "谢谢！")
-    conversation, _ = accepted("谢谢！")
-    act("Reply", conversation, text="不客气。")
+    reply(arrived("谢谢！")[0], "不客气。")
     received("li@x.test", "不客气。")
     assert "method=XOAUTH2" in (DIRECTORY / "dovecot.log").read_text()
 
@@ -289,14 +298,13 @@ def every_sample_is_stored_and_bounces_are_not_answered():
 
 
 connect_channel(password="secret")
-start(accept_offers)
-until("the agent's session", lambda: "session" in agent)
-start(send_heartbeats)
 for check in (
-    reply_is_threaded_even_after_closing,
-    bounce_marks_the_reply_as_failed,
-    automatic_reply_is_not_answered_but_a_chinese_mail_is,
-    oversized_mail_is_kept_for_the_admin,
+    reply_finds_its_ticket_even_after_the_resolution,
+    undeliverable_address_is_named,
+    mail_from_lists_forms_and_unchecked_senders_is_delivered,
+    html_and_every_file_are_kept,
+    automatic_reply_opens_nothing_but_a_chinese_mail_does,
+    forged_and_oversized_mail_can_be_released,
     reply_waits_while_the_password_is_expired,
     oauth2_replaces_the_password,
     every_sample_is_stored_and_bounces_are_not_answered,

@@ -6,16 +6,18 @@
 #   PORT + 2  LMTP                    PORT + 5  where Dovecot checks OAuth2 tokens (not started here)
 #
 # DIRECTORY/ca.pem is the CA certificate. DIRECTORY/users lists the users, whose password is `secret`.
+#
+# `run_mail_servers DIRECTORY` starts stopped servers again, with their mail. They inherit the variables of libfaketime.
 
 start_mail_servers() {
-    local dir=$1 port=$2
+    local dir=$1 port=$2 inherited="LD_PRELOAD FAKETIME FAKETIME_DONT_FAKE_MONOTONIC"
     mkdir -p "$dir"/{postfix,queue,data,mail}
     chmod 755 "$dir"
     chown postfix "$dir/data"
     chown mail:mail "$dir/mail"
     printf '%s@x.test:{PLAIN}secret::::::\n' help ann bob li >"$dir/users"
 
-    local new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1)
+    local new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30)
     "${new[@]}" -subj /CN=ca -keyout "$dir/ca.key" -out "$dir/ca.pem" 2>/dev/null
     "${new[@]}" -subj /CN=localhost -keyout "$dir/key.pem" -out "$dir/cert.pem" \
         -CA "$dir/ca.pem" -CAkey "$dir/ca.key" \
@@ -31,6 +33,7 @@ state_dir = $dir/state
 log_path = $dir/dovecot.log
 listen = 127.0.0.1
 protocols = imap lmtp
+import_environment = \$import_environment $inherited
 ssl_cert = <$dir/cert.pem
 ssl_key = <$dir/key.pem
 mail_location = maildir:$dir/mail/%u
@@ -84,6 +87,7 @@ queue_directory = $dir/queue
 data_directory = $dir/data
 maillog_file_prefixes = $dir
 maillog_file = $dir/postfix.log
+import_environment = $(postconf -dh import_environment) $inherited
 myhostname = mx.x.test
 inet_protocols = ipv4
 mydestination =
@@ -108,8 +112,12 @@ EOF
         echo "127.0.0.1:$((port + 4)) inet n - n - - smtpd -o smtpd_tls_wrappermode=yes"
     } >"$dir/postfix/master.cf"
     postconf -c "$dir/postfix" -F '*/*/chroot=n'
-    dovecot -c "$dir/dovecot.conf" >"$dir/start.log" 2>&1
-    postfix -c "$dir/postfix" start >>"$dir/start.log" 2>&1
+    run_mail_servers "$dir"
+}
+
+run_mail_servers() {
+    dovecot -c "$1/dovecot.conf" >"$1/start.log" 2>&1
+    postfix -c "$1/postfix" start >>"$1/start.log" 2>&1
 }
 
 stop_mail_servers() {

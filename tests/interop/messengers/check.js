@@ -19,6 +19,7 @@ const SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const WRONG_SECRET = SECRET.replace("MfKQ", "AAAA");
 const AES_KEY = "abcdefghijklmnopqrstuvwxyz0123456789ABCDEFG";
 const CUSTOMER = "15550001";
+const USER_ID = "US.13491208655302741918";
 
 async function api(method, request) {
   const headers = { authorization: "Bearer dev", "content-type": "application/json" };
@@ -102,18 +103,20 @@ const providers = {
       return { result: true };
     },
   },
+  // This customer hides their phone number.
   whatsapp: {
+    customer: USER_ID,
     options: { phone_number_id: "10", access_token: "t1", app_secret: SECRET, verify_token: "verify" },
     sign(text, secret) {
-      const messages = [{ id: "wamid.1", from: CUSTOMER, type: "text", text: { body: text } }];
+      const messages = [{ id: "wamid.1", from_user_id: USER_ID, type: "text", text: { body: text } }];
       const body = JSON.stringify({ entry: [{ changes: [{ value: { metadata: { phone_number_id: "10" }, messages } }] }] });
       return { body, headers: { "x-hub-signature-256": `sha256=${createHmac("sha256", secret).update(body).digest("hex")}` } };
     },
     serve({ url, body, headers }, sent) {
       assert.equal(headers.authorization, "Bearer t1");
       if (!url.endsWith("/10/messages")) return { id: "10" };
-      const { to, text } = JSON.parse(body);
-      sent(to, text.body);
+      const { recipient, text } = JSON.parse(body);
+      sent(recipient, text.body);
       return { messages: [{ id: randomUUID() }] };
     },
   },
@@ -161,7 +164,7 @@ const QUESTION = "Question: 你好 & <Grüße>";
 const ANSWER = "Answer: 好的 & <Grüße>";
 const answer = (account) => api("api.v1.AgentService/Reply", { agent, session, requestId: randomUUID(), ...accepted.get(account), text: ANSWER });
 
-for (const [account, { options, sign }] of Object.entries(providers)) {
+for (const [account, { options, sign, customer = CUSTOMER }] of Object.entries(providers)) {
   const { webhookUrls } = await connect(account, { ...options, api_url: `http://127.0.0.1:${fake.address().port}/${account}` });
   async function deliver(text, secret, webhookUrl) {
     const { query, headers, body } = await sign(text, secret, webhookUrl);
@@ -179,7 +182,7 @@ for (const [account, { options, sign }] of Object.entries(providers)) {
   assert.deepEqual(await questions(account), [QUESTION]);
   await answer(account);
   const reply = await until(`the reply on ${account}`, () => replies.find((reply) => reply.account === account && reply.text.includes(ANSWER)));
-  assert.equal(reply.to, CUSTOMER);
+  assert.equal(reply.to, customer);
   console.log(`${account}: passed`);
 }
 

@@ -69,14 +69,14 @@ class Basics(unittest.TestCase):
         self.assertEqual(agent.wait(), 0)
 
     def test_a_closed_chat_can_be_read_from_any_cursor(self) -> None:
-        visitor = self.admin.as_visitor("web-us")
-        chat = visitor.open_chat(text="你好")
+        # Test traffic has no ticket, which would offer the unanswered chat to later tests' agents.
+        chat = self.admin.open_chat(account="web-us", customer="li", text="你好", synthetic=True)
         sent = chat.send("again", request_id="mine")
         self.assertEqual(chat.send("again", request_id="mine").sequence, sent.sequence)
         chat.close()
         last = max(event.item.sequence for event in chat if event.item)
         for cursor, texts in (0, ["你好", "again"]), (1, ["again"]), (last, []):
-            resumed = visitor.resume_chat(chat.conversation_id, cursor)
+            resumed = self.admin.resume_chat(chat.conversation_id, cursor)
             self.assertEqual([message.text for message in resumed.messages()], texts)
 
     def test_refusals_have_reasons(self) -> None:
@@ -93,12 +93,30 @@ class Basics(unittest.TestCase):
 
     def test_an_agent_declines_an_offer_and_changes_status(self) -> None:
         session = self.admin.log_in("hannah-cole", ready=False)
-        chat = self.admin.open_chat(account="web-us", customer="jo", queue="travel-en", text="Hi")
+        chat = self.admin.open_chat(
+            account="web-us", customer="jo", queue="travel-en", text="Hi", synthetic=True
+        )
         session.set_status(True)
         session.decline(next(event.offer for event in session if event.offer))
         ended = next(event.offer_ended for event in session if event.offer_ended)
         self.assertEqual(ended.outcome, "OUTCOME_DECLINED")
         chat.close()
+        session.log_out()
+
+    def test_a_left_message_is_picked_and_ends_with_its_ticket(self) -> None:
+        session = self.admin.log_in("hannah-cole", ready=False)
+        conversation_id = self.admin.conversation.open(
+            account="web-us", customer="al", queue="travel-en", text="Any news?", asynchronous=True
+        ).conversation_id
+        session.pick(conversation_id)
+        session.reply(conversation_id, "Let me check.")
+        ticket_id = self.admin.ticket.get_ticket(conversation_id=conversation_id).ticket.ticket_id
+        replied = self.admin.ticket.reply_to_ticket(
+            ticket_id=ticket_id, text="It has shipped.", status="TICKET_STATUS_RESOLVED"
+        )
+        self.assertEqual(replied.ticket.status, "TICKET_STATUS_RESOLVED")
+        texts = [message.text for message in self.admin.resume_chat(conversation_id).messages()]
+        self.assertEqual(texts, ["Any news?", "Let me check.", "It has shipped."])
         session.log_out()
 
 

@@ -148,9 +148,24 @@ test("an agent learns of a conversation that ended while the stream was closed",
   assert.deepEqual(removed, [conversationId]);
 });
 
+test("a left message is picked, and ends with its ticket", LIMIT, async (t) => {
+  const agent = await admin.logInAgent("priya-nair", { ready: false });
+  const chat = await (await visitor(fra.url)).openChat({ text: "Any news?", asynchronous: true });
+  const { conversationId } = chat;
+  await agent.pick(conversationId);
+  await agent.reply(conversationId, "Let me check.");
+  const { ticket } = await admin.call("TicketService/GetTicket", { conversationId });
+  await admin.call("TicketService/ReplyToTicket", { ticketId: ticket?.ticketId, text: "It has shipped.", status: "TICKET_STATUS_RESOLVED" });
+  const texts = [];
+  for await (const { text } of chat.messages(t.signal)) texts.push(text);
+  assert.deepEqual(texts, ["Any news?", "Let me check.", "It has shipped."]);
+  await agent.logOut();
+});
+
 test("a stream leaves a frozen site", LIMIT, async (t) => {
-  const reader = await visitor(sha.url);
-  const chat = await reader.openChat({ text: "before" });
+  const reader = new Client(sha.url, { token: ADMIN_TOKEN });
+  // Test traffic has no ticket, which would offer the unanswered chat to the next test's agent.
+  const chat = await reader.openChat({ account: "web-us", customer: "frozen", text: "before", synthetic: true });
   const messages = chat.messages(t.signal);
   assert.equal((await messages.next()).value?.text, "before");
   // Timeouts must survive garbage collection.

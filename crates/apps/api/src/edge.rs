@@ -18,6 +18,7 @@ mod explain_agent;
 mod inbound;
 pub mod merge_pages;
 mod registry;
+pub(crate) mod service_stream;
 pub(crate) mod stats_stream;
 mod stream;
 mod supervisor;

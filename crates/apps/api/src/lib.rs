@@ -9,9 +9,9 @@
 //!
 //! On that leader, the `cell-handlers` crate executes the request and builds the response.
 //!
-//! Unary RPCs are served from [`Edge::method_table`], and the three streams have typed handlers. At
-//! run time, this crate reaches the rest of the system through the traits in `ports`. Leader
-//! discovery is in `forward`, and business rules are in `acd`.
+//! Unary RPCs and the streams of services are served from [`Edge::method_table`], and the engine's
+//! three streams have typed handlers. At run time, this crate reaches the rest of the system through
+//! the traits in `ports`. Leader discovery is in `forward`, and business rules are in `acd`.
 
 mod connect;
 pub mod edge;

@@ -29,8 +29,8 @@ use crate::edge::Edge;
 pub use self::cors::OriginPolicy;
 pub use self::gate::AccessControl;
 
-/// Builds the routes for all services of the API listener. `methods` holds the unary RPCs, and
-/// `origins` decides which browser origins may call them.
+/// Builds the routes for all services of the API listener. `methods` holds the unary RPCs and the
+/// services' streams, and `origins` decides which browser origins may call them.
 pub fn routes(
     edge: &Edge,
     methods: &MethodTable,

@@ -36,10 +36,32 @@ pub fn state_label(state: ConversationState) -> &'static str {
 /// Returns the state of a conversation with its flags, such as `queued (synthetic)`.
 pub fn state_with_flags(conversation: &api::ConversationSummary) -> String {
     let label = state_label(conversation.state());
-    match (conversation.quarantined, conversation.synthetic) {
-        (true, true) => format!("{label} (quarantined, synthetic)"),
-        (true, false) => format!("{label} (quarantined)"),
-        (false, true) => format!("{label} (synthetic)"),
-        (false, false) => label.to_owned(),
+    let flags = [
+        (conversation.quarantined, "quarantined"),
+        (conversation.synthetic, "synthetic"),
+        (conversation.left_message, "left a message"),
+        (conversation.asynchronous && !conversation.left_message, "asynchronous"),
+    ];
+    let set: Vec<&str> =
+        flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| *flag).collect();
+    match set.is_empty() {
+        true => label.to_owned(),
+        false => format!("{label} ({})", set.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_says_why_the_customer_is_not_connected() {
+        let mut conversation = api::ConversationSummary::default();
+        conversation.set_state(ConversationState::Queued);
+        assert_eq!(state_with_flags(&conversation), "queued");
+        conversation.asynchronous = true;
+        assert_eq!(state_with_flags(&conversation), "queued (asynchronous)");
+        conversation.left_message = true;
+        assert_eq!(state_with_flags(&conversation), "queued (left a message)");
     }
 }

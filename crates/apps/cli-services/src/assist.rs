@@ -251,16 +251,23 @@ fn print_draft(text: &str, is_truncated: bool) {
 
 #[derive(Args)]
 struct DraftArgs {
-    /// Conversation ID.
-    conversation: String,
+    /// ID of a ticket or a conversation.
+    id: String,
     /// Language tag of the result. By default, it is in the customer's language.
     #[arg(long)]
     language: Option<String>,
 }
 
+/// Returns an ID as a ticket's and as a conversation's, one of which is empty.
+fn ticket_or_conversation(id: String) -> (String, String) {
+    if id.starts_with('c') { (String::new(), id) } else { (id, String::new()) }
+}
+
 async fn suggest(conn: &CliConnection, args: DraftArgs) -> Result<Exit, CliError> {
+    let (ticket_id, conversation_id) = ticket_or_conversation(args.id);
     let request = api::SuggestReplyRequest {
-        conversation_id: args.conversation,
+        ticket_id,
+        conversation_id,
         language: args.language.unwrap_or_default(),
     };
     conn.show(request, |draft| {
@@ -273,8 +280,10 @@ async fn suggest(conn: &CliConnection, args: DraftArgs) -> Result<Exit, CliError
 }
 
 async fn summarize(conn: &CliConnection, args: DraftArgs) -> Result<Exit, CliError> {
+    let (ticket_id, conversation_id) = ticket_or_conversation(args.id);
     let request = api::SummarizeConversationRequest {
-        conversation_id: args.conversation,
+        ticket_id,
+        conversation_id,
         language: args.language.unwrap_or_default(),
     };
     conn.show(request, |draft| print_draft(&draft.text, draft.truncated)).await

@@ -163,7 +163,8 @@ struct SettingsArgs {
     /// The size of the largest file, in MiB. 0 disables attachments.
     #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(..=25))]
     size_mib: Option<u64>,
-    /// The allowed media types, separated by commas. They replace the current ones.
+    /// The allowed media types, separated by commas. They replace the current ones. An empty value
+    /// allows every type but executables.
     #[arg(long, value_name = "TYPES", value_delimiter = ',')]
     types: Option<Vec<String>>,
     #[command(flatten)]
@@ -175,11 +176,13 @@ async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliErr
     let mut current = read().await?;
     if args.size_mib.is_some() || args.types.is_some() {
         let old = current.settings.unwrap_or_default();
+        let mut allowed_types = args.types.unwrap_or(old.allowed_types);
+        allowed_types.retain(|media_type| !media_type.is_empty());
         let request = api::SetAttachmentSettingsRequest {
             request_id: args.idempotency.request_id,
             settings: Some(api::AttachmentSettings {
                 size_bytes_max: args.size_mib.map_or(old.size_bytes_max, |mib| mib << 20),
-                allowed_types: args.types.unwrap_or(old.allowed_types),
+                allowed_types,
             }),
             revision: current.revision,
         };
@@ -193,6 +196,9 @@ async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliErr
     match settings.size_bytes_max {
         0 => outln!("size limit  0 (attachments are disabled)"),
         bytes => outln!("size limit  {:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+    }
+    if settings.allowed_types.is_empty() {
+        outln!("types       all but executables");
     }
     for (at, media_type) in settings.allowed_types.iter().enumerate() {
         outln!("{:12}{media_type}", if at == 0 { "types" } else { "" });

@@ -1,7 +1,7 @@
 //! `antiphon callback`: lists and requests callbacks, and sets what a channel account offers.
 
 use callbacks::v1 as api;
-use clap::{ArgGroup, Args};
+use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
@@ -22,7 +22,7 @@ const LIST: Command = command("list", &printed::<api::ListCallbacksRequest>(prin
     .about("List the callbacks whose conversations are still open, oldest first.");
 
 fn print_list(listed: api::ListCallbacksResponse) {
-    let mut table = new_table(&["CONVERSATION", "REQUESTED", "QUEUE", "NAME", "PHONE", "EMAIL"]);
+    let mut table = new_table(&["CONVERSATION", "REQUESTED", "QUEUE", "NAME", "PHONE"]);
     for callback in listed.callbacks {
         table.add_row([
             callback.conversation_id,
@@ -30,7 +30,6 @@ fn print_list(listed: api::ListCallbacksResponse) {
             callback.queue,
             or_dash(&callback.display_name),
             or_dash(&callback.phone),
-            or_dash(&callback.email),
         ]);
     }
     out!("{}", render_table(&table));
@@ -38,7 +37,6 @@ fn print_list(listed: api::ListCallbacksResponse) {
 
 /// Request a callback on behalf of a customer.
 #[derive(Args)]
-#[command(group(ArgGroup::new("contact").required(true).args(["phone", "email"])))]
 struct RequestArgs {
     /// ID of the waiting conversation. Without it, a conversation is opened.
     #[arg(required_unless_present_all = ["account", "customer", "text"])]
@@ -51,10 +49,7 @@ struct RequestArgs {
     customer: Option<String>,
     /// Number to call, in international format.
     #[arg(long)]
-    phone: Option<String>,
-    /// Email address to which replies are sent.
-    #[arg(long)]
-    email: Option<String>,
+    phone: String,
     /// Customer's message.
     #[arg(long)]
     text: Option<String>,
@@ -70,8 +65,7 @@ async fn request(conn: &CliConnection, args: RequestArgs) -> Result<Exit, CliErr
     let request = api::RequestCallbackRequest {
         request_id: String::new(),
         conversation_id: args.conversation.unwrap_or_default(),
-        phone: args.phone.unwrap_or_default(),
-        email: args.email.unwrap_or_default(),
+        phone: args.phone,
         text: args.text.unwrap_or_default(),
         display_name: args.name.unwrap_or_default(),
         language: args.language.unwrap_or_default(),
@@ -89,23 +83,16 @@ struct SettingsArgs {
     /// Whether customers may ask for a phone call.
     #[arg(long, value_name = "BOOL")]
     phone: Option<bool>,
-    /// Channel account that sends the replies to left messages. If empty, customers cannot leave one.
-    #[arg(long, value_name = "ACCOUNT")]
-    email_account: Option<String>,
 }
 
 async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
     let read = api::GetCallbackSettingsRequest { account: args.account.clone() };
     let mut found = conn.client.call(read.clone()).await?;
-    if args.phone.is_some() || args.email_account.is_some() {
-        let current = found.settings.unwrap_or_default();
+    if let Some(phone) = args.phone {
         let request = api::SetCallbackSettingsRequest {
             request_id: String::new(),
             account: args.account,
-            settings: Some(api::CallbackSettings {
-                phone: args.phone.unwrap_or(current.phone),
-                email_account: args.email_account.unwrap_or(current.email_account),
-            }),
+            settings: Some(api::CallbackSettings { phone }),
             revision: found.revision,
         };
         conn.client.call(request).await?;
@@ -117,7 +104,6 @@ async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliErr
             let settings = found.settings.unwrap_or_default();
             let mut table = new_table(&["SETTING", "VALUE"]);
             table.add_row(["phone".to_owned(), settings.phone.to_string()]);
-            table.add_row(["email-account".to_owned(), or_dash(&settings.email_account)]);
             out!("{}", render_table(&table));
         }
     }

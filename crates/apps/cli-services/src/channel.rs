@@ -1,7 +1,7 @@
 //! `antiphon channel`: connects channel accounts to providers, and shows their health.
 
-mod rejected;
 mod set;
+mod suspended;
 
 use channels::v1::{self as api, ChannelHealth};
 use clap::Args;
@@ -26,7 +26,7 @@ pub(crate) const COMMAND: Command = group("channel")
         command("disable", &standalone(disable)),
         command("enable", &with_args(enable)),
         command("adapters", &with_args(adapters)),
-        command("rejected", &with_args(rejected::run)),
+        command("suspended", &with_args(suspended::run)),
     ]);
 
 const LIST: Command = command("list", &printed::<api::ListChannelsRequest>(print_list))
@@ -90,6 +90,15 @@ fn print_channel(found: api::GetChannelResponse) {
     }
     if settings.reply_quota > 0 {
         row("reply-quota", &settings.reply_quota.to_string());
+    }
+    for (name, value) in [
+        ("reopening-template", settings.reopening_template),
+        ("form-senders", settings.form_senders.join(", ")),
+        ("allowed-senders", settings.allowed_senders.join(", ")),
+    ] {
+        if !value.is_empty() {
+            row(name, &value);
+        }
     }
     for (name, value) in std::collections::BTreeMap::from_iter(&settings.options) {
         row(&format!("option {name}"), value);
@@ -244,7 +253,7 @@ async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
     conn.show(api::GetChannelRequest { account: args.account }, print_channel).await
 }
 
-/// Stop sending and polling. The account's conversations fail over as if it were down.
+/// Stop sending and polling. The account's tickets fail over as if it were down.
 #[derive(Args)]
 struct DisableArgs {
     /// Channel account.

@@ -22,10 +22,27 @@ pub(crate) const START: Command = command("start", &with_args(start));
 pub(crate) const RESUME_LINK: Command = command("resume-link", &with_args(resume_link));
 pub(crate) const TEMPLATE: Command = command("template", &standalone(template));
 
-/// Move a conversation to another verified identity of its customer.
+/// What an ID on the command line names. One of the two is empty.
+#[derive(Default)]
+pub(crate) struct Subject {
+    pub(crate) ticket_id: String,
+    pub(crate) conversation_id: String,
+}
+
+impl Subject {
+    /// Tells a conversation, such as `c1-42`, from a ticket, such as `T1-1042` or `1-1042`.
+    pub(crate) fn new(id: String) -> Self {
+        match id.starts_with(['c', 'C']) {
+            true => Self { conversation_id: id, ..Self::default() },
+            false => Self { ticket_id: id, ..Self::default() },
+        }
+    }
+}
+
+/// Move a ticket's replies to another verified identity of its customer.
 #[derive(Args)]
 struct MoveArgs {
-    /// Conversation ID.
+    /// Conversation ID or ticket ID.
     id: String,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
@@ -40,9 +57,11 @@ struct MoveArgs {
 async fn move_to(args: MoveArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let done = format!("moved {} to {} on {}", args.id, args.address, args.account);
+    let Subject { ticket_id, conversation_id } = Subject::new(args.id);
     let request = api::MoveConversationRequest {
         request_id: args.idempotency.request_id,
-        conversation_id: args.id,
+        conversation_id,
+        ticket_id,
         account: args.account,
         address: args.address,
     };
@@ -86,16 +105,18 @@ async fn start(conn: &CliConnection, args: StartArgs) -> Result<Exit, CliError> 
 /// Print a link that continues a conversation in the web widget. It works once, for an hour.
 #[derive(Args)]
 struct ResumeLinkArgs {
-    /// Conversation ID.
+    /// Conversation ID or ticket ID.
     id: String,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
 }
 
 async fn resume_link(conn: &CliConnection, args: ResumeLinkArgs) -> Result<Exit, CliError> {
+    let Subject { ticket_id, conversation_id } = Subject::new(args.id);
     let request = api::CreateResumeLinkRequest {
         request_id: args.idempotency.request_id,
-        conversation_id: args.id,
+        conversation_id,
+        ticket_id,
     };
     conn.show(request, |link| outln!("{}", link.url)).await
 }
@@ -108,16 +129,19 @@ fn describe(route: Option<&api::Route>) -> String {
     }
 }
 
-/// Show a conversation's channel, its reply limits and the status of its replies.
+/// Show a ticket's channel and its reply limits.
 #[derive(Args)]
 struct DeliveryArgs {
-    /// Conversation ID or unique prefix.
+    /// Conversation ID, unique prefix of one, or ticket ID.
     id: String,
 }
 
 async fn show(conn: &CliConnection, args: DeliveryArgs) -> Result<Exit, CliError> {
-    let conversation_id = prefix::conversation(conn, args.id, ResolveMode::Read).await?;
-    let request = api::GetDeliveryRequest { conversation_id };
+    let Subject { ticket_id, mut conversation_id } = Subject::new(args.id);
+    if ticket_id.is_empty() {
+        conversation_id = prefix::conversation(conn, conversation_id, ResolveMode::Read).await?;
+    }
+    let request = api::GetDeliveryRequest { conversation_id, ticket_id };
     conn.show(request, |found| {
         let mut table = new_table(&["FIELD", "VALUE"]);
         let mut row = |name: &str, value: String| table.add_row([name.to_owned(), value]);
@@ -132,7 +156,9 @@ async fn show(conn: &CliConnection, args: DeliveryArgs) -> Result<Exit, CliError
         if let Some(left) = found.replies_left {
             row("replies left", left.to_string());
         }
-        row("handled through", format!("item {}", found.sent_through));
+        if found.opted_out {
+            row("opted out", "the customer has asked for no more messages".into());
+        }
         for route in &found.alternatives {
             row("can move to", describe(Some(route)));
         }
@@ -145,14 +171,6 @@ async fn show(conn: &CliConnection, args: DeliveryArgs) -> Result<Exit, CliError
             let cause = enum_label(change.cause());
             row("moved", format!("{when} to {} ({cause})", describe(to)));
         }
-        for status in &found.statuses {
-            let state = enum_label(status.state());
-            let value = match status.reason.as_str() {
-                "" => state,
-                reason => format!("{state}: {reason}"),
-            };
-            row(&format!("item {}", status.sequence), value);
-        }
         out!("{}", render_table(&table));
     })
     .await
@@ -161,7 +179,7 @@ async fn show(conn: &CliConnection, args: DeliveryArgs) -> Result<Exit, CliError
 /// Send an approved template, which works outside the reply window.
 #[derive(Args)]
 struct TemplateArgs {
-    /// Conversation ID.
+    /// Conversation ID or ticket ID.
     id: String,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
@@ -180,9 +198,11 @@ struct TemplateArgs {
 async fn template(args: TemplateArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let done = format!("queued the template {} for {}", args.name, args.id);
+    let Subject { ticket_id, conversation_id } = Subject::new(args.id);
     let request = api::SendTemplateRequest {
         request_id: args.idempotency.request_id,
-        conversation_id: args.id,
+        conversation_id,
+        ticket_id,
         name: args.name,
         language: args.language,
         parameters: args.parameter,

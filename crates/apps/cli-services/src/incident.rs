@@ -471,7 +471,7 @@ async fn note(args: NoteArgs) -> Result<Exit, CliError> {
     change(args.target, request, "added the note").await
 }
 
-/// Pin a version of the script on the desks in scope.
+/// Pin a version of the script above the conversations in scope.
 #[derive(Args)]
 struct ApproveArgs {
     #[command(flatten)]

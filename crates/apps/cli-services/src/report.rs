@@ -199,7 +199,7 @@ struct ReportArgs {
         long,
         value_delimiter = ',',
         value_name = "IDS",
-        default_value = "offered,answered,abandoned,service_level,asa,aht,fcr,occupancy,csat"
+        default_value = "tickets,handled,offered,answered,abandoned,left_messages,service_level,asa,aht,csat"
     )]
     measures: Vec<String>,
     /// Add the previous period's values to the table or the JSON.
@@ -320,10 +320,10 @@ async fn topics(conn: &CliConnection, args: TopicsArgs) -> Result<Exit, CliError
     if matches!(conn.output, OutputFormat::Json) {
         json::print("ListRisingTopicsResponse", &found)?;
     } else {
-        let mut table = new_table(&["TOPIC", "OFFERED>", "PREVIOUSLY>"]);
+        let mut table = new_table(&["TOPIC", "HANDLED>", "PREVIOUSLY>"]);
         for topic in &found.topics {
             let [now, before] =
-                [topic.offered, topic.previous_offered].map(|count| count.to_string());
+                [topic.handled, topic.previous_handled].map(|count| count.to_string());
             table.add_row([topic.topic.clone(), now, before]);
         }
         out!("{}", render_table(&table));

@@ -72,7 +72,7 @@ struct SetArgs {
     /// How long a conversation is kept after its end.
     #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     transcripts: Option<u32>,
-    /// How long a closed ticket is kept.
+    /// How long a resolved or merged ticket is kept.
     #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     tickets: Option<u32>,
     /// How long a customer's profile is kept after the last contact or edit.

@@ -1,6 +1,8 @@
 //! `antiphon ticket`: creates and changes tickets, and replaces their settings.
 
 mod read;
+mod reply;
+mod timeline;
 #[cfg(test)]
 mod wording_test;
 
@@ -19,13 +21,20 @@ use tickets::v1 as api;
 use crate::command::{Command, command, group, printed, standalone, with_args};
 
 pub(crate) const COMMAND: Command = group("ticket")
-    .about("Create, find and work on tickets, and set how they are dispatched.")
+    .about("Find, answer and change tickets, and set how they are dispatched.")
     .subcommands(&[
         command("list", &with_args(read::list)),
         command("show", &with_args(read::show)),
         command("create", &with_args(create)),
-        command("update", &with_args(update)),
+        command("mail", &with_args(reply::mail)),
+        command("take", &standalone(take)),
+        command("reply", &standalone(reply::reply)),
+        command("cancel-reply", &standalone(reply::cancel)),
         command("comment", &standalone(comment)),
+        command("update", &with_args(update)),
+        command("snooze", &with_args(snooze)),
+        command("merge", &standalone(merge)),
+        command("split", &standalone(split)),
         command("escalate", &standalone(escalate)),
         command("report", &standalone(report)),
         command("compensate", &standalone(compensate)),
@@ -98,6 +107,63 @@ async fn comment(args: CommentArgs) -> Result<Exit, CliError> {
         ..Default::default()
     };
     change(args.target, request, |_| "added the comment".to_owned()).await
+}
+
+/// Assign a ticket to yourself, with its waiting conversation.
+#[derive(Args)]
+struct TakeArgs {
+    #[command(flatten)]
+    target: Target,
+}
+
+async fn take(args: TakeArgs) -> Result<Exit, CliError> {
+    let request = |request_id, ticket_id| api::PickTicketRequest { request_id, ticket_id };
+    change(args.target, request, |_| "assigned to you".to_owned()).await
+}
+
+/// Copy a ticket's messages and notes into another ticket, and continue there.
+///
+/// This cannot be undone. If the customers differ, neither sees the other's messages.
+#[derive(Args)]
+struct MergeArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The ticket that remains.
+    #[arg(long, value_name = "ID")]
+    into: String,
+}
+
+async fn merge(args: MergeArgs) -> Result<Exit, CliError> {
+    let done = format!("merged into {}", args.into);
+    let request = |request_id, ticket_id| api::MergeTicketsRequest {
+        request_id,
+        ticket_id,
+        into_ticket_id: args.into,
+    };
+    change(args.target, request, |_| done).await
+}
+
+/// Start a new ticket from one of the customer's messages, and print its ID.
+#[derive(Args)]
+struct SplitArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The message's number in `antiphon ticket show`.
+    number: u32,
+    /// The new ticket's subject. Defaults to that of the message.
+    #[arg(long, value_name = "TEXT")]
+    subject: Option<String>,
+}
+
+async fn split(args: SplitArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.target.conn)?;
+    let request = api::SplitTicketRequest {
+        request_id: args.target.idempotency.request_id,
+        ticket_id: args.target.id,
+        sequence: args.number,
+        subject: args.subject.unwrap_or_default(),
+    };
+    conn.show(request, |created| outln!("{}", created.ticket.unwrap_or_default().ticket_id)).await
 }
 
 /// Record a compensation. Above the limit, it needs a supervisor's approval.
@@ -196,7 +262,6 @@ enum StatusArg {
     Open,
     Pending,
     Resolved,
-    Closed,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -224,6 +289,9 @@ struct ChangeArgs {
     /// The assignee, or "" for none.
     #[arg(long, value_name = "USER")]
     assignee: Option<String>,
+    /// The queue. An open conversation is transferred there.
+    #[arg(long)]
+    queue: Option<String>,
     /// A tag to add. Repeat for more.
     #[arg(long)]
     tag: Vec<String>,
@@ -253,6 +321,7 @@ fn changes(args: ChangeArgs) -> (api::TicketChanges, Option<api::NewComment>) {
         r#type: args.kind,
         department: args.department,
         assignee: args.assignee,
+        queue: args.queue,
         add_tags: args.tag,
         fields: args.field.into_iter().collect(),
         customer_level: args.level,
@@ -346,24 +415,80 @@ async fn update(conn: &CliConnection, args: UpdateArgs) -> Result<Exit, CliError
     if changes == api::TicketChanges::default() && comment.is_none() {
         return Err(CliError::usage("nothing to change; see --help for the options"));
     }
+    let tickets = match args.revision {
+        Some(revision) => {
+            let name = |ticket_id| api::TicketRevision { ticket_id, revision };
+            args.ids.into_iter().map(name).collect()
+        }
+        None => current_revisions(conn, args.ids).await?,
+    };
+    let changes = Some(changes);
+    apply(conn, api::BulkUpdateTicketsRequest { request_id, tickets, changes, comment }).await
+}
+
+/// Put up to 100 tickets aside until a time, or until their customers write.
+#[derive(Args)]
+struct SnoozeArgs {
+    /// IDs of the tickets.
+    #[arg(required = true, value_name = "ID")]
+    ids: Vec<String>,
+    /// When they open again, in UTC, such as 2027-01-31T09:00.
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+    until: u64,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn snooze(conn: &CliConnection, args: SnoozeArgs) -> Result<Exit, CliError> {
+    let request = api::BulkUpdateTicketsRequest {
+        request_id: args.idempotency.request_id,
+        tickets: current_revisions(conn, args.ids).await?,
+        changes: Some(api::TicketChanges {
+            status: api::TicketStatus::Snoozed.into(),
+            snoozed_until_wall_ms: args.until,
+            ..Default::default()
+        }),
+        comment: None,
+    };
+    apply(conn, request).await
+}
+
+async fn current_revisions(
+    conn: &CliConnection,
+    ids: Vec<String>,
+) -> Result<Vec<api::TicketRevision>, CliError> {
     let mut tickets = Vec::new();
-    for ticket_id in args.ids {
-        let read = api::GetTicketRequest { ticket_id: ticket_id.clone(), before_sequence: 1 };
-        let revision = match args.revision {
-            Some(revision) => revision,
-            None => conn.client.call(read).await?.ticket.unwrap_or_default().revision,
+    for ticket_id in ids {
+        let read = api::GetTicketRequest {
+            ticket_id: ticket_id.clone(),
+            before_sequence: 1,
+            ..Default::default()
         };
+        let revision = conn.client.call(read).await?.ticket.unwrap_or_default().revision;
         tickets.push(api::TicketRevision { ticket_id, revision });
     }
-    let changes = Some(changes);
-    let [only] = &tickets[..] else {
-        let request = api::BulkUpdateTicketsRequest { request_id, tickets, changes, comment };
-        return bulk_update(conn, request).await;
+    Ok(tickets)
+}
+
+/// Sends an update. That of a single ticket uses `UpdateTicket`, which has the more specific errors.
+async fn apply(
+    conn: &CliConnection,
+    update: api::BulkUpdateTicketsRequest,
+) -> Result<Exit, CliError> {
+    if update.tickets.len() != 1 {
+        return bulk_update(conn, update).await;
+    }
+    let only = update.tickets.into_iter().next().unwrap_or_default();
+    let done = format!("{}: updated", only.ticket_id);
+    let request = api::UpdateTicketRequest {
+        request_id: update.request_id,
+        ticket_id: only.ticket_id,
+        revision: only.revision,
+        changes: update.changes,
+        comment: update.comment,
+        ..Default::default()
     };
-    let ticket_id = only.ticket_id.clone();
-    let revision = only.revision;
-    let request = api::UpdateTicketRequest { request_id, ticket_id, revision, changes, comment };
-    conn.submit(request, &format!("{}: updated", only.ticket_id)).await
+    conn.submit(request, &done).await
 }
 
 async fn bulk_update(

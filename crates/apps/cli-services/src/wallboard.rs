@@ -23,6 +23,7 @@ fn render(board: &api::GetWallboardResponse) -> String {
     let mut figures = new_table(&[
         "SCOPE",
         "WAITING>",
+        "BACKLOG>",
         "LONGEST>",
         "SERVICE LEVEL>",
         "ASA>",
@@ -38,6 +39,7 @@ fn render(board: &api::GetWallboardResponse) -> String {
         figures.add_row([
             scope,
             row.waiting.to_string(),
+            row.waiting_asynchronous.to_string(),
             format_clock(row.longest_wait_ms),
             format_percent(row.service_level_basis_points),
             format_clock(row.asa_ms.unwrap_or(0)),

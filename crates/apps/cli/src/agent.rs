@@ -16,7 +16,9 @@ use cli_core::table::{format_clock, format_number, new_table, or_dash, render_ta
 use cli_core::terminal::Terminal;
 use proto_api::v1::{self as api, LeaseState};
 
-use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, AgentSignOutArgs};
+use crate::args::{
+    AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSetArgs, AgentSignOutArgs,
+};
 
 pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
@@ -38,6 +40,7 @@ pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> 
         }
         AgentCommand::Set(args) => set_status(args, terminal).await,
         AgentCommand::Move(args) => move_agent(args, terminal).await,
+        AgentCommand::Pick(args) => pick(args).await,
         AgentCommand::SignOut(args) => sign_out(args, terminal).await,
     }
 }
@@ -96,6 +99,18 @@ async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliE
         request_id: args.idempotency.request_id,
     };
     conn.submit(request, &format!("{agent} is now {status_label}")).await
+}
+
+async fn pick(args: AgentPickArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let done = format!("assigned {} to {}", args.conversation, args.name);
+    let request = api::PickConversationRequest {
+        agent: args.name,
+        session: 0, // The agent's current session.
+        request_id: args.idempotency.request_id,
+        conversation_id: args.conversation,
+    };
+    conn.submit(request, &done).await
 }
 
 async fn sign_out(args: AgentSignOutArgs, terminal: Terminal) -> Result<Exit, CliError> {

@@ -28,7 +28,7 @@ pub use self::backup::{
     BackupArgs, BackupCommand, BootstrapSecretArgs, RestoreArgs, SecretFormat, SourceArgs,
     StoredBackupArgs, UpgradeArgs, UpgradeCommand,
 };
-pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSignOutArgs};
+pub use agent::{AgentArgs, AgentCommand, AgentMoveArgs, AgentPickArgs, AgentSignOutArgs};
 pub use cluster::{
     CellArgs, CellCommand, DrainArgs, DrillArgs, DrillCommand, DrillEndArgs, DrillSiteArgs,
     LayoutApplyArgs, LayoutArgs, LayoutCommand, NodeCommand, NodeRemoveArgs, NodesArgs,
@@ -404,8 +404,8 @@ pub enum QueueCommand {
     },
     /// Pause a queue.
     ///
-    /// A paused queue accepts no new conversations and makes no offers. Waiting conversations keep
-    /// their queue positions.
+    /// A paused queue accepts no new live chats and makes no offers. Waiting conversations keep
+    /// their queue positions, and email and other asynchronous conversations join its backlog.
     Pause(QueueActionArgs),
     /// Resume a queue that a supervisor paused.
     Resume(QueueActionArgs),

@@ -1,8 +1,8 @@
 //! `antiphon conversation`: lists, shows and follows conversations.
 //!
 //! `show` includes the routing decisions. `tail` resumes on another node after a failure without
-//! missing transcript items. Supervisor actions are in `actions`. Agents reply to customers through
-//! their own client, not through the CLI.
+//! missing transcript items. Supervisor actions are in `actions`. Replies to customers go through
+//! `antiphon ticket`.
 
 mod actions;
 pub mod explain;
@@ -194,6 +194,9 @@ fn print_summary(conversation: &api::ConversationSummary) {
         or_dash(&conversation.agent),
         conversation.owner_epoch
     );
+    if conversation.customer_left_wall_ms > 0 {
+        outln!("  left        {}", date::format_timestamp(conversation.customer_left_wall_ms));
+    }
     if conversation.position > 0 {
         outln!(
             "  position    {}   waited {}",
@@ -218,6 +221,7 @@ fn free_text_lines(conversation: &api::ConversationSummary) -> Vec<String> {
         ("comment", &conversation.rating_comment),
         ("reason", &conversation.close_reason),
         ("name", &conversation.customer_display_name),
+        ("thread", &conversation.thread),
     ];
     let set = fields.into_iter().filter(|(_, text)| !text.is_empty());
     set.map(|(label, text)| format!("{label:<12}{}", sanitize(text))).collect()
@@ -341,14 +345,16 @@ mod tests {
     }
 
     #[test]
-    fn summary_shows_rating_comment_close_reason_and_customer_name() {
+    fn summary_shows_rating_comment_close_reason_customer_name_and_thread() {
         let summary = api::ConversationSummary {
             rating_comment: "quick".into(),
             close_reason: "solved".into(),
             customer_display_name: "Li".into(),
+            thread: "mail:7".into(),
             ..Default::default()
         };
-        let expected = ["comment     quick", "reason      solved", "name        Li"];
+        let expected =
+            ["comment     quick", "reason      solved", "name        Li", "thread      mail:7"];
         assert_eq!(free_text_lines(&summary), expected);
     }
 

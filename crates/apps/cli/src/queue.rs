@@ -78,12 +78,12 @@ async fn print_queue_state(conn: &CliConnection, queue: String) -> Result<Exit, 
     if let Some(line) = error::missing_cells_warning(&response.missing_cells) {
         eprintln!("{line}");
     }
+    let waiting = all_waiting(&queue);
     match pause_note(&queue) {
-        Some(line) => eprintln!("{line}; {} waiting, positions preserved", queue.waiting),
-        None => eprintln!(
-            "{} is running; {} waiting, {} offered",
-            queue.queue, queue.waiting, queue.offered
-        ),
+        Some(line) => eprintln!("{line}; {waiting} waiting, positions preserved"),
+        None => {
+            eprintln!("{} is running; {waiting} waiting, {} offered", queue.queue, queue.offered);
+        }
     }
     Ok(Exit::Ok)
 }
@@ -107,6 +107,11 @@ pub fn pause_note(queue: &api::QueueView) -> Option<String> {
             Some(format!("{supervisor} paused {name} {since}: {reason}{also}"))
         }
     }
+}
+
+/// Returns the number of waiting conversations, both live and asynchronous.
+fn all_waiting(queue: &api::QueueView) -> u64 {
+    u64::from(queue.waiting) + u64::from(queue.waiting_asynchronous)
 }
 
 /// Returns true if no ready agent in any cell serves the queue. Busy agents count as ready.
@@ -158,6 +163,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
         "WAITING>",
         "LONGEST WAIT>",
         "EWT>",
+        "BACKLOG>",
         "OFFERED>",
         "ACTIVE>",
         "ON HOLD>",
@@ -165,6 +171,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
         "AVAIL/STAFFED>",
         "OCCUPANCY>",
         "SERVICE LEVEL (30 MIN)>",
+        "LEFT MESSAGE (30 MIN)>",
         "STATE",
     ]);
     for queue in queues {
@@ -176,6 +183,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
             queue.waiting.to_string(),
             format_clock(queue.longest_wait_ms),
             format_ewt(queue.estimated_wait),
+            queue.waiting_asynchronous.to_string(),
             queue.offered.to_string(),
             queue.active.to_string(),
             queue.on_hold.to_string(),
@@ -183,6 +191,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
             format!("{}/{}", queue.agents_free, queue.agents_staffed),
             format_occupancy(queue.staffing.and_then(|staffing| staffing.occupancy)),
             format_service_level(&level),
+            recent.left_message.to_string(),
             state(queue, &level, terminal),
         ]);
     }
@@ -283,6 +292,16 @@ mod tests {
         assert_eq!(late, "! long wait");
         let away = state(|queue| queue.staffing = Some(staffing(0, 2)));
         assert_eq!(away, "x no agents ready");
+    }
+
+    #[test]
+    fn table_shows_the_backlog_and_left_messages() {
+        let mut queue = queue();
+        queue.waiting_asynchronous = 417;
+        queue.recent = Some(api::RecentStats { left_message: 93, ..recent(9_000) });
+        let text = queue_table(&[queue], Terminal::plain());
+        let cells: Vec<&str> = text.split_whitespace().collect();
+        assert!(cells.contains(&"417") && cells.contains(&"93"), "{text}");
     }
 
     #[test]

@@ -47,6 +47,24 @@ async fn console_cannot_be_framed_and_connects_only_to_the_cluster() {
 }
 
 #[tokio::test]
+async fn mail_frame_runs_no_script_and_loads_remote_images_only_on_request() {
+    for (path, images) in [
+        ("/mail-frame", "img-src data: blob:;"),
+        ("/mail-frame/remote-images", "img-src data: blob: https: http:;"),
+    ] {
+        let frame = send(Request::get(path)).await;
+        assert_eq!(frame.status(), StatusCode::OK);
+        assert_eq!(frame.headers()["cache-control"], "max-age=86400");
+        let policy = frame.headers()["content-security-policy"].to_str().unwrap();
+        assert!(policy.starts_with("default-src 'none';") && policy.contains(images), "{policy}");
+        assert!(policy.contains("; sandbox ") && !policy.contains("script"), "{policy}");
+    }
+    let inbox = send(Request::get("/inbox/mine/T1-1042")).await;
+    let policy = inbox.headers()["content-security-policy"].to_str().unwrap();
+    assert!(!policy.contains("unsafe"), "{policy}");
+}
+
+#[tokio::test]
 async fn assets_are_compressed_and_revalidated() {
     let request = || Request::get("/assets/favicon.svg").header("accept-encoding", "br, gzip");
     let first = send(request()).await;

@@ -12,15 +12,17 @@ use axum::routing::get;
 use crate::Console;
 use crate::files::not_found;
 
-/// The screens of the staff console. The page itself interprets the rest of the path.
-const SCREENS: [&str; 19] = [
+/// The screens of the staff console. The page itself interprets the rest of the path, and leads
+/// from `desk` and `tickets` to the inbox.
+const SCREENS: [&str; 20] = [
     "sign-in",
     "setup",
+    "inbox",
     "desk",
+    "tickets",
     "team",
     "conversations",
     "customers",
-    "tickets",
     "knowledge",
     "surveys",
     "search",
@@ -47,7 +49,10 @@ pub fn add_routes(router: Router, console: &Arc<Console>) -> Router {
     let mut router = router
         .route("/", serve(home))
         .route("/assets/{*path}", serve(asset))
+        .route("/confirm-email", serve(confirm_email_page))
         .route("/favicon.ico", serve(favicon))
+        .route("/mail-frame", serve(mail_frame))
+        .route("/mail-frame/remote-images", serve(mail_frame_with_remote_images))
         .route("/resume", serve(resume_page))
         .route("/status", serve(status_page))
         .route("/survey", serve(survey_page))
@@ -85,12 +90,43 @@ fn resume_page(console: &Console, request: &Request) -> Response {
     page(console, "resume.html", None, request)
 }
 
+fn confirm_email_page(console: &Console, request: &Request) -> Response {
+    page(console, "confirm-email.html", None, request)
+}
+
 fn survey_page(console: &Console, request: &Request) -> Response {
     page(console, "survey.html", None, request)
 }
 
 fn status_page(console: &Console, request: &Request) -> Response {
     page(console, "status.html", None, request)
+}
+
+fn mail_frame(console: &Console, request: &Request) -> Response {
+    sandboxed_frame(console, "data: blob:", request)
+}
+
+fn mail_frame_with_remote_images(console: &Console, request: &Request) -> Response {
+    sandboxed_frame(console, "data: blob: https: http:", request)
+}
+
+/// Returns the empty page into which the inbox puts a mail. Unlike the other pages, it allows
+/// inline styles. It runs no script, and loads nothing except images from `image_sources`.
+fn sandboxed_frame(console: &Console, image_sources: &str, request: &Request) -> Response {
+    let policy = format!(
+        "default-src 'none'; style-src 'unsafe-inline'; img-src {image_sources}; \
+         base-uri 'none'; form-action 'none'; \
+         sandbox allow-same-origin allow-popups allow-popups-to-escape-sandbox; \
+         frame-ancestors 'self'"
+    );
+    let headers = [
+        (header::CONTENT_SECURITY_POLICY, policy),
+        (header::REFERRER_POLICY, "no-referrer".to_owned()),
+        // After a failover, the node that served the console is gone.
+        (header::CACHE_CONTROL, "max-age=86400".to_owned()),
+    ];
+    let file = console.files.page("mail-frame.html", request.headers());
+    (headers, file).into_response()
 }
 
 fn widget_loader(console: &Console, request: &Request) -> Response {

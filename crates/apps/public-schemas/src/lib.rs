@@ -36,6 +36,5 @@ pub static SCHEMAS: &[&Schema] = &[
     &quality::v1::SCHEMA,
     &coaching::v1::SCHEMA,
     &surveys::v1::SCHEMA,
-    &search::v1::SCHEMA,
     &web_console::v1::SCHEMA,
 ];

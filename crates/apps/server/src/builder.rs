@@ -620,7 +620,7 @@ pub(crate) async fn build_node(
     let addresses = (&listeners.addresses, &listeners.advertised);
     let console = console_inputs((config, &deps), (&storage.identity, &control), addresses);
     let hosts = (keys.clone() as _, control.replicas(&inner.cells));
-    let features = crate::services::start(&context, hosts, console).await?;
+    let features = crate::services::start(&context, hosts, console, &deps.mode).await?;
     cluster.console.set(&features.console);
     let client_services =
         serve_clients((config, env), listeners.api, (&storage, &control, &inner), &features).await;

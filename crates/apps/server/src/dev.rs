@@ -238,8 +238,11 @@ async fn start(
 ) -> Result<Node, NodeError> {
     let span = env.edge.span().clone();
     let layered = LayeredConfig::from_program(config);
-    let mode =
-        RunMode { dev_credentials: true, drills_reset_clients: options.drills_reset_clients };
+    let mode = RunMode {
+        dev_credentials: true,
+        drills_reset_clients: options.drills_reset_clients,
+        adapter: None,
+    };
     let running = run_with_archive_options(layered, env, options.process.clone(), archive, mode);
     running.instrument(span).await
 }

@@ -21,13 +21,13 @@ mod introspect;
 mod keys;
 mod local_cluster;
 mod metrics;
+mod placement;
 #[cfg(test)]
 mod reference_test;
 #[cfg(test)]
 mod resident_kinds_test;
 mod services;
 mod start;
-mod transcripts;
 
 pub use api::edge::check_routing_config_offline;
 pub use backups::{Restored, read_backup_archive, read_backup_cells, restore};
@@ -46,7 +46,7 @@ pub use introspect::{NodeInspector, ReplicaObservation};
 pub use metrics::{reference as metrics_reference, table as metrics_table};
 pub use node_admin::ProcessHandles;
 pub use spool::SpoolStore;
-pub use start::{Node, archive_options, production, run, run_in_process};
+pub use start::{Node, archive_options, production, run, run_in_process, run_with_adapter};
 pub use status::timing_profiles;
 pub use topology::command::TimingProfile;
 pub use verify::{

@@ -15,6 +15,7 @@ use service_kit::{ApiClient, Dispatcher, Registry, Runner, ServiceContext};
 use web_console::{Console, LocalNode};
 
 use crate::backups::LocalReplicas;
+use crate::start::RunMode;
 
 /// What the services provide to the rest of the node.
 pub(crate) struct Services {
@@ -37,6 +38,7 @@ pub(crate) async fn start(
     context: &ServiceContext,
     (keys, replicas): (Arc<dyn KeyHost>, Arc<LocalReplicas>),
     (node, routing_config): (LocalNode, RoutingConfigWatch),
+    mode: &RunMode,
 ) -> Result<Services, NodeError> {
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
@@ -67,6 +69,7 @@ pub(crate) async fn start(
     let mut adapters = channel_mail::factories();
     adapters.extend(channel_messengers::factories());
     adapters.extend(channel_simulator::register(context, &mut registry, is_dev));
+    adapters.extend(mode.adapter.clone());
     channels::register(context, &mut registry, adapters);
     callbacks::register(context, &mut registry);
     let sip = context.config.borrow().listen.sip();
@@ -82,7 +85,7 @@ pub(crate) async fn start(
     workforce::register(context, &mut registry, staff.clone());
     quality::register(context, &mut registry, staff.clone());
     coaching::register(context, &mut registry);
-    search::register(context, &mut registry, replicas);
+    search::register(context, replicas);
     incidents::register(context, &mut registry, staff);
     registry.check_links().map_err(NodeError::MissingLink)?;
     service_kit::report_disk_room(context);

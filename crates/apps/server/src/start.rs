@@ -16,6 +16,7 @@ use bootstrap::{
 };
 use cells::CellHost;
 use cells::intake_hook::IntakeHookClient;
+use channel_adapter::AdapterFactory;
 use cluster_keys::KeyHost;
 use config::{Config, ConfigError, LayeredConfig, LiveConfig, RaftConfig, ReloadResult};
 use control_plane::watcher::AdvertisedAddresses;
@@ -249,13 +250,32 @@ pub async fn run_in_process(
     run_with_archive_options(layered, env, process, archive, RunMode::default()).await
 }
 
-/// How a node of the `dev` cluster, which listens only on loopback, differs from a production node.
-#[derive(Clone, Copy, Default)]
+/// Starts a node like [`run`], with one more channel adapter. The built-in adapters open their own
+/// sockets, so a harness that replaces the network needs its own.
+///
+/// # Errors
+/// See [`NodeError`]. No tasks are left running after an error.
+pub async fn run_with_adapter(
+    config: Config,
+    env: Env,
+    adapter: Arc<dyn AdapterFactory>,
+) -> Result<Node, NodeError> {
+    let archive = archive_options(&config);
+    let layered = LayeredConfig::from_program(config);
+    let mode = RunMode { adapter: Some(adapter), ..RunMode::default() };
+    run_with_archive_options(layered, env, ProcessHandles::default(), archive, mode).await
+}
+
+/// How a node of a harness or of the `dev` cluster, which listens only on loopback, differs from a
+/// production node.
+#[derive(Default)]
 pub(crate) struct RunMode {
     /// Whether the node accepts the well-known credential `dev`.
     pub(crate) dev_credentials: bool,
     /// Whether a drill closes client connections instead of suspending them.
     pub(crate) drills_reset_clients: bool,
+    /// A channel adapter in addition to the built-in ones.
+    pub(crate) adapter: Option<Arc<dyn AdapterFactory>>,
 }
 
 /// Starts a node with explicit archive limits. The configuration can express them only in days and

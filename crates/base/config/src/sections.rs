@@ -116,7 +116,7 @@ crate::keys::declare! {
         /// How many hours a staff user stays signed in.
         session_hours: u32 = 12, range(1, 720);
         /// How many days an anonymous visitor's token is valid unless it is renewed.
-        visitor_days: u32 = 30, range(1, 365);
+        visitor_days: u32 = 180, range(1, 365);
     }
 
     /// Single sign-on with OpenID Connect. Set the same values on every node.

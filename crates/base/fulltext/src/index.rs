@@ -318,11 +318,6 @@ impl Writer {
         self.writer.delete_term(Term::from_field_text(self.index.fields.id, id));
     }
 
-    /// Removes every document that has this filter term.
-    pub fn delete_matching(&mut self, filter: &str) {
-        self.writer.delete_term(Term::from_field_text(self.index.fields.filter, filter));
-    }
-
     /// Makes the changes searchable, and stores `checkpoint` with them atomically.
     pub fn commit(&mut self, checkpoint: &str) -> Result<(), Error> {
         let mut commit = self.writer.prepare_commit()?;

@@ -24,7 +24,6 @@ impl MutantInfo {
     ///   freezes while other nodes write, a former leader being reelected, all nodes crashing
     ///   together, a restart after a routing configuration change, or a configuration that makes a
     ///   site's agents outsourced.
-    /// - A site that joins late receives its customers after three minutes.
     /// - A customer's departure is missed only after a leader has run undisturbed for 30 seconds.
     #[must_use]
     pub fn fault_minutes(&self) -> u32 {
@@ -36,8 +35,7 @@ impl MutantInfo {
             | Mutant::LeadsOnAfterRestart
             | Mutant::ReadControlInApply
             | Mutant::ContractIgnored
-            | Mutant::PassivateWithUnsentOutput
-            | Mutant::RegionWithoutItsBusy => 6,
+            | Mutant::PassivateWithUnsentOutput => 6,
             _ => 2,
         }
     }
@@ -227,7 +225,7 @@ mutants! {
     /// The leader never proposes the tick entries that advance the state machine's clock, so its
     /// timers do not fire.
     TickNever = "tick-never"
-        breaks "every deadline fires";
+        breaks "due deadlines fire after faults end";
     /// A new leader expires all pending offers.
     LeaderExpiresOffers = "leader-expires-offers"
         breaks "a server outage never counts as a missed offer";
@@ -240,7 +238,7 @@ mutants! {
         breaks "each owner epoch has one assignee";
     /// A customer's second open request creates a second conversation.
     OpenTwice = "open-twice"
-        breaks "a customer has at most one open conversation per channel account";
+        breaks "a customer has at most one open conversation per channel account and thread";
     /// A transcript sequence number is skipped.
     SequenceSkipped = "sequence-skipped"
         breaks "transcripts have no gaps";
@@ -310,7 +308,7 @@ mutants! {
     /// A cell that takes over a site's customers does not learn which of them have open
     /// conversations in other cells.
     RegionWithoutItsBusy = "region-without-its-busy"
-        breaks "a customer has at most one open conversation across all cells";
+        breaks "a handover lists every customer with an open conversation";
     /// Two agents of other cells are requested for one conversation at the same time.
     ClaimedTwice = "claimed-twice"
         breaks "a conversation has at most one remote agent request";
@@ -326,7 +324,22 @@ mutants! {
     /// A worker's cursor advances past an event that the worker has not handled.
     CursorSkipsEvent = "cursor-skips-event"
         breaks "a worker sees every event at least once";
+    /// The outbox drops a message that it should hold, and reports nothing.
+    OutboxForgetsHeld = "outbox-forgets-held"
+        breaks "every reply is delivered, or shown as held or failed";
+    /// The outbox continues with the next message after a failed attempt, as if it had succeeded.
+    OutboxSkipsAfterFailure = "outbox-skips-after-failure"
+        breaks "every reply is delivered, or shown as held or failed";
     /// A node uses its machine's clock instead of the time that a majority agrees on.
     TrustOwnClock = "trust-own-clock"
         breaks "no record is deleted before its expiry";
+    /// The messages of a conversation that has ended are not copied into its ticket.
+    SyncSkipsEnded = "sync-skips-ended"
+        breaks "every accepted message is in its ticket's timeline";
+    /// Staff resolve a ticket although it has a customer's message that they have not seen.
+    ResolveBuriesUnseen = "resolve-buries-unseen"
+        breaks "every accepted request is answered, or is in a view that someone can see";
+    /// A snoozed ticket does not open again at its time.
+    SnoozeNeverWakes = "snooze-never-wakes"
+        breaks "every accepted request is answered, or is in a view that someone can see";
 }

@@ -1,9 +1,10 @@
 //! The file system abstraction.
 //!
 //! Operations on files in the same [`DiskQueue`] take effect in the order in which they were first
-//! polled. Written data is not durable until a sync returns. Errors include the operation and the
-//! path. Operations on paths wait while the system is out of file descriptors or memory, so callers
-//! never see those errors. File formats and checksums are in `storage`.
+//! polled, except that [`DiskQueue::Parallel`] orders only those of one handle. Written data is not
+//! durable until a sync returns. Errors include the operation and the path. Operations on paths wait
+//! while the system is out of file descriptors or memory, so callers never see those errors. File
+//! formats and checksums are in `storage`.
 
 use std::any::Any;
 use std::fmt;
@@ -25,12 +26,14 @@ pub enum CreateMode {
     New,
 }
 
-/// The I/O queue that runs a file's operations. There are two, so that bulk I/O never delays the
-/// write-ahead log.
+/// The I/O queue that runs a file's operations. There are several, so that bulk I/O never delays
+/// the write-ahead log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskQueue {
     /// The write-ahead log's commit path. Slow operations must not use this queue.
     Commit,
+    /// Many independent files that are each synced, such as attachments.
+    Parallel,
     /// Everything else, such as snapshots, reads and segment preallocation.
     Bulk,
 }

@@ -345,8 +345,8 @@ impl State {
         self.meta.conversations = self.meta.conversations.saturating_sub(1);
         let spot = super::indexes::ConversationEntries::from_conversation(self, &found);
         self.reindex_conversation(Some(spot), None);
-        let at = CustomerRecordKey::new(&found.account, &found.customer);
-        self.schedule_customer_eviction(at);
+        self.indexes.by_customer.remove(&super::indexes::by_customer_key(&found));
+        self.schedule_customer_eviction(CustomerRecordKey::of(&found));
     }
 
     /// Schedules a customer record for removal if the customer has no conversation left in the

@@ -62,7 +62,7 @@ pub fn replay_archived_open(
     archived: &Conversation,
     open: &Open,
 ) -> Result<Option<CommandResult>, Refusal> {
-    let Some(body) = &open.body else {
+    let Some(body) = open.body.as_ref().filter(|_| archived.thread == open.thread) else {
         return Ok(None);
     };
     let sent = decide::find_sent_message(archived, &open.request_id, &Author::Customer, body)?;

@@ -8,17 +8,18 @@
 
 use mutants::mutant;
 
+use super::command::CustomerThread;
 use super::queue_stats::CustomerRecord;
-use super::state::State;
+use super::state::{CustomerRecordKey, State};
 use types::buckets::Bucket;
 use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
 use types::routing_config::Pool;
 
 impl State {
     /// Returns the cell that served the customer before a migration, if it may still have an open
-    /// conversation for them. Returns `None` if one is open here.
-    pub fn previous_cell_of(&self, account: &AccountId, customer: &CustomerKey) -> Option<CellId> {
-        let record = self.customer(account, customer)?;
+    /// conversation in this thread. Returns `None` if one is open here.
+    pub fn previous_cell_of(&self, thread: &CustomerThread) -> Option<CellId> {
+        let record = self.customers.get(&CustomerRecordKey::named(thread))?;
         record.previous_cell.filter(|_| record.open.is_none())
     }
 
@@ -58,19 +59,19 @@ impl State {
         self.customers.shard_count()
     }
 
-    /// Returns the customers of one site's channel accounts (`region`), in one shard of the
-    /// customer map, who have an open conversation or an idempotency record here or in their
+    /// Returns the threads of one site's channel accounts (`region`), in one shard of the
+    /// customer map, that have an open conversation or an idempotency record here or in their
     /// previous cell.
-    pub fn active_customers(&self, shard: usize, region: &SiteId) -> Vec<(AccountId, CustomerKey)> {
+    pub fn active_customers(&self, shard: usize, region: &SiteId) -> Vec<CustomerThread> {
         self.filter_customers(shard, region, |record| {
             record.open.is_some() || !record.requests.is_empty() || record.previous_cell.is_some()
         })
     }
 
-    /// Returns the customers of one site's channel accounts (`region`), in one shard of the
-    /// customer map, who have an open conversation here. A customer has an open conversation in at
+    /// Returns the threads of one site's channel accounts (`region`), in one shard of the
+    /// customer map, that have an open conversation here. A thread has an open conversation in at
     /// most one cell, even after migrating.
-    pub fn open_customers(&self, shard: usize, region: &SiteId) -> Vec<(AccountId, CustomerKey)> {
+    pub fn open_customers(&self, shard: usize, region: &SiteId) -> Vec<CustomerThread> {
         self.filter_customers(shard, region, |record| record.open.is_some())
     }
 
@@ -79,13 +80,17 @@ impl State {
         shard: usize,
         region: &SiteId,
         predicate: impl Fn(&CustomerRecord) -> bool,
-    ) -> Vec<(AccountId, CustomerKey)> {
+    ) -> Vec<CustomerThread> {
         let config = self.routing_config();
         let records = self.customers.shard_values(shard);
         let matching = records.filter_map(|record| {
             let site = &config?.channel_accounts.get(&record.account)?.site;
             let selected = predicate(record) && !mutant!(RegionWithoutItsBusy);
-            (selected && site == region).then(|| (record.account.clone(), record.customer.clone()))
+            (selected && site == region).then(|| CustomerThread {
+                account: record.account.clone(),
+                customer: record.customer.clone(),
+                thread: record.thread.clone(),
+            })
         });
         matching.collect()
     }

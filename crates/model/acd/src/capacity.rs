@@ -16,9 +16,7 @@ use super::state::State;
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, LogIndex, QueueId, RoutingConfigVersion, SiteId,
 };
-use types::routing_config::{
-    AgentProfile, ChannelConfig, Requirement, Residency, RoutingConfig, Strategy,
-};
+use types::routing_config::{AgentProfile, ChannelConfig, Requirement, Residency, Strategy};
 
 /// Upper bound on the number of additional conversations counted for one agent.
 const SPARE_CAPACITY_MAX: u32 = 64;
@@ -30,23 +28,37 @@ pub struct Load {
     pub used: u32,
     /// The number of conversations that use capacity: offered, active or in wrap-up.
     pub count: u32,
-    /// The number of those conversations per channel. Channels with none are omitted.
-    pub channels: Vec<(ChannelId, u32)>,
+    /// The part of each channel, ordered by name. Channels without conversations are omitted.
+    pub channels: Vec<ChannelLoad>,
+}
+
+/// The capacity that an agent's conversations on one channel use.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChannelLoad {
+    /// The channel.
+    pub channel: ChannelId,
+    /// The number of capacity units in use.
+    pub used: u32,
+    /// The number of conversations.
+    pub count: u32,
 }
 
 impl Load {
     /// Returns the number of conversations on `channel`.
     pub fn count_for_channel(&self, channel: &ChannelId) -> u32 {
-        self.channels.iter().find(|(name, _)| name == channel).map_or(0, |(_, count)| *count)
+        self.channels.iter().find(|part| part.channel == *channel).map_or(0, |part| part.count)
     }
 
     pub(crate) fn take(&mut self, channel: &ChannelId, units: u32) {
         self.used = self.used.saturating_add(units);
         self.count += 1;
-        match self.channels.iter_mut().find(|(name, _)| name == channel) {
-            Some((_, count)) => *count += 1,
+        match self.channels.iter_mut().find(|part| part.channel == *channel) {
+            Some(part) => {
+                part.used = part.used.saturating_add(units);
+                part.count += 1;
+            }
             None => {
-                self.channels.push((channel.clone(), 1));
+                self.channels.push(ChannelLoad { channel: channel.clone(), used: units, count: 1 });
                 self.channels.sort();
             }
         }
@@ -55,11 +67,40 @@ impl Load {
     pub(crate) fn free(&mut self, channel: &ChannelId, units: u32) {
         self.used = self.used.saturating_sub(units);
         self.count = self.count.saturating_sub(1);
-        if let Some((_, count)) = self.channels.iter_mut().find(|(name, _)| name == channel) {
-            *count = count.saturating_sub(1);
+        if let Some(part) = self.channels.iter_mut().find(|part| part.channel == *channel) {
+            part.used = part.used.saturating_sub(units);
+            part.count = part.count.saturating_sub(1);
         }
-        self.channels.retain(|(_, count)| *count > 0);
+        self.channels.retain(|part| part.count > 0);
     }
+
+    /// Returns the capacity units that a new chat cannot use, which leaves out interruptible work.
+    pub(crate) fn live_units(&self, state: &State) -> u32 {
+        self.competing_with(state, &ChannelConfig::WEB).used
+    }
+
+    /// Returns the load that new work on `admitted` must fit beside. Interruptible work counts only
+    /// against other interruptible work.
+    fn competing_with(&self, state: &State, admitted: &ChannelConfig) -> CompetingLoad {
+        let mut competing = CompetingLoad::default();
+        for part in &self.channels {
+            let held = state.channel(&part.channel);
+            if admitted.interruptible || !held.interruptible {
+                competing.used = competing.used.saturating_add(part.used);
+                competing.count += part.count;
+                competing.has_exclusive |= held.exclusive;
+            }
+        }
+        competing
+    }
+}
+
+/// The part of an agent's load that limits new work on a channel.
+#[derive(Default)]
+struct CompetingLoad {
+    used: u32,
+    count: u32,
+    has_exclusive: bool,
 }
 
 /// The ratio of used to total capacity, compared exactly without floating point.
@@ -288,11 +329,11 @@ fn check_own_capacity(
     let channel_config = state.channel(channel);
     let count = load.count_for_channel(channel);
     let count_max = count_max(channel_config, &agent.profile, channel);
-    let fits = load.used.saturating_add(channel_config.cost) <= agent.profile.capacity
+    let competing = load.competing_with(state, channel_config);
+    let fits = competing.used.saturating_add(channel_config.cost) <= agent.profile.capacity
         || mutant!(CapacityIgnored);
-    let alone = !channel_config.exclusive || load.count == 0;
-    let excluded = state.routing_config().is_some_and(|config| holds_exclusive(config, load));
-    if !fits || !alone || excluded || count_max.is_some_and(|limit| count >= limit) {
+    let alone = !channel_config.exclusive || competing.count == 0;
+    if !fits || !alone || competing.has_exclusive || count_max.is_some_and(|limit| count >= limit) {
         return Err(Exclusion::AtCapacity);
     }
     Ok(channel_config.cost)
@@ -328,7 +369,8 @@ pub(crate) fn own_spare_capacity(
     if channel_config.exclusive {
         return 1;
     }
-    let left = agent.profile.capacity.saturating_sub(load.used);
+    let left =
+        agent.profile.capacity.saturating_sub(load.competing_with(state, channel_config).used);
     let by_units = left.checked_div(cost).unwrap_or(SPARE_CAPACITY_MAX);
     let by_count = count_max(channel_config, &agent.profile, channel)
         .map_or(SPARE_CAPACITY_MAX, |limit| limit.saturating_sub(load.count_for_channel(channel)));
@@ -337,12 +379,6 @@ pub(crate) fn own_spare_capacity(
         true => by_count.min(SPARE_CAPACITY_MAX),
         false => by_units.min(by_count).min(SPARE_CAPACITY_MAX),
     }
-}
-
-fn holds_exclusive(config: &RoutingConfig, load: &Load) -> bool {
-    load.channels
-        .iter()
-        .any(|(name, _)| config.channels.get(name).is_some_and(|channel| channel.exclusive))
 }
 
 /// Checks whether an agent can take a conversation on `channel` now. Returns the capacity units it

@@ -14,7 +14,7 @@ pub use types::ids::ASSIGNMENT_SKILLS_MAX;
 use types::ids::{
     AccountId, AgentId, Body, CellId, CellTime, ConversationId, CustomerKey, DeviceId, LanguageId,
     LogIndex, MachineVersion, OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion,
-    Session, SiteId, SkillId, StaffId,
+    Session, SiteId, SkillId, StaffId, ThreadId,
 };
 use types::routing_config::{
     AgentProfile, CustomerAttribute, Level, Pool, Priority, Residency, VersionedRoutingConfig,
@@ -29,9 +29,11 @@ use crate::limits::SetLimits;
 
 mod asynchronous;
 mod migration;
+mod pick;
 
 pub use asynchronous::{KeepWaiting, OutOfHours, PostNotice};
-pub use migration::{CUSTOMERS_MAX, GiveAgents, TakeRegion};
+pub use migration::{CUSTOMERS_MAX, CustomerThread, GiveAgents, TakeRegion};
+pub use pick::Pick;
 
 /// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +69,7 @@ pub enum Command {
     AssignBuckets(Arc<OwnedBuckets>),
     /// Activates a routing configuration. Proposed by the leader.
     ActivateRoutingConfig(VersionedRoutingConfig),
-    /// Opens a conversation, or returns the customer's open conversation if there is one.
+    /// Opens a conversation, or returns the one that is open in the customer's thread.
     Open(Open),
     /// Classifies a conversation that was opened without a message, using the customer's first
     /// message. Proposed by the leader.
@@ -178,6 +180,8 @@ pub enum Command {
     /// Applies several [`Command::Send`] commands in order. Each is accepted or refused on its own,
     /// and the result is a `CommandResult::Batch`. Proposed by the leader.
     SendBatch(Vec<Send>),
+    /// Gives a conversation to the agent who asks for it, without an offer.
+    Pick(Pick),
 }
 
 /// The first entry of a leader's term.
@@ -214,6 +218,7 @@ impl Command {
             Self::Unquarantine(action) => Some(action.conversation),
             Self::Requeue(action) => Some(action.conversation),
             Self::Assign(action) => Some(action.conversation),
+            Self::Pick(action) => Some(action.conversation),
             Self::RequestRemoteAgent(action) => Some(action.conversation),
             Self::LeaderStarted(_)
             | Self::Tick(_)
@@ -597,6 +602,8 @@ pub struct Open {
     pub account: AccountId,
     /// The customer's key on that account.
     pub customer: CustomerKey,
+    /// The thread, which separates this request from the customer's others.
+    pub thread: Option<ThreadId>,
     /// The customer's name as shown to agents. May be empty.
     pub display_name: String,
     /// The site of the edge that received the request.
@@ -661,6 +668,7 @@ impl Open {
             request_id,
             account,
             customer,
+            thread: None,
             display_name: String::new(),
             site,
             queue: None,

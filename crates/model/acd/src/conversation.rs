@@ -15,7 +15,7 @@ use super::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
     OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion, Sequence, Session, SiteId,
-    TenantId,
+    TenantId, ThreadId,
 };
 use types::routing_config::{CustomerAttribute, Priority, QueueConfig, Requirement, WrapUpMode};
 
@@ -57,6 +57,10 @@ pub struct Conversation {
     pub account: AccountId,
     /// The customer's key on that account.
     pub customer: CustomerKey,
+    /// The customer's request that the conversation is part of, or `None` if it was opened without
+    /// a thread.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub thread: Option<ThreadId>,
     /// The customer's name as shown to agents. May be empty.
     pub display_name: Box<str>,
     /// The channel of the conversation.
@@ -75,11 +79,14 @@ pub struct Conversation {
     /// Whether the conversation is test traffic, which is routed normally but does not count toward
     /// any queue's or agent's statistics.
     pub synthetic: bool,
-    /// Whether the customer does not stay connected, as on email. Such a conversation has no abandon
-    /// timeout.
+    /// Whether the customer does not stay connected, as on email. Such a conversation waits until
+    /// it is answered.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub asynchronous: bool,
-    /// The customer's previous conversation, if any.
+    /// Whether the conversation became asynchronous while it waited for its first agent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub left_message: bool,
+    /// The customer's previous conversation in any thread, if any.
     pub previous: Option<ConversationId>,
     /// When the conversation was opened.
     pub created_at: CellTime,
@@ -147,6 +154,10 @@ pub struct Conversation {
     pub remarks: Vec<Arc<RemarkItem>>,
     /// The number of transcript items that are messages.
     pub messages: u32,
+    /// Whether the transcript has a message from the customer. This is derived from `items`, and is
+    /// not stored.
+    #[serde(skip)]
+    pub has_customer_written: bool,
     /// The total size of the messages, notes and posted notices, in bytes.
     pub message_bytes: u64,
     /// Idempotency records for the requests of the last ten minutes, except messages and notes.
@@ -462,6 +473,28 @@ impl Conversation {
         self.attached_once && self.disconnect.is_none()
     }
 
+    /// Returns when the customer's last stream closed, in Unix milliseconds. Returns `None` while
+    /// they are connected, and if they never were.
+    pub fn customer_left_wall_ms(&self) -> Option<u64> {
+        let left_at = self.disconnect?.at;
+        // Cell time stands still while a cell is down, so measure from the nearest earlier item.
+        let earlier = self.items.iter().rev().find(|item| item.at <= left_at);
+        let opening = (self.created_at, self.created_wall_ms);
+        let (at, wall_ms) = earlier.map_or(opening, |item| (item.at, item.wall_ms));
+        Some(wall_ms.saturating_add(left_at.since_ms(at)))
+    }
+
+    /// Returns true if the conversation is served after all live chats. That is so for asynchronous
+    /// work, except while a visitor who left a message is back.
+    pub fn is_behind_live_chats(&self) -> bool {
+        self.asynchronous && !(self.left_message && self.is_customer_connected())
+    }
+
+    /// Returns the customer's first message, if they have written.
+    pub fn first_customer_message(&self) -> Option<Item> {
+        self.items.iter().find(Item::is_customer_message)
+    }
+
     /// Returns the customer's first message if it can still select the queue: no agent has accepted
     /// the conversation, and it was not routed manually.
     pub fn unclassified_first_message(&self) -> Option<Item> {
@@ -473,17 +506,13 @@ impl Conversation {
         if ordered.any(|order| order.by != Author::System) {
             return None;
         }
-        self.items.iter().find(|item| {
-            let message = item.message();
-            message.is_some_and(|message| message.author == Author::Customer)
-        })
+        self.first_customer_message()
     }
 
     /// Returns the time of the customer's last message, or the opening time if there is none.
     pub fn customer_acted_at(&self) -> CellTime {
         let mut newest_first = self.items.iter().rev();
-        let wrote = newest_first
-            .find(|item| item.message().is_some_and(|message| message.author == Author::Customer));
+        let wrote = newest_first.find(Item::is_customer_message);
         let acted = wrote.or_else(|| self.items.first()).map(|item| item.at);
         acted.map_or(self.created_at, |at| at.max(self.created_at))
     }
@@ -502,6 +531,13 @@ impl Conversation {
         };
         let is_customer = |author: Author| author == Author::Customer;
         hold.reason == HoldReason::ByAgent && self.last_author().is_none_or(is_customer)
+    }
+
+    /// Returns true if the conversation is asynchronous and on hold for another reason than the
+    /// customer's silence. No timer ends such a hold, so it must not outlast its agent's presence.
+    pub(crate) fn is_held_indefinitely(&self) -> bool {
+        self.asynchronous
+            && matches!(&self.phase, Phase::OnHold(hold) if hold.reason != HoldReason::CustomerSilent)
     }
 
     /// Returns true if the conversation is on hold and resumes without a request from its agent:
@@ -586,8 +622,8 @@ impl Conversation {
         }
     }
 
-    /// Returns the supervisor's directive while the conversation is offered to, or waits for, an
-    /// agent who is taking it over.
+    /// Returns the directive while the conversation is offered to, or waits for, an agent who is
+    /// taking it over or picking it.
     pub(crate) fn pending_take_over(&self) -> Option<&RoutingDirective> {
         let (agent, since) = match &self.phase {
             Phase::Offered(offered) => (&offered.to.first()?.agent, offered.made_at),

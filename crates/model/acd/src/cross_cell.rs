@@ -287,6 +287,8 @@ impl RemoteAgentCriteria {
 /// The values that determine a conversation's position in another cell's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RemoteQueuePriority {
+    /// Whether the conversation is served after all live chats.
+    pub asynchronous: bool,
     /// The conversation's priority class.
     pub priority: Priority,
     /// The time waited plus any head start (boost), in milliseconds. The router subtracts the
@@ -366,11 +368,12 @@ impl QueuedRemoteRequest {
 
     /// Returns true if a repeated request has the same criteria as this queued one.
     pub(crate) fn matches_criteria(&self, criteria: &RemoteAgentCriteria) -> bool {
-        let priority = criteria.queue_priority.map(|position| position.priority);
+        let class =
+            criteria.queue_priority.map(|position| (position.asynchronous, position.priority));
         (self.conversation, &self.queue, self.overflow_steps)
             == (criteria.conversation, &criteria.queue, criteria.overflow_steps)
             && self.residency == criteria.residency
-            && Some(self.key.priority) == priority
+            && Some((self.key.asynchronous, self.key.priority)) == class
             && self.only_agent.as_ref() == criteria.only_agent()
             && self.skipped_agents == criteria.skipped_agents
     }
@@ -489,13 +492,9 @@ impl State {
         self.cross_cell.remote_agents.get(&index)
     }
 
-    /// Like `remote_agent`, but also works for a conversation that the current log entry opened to
-    /// continue a full one.
+    /// Returns the agent of another cell who has, or is offered, a conversation.
     pub(crate) fn remote_agent_of(&self, conversation: &Conversation) -> Option<&RemoteAgent> {
-        let index = conversation.id.index;
-        let before = conversation.previous.filter(|_| index == self.meta.applied);
-        let of_episode_before = || self.remote_agent(before?.index);
-        self.remote_agent(index).or_else(of_episode_before)
+        self.remote_agent(conversation.id.index)
     }
 
     /// Returns the ID of the request that reserves a remote agent's capacity for a conversation.
@@ -731,6 +730,7 @@ impl State {
                 prefer,
                 skipped_agents: passed.map(|passed| passed.agent.clone()).collect(),
                 queue_priority: queued.map(|now| RemoteQueuePriority {
+                    asynchronous: conversation.is_behind_live_chats(),
                     priority: conversation.priority,
                     waited_ms: self.waited_ms(conversation, now),
                 }),

@@ -13,7 +13,7 @@ use super::meta::LeaderRecord;
 use super::state::State;
 use super::transcript::HoldReason;
 use types::ids::{AgentId, CellTime, LogIndex};
-use types::routing_config::{OnAgentLost, QueueConfig, QueueTimers, WrapUpMode};
+use types::routing_config::{QueueConfig, QueueTimers, WrapUpMode};
 
 /// Maximum number of deadlines that one `Tick` fires.
 pub const TICK_MAX: usize = 256;
@@ -34,8 +34,8 @@ pub enum Timer {
     SilenceHold,
     /// The customer has been idle for a while, so the agent is warned.
     SilenceWarn,
-    /// A waiting customer has been disconnected for so long that the conversation counts as
-    /// abandoned.
+    /// A customer who waits or is with a bot has been gone for too long. The conversation ends, or
+    /// becomes asynchronous if their message needs an answer.
     AbandonTimeout,
     /// The exclusive period for the preferred agent ends.
     PreferenceEnds,
@@ -87,13 +87,16 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
         }
         Phase::Active(_) => add_active(state, conversation, rules, &mut first),
         Phase::OnHold(hold) => {
-            first.add(hold.since.plus_ms(rules.timers.hold_close_ms), Timer::HoldTimeout);
-            if let Some(timer) = FirstReplyTimer::of_hold(hold) {
+            if !conversation.is_held_indefinitely() {
+                first.add(hold.since.plus_ms(rules.timers.hold_close_ms), Timer::HoldTimeout);
+            }
+            if let Some(timer) = FirstReplyTimer::of_hold(hold)
+                && !conversation.asynchronous
+            {
                 timer.add_to(&mut first, &state.meta.leader, &rules.timers);
             }
-            if rules.on_agent_lost == OnAgentLost::Requeue
-                && let Some(at) = lost_due(state, conversation, rules)
-                && conversation.is_held_awaiting_reply()
+            if let Some(at) = lost_due(state, conversation, rules)
+                && state.should_requeue_when_agent_lost(conversation)
             {
                 first.add(at, Timer::OwnerLost);
             }
@@ -104,7 +107,7 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
             }
         }
     }
-    add_abandon_timeout(state, conversation, &mut first);
+    add_abandon_timeout(state, conversation, rules, &mut first);
     first.0
 }
 
@@ -118,10 +121,10 @@ impl State {
         waits.then(|| conversation.entered_at.plus_ms(next.after_ms))
     }
 
-    /// Returns true if a waiting conversation has reached an overflow step that offers a callback.
+    /// Returns true if a waiting live chat has reached an overflow step that offers a callback.
     pub fn is_callback_offered(&self, conversation: &Conversation) -> bool {
         let waits = matches!(conversation.phase, Phase::Queued(_) | Phase::Offered(_));
-        if !waits || conversation.overflow_steps == 0 {
+        if !waits || conversation.asynchronous || conversation.overflow_steps == 0 {
             return false;
         }
         let rules = self.queue_config(conversation.class_config_version, &conversation.queue);
@@ -197,10 +200,10 @@ impl State {
 }
 
 /// Returns when an ended conversation is sealed (made immutable for archiving): once it can no
-/// longer be rated and its idempotency records have expired. For a customer's last conversation,
-/// this includes the records of their `Open` requests.
+/// longer be rated and its idempotency records have expired. For a thread's last conversation,
+/// this includes the records of its `Open` requests.
 fn sealed_at(state: &State, conversation: &Conversation, ended_at: CellTime) -> CellTime {
-    let customer = state.customer(&conversation.account, &conversation.customer);
+    let customer = state.customer_of(conversation);
     let of_opens = customer
         .filter(|customer| customer.last == Some(conversation.id))
         .map_or(&[][..], |customer| &customer.requests);
@@ -230,13 +233,17 @@ fn add_active(
     };
     let leader = &state.meta.leader;
     let timers = &rules.timers;
-    if !active.replied {
+    let is_live = !conversation.asynchronous;
+    if is_live && !active.replied {
         FirstReplyTimer::of_active(active).add_to(first, leader, timers);
     }
-    if let Some(since) = active.awaiting_customer {
+    // A silent messenger customer must not keep a chat slot. Interruptible work takes none.
+    if let Some(since) = active.awaiting_customer
+        && (is_live || !state.pinned_channel(conversation).interruptible)
+    {
         first
             .add(leader.extended_deadline(since, timers.customer_idle_hold_ms), Timer::SilenceHold);
-        if !active.silence_warned {
+        if is_live && !active.silence_warned {
             first.add(
                 leader.extended_deadline(since, timers.customer_idle_warning_ms),
                 Timer::SilenceWarn,
@@ -316,15 +323,22 @@ impl FirstReplyTimer {
     }
 }
 
-fn add_abandon_timeout(state: &State, conversation: &Conversation, first: &mut Earliest) {
+fn add_abandon_timeout(
+    state: &State,
+    conversation: &Conversation,
+    rules: &QueueConfig,
+    first: &mut Earliest,
+) {
+    if conversation.asynchronous && conversation.phase == Phase::Bot {
+        let since = conversation.customer_acted_at();
+        let at = state.meta.leader.extended_deadline(since, rules.timers.hold_close_ms);
+        return first.add(at, Timer::AbandonTimeout);
+    }
     let waits = matches!(conversation.phase, Phase::Bot | Phase::Queued(_) | Phase::Offered(_));
     if !waits || conversation.asynchronous {
         return;
     }
-    let config = state
-        .routing_config_at(conversation.pinned)
-        .and_then(|config| config.channels.get(&conversation.channel));
-    let channel = config.unwrap_or_else(|| state.channel(&conversation.channel));
+    let channel = state.pinned_channel(conversation);
     let (gone_at, period_ms) = match conversation.disconnect {
         Some(gone) if gone.our_fault => (gone.at, channel.abandon_timeout_outage_ms),
         Some(gone) => (gone.at, channel.abandon_timeout_ms),

@@ -18,6 +18,7 @@ mod lease;
 mod migration;
 mod offer;
 mod overflow;
+mod pick;
 mod quarantine;
 mod remote_lease;
 mod routing_config;
@@ -90,6 +91,7 @@ pub(crate) fn decide(
         Command::AckOffer(shown) => offer::shown(batch, shown),
         Command::Accept(accept) => offer::accept(batch, accept),
         Command::Decline(decline) => offer::decline(batch, decline),
+        Command::Pick(action) => pick::pick(batch, action),
         Command::Note(note) => handling::note(batch, note),
         Command::Hold(action) => handling::hold(batch, action),
         Command::Resume(action) => handling::resume(batch, action),
@@ -137,9 +139,7 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
         Command::Decline(decline) => return offer_event(decline.offer.offer),
         Command::RemoteRequestAnswered(message) => return cross_cell_event(message.offer),
         Command::CancelRemoteRequest(offer) => return cross_cell_event(*offer),
-        Command::Open(open) => {
-            state.customer(&open.account, &open.customer).and_then(|record| record.open)
-        }
+        Command::Open(open) => state.joined_by(open).map(|found| found.id),
         command => command.conversation(),
     };
     named.and_then(|id| find(state, id).ok()).map(|found| found.id.index)

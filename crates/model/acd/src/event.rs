@@ -16,7 +16,7 @@ use super::agent::Agent;
 use super::archive::ArchivedUpto;
 use super::cell_selection::CellSelection;
 use super::checkpoint::ChainHashes;
-use super::command::TakeRegion;
+use super::command::{CustomerThread, TakeRegion};
 use super::conversation::{Conversation, CustomerDisconnect, Ending, Phase, Rating, SkippedAgent};
 use super::cross_cell::{QueuedRemoteRequest, Reservation, ReservationOutcome};
 use super::idempotency::IdempotencyRecord;
@@ -26,8 +26,8 @@ use super::routing_decisions::RoutingDecision;
 use super::transcript::{Item, RemarkItem};
 use types::buckets::OwnedBuckets;
 use types::ids::{
-    AccountId, AgentId, CellTime, ConversationId, CustomerKey, LogIndex, MachineVersion, OfferId,
-    OwnerEpoch, QueueId, RoutingConfigVersion, Session, SiteId,
+    AgentId, CellTime, ConversationId, CustomerKey, LogIndex, MachineVersion, OfferId, OwnerEpoch,
+    QueueId, RoutingConfigVersion, Session, SiteId,
 };
 use types::routing_config::{Priority, VersionedRoutingConfig};
 
@@ -448,10 +448,13 @@ pub enum Event {
         /// Whether the agent's cell has reserved the capacity.
         reserved: bool,
     },
-    /// A conversation became asynchronous. Not published to clients.
+    /// A conversation became asynchronous. Published to the customer and the owner.
     MadeAsynchronous {
         /// The ID of the conversation.
         conversation: ConversationId,
+        /// Whether it was still waiting for its first agent.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        left_message: bool,
     },
 }
 
@@ -535,6 +538,27 @@ pub enum CounterDelta {
         /// The score, from 1 to 5.
         score: u32,
     },
+    /// A live chat became asynchronous before an agent accepted it.
+    LeftMessage {
+        /// Time in the queue until the customer left, in milliseconds.
+        wait_ms: u64,
+    },
+    /// An asynchronous conversation entered the queue.
+    AsynchronousEntered,
+    /// An asynchronous conversation ended after an agent had worked on it.
+    AsynchronousHandled,
+}
+
+impl CounterDelta {
+    /// Returns how this change counts for an asynchronous conversation, if it does.
+    pub(crate) fn when_asynchronous(self) -> Option<Self> {
+        match self {
+            Self::Entered => Some(Self::AsynchronousEntered),
+            Self::Handled => Some(Self::AsynchronousHandled),
+            Self::Rated { .. } => Some(self),
+            _ => None,
+        }
+    }
 }
 
 /// The object that stores a request's idempotency record.
@@ -545,7 +569,7 @@ pub enum IdempotencyScope {
     /// An agent.
     Agent(AgentId),
     /// A customer record.
-    Customer(AccountId, CustomerKey),
+    Customer(CustomerThread),
     /// A queue.
     Queue(QueueId),
 }

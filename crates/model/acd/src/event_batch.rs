@@ -23,7 +23,9 @@ use super::reply::CommandResult;
 use super::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
 use super::state::State;
 use super::transcript::{Author, Item, ItemKind, RemarkItem, RequeueReason};
-use types::ids::{AgentId, Body, CellTime, LogIndex, OfferId, OwnerEpoch, RequestId, Sequence};
+use types::ids::{
+    AgentId, Body, CellTime, LogIndex, OfferId, OwnerEpoch, QueueId, RequestId, Sequence,
+};
 use types::routing_config::QueueConfig;
 
 /// The events produced so far by one step of applying a log entry, such as deciding its command or
@@ -151,9 +153,30 @@ impl<'a> EventBatch<'a> {
         Ok(())
     }
 
+    /// Changes the counters of a conversation's queue.
     pub(crate) fn count(&mut self, conversation: &Conversation, delta: CounterDelta) {
-        let (queue, site) = (conversation.queue.clone(), conversation.site.clone());
-        self.push(Event::Counted { queue, site, delta, synthetic: conversation.synthetic });
+        self.count_in(&conversation.queue, conversation, delta);
+    }
+
+    /// Changes the counters of `queue`. Asynchronous work stays out of those of live chats.
+    pub(crate) fn count_in(
+        &mut self,
+        queue: &QueueId,
+        conversation: &Conversation,
+        delta: CounterDelta,
+    ) {
+        let counted = match conversation.asynchronous {
+            true => delta.when_asynchronous(),
+            false => Some(delta),
+        };
+        if let Some(delta) = counted {
+            self.push(Event::Counted {
+                queue: queue.clone(),
+                site: conversation.site.clone(),
+                delta,
+                synthetic: conversation.synthetic,
+            });
+        }
     }
 
     pub(crate) fn set_phase(

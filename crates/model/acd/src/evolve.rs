@@ -107,7 +107,9 @@ fn evolve_conversation(state: &mut State, event: &Event) {
         Event::Rated { conversation, rating } => state.rate(*conversation, rating),
         Event::Quarantined { conversation, index } => state.quarantine(*conversation, *index),
         Event::Unquarantined { conversation } => state.unquarantine(*conversation),
-        Event::MadeAsynchronous { conversation } => state.make_asynchronous(*conversation),
+        Event::MadeAsynchronous { conversation, left_message } => {
+            state.make_asynchronous(*conversation, *left_message)
+        }
         Event::AgentChanged { agent } => state.set_agent(agent),
         Event::ReplyRecorded { object, row } => state.record_request_result(object, row),
         Event::DeadlineRescheduled { subject } => state.reschedule_deadline(subject),
@@ -188,8 +190,8 @@ impl State {
                     insert_record(&mut queue.requests, row.clone(), now);
                 }
             }
-            IdempotencyScope::Customer(account, customer) => {
-                self.update_customer(CustomerRecordKey::new(account, customer), |found| {
+            IdempotencyScope::Customer(thread) => {
+                self.update_customer(CustomerRecordKey::named(thread), |found| {
                     insert_record(&mut found.requests, row.clone(), now);
                 });
             }
@@ -204,7 +206,7 @@ impl State {
             return;
         };
         remove_expired(&mut found.requests, now);
-        let at = CustomerRecordKey::new(&found.account, &found.customer);
+        let at = CustomerRecordKey::of(found);
         self.update_customer(at, |customer| remove_expired(&mut customer.requests, now));
     }
 

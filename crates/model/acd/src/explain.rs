@@ -14,7 +14,7 @@ use super::queue_stats::QueueOverride;
 use super::routing_decisions::{Exclusion, RoutingDecision};
 use super::state::{OFFER_SHARDS, State};
 use types::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex, QueueId};
-use types::routing_config::{Requirement, Residency};
+use types::routing_config::{Distribution, Requirement, Residency};
 
 /// Maximum number of agents listed in a wait explanation: about one team, or one screen.
 pub const AGENTS_EXPLAINED_MAX: usize = 64;
@@ -39,6 +39,8 @@ pub enum WaitCause<'s> {
     PausedBySupervisor(&'s QueueOverride),
     /// The routing configuration pauses the queue.
     PausedByConfig,
+    /// The queue makes no offers, so the conversation waits until an agent picks it.
+    PickOnly,
     /// The conversation waits exclusively for this agent until the given time.
     ExclusiveTo(&'s AgentId, CellTime),
     /// The conversation waits in this agent's personal queue.
@@ -128,6 +130,8 @@ pub enum NotOfferedReason<'s> {
     Lacks(&'s Requirement),
     /// The queue is paused.
     Paused,
+    /// The queue makes no offers.
+    PickOnly,
     /// The agent is unavailable for this work. Includes the expiry time if the exclusion is
     /// time-limited.
     Excluded(Exclusion, Option<CellTime>),
@@ -244,7 +248,14 @@ impl State {
         if self.is_paused_by_config(&conversation.queue) {
             causes.push(WaitCause::PausedByConfig);
         }
+        if self.is_pick_only(&conversation.queue) && conversation.exclusive_agent().is_none() {
+            causes.push(WaitCause::PickOnly);
+        }
         causes
+    }
+
+    fn is_pick_only(&self, queue: &QueueId) -> bool {
+        self.distribution(self.meta.config_version, queue) == Distribution::Pick
     }
 
     /// Returns whether an eligible agent is available for a conversation, and if not, why.
@@ -366,6 +377,9 @@ impl State {
         }
         if self.is_paused(queue) {
             return NotOfferedReason::Paused;
+        }
+        if self.is_pick_only(queue) && !waiting.iter().any(own) {
+            return NotOfferedReason::PickOnly;
         }
         let site = &agent.profile.site;
         let allowed = waiting.iter().filter(|found| self.may_serve_at(site, found));

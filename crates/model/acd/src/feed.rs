@@ -12,7 +12,8 @@ use crate::conversation::{Conversation, Ending, Phase};
 use crate::event::Event;
 use crate::state::State;
 use crate::transcript::{Author, Item, ItemKind};
-use types::ids::{AgentId, CellTime};
+use types::ids::{AgentId, CellTime, ConversationId};
+use types::version::INBOX_VERSION;
 
 /// A reply counts as unread if the customer disconnects within this time after it.
 const READING_MS: u64 = 5_000;
@@ -49,9 +50,44 @@ pub(crate) fn business_event(
             (found, ("conversation.rated", facts))
         }
         Event::AgentChanged { agent } => return status_event(state, agent, cause),
+        _ if has_inbox_events(state) => return inbox_event(state, event, cause),
         _ => return None,
     };
     Some(conversation_event(found, described, cause))
+}
+
+/// Returns true if the feed has the events that tickets follow, whether or not a consumer asks for
+/// message events.
+fn has_inbox_events(state: &State) -> bool {
+    state.meta.version >= INBOX_VERSION
+}
+
+/// Reports a bot's handoff, a conversion to asynchronous work, or a note in such work.
+fn inbox_event(state: &State, event: &Event, cause: Option<&Command>) -> Option<records::Event> {
+    let report = |id: &ConversationId, described: (&'static str, Facts)| {
+        Some(conversation_event(state.conversation(*id)?, described, cause))
+    };
+    match event {
+        Event::QueueEntered { conversation, first: true, .. } => {
+            report(conversation, ("conversation.queued", Facts::new()))
+        }
+        Event::MadeAsynchronous { conversation, left_message } => {
+            let mut facts = vec![("asynchronous", "true".to_owned())];
+            if *left_message {
+                let found = state.conversation(*conversation)?;
+                let wait_ms = found.abandoned_at(state.now()).since_ms(found.entered_at);
+                facts.push(("leftMessage", "true".to_owned()));
+                facts.push(("waitMs", wait_ms.to_string()));
+            }
+            report(conversation, ("conversation.made_asynchronous", facts))
+        }
+        Event::RemarkAdded { conversation, remark }
+            if state.conversation(*conversation)?.asynchronous =>
+        {
+            report(conversation, ("note.created", vec![("number", remark.number.to_string())]))
+        }
+        _ => None,
+    }
 }
 
 /// Builds an event that has the facts common to all events of a conversation.
@@ -82,7 +118,7 @@ fn item_event(state: &State, found: &Conversation, item: &Item) -> Option<(&'sta
     // An asynchronous customer is reached only through the feed.
     let is_wanted = || found.asynchronous || state.records.wants_message_events();
     match &item.kind {
-        ItemKind::Message(message) if is_wanted() => {
+        ItemKind::Message(message) if is_wanted() || wakes_ticket(state, found, item) => {
             let author = match message.author {
                 Author::Customer => "customer",
                 Author::Agent(_) => "agent",
@@ -90,12 +126,20 @@ fn item_event(state: &State, found: &Conversation, item: &Item) -> Option<(&'sta
                 Author::Supervisor(_) => "supervisor",
                 Author::System => "system",
             };
-            let facts =
+            let mut facts =
                 vec![("sequence", item.sequence.0.to_string()), ("author", author.to_owned())];
+            // Tickets must tell these apart from the other messages of a live chat.
+            if !found.asynchronous && wakes_ticket(state, found, item) {
+                let name = if item.is_customer_message() { "first" } else { "missed" };
+                facts.push((name, "true".to_owned()));
+            }
             Some(("message.created", facts))
         }
         ItemKind::Notice { .. } if is_wanted() => {
             Some(("notice.created", vec![("sequence", item.sequence.0.to_string())]))
+        }
+        ItemKind::Requeued { .. } if has_inbox_events(state) => {
+            Some(("conversation.queued", Facts::new()))
         }
         ItemKind::TransferredToQueue { queue } => {
             Some(("conversation.transferred", vec![("toQueue", queue.to_string())]))
@@ -107,21 +151,29 @@ fn item_event(state: &State, found: &Conversation, item: &Item) -> Option<(&'sta
     }
 }
 
+/// Returns true if a message of a live chat is the customer's first, or a reply to a web or app
+/// customer who has left.
+fn wakes_ticket(state: &State, found: &Conversation, item: &Item) -> bool {
+    let is_first = !found.has_customer_written && item.is_customer_message();
+    let is_missed = found.disconnect.is_some() && is_reply(item) && found.channel.is_web_or_app();
+    (is_first || is_missed) && has_inbox_events(state)
+}
+
 /// Returns `message.unread` if `event` leaves a web or app customer without a stream and with a reply
 /// that they have not seen. It is reported once, until the customer returns or writes.
 pub(crate) fn unread_event(state: &State, event: &Event) -> Option<records::Event> {
     let (id, added) = match event {
-        Event::ItemAdded { conversation, item } => (conversation, Some(item)),
+        Event::ItemAdded { conversation, item } if is_reply(item) => (conversation, Some(item)),
         Event::CustomerPresence { conversation, disconnect: Some(_) } => (conversation, None),
         _ => return None,
     };
-    if !state.records.wants_message_events() {
+    if !has_inbox_events(state) && !state.records.wants_message_events() {
         return None;
     }
     let found = state.conversation(*id)?;
     let sequence = match (added, found.is_customer_connected()) {
         (None, true) => unread_reply(found, state.now())?.sequence,
-        (Some(item), false) if is_reply(item) => {
+        (Some(item), false) => {
             let left_at = found.disconnect.map_or(found.created_at, |gone| gone.at);
             unread_reply(found, left_at).is_none().then_some(item.sequence)?
         }
@@ -141,10 +193,9 @@ fn is_reply(item: &Item) -> bool {
 /// Returns the latest reply, unless the customer answered it or had time to read it before they left.
 fn unread_reply(found: &Conversation, left_at: CellTime) -> Option<Item> {
     let items = (0..found.items.len()).rev();
-    let by_customer = |item: &Item| item.message().is_some_and(|it| it.author == Author::Customer);
     items
         .filter_map(|index| found.items.get(index))
-        .take_while(|item| item.at.0 + READING_MS >= left_at.0 && !by_customer(item))
+        .take_while(|item| item.at.0 + READING_MS >= left_at.0 && !item.is_customer_message())
         .find(is_reply)
 }
 
@@ -217,6 +268,7 @@ fn sender(command: &Command) -> Option<String> {
         Command::LogIn(log_in) => agent(&log_in.agent),
         Command::LogOut(log_out) => agent(&log_out.agent),
         Command::Accept(accept) => agent(&accept.offer.agent),
+        Command::Pick(pick) => agent(&pick.agent),
         Command::Decline(decline) => agent(&decline.offer.agent),
         Command::SetStatus(set) | Command::SetNextStatus(set) => match &set.supervisor {
             Some(supervisor) => supervisor.to_string(),

@@ -16,16 +16,19 @@ use super::capacity::{AgentRank, Load, is_eligible, own_spare_capacity};
 use super::conversation::{Conversation, Exclusivity, Offer, Phase};
 use super::routing_classes::{ClassId, ClassKey, RoutingClasses, WorkKind};
 use super::staffing_index::{StaffingEntry, StaffingIndex};
-use super::state::{OfferKey, State, offer_key};
+use super::state::{OfferKey, State, customer_hash, offer_key};
 use types::ids::{
     AgentId, CellTime, ChannelId, LogIndex, OfferId, QueueId, RoutingConfigVersion, SiteId,
 };
-use types::routing_config::{AgentProfile, Pool, Priority};
+use types::routing_config::{AgentProfile, Distribution, Pool, Priority};
 
-/// A conversation's sort key in a queue: priority, then age including any head start (boost), then
-/// opening order. It is constant while the conversation waits.
+/// A conversation's sort key in a queue: live chats before asynchronous work, then priority, then
+/// age including any head start (boost), then opening order. Waiting does not change it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct QueueSortKey {
+    /// Whether the conversation is served after all live chats.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub asynchronous: bool,
     /// The strict priority class.
     pub priority: Priority,
     /// When the conversation first entered a queue, minus its head start (boost), in milliseconds.
@@ -37,8 +40,12 @@ pub struct QueueSortKey {
 
 impl QueueSortKey {
     /// A key that sorts before all others.
-    pub const FIRST: Self =
-        Self { priority: Priority::Emergency, rank: i64::MIN, index: LogIndex(0) };
+    pub const FIRST: Self = Self {
+        asynchronous: false,
+        priority: Priority::Emergency,
+        rank: i64::MIN,
+        index: LogIndex(0),
+    };
 
     /// Returns the wait of the conversation with this key, including any head start (boost)
     /// credited to it, in milliseconds.
@@ -49,6 +56,7 @@ impl QueueSortKey {
 
     pub(crate) fn from_conversation(conversation: &Conversation) -> Self {
         Self {
+            asynchronous: conversation.is_behind_live_chats(),
             priority: conversation.priority,
             rank: conversation.rank(),
             index: conversation.id.index,
@@ -61,8 +69,10 @@ impl QueueSortKey {
 pub struct Gauges {
     /// Conversations that a bot is handling.
     pub with_bot: u64,
-    /// Conversations that are waiting in the queue.
+    /// Live chats that are waiting in the queue.
     pub waiting: u64,
+    /// Asynchronous conversations that are waiting in the queue, behind the live chats.
+    pub waiting_asynchronous: u64,
     /// Conversations that are offered to an agent.
     pub offered: u64,
     /// Conversations that an agent is handling.
@@ -73,6 +83,8 @@ pub struct Gauges {
     pub wrap_up: u64,
     /// Conversations that are frozen because they caused a state machine panic.
     pub quarantined: u64,
+    /// The part of `offered`, `active` and `wrap_up` that is asynchronous work.
+    pub busy_asynchronous: u64,
 }
 
 /// The waiting conversations and gauges of one queue.
@@ -80,13 +92,20 @@ pub struct Gauges {
 pub struct QueueIndex {
     /// All waiting conversations in service order, including those that wait for a specific agent.
     pub waiting: BTreeSet<QueueSortKey>,
-    /// The waiting conversations ordered by when they entered this queue. This differs from service
+    /// The waiting live chats ordered by when they entered this queue. This differs from service
     /// order because a transferred conversation keeps its age.
     pub entered: BTreeSet<(CellTime, LogIndex)>,
     /// The sum of the times in `entered`, in milliseconds.
     pub(crate) entered_ms: u64,
     /// The gauges for each customer site.
     pub gauges: BTreeMap<SiteId, Gauges>,
+}
+
+impl QueueIndex {
+    /// Returns the waiting live chats in service order, without visiting asynchronous work.
+    pub(crate) fn live(&self) -> impl Iterator<Item = &QueueSortKey> {
+        self.waiting.iter().take_while(|key| !key.asynchronous)
+    }
 }
 
 /// An agent's current work, and the routing classes (groups of conversations with identical routing
@@ -142,6 +161,8 @@ pub struct CellIndexes {
     pub(crate) offers: BTreeMap<OfferKey, LogIndex>,
     /// The conversations with an open offer that prefer an agent, ordered by that agent.
     pub(crate) offered_preferring: BTreeSet<(AgentId, LogIndex)>,
+    /// All conversations, ordered by a hash of their customer and then by when they were opened.
+    pub(crate) by_customer: BTreeSet<(u64, LogIndex)>,
     pub(crate) queues: BTreeMap<QueueId, QueueIndex>,
     pub(crate) agents: BTreeMap<AgentId, AgentIndex>,
     pub(crate) classes: RoutingClasses,
@@ -178,6 +199,11 @@ pub struct CellIndexes {
     /// The queues whose conversations still need to be excluded from matching, or restored to it,
     /// after a supervisor paused or resumed them.
     pub(crate) queues_to_park: BTreeSet<QueueId>,
+}
+
+/// Returns a conversation's entry in `CellIndexes::by_customer`.
+pub(crate) fn by_customer_key(conversation: &Conversation) -> (u64, LogIndex) {
+    (customer_hash(&conversation.account, &conversation.customer), conversation.id.index)
 }
 
 /// The list that a waiting conversation is indexed in.
@@ -290,13 +316,15 @@ impl ConversationEntries {
     }
 }
 
+/// Returns true if matching must not see a conversation, because its queue is paused or makes no
+/// offers.
 fn is_parked(state: &State, conversation: &Conversation) -> bool {
     let config = state.routing_config_at(conversation.class_config_version);
-    let is_paused_by_config = config
+    let is_parked_by_config = config
         .and_then(|config| config.queues.get(&conversation.queue))
-        .is_some_and(|queue| queue.paused);
+        .is_some_and(|queue| queue.paused || queue.distribution == Distribution::Pick);
     let record = state.queues.get(&conversation.queue);
-    is_paused_by_config
+    is_parked_by_config
         || record
             .is_some_and(|record| record.is_parked(QueueSortKey::from_conversation(conversation)))
 }
@@ -317,15 +345,21 @@ fn gauge(conversation: &Conversation) -> Option<Gauge> {
 }
 
 impl Gauges {
-    fn slot(&mut self, gauge: Gauge) -> &mut u64 {
-        match gauge {
+    /// Applies `change` to each count that includes a conversation in this phase.
+    fn update(&mut self, gauge: Gauge, is_asynchronous: bool, change: fn(u64) -> u64) {
+        let slot = match gauge {
             Gauge::WithBot => &mut self.with_bot,
+            Gauge::Waiting if is_asynchronous => &mut self.waiting_asynchronous,
             Gauge::Waiting => &mut self.waiting,
             Gauge::Offered => &mut self.offered,
             Gauge::Active => &mut self.active,
             Gauge::OnHold => &mut self.on_hold,
             Gauge::WrapUp => &mut self.wrap_up,
             Gauge::Quarantined => &mut self.quarantined,
+        };
+        *slot = change(*slot);
+        if is_asynchronous && matches!(gauge, Gauge::Offered | Gauge::Active | Gauge::WrapUp) {
+            self.busy_asynchronous = change(self.busy_asynchronous);
         }
     }
 
@@ -334,11 +368,13 @@ impl Gauges {
         Self {
             with_bot: self.with_bot + other.with_bot,
             waiting: self.waiting + other.waiting,
+            waiting_asynchronous: self.waiting_asynchronous + other.waiting_asynchronous,
             offered: self.offered + other.offered,
             active: self.active + other.active,
             on_hold: self.on_hold + other.on_hold,
             wrap_up: self.wrap_up + other.wrap_up,
             quarantined: self.quarantined + other.quarantined,
+            busy_asynchronous: self.busy_asynchronous + other.busy_asynchronous,
         }
     }
 }
@@ -375,8 +411,7 @@ impl State {
             if let (Some(gauge), Some(gauges)) =
                 (entries.gauge, queue.gauges.get_mut(&entries.site))
             {
-                let slot = gauges.slot(gauge);
-                *slot = slot.saturating_sub(1);
+                gauges.update(gauge, entries.key.asynchronous, |count| count.saturating_sub(1));
             }
             if entries.wait_list.is_some() {
                 queue.waiting.remove(&entries.key);
@@ -423,11 +458,14 @@ impl State {
         if entries.gauge.is_some() || entries.wait_list.is_some() {
             let queue = entry(&mut self.indexes.queues, &entries.kind.queue);
             if let Some(gauge) = entries.gauge {
-                *entry(&mut queue.gauges, &entries.site).slot(gauge) += 1;
+                let gauges = entry(&mut queue.gauges, &entries.site);
+                gauges.update(gauge, entries.key.asynchronous, |count| count + 1);
             }
             if entries.wait_list.is_some() {
                 queue.waiting.insert(entries.key);
-                if queue.entered.insert((entries.entered_at, entries.key.index)) {
+                if !entries.key.asynchronous
+                    && queue.entered.insert((entries.entered_at, entries.key.index))
+                {
                     queue.entered_ms += entries.entered_at.0;
                 }
             }
@@ -634,6 +672,7 @@ impl State {
             if let Some(at) = conversation.deadline {
                 self.indexes.deadlines.insert((at, conversation.id.index));
             }
+            self.indexes.by_customer.insert(by_customer_key(conversation));
             let entries = ConversationEntries::from_conversation(self, conversation);
             self.index_entries(&entries);
         }

@@ -15,9 +15,10 @@ impl State {
     /// Makes a loaded conversation share strings with the routing configuration, agent records and
     /// customer record. All of these precede conversations in a snapshot.
     pub(crate) fn intern_strings(&self, conversation: &mut Conversation) {
-        let at = CustomerRecordKey::new(&conversation.account, &conversation.customer);
+        let at = CustomerRecordKey::of(conversation);
         if let Some(entry) = self.customers.get(&at) {
             conversation.customer = entry.customer.clone();
+            conversation.thread.clone_from(&entry.thread);
         }
         if let Some(config) =
             self.routing_config_at(conversation.pinned).or_else(|| self.routing_config())

@@ -1,8 +1,8 @@
 //! Matching: chooses the next conversation to offer and the agent to offer it to.
 //!
-//! Conversations are served by strict priority, then by boosted age, then by log index. When
-//! matching finishes, no available agent is eligible for a conversation that could be offered. See
-//! `event_batch` and `evolve` for the effects of an offer.
+//! Live chats are served before asynchronous work, and each by strict priority, then by boosted age,
+//! then by log index. When matching finishes, no available agent is eligible for a conversation that
+//! could be offered. See `event_batch` and `evolve` for the effects of an offer.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
@@ -322,7 +322,9 @@ impl State {
         // The conversation is itself in the waiting list, which accounts for the first agent.
         let classes = &self.indexes.classes;
         let spare = classes.count_available(class, &conversation.queue);
-        let spare = spare.saturating_sub(class.waiting.len());
+        let is_live = !conversation.is_behind_live_chats();
+        let rivals = class.waiting.iter().take_while(|key| !(is_live && key.asynchronous));
+        let spare = spare - rivals.take(spare).count();
         let free = classes.available_for(class, &conversation.queue);
         let target = free.filter(|agent| {
             *agent != first
@@ -341,7 +343,7 @@ impl State {
         target.take(more.min(spare)).collect()
     }
 
-    /// Returns true if an available agent could serve a waiting conversation with different routing
+    /// Returns true if an available agent could serve a waiting live chat with different routing
     /// requirements than those of `class`.
     fn is_needed_by_other_class(&self, agent: &AgentId, class: ClassId) -> bool {
         let index = self.indexes.agents.get(agent);
@@ -349,7 +351,8 @@ impl State {
         let mut alternatives = memberships.filter(|(id, key)| **id != class && key.is_some());
         alternatives.any(|(id, _)| {
             let other = self.indexes.classes.get(*id);
-            other.is_some_and(|other| !other.waiting.is_empty())
+            let head = other.and_then(|other| other.waiting.first());
+            head.is_some_and(|head| !head.asynchronous)
         })
     }
 

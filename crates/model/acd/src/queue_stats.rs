@@ -12,7 +12,7 @@ use super::idempotency::IdempotencyRecord;
 use super::indexes::QueueSortKey;
 use types::ids::{
     AccountId, AgentId, CellId, CellTime, ConversationId, CustomerKey, OfferId, QueueId, SiteId,
-    StaffId,
+    StaffId, ThreadId,
 };
 use types::routing_config::QueueConfig;
 pub use types::service_level::Totals;
@@ -155,21 +155,24 @@ impl RecentSlice {
     }
 }
 
-/// The stored state of one customer on one channel account.
+/// The stored state of one thread of a customer on one channel account. Each thread has its own
+/// record, so no cost or limit depends on how many threads a customer has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CustomerRecord {
     /// The channel account.
     pub account: AccountId,
     /// The customer's key on that account.
     pub customer: CustomerKey,
-    /// The customer's open conversation, if any.
+    /// The thread, or `None` for the conversations that are opened without one.
+    pub thread: Option<ThreadId>,
+    /// The thread's open conversation, if any.
     pub open: Option<ConversationId>,
-    /// The customer's most recent conversation, open or ended.
+    /// The thread's most recent conversation, open or ended.
     pub last: Option<ConversationId>,
     /// Idempotency records for the `Open` requests of the last ten minutes.
     pub requests: Vec<IdempotencyRecord>,
     /// The cell that served the customer before a migration, which may still have an open
-    /// conversation. Cleared when the customer starts a conversation here.
+    /// conversation. Cleared when a conversation of the thread starts here.
     pub previous_cell: Option<CellId>,
 }
 

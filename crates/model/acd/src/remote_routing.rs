@@ -7,7 +7,7 @@
 use super::agent::Agent;
 use super::capacity::{may_serve, spare_capacity};
 use super::conversation::{Conversation, Exclusivity, Phase};
-use super::indexes::QueueSortKey;
+use super::indexes::{QueueIndex, QueueSortKey};
 use super::routing_classes::{ClassId, RoutingClass};
 use super::staffing_index::DutyLevel;
 use super::state::State;
@@ -29,7 +29,7 @@ pub type WaitingConversation<'s> = (QueueSortKey, &'s Conversation);
 pub struct CellLoad {
     /// How many more conversations the cell's agents could take now.
     pub idle: u32,
-    /// The number of conversations waiting in the queue in this cell.
+    /// The number of live chats waiting in the queue in this cell.
     pub waiting: u32,
     /// The fewest overflow steps (relaxations of the queue's requirements) at which an eligible
     /// agent is signed in, or `None` if there is no such agent.
@@ -37,7 +37,7 @@ pub struct CellLoad {
     /// The fewest overflow steps (relaxations of the queue's requirements) at which an eligible
     /// agent is ready, even if busy, or `None` if there is no such agent.
     pub served_from: Option<u8>,
-    /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
+    /// The priority of the live chat at the head of the queue, or `None` if none waits.
     pub priority: Option<Priority>,
     /// The wait of the conversation at the head of the queue, including any head start (boost)
     /// credited to it, in milliseconds. 0 if the queue is empty.
@@ -70,11 +70,11 @@ impl State {
         QueueSortKey::from_conversation(conversation).waited_ms(now)
     }
 
-    /// Returns the sort key of the first conversation in a queue that is not waiting for a specific
+    /// Returns the sort key of the first live chat in a queue that is not waiting for a specific
     /// agent.
     pub fn queue_head(&self, queue: &QueueId) -> Option<QueueSortKey> {
         let index = self.indexes.queues.get(queue);
-        let line = index.into_iter().flat_map(|index| &index.waiting);
+        let line = index.into_iter().flat_map(QueueIndex::live);
         let mut line = line.take(SCAN_MAX);
         let head = line.find(|key| {
             let found = self.conversations.get(&key.index);

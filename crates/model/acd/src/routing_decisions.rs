@@ -182,7 +182,7 @@ pub struct RoutingDirective {
     pub reason: Box<str>,
     /// The queue that the conversation was moved to, if any.
     pub to: Option<QueueId>,
-    /// Whether a supervisor took the conversation over for their own agent.
+    /// Whether a supervisor took the conversation over for their own agent, or an agent picked it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub take_over: bool,
 }

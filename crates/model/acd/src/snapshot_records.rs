@@ -214,10 +214,9 @@ impl State {
                 drop(self.cross_cell_mut().remote_agents.insert(index, remote_agent))
             }
             SnapshotRecord::Customer(customer) => {
-                self.customers.insert(
-                    CustomerRecordKey::new(&customer.account, &customer.customer),
-                    customer,
-                );
+                let thread = customer.thread.as_ref();
+                let key = CustomerRecordKey::new(&customer.account, &customer.customer, thread);
+                self.customers.insert(key, customer);
             }
             SnapshotRecord::Conversation(mut conversation) => {
                 let found = conversation.id.cell;

@@ -16,7 +16,7 @@ use types::routing_config::Requirement;
 /// Agent occupancy: capacity units in use relative to the units available.
 ///
 /// A ready agent contributes their full capacity to the available units. Any other agent
-/// contributes only the units that are still in use.
+/// contributes only the units that are still in use. Interruptible work does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Occupancy {
     /// The number of capacity units in use.
@@ -179,7 +179,7 @@ impl State {
             Some(StaffedAgent {
                 agent,
                 availability,
-                occupancy: Occupancy::for_agent(agent, load.used),
+                occupancy: Occupancy::for_agent(agent, load.live_units(self)),
                 is_free: channels.any(|channel| can_take(self, agent, load, channel).is_ok()),
             })
         });
@@ -197,8 +197,7 @@ impl State {
 
     /// Returns an agent's current occupancy.
     pub fn occupancy(&self, agent: &Agent) -> Occupancy {
-        let index = self.indexes.agents.get(&agent.name);
-        Occupancy::for_agent(agent, index.map_or(0, |index| index.load.used))
+        Occupancy::for_agent(agent, self.units_used(&agent.name))
     }
 
     /// Returns, for each customer site, when its longest-waiting conversation entered `queue`.

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use records::Records;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::agent::Agent;
+use super::command::{CustomerThread, Open};
 use super::conversation::Conversation;
 use super::cross_cell::CrossCellState;
 use super::indexes::CellIndexes;
@@ -18,9 +20,9 @@ use super::queue_stats::{CustomerRecord, EndedOffer, QueueRecord};
 use super::shards::{ShardKey, ShardedMap};
 use types::ids::{
     AccountId, AgentId, CellId, CellTime, ChannelId, ConversationId, CustomerKey, LogIndex,
-    OfferId, QueueId, RoutingConfigVersion,
+    OfferId, QueueId, RoutingConfigVersion, ThreadId,
 };
-use types::routing_config::{ChannelConfig, QueueConfig, RoutingConfig};
+use types::routing_config::{ChannelConfig, Distribution, QueueConfig, RoutingConfig};
 
 /// Number of shards for conversations and for customers. With a million entries, a shard holds
 /// about a thousand pointers, which the first write to it after a snapshot copies.
@@ -33,6 +35,9 @@ pub const ROUTING_CONFIGS_MAX: usize = 16;
 /// Maximum number of conversations in a cell, including ended ones that are not archived yet. At 4
 /// KiB each, this is 8 GiB.
 pub const CONVERSATIONS_MAX: u64 = 2_000_000;
+/// Number of conversations at which a cell refuses new asynchronous ones. The remaining fifth of
+/// [`CONVERSATIONS_MAX`] stays free for live chats.
+pub const ASYNCHRONOUS_CONVERSATIONS_MAX: u64 = CONVERSATIONS_MAX / 5 * 4;
 
 /// The settings used for a channel that the routing configuration no longer defines.
 pub(crate) const UNKNOWN_CHANNEL: ChannelConfig = ChannelConfig::WEB;
@@ -52,14 +57,35 @@ pub struct CustomerRecordKey {
     hash: u64,
     account: AccountId,
     customer: CustomerKey,
+    thread: Option<ThreadId>,
+}
+
+/// Returns a hash of a customer that is the same on every replica.
+pub(crate) fn customer_hash(account: &AccountId, customer: &CustomerKey) -> u64 {
+    let seed = xxh3_64(account.as_str().as_bytes());
+    xxh3_64_with_seed(customer.as_str().as_bytes(), seed)
 }
 
 impl CustomerRecordKey {
-    /// Creates the key for a customer on a channel account.
-    pub fn new(account: &AccountId, customer: &CustomerKey) -> Self {
-        let seed = xxhash_rust::xxh3::xxh3_64(account.as_str().as_bytes());
-        let hash = xxhash_rust::xxh3::xxh3_64_with_seed(customer.as_str().as_bytes(), seed);
-        Self { hash, account: account.clone(), customer: customer.clone() }
+    /// Creates the key for a thread of a customer on a channel account.
+    pub fn new(account: &AccountId, customer: &CustomerKey, thread: Option<&ThreadId>) -> Self {
+        let seed = customer_hash(account, customer);
+        Self {
+            hash: thread.map_or(seed, |thread| xxh3_64_with_seed(thread.as_str().as_bytes(), seed)),
+            account: account.clone(),
+            customer: customer.clone(),
+            thread: thread.cloned(),
+        }
+    }
+
+    /// Creates the key for a conversation's thread.
+    pub(crate) fn of(conversation: &Conversation) -> Self {
+        Self::new(&conversation.account, &conversation.customer, conversation.thread.as_ref())
+    }
+
+    /// Creates the key for a thread that a command or an event names.
+    pub(crate) fn named(named: &CustomerThread) -> Self {
+        Self::new(&named.account, &named.customer, named.thread.as_ref())
     }
 }
 
@@ -189,13 +215,39 @@ impl State {
         self.queues.values()
     }
 
-    /// Returns a customer's record.
-    pub fn customer(
-        &self,
-        account: &AccountId,
-        customer: &CustomerKey,
-    ) -> Option<&Arc<CustomerRecord>> {
-        self.customers.get(&CustomerRecordKey::new(account, customer))
+    /// Returns the record of a conversation's thread.
+    pub fn customer_of(&self, conversation: &Conversation) -> Option<&Arc<CustomerRecord>> {
+        self.customers.get(&CustomerRecordKey::of(conversation))
+    }
+
+    /// Returns the record of the thread that an `Open` names.
+    pub fn customer_for(&self, open: &Open) -> Option<&Arc<CustomerRecord>> {
+        let key = CustomerRecordKey::new(&open.account, &open.customer, open.thread.as_ref());
+        self.customers.get(&key)
+    }
+
+    /// Returns the open conversation that an `Open` would join, if any.
+    pub fn joined_by(&self, open: &Open) -> Option<&Arc<Conversation>> {
+        self.conversation(self.customer_for(open)?.open?)
+    }
+
+    /// Returns a customer's conversations in all threads, open or ended, most recently opened first.
+    pub fn customer_conversations<'s>(
+        &'s self,
+        account: &'s AccountId,
+        customer: &'s CustomerKey,
+    ) -> impl Iterator<Item = &'s Arc<Conversation>> {
+        let hash = customer_hash(account, customer);
+        let keys = self.indexes.by_customer.range((hash, LogIndex(0))..=(hash, LogIndex(u64::MAX)));
+        let found = keys.rev().filter_map(move |(_, index)| self.conversations.get(index));
+        found.filter(move |found| found.account == *account && found.customer == *customer)
+    }
+
+    /// Returns the conversation that a new one would follow: the customer's latest in any thread.
+    pub fn previous_for(&self, open: &Open) -> Option<ConversationId> {
+        let of_thread = self.customer_for(open).and_then(|record| record.last).or(open.previous);
+        let newest = self.customer_conversations(&open.account, &open.customer).next();
+        of_thread.into_iter().chain(newest.map(|found| found.id)).max_by_key(|id| id.index)
     }
 
     /// Returns an ended offer, if it is still retained.
@@ -243,6 +295,25 @@ impl State {
         self.routing_config()
             .and_then(|config| config.channels.get(channel))
             .unwrap_or(&UNKNOWN_CHANNEL)
+    }
+
+    /// Returns the settings of a conversation's channel from the routing configuration version that
+    /// was active when it entered its queue.
+    pub(crate) fn pinned_channel(&self, conversation: &Conversation) -> &ChannelConfig {
+        let config = self.routing_config_at(conversation.pinned);
+        let pinned = config.and_then(|config| config.channels.get(&conversation.channel));
+        pinned.unwrap_or_else(|| self.channel(&conversation.channel))
+    }
+
+    /// Returns how a queue distributes conversations under a routing configuration version. A queue
+    /// that the version lacks makes offers, so that it drains.
+    pub(crate) fn distribution(
+        &self,
+        version: RoutingConfigVersion,
+        queue: &QueueId,
+    ) -> Distribution {
+        let rules = self.routing_config_at(version).and_then(|config| config.queues.get(queue));
+        rules.map_or(Distribution::Both, |rules| rules.distribution)
     }
 
     /// Returns true if a queue is paused by the routing configuration or by a supervisor.

@@ -157,6 +157,11 @@ impl Item {
         }
     }
 
+    /// Returns true if this item is a message from the customer.
+    pub fn is_customer_message(&self) -> bool {
+        self.message().is_some_and(|message| message.author == Author::Customer)
+    }
+
     /// Returns the message, if this item is one.
     pub fn message(&self) -> Option<&Message> {
         match &self.kind {

@@ -18,7 +18,9 @@
 use super::Cell;
 use super::command::Command;
 use types::ids::MachineVersion;
-use types::version::{BATCHING_VERSION, FIRST_VERSION, NO_VERSION, WORKFORCE_VERSION};
+use types::version::{
+    BATCHING_VERSION, FIRST_VERSION, INBOX_VERSION, NO_VERSION, WORKFORCE_VERSION,
+};
 
 /// The error for a command that is newer than the active version of the state machine's rules. Such
 /// a command must not be proposed, and halts every replica if it is.
@@ -39,6 +41,7 @@ impl Command {
             Self::LeaderStarted(_) | Self::RaiseVersion(_) => NO_VERSION,
             Self::SetLimits(_) => WORKFORCE_VERSION,
             Self::SendBatch(_) => BATCHING_VERSION,
+            Self::Pick(_) => INBOX_VERSION,
             _ => FIRST_VERSION,
         }
     }

@@ -10,7 +10,7 @@ use super::agent::Agent;
 use super::capacity::{Load, is_eligible};
 use super::command::{AgentStatus, LeaseState};
 use super::conversation::Conversation;
-use super::indexes::{AgentIndex, Gauges, QueueSortKey};
+use super::indexes::{AgentIndex, Gauges, QueueIndex, QueueSortKey};
 use super::queue_stats::{QueueOverride, QueueRecord, Totals};
 use super::service_level::service_level_bp;
 use super::staffing::{QueueStaffing, StaffedAgents};
@@ -110,12 +110,19 @@ impl State {
         line.map(move |key| ConversationId { cell, index: key.index })
     }
 
-    /// Returns the number of conversations waiting in a queue.
-    pub fn waiting(&self, queue: &QueueId) -> u64 {
-        self.indexes.queues.get(queue).map_or(0, |index| index.waiting.len() as u64)
+    /// Returns the live chats waiting in a queue, in service order. They precede asynchronous work.
+    pub fn queued_live_chats(&self, queue: &QueueId) -> impl Iterator<Item = ConversationId> {
+        let cell = self.meta.cell;
+        let line = self.indexes.queues.get(queue).into_iter().flat_map(QueueIndex::live);
+        line.map(move |key| ConversationId { cell, index: key.index })
     }
 
-    /// Returns the sum of the current waits of all conversations in a queue, in milliseconds.
+    /// Returns the number of live chats waiting in a queue.
+    pub fn waiting(&self, queue: &QueueId) -> u64 {
+        self.indexes.queues.get(queue).map_or(0, |index| index.entered.len() as u64)
+    }
+
+    /// Returns the sum of the current waits of all live chats in a queue, in milliseconds.
     pub fn total_wait_ms(&self, queue: &QueueId, now: CellTime) -> u64 {
         let index = self.indexes.queues.get(queue);
         index.map_or(0, |index| {
@@ -124,12 +131,12 @@ impl State {
         })
     }
 
-    /// Returns a waiting conversation's queue position, starting at 1.
+    /// Returns a waiting live chat's queue position, starting at 1. Asynchronous work has none.
     pub fn position(&self, id: ConversationId) -> Option<u64> {
         let conversation = self.conversation(id)?;
         let line = &self.indexes.queues.get(&conversation.queue)?.waiting;
         let key = QueueSortKey::from_conversation(conversation);
-        line.contains(&key).then(|| line.range(..key).count() as u64 + 1)
+        (!key.asynchronous && line.contains(&key)).then(|| line.range(..key).count() as u64 + 1)
     }
 
     /// Returns the view of a queue at time `now`, which may be later than the last log entry.
@@ -189,8 +196,7 @@ impl State {
         index.into_iter().flat_map(|index| &index.gauges)
     }
 
-    /// Returns when the longest-waiting conversation entered a queue, or `None` if the queue is
-    /// empty.
+    /// Returns when the longest-waiting live chat entered a queue, or `None` if none waits.
     pub fn waiting_since(&self, queue: &QueueId) -> Option<CellTime> {
         let index = self.indexes.queues.get(queue)?;
         index.entered.first().map(|(since, _)| *since)
@@ -246,10 +252,10 @@ impl State {
         })
     }
 
-    /// Returns the number of capacity units that an agent has in use.
+    /// Returns the number of capacity units that an agent has in use, without interruptible work.
     pub fn units_used(&self, name: &AgentId) -> u32 {
         let index = self.indexes.agents.get(name);
-        index.map_or(0, |index| index.load.used)
+        index.map_or(0, |index| index.load.live_units(self))
     }
 
     /// Returns the view of an agent, or `None` if the agent is unknown to this cell.

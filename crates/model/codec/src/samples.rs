@@ -15,12 +15,12 @@ use acd::cell_selection::{AgentQuery, CellLoadSample, CellSelection, RemoteQueue
 use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{
     Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, Classify, ClientInstance,
-    Close, Command, CustomerPresence, Decline, Entry, GiveAgents, HandOff, IntakeMatches,
-    KeepWaiting, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open, OutOfHours,
-    OverflowQueue, OwnerAction, PostNotice, QueueAction, Rate, ReassignAgent, ReleaseReservation,
-    RemoteAgentPresence, RemoteRequestAnswered, RequestRemoteAgent, Requeue, Reserve,
-    RoutingHookResult, Send, SetShift, SetStatus, TakeRegion, Tick, Transfer, TransferTarget,
-    Unquarantine,
+    Close, Command, CustomerPresence, CustomerThread, Decline, Entry, GiveAgents, HandOff,
+    IntakeMatches, KeepWaiting, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef,
+    Open, OutOfHours, OverflowQueue, OwnerAction, Pick, PostNotice, QueueAction, Rate,
+    ReassignAgent, ReleaseReservation, RemoteAgentPresence, RemoteRequestAnswered,
+    RequestRemoteAgent, Requeue, Reserve, RoutingHookResult, Send, SetShift, SetStatus, TakeRegion,
+    Tick, Transfer, TransferTarget, Unquarantine,
 };
 use acd::cross_cell::{
     AgentSelector, RemoteAgentCriteria, RemoteQueuePriority, ReservationOutcome, ReservationReply,
@@ -454,7 +454,9 @@ fn owned_buckets() -> impl Strategy<Value = OwnedBuckets> {
 }
 
 fn migration_commands() -> BoxedStrategy<Command> {
-    let customers = vec((names(), names()), 0..3);
+    let thread = (names(), names(), proptest::option::of(names()))
+        .prop_map(|(account, customer, thread)| CustomerThread { account, customer, thread });
+    let customers = vec(thread, 0..3);
     let taken = (names(), any::<u32>(), customers, any::<bool>());
     let placements = vec((names(), any::<u64>().prop_map(LogIndex)), 0..3);
     prop_oneof![
@@ -524,6 +526,13 @@ fn opening_commands() -> BoxedStrategy<Command> {
         (conversations(), request_ids()).prop_map(|(conversation, request_id)| {
             Command::KeepWaiting(KeepWaiting { conversation, request_id })
         }),
+        (conversations(), request_ids(), names(), any::<Option<u32>>()).prop_map(
+            |(conversation, request_id, agent, number)| {
+                let session = number.map(|number| Session(number.into()));
+                let cell = number.map(CellId);
+                Command::Pick(Pick { conversation, request_id, agent, session, cell })
+            }
+        ),
         (conversations(), request_ids(), texts()).prop_map(|(conversation, request_id, text)| {
             Command::PostNotice(PostNotice { conversation, request_id, text })
         }),
@@ -571,6 +580,7 @@ fn opens() -> impl Strategy<Value = Open> {
         bot_first: message.0,
         synthetic: !message.0,
         asynchronous: message.2 % 2 == 0,
+        thread: message.4.and_then(|number| format!("mail:{number}").parse().ok()),
         agent: message.5.2.clone().map(|agent| Box::new(AgentTarget::new(agent, true))),
         body: message.1,
         sent_ms: message.2,
@@ -617,8 +627,11 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
     ];
     let selector = (selector, proptest::option::of(names()), vec(names(), 0..4));
     let position = (priorities(), any::<u64>());
-    let position =
-        position.prop_map(|(priority, waited_ms)| RemoteQueuePriority { priority, waited_ms });
+    let position = position.prop_map(|(priority, waited_ms)| RemoteQueuePriority {
+        asynchronous: waited_ms % 2 == 0,
+        priority,
+        waited_ms,
+    });
     let rules = (
         any::<u64>(),
         any::<u8>(),

@@ -11,7 +11,7 @@ use super::state::{
 };
 use super::validate_test::small_config;
 use acd::Cell;
-use acd::command::{Command, Entry, Open, TakeRegion};
+use acd::command::{Command, CustomerThread, Entry, Open, TakeRegion};
 use acd::reply::Reply;
 use types::buckets::BUCKETS;
 use types::ids::{
@@ -230,7 +230,7 @@ impl World {
         &mut self,
         to: CellId,
         (region, from): (&SiteId, CellId),
-        customers: Vec<(AccountId, CustomerKey)>,
+        customers: Vec<CustomerThread>,
     ) {
         let part = TakeRegion { region: region.clone(), from, customers, is_last_batch: false };
         let taken = self.log(to, Command::TakeRegion(Arc::new(part)));
@@ -243,7 +243,8 @@ impl World {
         let Some(found) = self.cells.get(&cell) else {
             return false;
         };
-        let before = found.state().previous_cell_of(&web(), &ann());
+        let thread = CustomerThread { account: web(), customer: ann(), thread: None };
+        let before = found.state().previous_cell_of(&thread);
         if before.is_some_and(|before| self.send_message(before)) {
             return true;
         }

@@ -91,6 +91,7 @@ fn channel(cost: u32) -> ChannelConfig {
         cost,
         count_max: None,
         exclusive: false,
+        interruptible: false,
         abandon_timeout_ms: 120_000,
         abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,

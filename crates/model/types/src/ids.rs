@@ -15,6 +15,8 @@ pub const NAME_BYTES_MAX: usize = 128;
 pub const CUSTOMER_BYTES_MAX: usize = 254;
 /// Maximum length of a request ID, in bytes. AIP-155 recommends a UUID, which has 36 characters.
 pub const REQUEST_ID_BYTES_MAX: usize = 36;
+/// Maximum length of a thread key, in bytes.
+pub const THREAD_BYTES_MAX: usize = 64;
 /// Maximum length of a system notice, in bytes.
 pub const NOTICE_BYTES_MAX: usize = 4_096;
 /// Maximum number of skill levels that one reassignment may change.
@@ -110,6 +112,7 @@ impl_debug_as_text!(
     HoursId,
     IntentId,
     AttributeId,
+    ThreadId,
 );
 
 /// Gives an ID type access to its shared string, so that the compact in-memory form of a transcript
@@ -202,6 +205,12 @@ name_id!(
     LanguageId,
     NAME_BYTES_MAX,
     normalize_language
+);
+name_id!(
+    /// The key that separates one of a customer's requests from their others, at most 64 bytes.
+    ThreadId,
+    THREAD_BYTES_MAX,
+    Arc::from
 );
 name_id!(
     /// The name of a channel type, such as `web`, `app`, `email` or `voice`.

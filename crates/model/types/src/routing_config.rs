@@ -97,6 +97,17 @@ pub enum WhenIsolated {
     Spool,
 }
 
+/// How a queue's conversations reach agents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Distribution {
+    /// The queue makes offers, and agents cannot pick from it.
+    Push,
+    /// Agents pick. Only a conversation that waits for a specific agent is offered.
+    Pick,
+    /// The queue makes offers, and agents may also pick.
+    Both,
+}
+
 /// How wrap-up (after-contact work) ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum WrapUpMode {
@@ -257,6 +268,8 @@ pub struct QueueConfig {
     /// `SIMULTANEOUS_OFFERS_MAX`. The first to accept gets it. Additional offers go only to agents
     /// that no other waiting conversation could use.
     pub simultaneous_offers: u8,
+    /// Whether the queue makes offers, lets agents pick, or both.
+    pub distribution: Distribution,
     /// The maximum number of waiting conversations. Beyond it, the queue is full.
     pub waiting_max: u32,
     /// Whether the queue is paused. A paused queue neither accepts nor assigns conversations.
@@ -312,6 +325,9 @@ pub struct ChannelConfig {
     pub count_max: Option<u32>,
     /// Whether a conversation on this channel blocks all other work for the agent.
     pub exclusive: bool,
+    /// Whether an agent can put such work aside. Its load is ignored when work on a channel that is
+    /// not interruptible is admitted.
+    pub interruptible: bool,
     /// How long a waiting customer can be disconnected before the conversation counts as abandoned,
     /// in milliseconds.
     pub abandon_timeout_ms: u64,
@@ -510,33 +526,34 @@ impl ChannelConfig {
         cost: 25,
         count_max: None,
         exclusive: false,
+        interruptible: false,
         abandon_timeout_ms: 120_000,
         abandon_timeout_outage_ms: 600_000,
         short_abandon_ms: 10_000,
         anonymous_visitors: true,
     };
 
-    /// Returns the defaults for a channel name. `app`, `voice` and `email` have their own, and all
-    /// other channels use those of `web`. Only `web`, `app` and their variants, such as `web-sales`,
-    /// admit anonymous visitors.
+    /// Returns the defaults for a channel name. `app`, `voice`, and `email` with its variants, such as
+    /// `email-sales`, have their own. All other channels use those of `web`. Only `web`, `app` and
+    /// their variants admit anonymous visitors.
     pub fn defaults_for(name: &str) -> Self {
+        let family = name.split('-').next();
         let defaults = match name {
             // A phone loses its connection more often than a browser does.
             "app" => Self { abandon_timeout_ms: 600_000, ..Self::WEB },
             "voice" => Self { cost: 100, exclusive: true, short_abandon_ms: 5_000, ..Self::WEB },
             // An email sender is never connected while waiting, so use the longest allowed timeout.
-            "email" => Self {
+            _ if family == Some("email") => Self {
                 cost: 10,
+                count_max: Some(3),
+                interruptible: true,
                 abandon_timeout_ms: 604_800_000,
                 abandon_timeout_outage_ms: 604_800_000,
                 ..Self::WEB
             },
             _ => Self::WEB,
         };
-        Self {
-            anonymous_visitors: matches!(name.split('-').next(), Some("web" | "app")),
-            ..defaults
-        }
+        Self { anonymous_visitors: matches!(family, Some("web" | "app")), ..defaults }
     }
 }
 
@@ -558,6 +575,7 @@ impl Default for QueueConfig {
             strategy: Strategy::LongestIdle,
             weights: StrategyWeights::default(),
             simultaneous_offers: 1,
+            distribution: Distribution::Both,
             waiting_max: 1_000,
             paused: false,
             hours: None,

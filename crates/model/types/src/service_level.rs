@@ -6,6 +6,9 @@
 use crate::routing_config::ServiceLevelDefinition;
 
 /// A queue's counters over its lifetime or a shorter period. Durations are totals in milliseconds.
+///
+/// The counters describe live chats. Asynchronous conversations count only toward the offers, the
+/// ratings and their own two counters, so that a backlog distorts no wait or service level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
     /// Conversations that entered the queue.
@@ -20,6 +23,13 @@ pub struct Totals {
     pub abandoned_in: u64,
     /// Conversations abandoned before the channel's short-abandon threshold.
     pub abandoned_short: u64,
+    /// Conversations that became asynchronous before an agent accepted them. They miss the service
+    /// level under every definition, and never count as answered or abandoned.
+    pub left_message: u64,
+    /// Asynchronous conversations that entered the queue.
+    pub asynchronous_entered: u64,
+    /// Asynchronous conversations that ended after an agent had worked on them.
+    pub asynchronous_handled: u64,
     /// Conversations that returned to the queue after being accepted.
     pub requeued: u64,
     /// Conversations transferred to another queue or agent.
@@ -30,7 +40,7 @@ pub struct Totals {
     pub answer_wait_ms: u64,
     /// The longest queue time of an answered conversation.
     pub answer_wait_ms_max: u64,
-    /// The total queue time of abandoned conversations.
+    /// The total queue time of customers who abandoned or left a message, until they left.
     pub abandon_wait_ms: u64,
     /// The total handle time, including wrap-up.
     pub handle_ms: u64,
@@ -74,6 +84,9 @@ impl Totals {
             abandoned: self.abandoned + other.abandoned,
             abandoned_in: self.abandoned_in + other.abandoned_in,
             abandoned_short: self.abandoned_short + other.abandoned_short,
+            left_message: self.left_message + other.left_message,
+            asynchronous_entered: self.asynchronous_entered + other.asynchronous_entered,
+            asynchronous_handled: self.asynchronous_handled + other.asynchronous_handled,
             requeued: self.requeued + other.requeued,
             transferred: self.transferred + other.transferred,
             handled: self.handled + other.handled,
@@ -99,6 +112,7 @@ impl Totals {
 /// Returns `None` if no conversations count toward it.
 pub fn service_level_bp(totals: &Totals, definition: ServiceLevelDefinition) -> Option<u32> {
     let (part, whole) = fraction(totals, definition);
+    let whole = whole + totals.left_message;
     if whole == 0 {
         return None;
     }

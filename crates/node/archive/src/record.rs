@@ -22,7 +22,8 @@ pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<Archive
     let (queued_at, wait_ms) = conversation.last_queue_wait();
     // A customer who was answered in this queue and left later, for example after the agent
     // disconnected, does not count as abandoned. This matches the queue's counters.
-    let abandoned = wait_ms.is_none() && matches!(closed.how, Ending::Abandoned { .. });
+    let is_live = !conversation.asynchronous;
+    let abandoned = is_live && wait_ms.is_none() && matches!(closed.how, Ending::Abandoned { .. });
     let is_short = matches!(closed.how, Ending::Abandoned { short: true });
     let waited_ms = conversation.abandoned_at(closed.at).since_ms(queued_at);
     let agents = conversation.participants();
@@ -36,9 +37,10 @@ pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<Archive
         opened_wall_ms: conversation.created_wall_ms,
         closed_wall_ms: conversation.last_wall_ms(),
         facts: ReportFacts {
-            answered: wait_ms.is_some(),
+            answered: is_live && wait_ms.is_some(),
             abandoned,
             abandoned_short: abandoned && is_short,
+            left_message: conversation.left_message,
             wait_ms: wait_ms.unwrap_or(waited_ms),
             rating: conversation.rating.as_ref().map(|rating| rating.score),
             synthetic: conversation.synthetic,
@@ -49,7 +51,9 @@ pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<Archive
 
 /// Returns the labels that reports group this conversation by. Overlong names are truncated.
 fn labels(conversation: &Conversation) -> Vec<ReportLabel> {
-    let handle_ms = conversation.handled_ms;
+    // Like the queue's counters, the totals have only the handle time of live chats.
+    let if_live = |ms: u64| if conversation.asynchronous { 0 } else { ms };
+    let handle_ms = if_live(conversation.handled_ms);
     let mut labels = vec![
         ReportLabel::new(Dimension::Queue, conversation.queue.as_str(), handle_ms),
         ReportLabel::new(Dimension::Site, conversation.site.as_str(), handle_ms),
@@ -70,7 +74,8 @@ fn labels(conversation: &Conversation) -> Vec<ReportLabel> {
         attributes.map(|attribute| ReportLabel::new(Dimension::Attribute, attribute, handle_ms)),
     );
     let work = conversation.handle_time_by_agent().into_iter();
-    let work = work.map(|(agent, ms)| ReportLabel::new(Dimension::Agent, agent.as_str(), ms));
+    let work =
+        work.map(|(agent, ms)| ReportLabel::new(Dimension::Agent, agent.as_str(), if_live(ms)));
     labels.extend(work);
     labels.truncate(LABELS_MAX);
     labels

@@ -119,6 +119,7 @@ fn row(name: String, day_wall_ms: u64, figures: &ReportTotals) -> ReportRow {
         answered: figures.answered,
         abandoned: figures.abandoned,
         abandoned_short: figures.abandoned_short,
+        left_message: figures.left_message,
         answered_wait_ms: figures.answered_wait_ms,
         abandoned_wait_ms: figures.abandoned_wait_ms,
         handle_ms: figures.handle_ms,

@@ -521,7 +521,10 @@ pub(super) async fn unary(
         }
         _ => {}
     }
-    let identity = AgentIdentity { agent: agent.clone(), session: Session(0) };
+    // The edge lets only a reply and a close omit the session.
+    let id = validate::conversation(validate::action_fields(&request).conversation_id).ok();
+    let current = handle.view().with(|cell, _| cell.state().current_session(&agent, id?));
+    let identity = AgentIdentity { agent: agent.clone(), session: current.unwrap_or_default() };
     if let Request::Transfer(action) = &request
         && names_site(action)
     {

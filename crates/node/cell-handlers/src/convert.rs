@@ -18,9 +18,10 @@ mod summaries;
 mod supervisor;
 
 pub(crate) use agents::agent_stats_rows;
+pub(crate) use commands::message_body;
 pub use commands::{
     AgentIdentity, action, agent_name, bot_action, close, end, keep_waiting, log_in,
-    normalize_attributes, open, post_notice, rate, send,
+    normalize_attributes, open, pick, post_notice, rate, send,
 };
 pub(crate) use customer_view::{customer_author, customer_item, customer_summary};
 pub(crate) use explain::{explain_agent, explain_conversation};
@@ -33,7 +34,7 @@ pub use stats::{merge_queues, merge_report, set_service_levels};
 pub(crate) use stats::{queue_view, queue_views_worst_first, realtime_stats};
 pub(crate) use summaries::{
     agent_display_name, agent_summary, conversation_state, conversation_summaries,
-    conversation_summary, phase_agent, scope_parts, summary_at, warning, wrap_up_summary,
+    conversation_summary, phase_agent, question, scope_parts, summary_at, warning, wrap_up_summary,
 };
 pub use supervisor::{
     assign, pause, reassign_agent, requeue, resume, set_agent_status, sign_out_agent, transfer,

@@ -92,9 +92,8 @@ impl LeaderHandler {
         };
         let quota_bytes = anonymous_quota_bytes(&control(), self.cell.0);
         let is_refused = self.handle.view().with(|cell, _| {
-            let customer = cell.state().customer(&open.account, &open.customer);
             cell.state().records().usage().bytes >= quota_bytes
-                && customer.is_none_or(|customer| customer.open.is_none())
+                && cell.state().joined_by(open).is_none()
         });
         if is_refused { Err(disks_full()) } else { Ok(()) }
     }

@@ -142,8 +142,13 @@ impl LeaderHandler {
         let Some((queue, channel)) = found.filter(|_| !is_retry) else {
             return Ok(());
         };
-        let check =
-            CheckTransferTargetRequest { to: Some(agent_target_to_wire(to)), queue, channel };
+        let check = CheckTransferTargetRequest {
+            to: Some(agent_target_to_wire(to)),
+            queue,
+            channel,
+            pick: false,
+            session: None,
+        };
         let home = PeerCall { timeout_ms: HOME_CELL_TIMEOUT_MS, ..PeerCall::cell(home) };
         let answer = peers.call(home, check).await;
         answer.map(drop).map_err(ActionFailure::Remote)
@@ -162,7 +167,13 @@ impl LeaderHandler {
             return Err(internal("failed to decode a transfer check from another cell"));
         };
         let view = self.handle.view();
-        let may = view.with(|cell, _| cell.state().check_may_transfer_to(&to, &queue, &channel));
+        let may = view.with(|cell, _| {
+            let state = cell.state();
+            if check.pick {
+                state.check_may_pick((&to.agent, check.session.map(Session)), &queue, &channel)?;
+            }
+            state.check_may_transfer_to(&to, &queue, &channel)
+        });
         may.map_err(|refusal| refused_by_domain(&refusal))?;
         Ok(CheckTransferTargetResponse {})
     }

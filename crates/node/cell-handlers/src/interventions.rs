@@ -41,7 +41,9 @@ fn validate_whisper(request: &WhisperRequest) -> Result<ConversationId, Refusal>
 }
 
 fn validate_barge(request: &BargeRequest) -> Result<ConversationId, Refusal> {
-    validate::supervisor::message(&request.conversation_id, &request.request_id, &request.text)
+    validate::request_id(&request.request_id)?;
+    validate::message(&request.text, &request.attachments)?;
+    validate::conversation(&request.conversation_id)
 }
 
 fn caller(call: &ForwardCall) -> Result<&Principal, Refusal> {
@@ -102,7 +104,7 @@ impl LeaderHandler {
             conversation: validate_barge(request)?,
             request_id: validate::parse_request_id(&request.request_id)?,
             author: as_supervisor(caller(call)?)?,
-            body: Body::plaintext(&request.text),
+            body: convert::message_body(&request.text, &request.attachments),
             sent_ms: 0,
             instance: None,
         };

@@ -35,7 +35,12 @@ fn whisper(id: &str) -> WhisperRequest {
 }
 
 fn barge(id: &str) -> BargeRequest {
-    BargeRequest { conversation_id: id.into(), request_id: "b1".into(), text: "let me help".into() }
+    BargeRequest {
+        conversation_id: id.into(),
+        request_id: "b1".into(),
+        text: "let me help".into(),
+        attachments: Vec::new(),
+    }
 }
 
 fn take_over(id: &str) -> TakeOverRequest {

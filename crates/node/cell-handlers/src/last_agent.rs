@@ -24,7 +24,7 @@ impl LeaderHandler {
         let customer = (&open.account, &open.customer);
         let erased_ms = self.erased_wall_ms(customer);
         let from_ms = erased_ms.map_or(from_ms, |erased_ms| from_ms.max(erased_ms));
-        let agent = self.handle.last_agent(customer, from_ms).await?;
+        let agent = self.handle.last_agent(open, from_ms).await?;
         let is_logged_in = self.handle.view().with(|cell, _| {
             let found = cell.state().agent(&agent);
             found.is_some_and(|agent| agent.session.is_some())

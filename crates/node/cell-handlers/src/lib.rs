@@ -26,6 +26,7 @@ mod migration;
 mod opening_hours;
 mod page_token;
 mod peer_cells;
+mod pick;
 mod queue_position;
 mod reclassify;
 mod record_calls;
@@ -81,6 +82,7 @@ pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
         lists::declare,
         site_transfer::declare,
         transcript::declare,
+        pick::declare,
         record_calls::declare,
     ])
 });
@@ -246,6 +248,8 @@ mod last_agent_test;
 mod leader_test;
 #[cfg(test)]
 mod migration_test;
+#[cfg(test)]
+mod pick_test;
 #[cfg(test)]
 mod queue_position_test;
 #[cfg(test)]

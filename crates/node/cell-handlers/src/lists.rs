@@ -453,13 +453,10 @@ impl ConversationFilter {
     /// that changes between calls cannot cause a conversation to be skipped.
     fn scan(&self, state: &State, scan: &mut ListingScan) {
         if let Some((account, key)) = &self.customer {
-            // Besides the last conversation, earlier ones can still be in wrap-up.
-            let mut next = state.customer(account, key).and_then(|record| record.last);
-            while let Some(found) = next.and_then(|id| state.conversation(id)) {
+            for found in state.customer_conversations(account, key) {
                 if self.is_match(found) {
                     self.keep(sort_key(found), &mut scan.keys);
                 }
-                next = found.previous;
             }
             scan.finished = true;
             return;

@@ -9,7 +9,7 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use acd::command::{CUSTOMERS_MAX, Command, GiveAgents, Open, TakeRegion};
+use acd::command::{CUSTOMERS_MAX, Command, CustomerThread, GiveAgents, Open, TakeRegion};
 use codec::cell::migration;
 use engine_requests::acd_refusal as refused_by_domain;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -23,7 +23,7 @@ use requests::errors::{RefusalExt as _, internal, refusal};
 use requests::limits;
 use tokio::time::{sleep, timeout};
 use topology::home::AgentPlacement;
-use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
+use types::ids::{AgentId, CellId, LogIndex, SiteId};
 
 use super::LeaderHandler;
 use super::cross_cell::decode_error;
@@ -89,11 +89,7 @@ impl LeaderHandler {
 
     /// Returns the migrating customers that the target cell must know about: those who may have an
     /// open conversation here or may still retry a request.
-    fn busy_customers(
-        &self,
-        region: &SiteId,
-        args: &HandOverRegionRequest,
-    ) -> Vec<(AccountId, CustomerKey)> {
+    fn busy_customers(&self, region: &SiteId, args: &HandOverRegionRequest) -> Vec<CustomerThread> {
         let view = self.handle.view();
         let shard_count = view.with(|cell, _| cell.state().customer_shard_count());
         // Read one partition at a time, because a reader blocks log entries from being applied.
@@ -110,7 +106,7 @@ impl LeaderHandler {
         &self,
         to: CellId,
         region: &SiteId,
-        customers: Vec<(AccountId, CustomerKey)>,
+        customers: Vec<CustomerThread>,
         is_last_batch: bool,
     ) -> Result<(), Refusal> {
         let taken =
@@ -207,8 +203,9 @@ impl LeaderHandler {
         else {
             return Ok(ControlFlow::Continue(None));
         };
+        let thread = CustomerThread { account, customer, thread: request.thread.parse().ok() };
         let view = self.handle.view();
-        let previous = view.with(|cell, _| cell.state().previous_cell_of(&account, &customer));
+        let previous = view.with(|cell, _| cell.state().previous_cell_of(&thread));
         let Some(previous) = previous else {
             return Ok(ControlFlow::Continue(None));
         };
@@ -253,9 +250,7 @@ impl LeaderHandler {
     pub(super) fn serves_customer(&self, open: &Open) -> bool {
         self.handle.view().with(|cell, _| {
             let state = cell.state();
-            let known = state.customer(&open.account, &open.customer);
-            let has_one = known.is_some_and(|known| known.open.is_some());
-            has_one || state.is_home_cell_of(&open.account, &open.customer)
+            state.joined_by(open).is_some() || state.is_home_cell_of(&open.account, &open.customer)
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use acd::command::{Command, TakeRegion};
+use acd::command::{Command, CustomerThread, TakeRegion};
 use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{AgentStatus, ErrorReason, LogInRequest, OpenRequest, Refusal};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
@@ -44,10 +44,11 @@ async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
     let taken = TakeRegion {
         region: "fra".parse().expect("valid name"),
         from: CellId(2),
-        customers: vec![(
-            account.parse().expect("valid name"),
-            customer.parse().expect("valid name"),
-        )],
+        customers: vec![CustomerThread {
+            account: account.parse().expect("valid name"),
+            customer: customer.parse().expect("valid name"),
+            thread: None,
+        }],
         is_last_batch: true,
     };
     let take = Command::TakeRegion(Arc::new(taken));

@@ -86,9 +86,9 @@ impl QueuePositions {
     /// conversation that arrived after that scan counts as the last. Counting every position would
     /// take quadratic time when all waiting customers reconnect.
     pub(super) fn summary(&self, state: StateAt<'_>, found: &Conversation) -> ConversationSummary {
-        let waits = matches!(found.phase, Phase::Queued(_)) && found.quarantined.is_none();
+        let waits = found.is_waiting() && !found.is_behind_live_chats();
         let position = waits.then(|| {
-            let head = state.queued_conversations(&found.queue);
+            let head = state.queued_live_chats(&found.queue);
             let mut head = (1..).zip(head.take(EXACT_POSITIONS_MAX));
             head.find_map(|(position, id)| (id == found.id).then_some(position))
                 .or_else(|| self.position(state, found).map(u64::from))
@@ -116,6 +116,7 @@ impl QueuePositions {
     ) -> Option<WaitEstimate> {
         // Most conversations that are read are not waiting. Avoid a queue scan for them.
         if !matches!(&found.phase, Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::No)
+            || found.is_behind_live_chats()
         {
             return None;
         }
@@ -199,7 +200,7 @@ impl router::EwtSource for QueuePositions {
 
 impl QueueScan {
     fn rescan(&mut self, state: StateAt<'_>, queue: &QueueId) {
-        let positions = (1..).zip(state.queued_conversations(queue));
+        let positions = (1..).zip(state.queued_live_chats(queue));
         self.positions = positions.map(|(position, id)| (id.index, position)).collect();
         self.positions.sort_unstable();
         self.waits.clear();
@@ -259,6 +260,8 @@ enum WaitOutcome {
 /// Returns how a conversation's wait ended, or `None` if that can no longer be determined.
 fn wait_outcome(found: &Conversation) -> Option<WaitOutcome> {
     match &found.phase {
+        // The customer stopped waiting, and the estimate was never meant for a later answer.
+        _ if found.left_message => None,
         Phase::Queued(_) | Phase::Offered(_) => Some(WaitOutcome::NotYet),
         Phase::Active(active) => Some(WaitOutcome::At(active.since, true)),
         Phase::Closed(Closed { at, how: Ending::Abandoned { .. }, .. }) => {

@@ -101,6 +101,7 @@ fn equivalent_open(found: &Conversation, first_message: &Item) -> Option<Open> {
         found.site.clone(),
     );
     Some(Open {
+        thread: found.thread.clone(),
         display_name: found.display_name.to_string(),
         language: found.language.clone(),
         topics: found.topics.iter().map(ToString::to_string).collect(),

@@ -35,8 +35,7 @@ impl LeaderHandler {
         };
         let kind = self.handle.view().with(|cell, _| {
             let state = cell.state();
-            let known = state.customer(&open.account, &open.customer);
-            if known.is_some_and(|customer| customer.open.is_some()) {
+            if state.joined_by(open).is_some() {
                 return None;
             }
             let queue = state.queue_for(open)?;

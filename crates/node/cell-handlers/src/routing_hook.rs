@@ -35,15 +35,12 @@ impl LeaderHandler {
 /// the routing configuration declares. Returns `None` if the customer already has an open
 /// conversation or the channel account is unknown.
 fn hook_request(state: &State, open: &Open) -> Option<DecideRequest> {
-    let known = state.customer(&open.account, &open.customer);
-    let current = known.and_then(|known| known.open);
-    let current = current.and_then(|id| state.conversation(id));
-    let last = match current {
+    let last = match state.joined_by(open) {
         // A conversation that was opened without a message is sent to the hook again when its first
         // message arrives.
         Some(found) if found.unclassified_first_message().is_some() => found.previous,
         Some(_) => return None,
-        None => known.and_then(|known| known.last).or(open.previous),
+        None => state.previous_for(open),
     };
     let queue = state.queue_for(open)?;
     let config = state.routing_config()?;
@@ -61,6 +58,7 @@ fn hook_request(state: &State, open: &Open) -> Option<DecideRequest> {
         account: open.account.to_string(),
         channel: account.channel.to_string(),
         customer: open.customer.to_string(),
+        thread: open.thread.as_ref().map_or_else(String::new, ToString::to_string),
         display_name: open.display_name.clone(),
         site: open.site.to_string(),
         language: (open.language.as_ref()).map_or_else(String::new, ToString::to_string),

@@ -237,6 +237,7 @@ impl AgentSessionView {
             Event::OwnerChanged { conversation, .. }
             | Event::PhaseChanged { conversation, .. }
             | Event::CustomerPresence { conversation, .. }
+            | Event::MadeAsynchronous { conversation, .. }
             | Event::Rated { conversation, .. }
             | Event::Quarantined { conversation, .. }
             | Event::Ended { conversation, .. } => {
@@ -467,6 +468,7 @@ impl AgentSessionView {
             )),
             owner_epoch: conversation.owner_epoch.0,
             expires_in_ms: expires_at.since_ms(state.now()),
+            question: convert::question(conversation),
         }));
     }
 

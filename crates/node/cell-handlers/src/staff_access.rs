@@ -40,6 +40,8 @@ pub fn acts_as_self(principal: Option<&Principal>) -> bool {
 pub fn actor_name(principal: &Principal) -> String {
     let mut name = match principal.role() {
         Role::Integration => principal.label(),
+        // Only services, which have no credential, appear as `system`.
+        _ if principal.name == "system" && !principal.credential_id.is_empty() => principal.label(),
         _ => principal.name.clone(),
     };
     name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
@@ -301,13 +303,12 @@ impl LeaderHandler {
         is_allowed.then_some(()).ok_or_else(|| missing(found.id))
     }
 
-    /// Returns true if the caller handles the open conversation of the same customer.
+    /// Returns true if the caller handles an open conversation of the same customer.
     fn serves_same_customer(&self, principal: &Principal, found: &Conversation) -> bool {
         self.handle.view().with(|cell, _| {
             let state = cell.state();
-            let customer = state.customer(&found.account, &found.customer);
-            let open = customer.and_then(|customer| state.conversation(customer.open?));
-            open.is_some_and(|open| handles(principal, open))
+            let mut same_customer = state.customer_conversations(&found.account, &found.customer);
+            same_customer.any(|other| !other.phase.is_over() && handles(principal, other))
         })
     }
 

@@ -66,8 +66,8 @@ impl<'a> CustomerAccess<'a> {
     ///
     /// # Errors
     ///
-    /// Returns `PERMISSION_DENIED` if a customer's request contradicts the token, chooses a queue or
-    /// an agent, or is marked as synthetic or asynchronous.
+    /// Returns `PERMISSION_DENIED` if a customer's request contradicts the token, chooses a queue,
+    /// an agent or a thread, is marked as synthetic, or is asynchronous without a message.
     pub fn bind_open(self, mut request: OpenRequest) -> Result<OpenRequest, Refusal> {
         let Self::Only(own) = self else {
             return Ok(request);
@@ -94,12 +94,16 @@ impl<'a> CustomerAccess<'a> {
             ("attributes", claims_attributes),
             ("queue", !request.queue.is_empty()),
             ("synthetic", request.synthetic),
-            ("asynchronous", request.asynchronous),
+            ("thread", !request.thread.is_empty()),
             ("agent", !request.agent.is_empty()),
         ];
         if let Some((field, _)) = forbidden.into_iter().find(|(_, is_set)| *is_set) {
             let message = format!("a visitor token cannot choose `{field}`; omit the field");
             return Err(permission_denied(message).with("field", field));
+        }
+        if request.asynchronous && request.text.is_empty() && request.attachments.is_empty() {
+            let message = "a visitor token can set `asynchronous` only with a text or a file";
+            return Err(permission_denied(message).with("field", "asynchronous"));
         }
         if !token.display_name.is_empty() {
             request.display_name = token.display_name;
@@ -162,15 +166,25 @@ mod tests {
     }
 
     #[test]
+    fn visitor_opens_asynchronously_only_with_a_message() {
+        let own = visitor(false);
+        let empty = OpenRequest { asynchronous: true, ..OpenRequest::default() };
+        let written = OpenRequest { text: "Hello?".into(), ..empty.clone() };
+        assert!(CustomerAccess::Only(&own).bind_open(empty).is_err());
+        assert!(CustomerAccess::Only(&own).bind_open(written).unwrap().asynchronous);
+    }
+
+    #[test]
     fn visitor_cannot_choose_identity_or_routing() {
         let own = visitor(false);
-        for field in ["account", "customer", "attributes", "queue", "synthetic"] {
+        for field in ["account", "customer", "attributes", "queue", "thread", "synthetic"] {
             let mut request = OpenRequest::default();
             match field {
                 "account" => request.account = "mail".into(),
                 "customer" => request.customer = "bob".into(),
                 "attributes" => request.attributes = gold(),
                 "queue" => request.queue = "vip".into(),
+                "thread" => request.thread = "mail:1".into(),
                 _ => request.synthetic = true,
             }
             assert!(CustomerAccess::Any.bind_open(request.clone()).is_ok());

@@ -1,4 +1,4 @@
-//! The method table: the target and the handler of each unary RPC.
+//! The method table: the target and the handler of each unary RPC, and the services' streams.
 //!
 //! The `.proto` file gives an RPC its path and its kind, read or write (see [`Rpc`]). The crate that
 //! implements the RPC declares it in its [`Handlers`], with a handler and, if the handler runs on
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use ports::CallResult;
 use prost::bytes::Bytes;
 use proto_api::rpc::{Rpc, Schema, encode};
@@ -216,10 +217,16 @@ pub struct Method {
     pub dispatch: Dispatch,
 }
 
-/// Every unary RPC that clients can call, by gRPC path. Adding a path twice panics.
+/// Opens a server stream on the edge, and returns its encoded responses. A refusal ends the stream.
+pub type StreamHandler =
+    Arc<dyn Fn(&ForwardCall) -> Result<BoxStream<'static, CallResult>, Refusal> + Send + Sync>;
+
+/// Every unary RPC and every stream of a service that clients can call, by gRPC path. Adding a path
+/// twice panics.
 #[derive(Clone, Default)]
 pub struct MethodTable {
     methods: BTreeMap<&'static str, Method>,
+    streams: BTreeMap<&'static str, StreamHandler>,
     /// The schemas of the services, without that of the engine's own API.
     schemas: Vec<&'static Schema>,
 }
@@ -230,11 +237,14 @@ impl MethodTable {
         self.schemas.push(schema);
     }
 
-    /// Adds the methods and the schemas of another table.
+    /// Adds the methods, the streams and the schemas of another table.
     pub fn extend(&mut self, other: &Self) {
         self.schemas.extend(&other.schemas);
         for method in other.iter() {
             self.insert(method.path, method.read_only, method.dispatch.clone());
+        }
+        for (path, handler) in other.streams() {
+            self.add_stream(path, handler.clone());
         }
     }
 
@@ -260,6 +270,12 @@ impl MethodTable {
         }
     }
 
+    /// Adds the server stream with this gRPC path.
+    pub fn add_stream(&mut self, path: &'static str, handler: StreamHandler) {
+        let previous = self.streams.insert(path, handler);
+        assert!(previous.is_none(), "{path} is declared twice");
+    }
+
     fn insert(&mut self, path: &'static str, read_only: bool, dispatch: Dispatch) {
         let previous = self.methods.insert(path, Method { path, read_only, dispatch });
         assert!(previous.is_none(), "{path} is declared twice");
@@ -273,6 +289,11 @@ impl MethodTable {
     /// Returns all methods, ordered by path.
     pub fn iter(&self) -> impl Iterator<Item = &Method> {
         self.methods.values()
+    }
+
+    /// Returns all server streams with their paths, ordered by path.
+    pub fn streams(&self) -> impl Iterator<Item = (&'static str, &StreamHandler)> {
+        self.streams.iter().map(|(path, handler)| (*path, handler))
     }
 }
 

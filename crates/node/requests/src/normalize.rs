@@ -157,6 +157,8 @@ mod tests {
     fn distinct_customers_stay_distinct() {
         for id in [
             "oGZUI0egBJY1zhBYw2KhdUfwVJJE",
+            "US.13491208655302741918",
+            "US.ENT.11815799212886844830aB",
             "@Alice:example.org",
             "AbC@clients",
             "jo@example.com/Phone",

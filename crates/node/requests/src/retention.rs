@@ -21,7 +21,7 @@ const DAY_MS: u64 = 86_400_000;
 pub enum DataClass {
     /// Archived conversations, and the records that describe them.
     Transcripts = 1,
-    /// Closed tickets.
+    /// Resolved and merged tickets.
     Tickets = 2,
     /// Customer profiles.
     Profiles = 3,

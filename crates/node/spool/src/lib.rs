@@ -237,7 +237,7 @@ impl Spool {
         )
     }
 
-    /// Returns the queue of the customer's open conversation, if the local replica has one.
+    /// Returns the queue of the thread's open conversation, if the local replica has one.
     fn open_conversation_queue(&self, home: CellId, open: &Open) -> Option<QueueId> {
         let cell = self.0.cells.voting_replica(home)?;
         cell.view.with(|cell, _| queue_of_open(cell, open))
@@ -417,10 +417,7 @@ fn is_customer_message(call: &ForwardCall) -> bool {
 
 /// Returns the queue of the customer's open conversation, if there is one.
 fn queue_of_open(cell: &Cell, open: &Open) -> Option<QueueId> {
-    let state = cell.state();
-    let customer = state.customer(&open.account, &open.customer)?;
-    let conversation = state.conversation(customer.open?)?;
-    Some(conversation.queue.clone())
+    Some(cell.state().joined_by(open)?.queue.clone())
 }
 
 /// Returns the conversation if its queue allows spooling.
@@ -431,7 +428,7 @@ fn spoolable_conversation(cell: &Cell, id: ConversationId) -> Option<&Conversati
     (queue.when_isolated == WhenIsolated::Spool).then_some(conversation)
 }
 
-/// Builds a request that opens a new conversation for the same customer. The intake rules choose
+/// Builds a request that opens a new conversation for the same customer and thread. The intake rules choose
 /// its queue.
 fn opening(conversation: &Conversation) -> OpenRequest {
     let language = conversation.language.as_ref();
@@ -443,6 +440,7 @@ fn opening(conversation: &Conversation) -> OpenRequest {
     OpenRequest {
         account: conversation.account.to_string(),
         customer: conversation.customer.to_string(),
+        thread: conversation.thread.as_ref().map(ToString::to_string).unwrap_or_default(),
         display_name: conversation.display_name.to_string(),
         language: language.map(ToString::to_string).unwrap_or_default(),
         topics: conversation.topics.iter().map(ToString::to_string).collect(),
@@ -461,6 +459,7 @@ fn on_behalf_of(sender: &Principal, mut opening: OpenRequest) -> Option<OpenRequ
         opening.attributes.clear();
         opening.synthetic = false;
         opening.asynchronous = false;
+        opening.thread.clear();
     }
     access.bind_open(opening).ok()
 }

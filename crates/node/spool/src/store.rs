@@ -246,7 +246,8 @@ impl SpoolIndex {
     /// stored.
     fn next_number_for(&self, message: &SpoolRecord) -> Result<Option<u64>, SpoolError> {
         let of_customer = self.customer_messages(customer_of(message));
-        let mut known = of_customer.iter().map(|(_, known)| known);
+        let known = of_customer.iter().map(|(_, known)| known);
+        let mut known = known.filter(|known| thread_of(known) == thread_of(message));
         match known.find(|known| dedup_key(known) == dedup_key(message)) {
             // Compare only the content, because a reloaded page may resend the message with a
             // different device ID.
@@ -290,6 +291,11 @@ pub(super) fn customer_of(record: &SpoolRecord) -> (&str, &str) {
         Some(opening) => (&opening.account, &opening.customer),
         None => ("", ""),
     }
+}
+
+/// Returns the thread of a message, or an empty string if it has none.
+fn thread_of(record: &SpoolRecord) -> &str {
+    record.open.as_ref().map_or("", |opening| opening.thread.as_str())
 }
 
 /// Returns the request ID of a message.

@@ -41,6 +41,8 @@ impl Agent {
         accept_offer(api::AcceptOfferRequest) -> api::AcceptOfferResponse, Changes;
         /// Declines an offer.
         decline_offer(api::DeclineOfferRequest) -> api::DeclineOfferResponse, Changes;
+        /// Takes a waiting conversation without an offer.
+        pick_conversation(api::PickConversationRequest) -> api::PickConversationResponse, Changes;
         /// Sends a reply to the customer.
         reply(api::ReplyRequest) -> api::ReplyResponse, Changes;
         /// Adds an internal note, which customers never see.

@@ -1,7 +1,7 @@
 //! Ties each unary RPC's request type to its path, kind and response type.
 //!
-//! The `proto-build` crate implements [`Rpc`] for every public unary RPC, and generates the
-//! [`Schema`] of each public package.
+//! The `proto-build` crate implements [`Rpc`] for every public unary RPC and [`StreamRpc`] for every
+//! server stream, and generates the [`Schema`] of each public package.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -64,6 +64,19 @@ pub trait Rpc: Message + Default + Clone + 'static {
     fn request_id_mut(&mut self) -> Option<&mut String> {
         None
     }
+
+    /// Calls `check` for each value that has a `limit` option, and returns its first refusal.
+    fn check_limits(&self, _check: Check) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+/// The request of an RPC that takes one request and returns a stream.
+pub trait StreamRpc: Message + Default + 'static {
+    /// The messages of the stream.
+    type Response: Message + Default + 'static;
+    /// The gRPC path, such as `/antiphon.tickets.v1.InboxService/WatchInbox`.
+    const PATH: &'static str;
 
     /// Calls `check` for each value that has a `limit` option, and returns its first refusal.
     fn check_limits(&self, _check: Check) -> Result<(), Refusal> {

@@ -1,8 +1,9 @@
 //! Generates Rust code for a public protobuf package, in a build script.
 //!
 //! Besides the messages, the generated file `PACKAGE.rs` contains an implementation of
-//! `proto_api::rpc::Rpc` for each unary RPC, with the limits of its fields, and the package's `SCHEMA`
-//! with the access rule of every RPC. An RPC without an `access` option fails the build.
+//! `proto_api::rpc::Rpc` for each unary RPC and of `StreamRpc` for each server stream, with the limits
+//! of its fields, and the package's `SCHEMA` with the access rule of every RPC. An RPC without an
+//! `access` option fails the build.
 //!
 //! ```no_run
 //! proto_build::public_package("antiphon.auth.v1", &["antiphon.auth.store.v1"])?;
@@ -61,6 +62,19 @@ pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
     Ok(all)
 }
 
+/// Generates only the messages of `package`, for a service without a public API.
+///
+/// # Errors
+/// Fails if a schema is invalid.
+pub fn private_package(package: &str) -> Result<()> {
+    #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
+    let manifest = std::env::var("CARGO_MANIFEST_DIR")?;
+    let root = Path::new(&manifest).join("../../../proto");
+    let descriptors = protox::compile(files(&root, package)?, [&root])?;
+    prost_build::Config::new().bytes(["."]).compile_fds(descriptors)?;
+    Ok(())
+}
+
 /// Returns the sorted paths of a package's schemas.
 fn files(root: &Path, package: &str) -> Result<Vec<PathBuf>> {
     let directory = root.join(package.replace('.', "/"));
@@ -73,7 +87,7 @@ fn files(root: &Path, package: &str) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Returns the implementations of `Rpc` and the `SCHEMA` constant for a package.
+/// Returns the implementations of `Rpc` and `StreamRpc`, and the `SCHEMA` constant for a package.
 fn rpcs(pool: &DescriptorPool, package: &str) -> Result<String> {
     let (mut code, mut table) = (String::new(), String::new());
     for service in pool.services().filter(|service| service.package_name() == package) {
@@ -89,6 +103,8 @@ fn rpcs(pool: &DescriptorPool, package: &str) -> Result<String> {
             )?;
             if !streaming {
                 code += &rpc_impl(&method, &path)?;
+            } else if !method.is_client_streaming() {
+                code += &stream_rpc_impl(&method, &path)?;
             }
         }
     }
@@ -121,6 +137,21 @@ fn rpc_impl(method: &MethodDescriptor, path: &str) -> Result<String> {
             const PATH: &'static str = {path:?};
             const READ_ONLY: bool = {read_only};
             {request_id}
+            {check_limits}
+        }}\n",
+        request.name(),
+        response.name()
+    ))
+}
+
+fn stream_rpc_impl(method: &MethodDescriptor, path: &str) -> Result<String> {
+    let request = method.input();
+    let response = method.output();
+    let check_limits = limits::method(&request)?;
+    Ok(format!(
+        "impl ::proto_api::rpc::StreamRpc for {} {{
+            type Response = {};
+            const PATH: &'static str = {path:?};
             {check_limits}
         }}\n",
         request.name(),

@@ -215,30 +215,20 @@ impl CellHandle {
     /// `from_ms` (Unix milliseconds).
     ///
     /// The result is only a hint. It is `None` if the archive does not respond quickly, or if the
-    /// customer has an open conversation, unless that conversation is still to be routed by its
-    /// first message.
-    pub async fn last_agent(
-        &self,
-        (account, customer): (&AccountId, &CustomerKey),
-        from_ms: u64,
-    ) -> Option<AgentId> {
+    /// thread has an open conversation, unless that conversation is still to be routed by its first
+    /// message.
+    pub async fn last_agent(&self, open: &Open, from_ms: u64) -> Option<AgentId> {
+        let (account, customer) = (&open.account, &open.customer);
         let in_state = self.view().with(|cell, _| {
             let state = cell.state();
-            let record = state.customer(account, customer);
-            let open = record.and_then(|record| state.conversation(record.open?));
-            if open.is_some_and(|open| open.unclassified_first_message().is_none()) {
+            let joined = state.joined_by(open);
+            if joined.is_some_and(|joined| joined.unclassified_first_message().is_none()) {
                 return ControlFlow::Break(None);
             }
-            let mut next = record.and_then(|record| record.last);
-            for _ in 0..RECENT_CONVERSATIONS_MAX {
-                let Some(found) = next.and_then(|id| state.conversation(id)) else {
-                    break;
-                };
-                let agent = served_by(found, from_ms);
-                if agent.is_some() || found.last_wall_ms() < from_ms {
-                    return ControlFlow::Break(agent);
-                }
-                next = found.previous;
+            let newest = state.customer_conversations(account, customer);
+            let mut newest = newest.take(RECENT_CONVERSATIONS_MAX);
+            if let Some(agent) = newest.find_map(|found| served_by(found, from_ms)) {
+                return ControlFlow::Break(Some(agent));
             }
             ControlFlow::Continue(state.meta().cell)
         });
@@ -263,16 +253,10 @@ impl CellHandle {
     ) -> Vec<Arc<Conversation>> {
         let (cell, mut found) = self.view().with(|cell, _| {
             let state = cell.state();
-            let record = state.customer(account, customer);
-            let mut next = record.and_then(|record| record.last);
-            let mut found: Vec<Arc<Conversation>> = Vec::new();
-            while found.len() < RECENT_CONVERSATIONS_MAX
-                && let Some(past) = next.and_then(|id| cell.conversation(id))
-                && past.last_wall_ms() >= from_ms
-            {
-                next = past.previous;
-                found.push(past.clone());
-            }
+            let newest = state.customer_conversations(account, customer);
+            let newest = newest.take(RECENT_CONVERSATIONS_MAX);
+            let recent = newest.filter(|past| past.last_wall_ms() >= from_ms);
+            let found: Vec<Arc<Conversation>> = recent.cloned().collect();
             (state.meta().cell, found)
         });
         if found.len() >= RECENT_CONVERSATIONS_MAX {
@@ -412,7 +396,7 @@ impl CellHandle {
     /// Checks the customer's archived conversations before an open is proposed.
     ///
     /// If the open is a retry of one whose conversation was archived, returns the original reply.
-    /// If the state does not know the customer, links the open to their last conversation. A slow
+    /// If the state does not know the thread, links the open to their last conversation. A slow
     /// or unreadable archive never blocks the open.
     pub(crate) async fn check_customer_history(
         &self,
@@ -420,7 +404,7 @@ impl CellHandle {
     ) -> Result<Option<CommandResult>, CellActionError> {
         let (any_archived, known) = self.view().with(|cell, _| {
             let state = cell.state();
-            let known = state.customer(&open.account, &open.customer).is_some();
+            let known = state.customer_for(open).is_some();
             (state.meta().archive.upto.0 > 0, known)
         });
         if !any_archived || (known && open.body.is_none()) {

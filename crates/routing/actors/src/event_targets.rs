@@ -38,6 +38,7 @@ pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
         | Event::Rated { conversation, .. }
         | Event::Quarantined { conversation, .. }
         | Event::RoutingDecided { conversation, .. }
+        | Event::MadeAsynchronous { conversation, .. }
         | Event::Unquarantined { conversation } => Some(*conversation),
         Event::OfferMade(offer) => Some(offer.conversation),
         _ => None,
@@ -68,6 +69,7 @@ pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
         | Event::RemarkAdded { .. }
         | Event::PhaseChanged { .. }
         | Event::CustomerPresence { .. }
+        | Event::MadeAsynchronous { .. }
         | Event::Warned { .. }
         | Event::Ended { .. }
         | Event::Rated { .. }
@@ -91,6 +93,7 @@ pub(crate) fn changes_summary(event: &Event) -> bool {
         Event::PhaseChanged { .. }
             | Event::OwnerChanged { .. }
             | Event::QueueEntered { .. }
+            | Event::MadeAsynchronous { .. }
             | Event::Ended { .. }
             | Event::Rated { .. }
             | Event::Quarantined { .. }

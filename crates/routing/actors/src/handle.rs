@@ -422,10 +422,7 @@ impl CellHandle {
     /// # Errors
     /// Returns `Exhausted` with a retry hint.
     pub fn shed_open(&self, open: &Open) -> Result<(), CellActionError> {
-        let is_new = |cell: &Cell, _| {
-            let customer = cell.state().customer(&open.account, &open.customer);
-            customer.is_none_or(|customer| customer.open.is_none())
-        };
+        let is_new = |cell: &Cell, _| cell.state().joined_by(open).is_none();
         if self.is_overloaded() && self.core.view.with(is_new) {
             self.core.view.shared.opens_shed.fetch_add(1, Ordering::Relaxed);
             return Err(CellActionError::Exhausted { retry_after_ms: OVERLOAD_HOLD_MS });
@@ -436,7 +433,8 @@ impl CellHandle {
     /// Returns true if the customer's rate limit allows another request to open a conversation.
     /// Callers use this to refuse a request before doing any lookups for it.
     pub fn allows_open(&self, open: &Open) -> bool {
-        let customer = (open.account.as_str(), open.customer.as_str());
+        let sender = rate_limited_sender(open);
+        let customer = (open.account.as_str(), sender.as_str());
         let now_ms = self.core.view.shared.mono_ms();
         let open_limiter = self.core.open_limiter.lock();
         open_limiter.has_capacity(customer, now_ms, self.core.customer_rate_limit())
@@ -449,7 +447,7 @@ impl CellHandle {
         let now_ms = self.core.view.shared.mono_ms();
         let taken = self.core.open_limiter.lock().try_acquire(
             open.account.as_str(),
-            open.customer.as_str(),
+            &rate_limited_sender(open),
             now_ms,
             limit,
         );
@@ -650,5 +648,15 @@ enum EnqueueError {
 impl From<CellActionError> for EnqueueError {
     fn from(error: CellActionError) -> Self {
         Self::Failed(error)
+    }
+}
+
+/// Returns the name under which an `Open` is rate limited. Each thread has its own limit, because one
+/// sender, such as a contact form, may speak for many people.
+fn rate_limited_sender(open: &Open) -> String {
+    match &open.thread {
+        // A customer key has no control characters, so the name is unambiguous.
+        Some(thread) => format!("{}\n{thread}", open.customer.as_str()),
+        None => open.customer.as_str().to_owned(),
     }
 }

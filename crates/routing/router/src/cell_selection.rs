@@ -59,8 +59,8 @@ pub(crate) struct RoutingCandidate {
     pub(crate) cost_budget_ms: u64,
     /// The time waited so far, including any head start in the queue, in milliseconds.
     pub(crate) waited_ms: u64,
-    /// True if the conversation is also queued in another cell. A request for an idle agent removes
-    /// it from that queue.
+    /// Whether it needs no place in another cell's queue: it has one, or it is asynchronous work
+    /// that local agents serve.
     pub(crate) queued_remotely: bool,
 }
 

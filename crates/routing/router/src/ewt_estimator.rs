@@ -77,7 +77,7 @@ fn wait_totals(state: &State, queue: &QueueId) -> WaitTotals {
         // Counts everything that released an agent's capacity.
         handled: totals.worked_on(),
         handle_ms: totals.handle_ms,
-        abandoned: totals.abandoned,
+        abandoned: totals.abandoned + totals.left_message,
         waited_ms: totals.answer_wait_ms.saturating_add(totals.abandon_wait_ms),
     }
 }
@@ -86,7 +86,9 @@ fn wait_totals(state: &State, queue: &QueueId) -> WaitTotals {
 /// if the queue is paused or unstaffed.
 fn slots(state: &State, queue: &QueueId) -> Option<u64> {
     let gauges = state.gauges(queue);
-    let slots = gauges.map(|(_, site)| site.offered + site.active + site.wrap_up);
+    let slots = gauges.map(|(_, site)| {
+        (site.offered + site.active + site.wrap_up).saturating_sub(site.busy_asynchronous)
+    });
     let slots = slots.sum();
     let is_staffed = slots > 0 || state.has_ready_agent(queue);
     (is_staffed && !state.is_paused(queue)).then_some(slots)

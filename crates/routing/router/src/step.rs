@@ -25,7 +25,7 @@ use crate::limits::LimitTracker;
 use crate::overflow::{OverflowController, QueueLoad};
 use crate::plans::AgentPlans;
 use crate::shifts::ShiftTracker;
-use crate::waiting::WaitingCache;
+use crate::waiting::{WaitingCache, remote_priority};
 
 /// Maximum interval between polls, in milliseconds. The router also polls after each state change,
 /// but at most once per `POLL_INTERVAL_MS`.
@@ -539,7 +539,8 @@ fn pending(due: &[CrossCellMessage]) -> (BTreeMap<CellId, u32>, RemoteQueueCount
             None => *pending.entry(offer.agent_cell).or_default() += 1,
             Some(_) if criteria.selector != AgentSelector::Any => {}
             Some(position) => {
-                let line = (offer.agent_cell, &criteria.queue, position.priority);
+                let priority = remote_priority(position.asynchronous, position.priority);
+                let line = (offer.agent_cell, &criteria.queue, priority);
                 *queued_remotely.entry(line).or_default() += 1;
             }
         }

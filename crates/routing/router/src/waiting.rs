@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use acd::State;
+use acd::conversation::Conversation;
 use acd::cross_cell::{CrossCellMessage, QUEUED_REQUESTS_MAX};
 use acd::indexes::QueueSortKey;
 use types::ids::{CellId, CellTime, LogIndex, OfferId, QueueId};
@@ -133,14 +134,16 @@ impl WaitingCache {
                         overflow_level: found.overflow_steps,
                         residency: state.residency_of(&found.account).clone(),
                     },
-                    priority: found.priority,
+                    priority: remote_priority(key.asynchronous, found.priority),
                     cost_budget_ms: u64::MAX,
                     waited_ms: 0,
-                    queued_remotely,
+                    // A backlog that local agents work on takes only idle agents of other cells.
+                    queued_remotely: queued_remotely
+                        || (key.asynchronous && is_served(state, found)),
                 };
                 // Only compute the estimate if a decision depends on it: queuing an emergency
                 // remotely, or requesting an idle agent that has a cost.
-                let needs_estimate = found.priority == Priority::Emergency
+                let needs_estimate = work.priority == Priority::Emergency
                     || (has_idle && has_remote_cost(state, &found.queue));
                 let entry = QueueEntry {
                     key,
@@ -170,6 +173,18 @@ impl WaitingCache {
         let widened = overflow_categories(inputs.state, &kinds);
         kinds.into_iter().chain(widened).collect()
     }
+}
+
+/// Returns the priority with which a conversation competes for other cells. Asynchronous work gives
+/// way to live chats.
+pub(crate) fn remote_priority(is_asynchronous: bool, priority: Priority) -> Priority {
+    if is_asynchronous { Priority::Background } else { priority }
+}
+
+/// Returns true if a local agent who is ready, even if busy, is eligible for a conversation.
+fn is_served(state: &State, found: &Conversation) -> bool {
+    let served_from = state.served_from(&found.queue, state.residency_of(&found.account));
+    served_from.is_some_and(|steps| steps <= found.overflow_steps)
 }
 
 /// Returns true if serving `queue` from another cell has a routing cost.

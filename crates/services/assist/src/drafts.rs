@@ -1,15 +1,17 @@
-//! Reports what an agent can use in a conversation, and drafts replies and summaries.
+//! Reports what an agent can use in a conversation or a ticket, and drafts replies and summaries.
 //!
-//! Invariant: a prompt contains only this conversation's messages and public articles, so a
+//! Invariant: a prompt contains only this ticket's public messages and public articles, so a
 //! customer cannot make a draft reveal an internal note or article.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto_api::v1::transcript_item::Content;
-use proto_api::v1::{ConversationSummary, Message, Refusal};
+use proto_api::v1::{ErrorReason, Message, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::{
-    ArticleMatch, ArticleQuery, ChatRequest, Models as _, agent_profile, not_allowed, principal,
+    ArticleMatch, ArticleQuery, ChatRequest, Dialogue, Models as _, agent_profile, not_allowed,
+    principal,
 };
 
 use crate::{Assist, model, require_enabled, settings, v1};
@@ -42,10 +44,14 @@ async fn options(
         "" => "en",
         given => model::language_name(&config, given).map(|_| given)?,
     };
-    let conversation = assist.readable(&request.conversation_id, call).await?;
-    let endpoints = (assist.client).endpoints::<ChatRequest>(Some(&conversation.account))?;
+    let id = &request.conversation_id;
+    let (account, language) = match assist.named_ticket(&request.ticket_id, id, call).await? {
+        Some(ticket) => (ticket.account, ticket.language),
+        None => assist.readable(id, call).await.map(|found| (found.account, found.language))?,
+    };
+    let endpoints = (assist.client).endpoints::<ChatRequest>(Some(&account))?;
     let agent = agent_profile(&config, &principal(call)?.agent);
-    let language = Some(conversation.language).filter(|tag| model::is_language(&config, tag));
+    let language = Some(language).filter(|tag| model::is_language(&config, tag));
     let is_foreign = (agent.zip(language.as_ref()))
         .is_some_and(|(agent, tag)| model::lacks_language(agent, tag));
     let staff_language = agent.map_or(preferred, |agent| model::best_language(agent, preferred));
@@ -66,50 +72,67 @@ fn draft_language(assist: &Assist, tag: &str) -> Result<String, Refusal> {
     }
 }
 
-/// Returns a conversation and its latest messages that have text, oldest first.
-async fn latest_messages(
+/// Returns the latest messages of a conversation's ticket, which has the earlier conversations too.
+/// If it has none that the caller may see, returns the conversation's own.
+async fn of_conversation(
     assist: &Assist,
     id: &str,
     call: &ForwardCall,
-) -> Result<(ConversationSummary, Vec<Message>), Refusal> {
+) -> Result<Dialogue, Refusal> {
     let conversation = assist.readable(id, call).await?;
+    let dialogues = assist.context.links.dialogues.get()?;
+    match dialogues.latest(id, principal(call)?).await {
+        Err(refused) if refused.reason() == ErrorReason::NotFound => {}
+        found => return found,
+    }
     let mut after = conversation.last_sequence.saturating_sub(ITEMS_MAX.into());
     // After a restore, the numbers jump, and the earlier items are further back.
     let has_jumped = conversation.last_sequence > service_kit::Era::STEP;
     if has_jumped && conversation.item_count <= u64::from(ITEMS_MAX) * PAGES_MAX as u64 {
         after = 0;
     }
-    let mut messages = Vec::new();
+    let mut messages = BTreeMap::new();
     for _ in 0..PAGES_MAX {
         let (_, page) = assist.transcript(id, (after, ITEMS_MAX), call).await?;
         for item in page.items {
             after = item.sequence;
             if let Some(Content::Message(message)) = item.content {
-                messages.push(message);
+                messages.insert(after, message);
             }
         }
         if !page.has_more {
             break;
         }
     }
+    Ok(Dialogue { account: conversation.account, language: conversation.language, messages })
+}
+
+/// Returns the dialogue that a request names, and apart from it its messages that have text, oldest
+/// first.
+async fn latest_messages(
+    assist: &Assist,
+    ticket_id: &str,
+    conversation_id: &str,
+    call: &ForwardCall,
+) -> Result<(Dialogue, Vec<Message>), Refusal> {
+    let mut dialogue = match assist.named_ticket(ticket_id, conversation_id, call).await? {
+        Some(dialogue) => dialogue,
+        None => of_conversation(assist, conversation_id, call).await?,
+    };
+    let mut messages = Vec::from_iter(std::mem::take(&mut dialogue.messages).into_values());
     messages.retain(|message| !text::is_blank(&message.text));
     if messages.is_empty() {
-        let message = "the conversation has no text to work from yet";
-        return Err(not_allowed(message));
+        return Err(not_allowed("the conversation has no text to work from yet"));
     }
-    Ok((conversation, messages))
+    Ok((dialogue, messages))
 }
 
 /// Returns the public articles about the customer's latest question. If the search fails, the
 /// suggestion has no sources, which the agent sees.
-async fn articles(
-    assist: &Assist,
-    conversation: &ConversationSummary,
-    messages: &[Message],
-) -> Vec<ArticleMatch> {
+async fn articles(assist: &Assist, dialogue: &Dialogue, messages: &[Message]) -> Vec<ArticleMatch> {
     let query = ArticleQuery {
-        account: conversation.account.clone(),
-        language: conversation.language.clone(),
+        account: dialogue.account.clone(),
+        language: dialogue.language.clone(),
         text: model::latest_question(messages),
         limit: ARTICLES_MAX,
         record_miss: false,
@@ -129,9 +152,10 @@ async fn suggest(
 ) -> Result<v1::SuggestReplyResponse, Refusal> {
     require_enabled(settings::local(&assist.context)?.suggestions, "suggestions")?;
     let language = draft_language(assist, &request.language)?;
-    let (conversation, messages) = latest_messages(assist, &request.conversation_id, call).await?;
-    let articles = articles(assist, &conversation, &messages).await;
-    let prompt = model::suggestion_prompt(&conversation.account, &language, &messages, &articles);
+    let (dialogue, messages) =
+        latest_messages(assist, &request.ticket_id, &request.conversation_id, call).await?;
+    let articles = articles(assist, &dialogue, &messages).await;
+    let prompt = model::suggestion_prompt(&dialogue.account, &language, &messages, &articles);
     let reply = assist.client.chat(&prompt).await?;
     let source = |article: ArticleMatch| v1::SuggestionSource {
         article_id: article.id,
@@ -152,8 +176,9 @@ async fn summarize(
 ) -> Result<v1::SummarizeConversationResponse, Refusal> {
     require_enabled(settings::local(&assist.context)?.summaries, "summaries")?;
     let language = draft_language(assist, &request.language)?;
-    let (conversation, messages) = latest_messages(assist, &request.conversation_id, call).await?;
-    let prompt = model::summary_prompt(&conversation.account, &language, &messages);
+    let (dialogue, messages) =
+        latest_messages(assist, &request.ticket_id, &request.conversation_id, call).await?;
+    let prompt = model::summary_prompt(&dialogue.account, &language, &messages);
     let reply = assist.client.chat(&prompt).await?;
     Ok(v1::SummarizeConversationResponse { text: reply.text, truncated: reply.is_truncated })
 }

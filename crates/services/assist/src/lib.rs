@@ -27,7 +27,9 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::internal;
-use service_kit::{Models, PersonalData, Registry, ServiceContext, not_allowed, principal};
+use service_kit::{
+    Dialogue, Models, PersonalData, Registry, ServiceContext, not_allowed, principal, require,
+};
 
 pub use metrics::METRICS;
 
@@ -44,7 +46,7 @@ struct Assist {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    service_kit::use_links!(registry, context.links, [knowledge]);
+    service_kit::use_links!(registry, context.links, [dialogues, knowledge]);
     let assist = Assist::start(context, &registry.metrics);
     registry.serve(&v1::SCHEMA, HANDLERS, assist);
 }
@@ -80,6 +82,21 @@ impl Assist {
         let mut page = self.context.api.call_as_caller(&request, call).await?;
         let missing = || internal("the response has no conversation");
         Ok((page.conversation.take().ok_or_else(missing)?, page))
+    }
+
+    /// Returns the messages of the ticket that a request names instead of a conversation, if it does.
+    async fn named_ticket(
+        &self,
+        ticket_id: &str,
+        conversation_id: &str,
+        call: &ForwardCall,
+    ) -> Result<Option<Dialogue>, Refusal> {
+        if ticket_id.is_empty() {
+            return Ok(None);
+        }
+        require(conversation_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
+        let dialogues = self.context.links.dialogues.get()?;
+        dialogues.latest(ticket_id, principal(call)?).await.map(Some)
     }
 
     /// Returns a conversation whose transcript the caller may read.

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use service_kit::testing::{self, FixedCluster};
 use service_kit::{
     ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
-    Dispatcher, Knowledge, Models as _, PersonalData as _, Transaction,
+    Dialogue, Dialogues, Dispatcher, Knowledge, Models as _, PersonalData as _, Transaction,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use types::ids::{AccountId, SiteId};
@@ -32,6 +32,7 @@ const OWNER: &str = "chen-jing";
 /// An agent who may read the conversation.
 const GUEST: &str = "li-wei";
 const QUESTION: &str = "Wo ist mein Koffer?";
+const EARLIER: &str = "Wir suchen ihn.";
 
 /// The model server. Its base URL's last segment names the endpoint.
 #[derive(Default)]
@@ -93,6 +94,27 @@ impl Knowledge for Server {
     }
 }
 
+/// Only the conversation's agent sees its ticket, which has an earlier mail.
+#[async_trait::async_trait]
+impl Dialogues for Server {
+    async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal> {
+        if caller.agent != OWNER {
+            return Err(requests::errors::not_found("ticket", id));
+        }
+        let message = |kind: Kind, text: &str| api::Message {
+            author: Some(api::Author { kind: kind.into(), ..Default::default() }),
+            text: text.to_owned(),
+            ..Default::default()
+        };
+        let messages = [(2, message(Kind::Agent, EARLIER)), (5, message(Kind::Customer, QUESTION))];
+        Ok(Dialogue {
+            account: "web-de".to_owned(),
+            language: "de".to_owned(),
+            messages: messages.into(),
+        })
+    }
+}
+
 fn transcript(
     server: &Server,
     request: &api::SupervisorServiceGetTranscriptRequest,
@@ -146,6 +168,7 @@ impl Fixture {
         let server = Arc::new(Server::default());
         server.say("Hallo", "stop");
         (context.links.knowledge).set(&(server.clone() as Arc<dyn Knowledge>));
+        context.links.dialogues.set(&(server.clone() as Arc<dyn Dialogues>));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let serving = server.clone();
@@ -230,7 +253,7 @@ fn hello(account: &str) -> ChatRequest {
 }
 
 fn suggestion() -> v1::SuggestReplyRequest {
-    v1::SuggestReplyRequest { conversation_id: CONVERSATION.to_owned(), language: String::new() }
+    v1::SuggestReplyRequest { conversation_id: CONVERSATION.to_owned(), ..Default::default() }
 }
 
 fn reply(text: &str) -> v1::TranslateReplyRequest {
@@ -239,6 +262,7 @@ fn reply(text: &str) -> v1::TranslateReplyRequest {
         conversation_id: CONVERSATION.to_owned(),
         text: text.to_owned(),
         language: "de".to_owned(),
+        ticket_id: String::new(),
     }
 }
 
@@ -247,6 +271,7 @@ fn first_message(language: &str) -> v1::TranslateMessageRequest {
         conversation_id: CONVERSATION.to_owned(),
         sequence: 1,
         language: language.to_owned(),
+        ticket_id: String::new(),
     }
 }
 
@@ -404,7 +429,7 @@ async fn an_endpoint_alone_enables_no_feature() {
     fixture.call("", &request).await.unwrap();
     let summary = v1::SummarizeConversationRequest {
         conversation_id: CONVERSATION.to_owned(),
-        language: String::new(),
+        ..Default::default()
     };
     let refusals = [
         fixture.call(OWNER, &suggestion()).await.err(),
@@ -492,4 +517,38 @@ fn an_agent_reads_their_best_language_and_knows_its_variants() {
     assert_eq!(lacks, [true, false, false]);
     let best = ["en", "zh-Hant"].map(|tag| model::best_language(agent, tag));
     assert_eq!(best, ["zh", "zh-Hant"]);
+}
+
+#[tokio::test]
+async fn drafts_and_translations_reach_the_earlier_messages_of_a_ticket() {
+    let fixture = Fixture::enabled().await;
+    let by_ticket = v1::SuggestReplyRequest { ticket_id: "T1-7".to_owned(), ..Default::default() };
+    assert_eq!(fixture.call(GUEST, &by_ticket).await, Err(ErrorReason::NotFound));
+    for request in [suggestion(), by_ticket] {
+        fixture.call(OWNER, &request).await.unwrap();
+    }
+    let translate = v1::TranslateMessageRequest {
+        ticket_id: "T1-7".to_owned(),
+        sequence: 2,
+        language: "zh".to_owned(),
+        ..Default::default()
+    };
+    fixture.call(OWNER, &translate).await.unwrap();
+    let requests = fixture.server.requests.lock();
+    let informed = requests.iter().filter(|(_, body)| body.to_string().contains(EARLIER));
+    assert_eq!(informed.count(), 3);
+}
+
+#[tokio::test]
+async fn a_reply_to_a_ticket_is_translated_without_a_conversation() {
+    let fixture = Fixture::enabled().await;
+    let ticket_id = "T1-7".to_owned();
+    let options =
+        v1::GetAssistOptionsRequest { ticket_id: ticket_id.clone(), ..Default::default() };
+    assert!(fixture.call(OWNER, &options).await.unwrap().needs_translation);
+    let request =
+        v1::TranslateReplyRequest { ticket_id, conversation_id: String::new(), ..reply("你好") };
+    assert_eq!(fixture.call(GUEST, &request).await, Err(ErrorReason::NotFound));
+    let translated = fixture.call(OWNER, &request).await.unwrap();
+    assert_eq!(translated.translation.unwrap().text, "Hallo");
 }

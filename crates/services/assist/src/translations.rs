@@ -1,7 +1,7 @@
 //! Translates messages and replies, and keeps the results in the conversation's cell.
 //!
-//! Invariant: the translation of a reply is returned only after what the agent typed is stored, and
-//! never changes afterwards.
+//! Invariant: the translation of a reply in a conversation is returned only after what the agent
+//! typed is stored, and never changes afterwards. Translations for a ticket are not stored.
 
 use std::sync::Arc;
 
@@ -58,6 +58,28 @@ fn scan_of(conversation_id: &str) -> Result<(u32, Scan), Refusal> {
 }
 
 impl Assist {
+    /// Translates a text of an account's customer into the language with this tag.
+    async fn translate_text(
+        &self,
+        account: &str,
+        text: &str,
+        tag: &str,
+    ) -> Result<String, Refusal> {
+        require_enabled(settings::local(&self.context)?.translation, "translation")?;
+        let language = model::language_name(&*self.context.routing_config()?, tag)?;
+        if text.len() > TEXT_BYTES_MAX {
+            return Err(message_too_large(text.len(), TEXT_BYTES_MAX));
+        }
+        validate::text(text)?;
+        let prompt = model::translation_prompt(account, &language, text);
+        let reply = self.client.chat(&prompt).await?;
+        if reply.is_truncated {
+            let message = "the model did not finish the translation";
+            return Err(refusal(ErrorReason::NodeUnreachable, message));
+        }
+        Ok(reply.text)
+    }
+
     /// Completes `record` with the translation of `text` and an expiry.
     async fn translate(
         &self,
@@ -65,20 +87,9 @@ impl Assist {
         text: &str,
         record: Translation,
     ) -> Result<Translation, Refusal> {
-        require_enabled(settings::local(&self.context)?.translation, "translation")?;
-        let language = model::language_name(&*self.context.routing_config()?, &record.language)?;
-        if text.len() > TEXT_BYTES_MAX {
-            return Err(message_too_large(text.len(), TEXT_BYTES_MAX));
-        }
-        validate::text(text)?;
-        let prompt = model::translation_prompt(&conversation.account, &language, text);
-        let reply = self.client.chat(&prompt).await?;
-        if reply.is_truncated {
-            let message = "the model did not finish the translation";
-            return Err(refusal(ErrorReason::NodeUnreachable, message));
-        }
+        let text = self.translate_text(&conversation.account, text, &record.language).await?;
         Ok(Translation {
-            text: reply.text,
+            text,
             expires_wall_ms: self.context.expiry_after_archive_ms(conversation.ended_wall_ms),
             ..record
         })
@@ -126,8 +137,20 @@ async fn translate_message(
     request: &v1::TranslateMessageRequest,
     call: &ForwardCall,
 ) -> Result<v1::TranslateMessageResponse, Refusal> {
-    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let no_message = || field_invalid("sequence", "is not the sequence number of a message");
+    let ticket = assist.named_ticket(&request.ticket_id, &request.conversation_id, call).await?;
+    if let Some(ticket) = ticket {
+        let message = ticket.messages.get(&request.sequence).ok_or_else(no_message)?;
+        let text = assist.translate_text(&ticket.account, &message.text, &request.language).await?;
+        let translation = v1::Translation {
+            sequence: request.sequence,
+            language: request.language.clone(),
+            text,
+            ..v1::Translation::default()
+        };
+        return Ok(v1::TranslateMessageResponse { translation: Some(translation) });
+    }
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let after = request.sequence.checked_sub(1).ok_or_else(no_message)?;
     let (conversation, mut page) = assist.transcript(&id, (after, 1), call).await?;
     let Some(Content::Message(message)) = page.items.pop().and_then(|item| item.content) else {
@@ -161,6 +184,18 @@ async fn translate_reply(
     call: &ForwardCall,
 ) -> Result<v1::TranslateReplyResponse, Refusal> {
     validate::request_id(&request.request_id)?;
+    let ticket = assist.named_ticket(&request.ticket_id, &request.conversation_id, call).await?;
+    if let Some(ticket) = ticket {
+        let text = assist.translate_text(&ticket.account, &request.text, &request.language).await?;
+        let translation = v1::Translation {
+            sequence: 0,
+            message_id: request.request_id.clone(),
+            language: request.language.clone(),
+            text,
+            original: request.text.clone(),
+        };
+        return Ok(v1::TranslateReplyResponse { translation: Some(translation) });
+    }
     let (cell, id) = locate_conversation(&request.conversation_id)?;
     let conversation = assist.readable(&id, call).await?;
     let caller = principal(call)?;

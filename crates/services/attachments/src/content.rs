@@ -2,91 +2,156 @@
 
 /// The longest file name.
 pub(crate) const NAME_BYTES_MAX: usize = 255;
-pub(crate) const TEXT: &str = "text/plain";
+const TEXT: &str = "text/plain";
+/// The type of all content that has none of [`TYPES`].
+const UNKNOWN: FileType = known("application/octet-stream", &["bin"]);
+/// The types that browsers may display instead of saving them.
+pub(crate) const INLINE_TYPES: [&str; 4] = ["image/png", "image/jpeg", "image/gif", "image/webp"];
+/// A longer ending of a name is not an extension.
+const EXTENSION_BYTES_MAX: usize = 16;
 
-/// A type that an admin can allow.
+/// The extensions of the files that Windows runs or installs when they are opened.
+#[rustfmt::skip]
+const PROGRAM_EXTENSIONS: &[&str] = &[
+    "ade", "adp", "application", "appref-ms", "appx", "appxbundle", "bat", "chm", "cmd", "com",
+    "cpl", "diagcab", "dll", "exe", "gadget", "hta", "inf", "jar", "jnlp", "js", "jse", "lnk",
+    "msc", "msi", "msix", "msixbundle", "msp", "mst", "pif", "ps1", "psm1", "reg", "scf", "scr",
+    "sct", "shb", "shs", "sys", "url", "vb", "vbe", "vbs", "vxd", "ws", "wsc", "wsf", "wsh", "xll",
+];
+/// How the programs of Windows, Linux, macOS, Java and Android start, and Windows shortcuts.
+const PROGRAM_SIGNATURES: &[&[u8]] = &[
+    b"MZ",
+    b"\x7fELF",
+    b"\xfe\xed\xfa",
+    b"\xce\xfa\xed\xfe",
+    b"\xcf\xfa\xed\xfe",
+    b"\xca\xfe\xba\xbe",
+    b"dex\n",
+    b"L\0\0\0\x01\x14\x02\0",
+];
+/// How a compound file starts. Old Office documents, Outlook's mails and installers have this format.
+const COMPOUND_SIGNATURE: &[u8] = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1";
+/// The class ID of a Windows installer.
+const INSTALLER_CLASS: &[u8] = b"\x84\x10\x0c\0\0\0\0\0\xc0\0\0\0\0\0\0\x46";
+
+/// A type of content.
 #[derive(Debug)]
 pub(crate) struct FileType {
     pub media_type: &'static str,
-    /// The extensions that a name may have. The first one is appended to any other name.
+    /// The usual extensions. The first one is appended to a name that needs one.
     extensions: &'static [&'static str],
-    pub is_default: bool,
 }
 
-const fn by_default(media_type: &'static str, extensions: &'static [&'static str]) -> FileType {
-    FileType { media_type, extensions, is_default: true }
+const fn known(media_type: &'static str, extensions: &'static [&'static str]) -> FileType {
+    FileType { media_type, extensions }
 }
 
-const fn optional(media_type: &'static str, extensions: &'static [&'static str]) -> FileType {
-    FileType { is_default: false, ..by_default(media_type, extensions) }
-}
-
-/// Every type that can be stored. The binary Office formats are absent, because their signature is
-/// also that of Windows installers.
+/// The types that are detected, and to which an admin can limit files.
 pub(crate) const TYPES: &[FileType] = &[
-    by_default("image/png", &["png"]),
-    by_default("image/jpeg", &["jpg", "jpeg"]),
-    by_default("image/gif", &["gif"]),
-    by_default("image/webp", &["webp"]),
-    by_default("image/heif", &["heic", "heif"]),
-    by_default("application/pdf", &["pdf"]),
-    by_default(TEXT, &["txt", "log", "csv", "md", "json"]),
-    by_default(
-        "application/vnd.openxmlformats-officedocument.wordprocessingml.document",
-        &["docx"],
-    ),
-    by_default("application/vnd.openxmlformats-officedocument.spreadsheetml.sheet", &["xlsx"]),
-    by_default(
-        "application/vnd.openxmlformats-officedocument.presentationml.presentation",
-        &["pptx"],
-    ),
-    by_default("audio/aac", &["aac"]),
-    by_default("audio/amr", &["amr"]),
-    by_default("audio/m4a", &["m4a"]),
-    by_default("audio/mpeg", &["mp3"]),
-    by_default("audio/ogg", &["ogg", "oga"]),
-    by_default("audio/opus", &["opus", "ogg", "oga"]),
-    by_default("audio/x-wav", &["wav"]),
-    by_default("video/mp4", &["mp4"]),
-    by_default("video/quicktime", &["mov"]),
-    by_default("video/webm", &["webm"]),
-    optional("image/avif", &["avif"]),
-    optional("image/bmp", &["bmp"]),
-    optional("image/tiff", &["tif", "tiff"]),
-    optional("application/vnd.oasis.opendocument.text", &["odt"]),
-    optional("application/vnd.oasis.opendocument.spreadsheet", &["ods"]),
-    optional("application/vnd.oasis.opendocument.presentation", &["odp"]),
-    optional("application/zip", &["zip"]),
-    optional("application/gzip", &["gz", "tgz"]),
-    optional("application/x-7z-compressed", &["7z"]),
+    known("image/png", &["png"]),
+    known("image/jpeg", &["jpg", "jpeg"]),
+    known("image/gif", &["gif"]),
+    known("image/webp", &["webp"]),
+    known("image/heif", &["heic", "heif"]),
+    known("application/pdf", &["pdf"]),
+    known(TEXT, &["txt", "log", "csv", "md", "json"]),
+    known("application/vnd.openxmlformats-officedocument.wordprocessingml.document", &["docx"]),
+    known("application/vnd.openxmlformats-officedocument.spreadsheetml.sheet", &["xlsx"]),
+    known("application/vnd.openxmlformats-officedocument.presentationml.presentation", &["pptx"]),
+    known("audio/aac", &["aac"]),
+    known("audio/amr", &["amr"]),
+    known("audio/m4a", &["m4a"]),
+    known("audio/mpeg", &["mp3"]),
+    known("audio/ogg", &["ogg", "oga"]),
+    known("audio/opus", &["opus", "ogg", "oga"]),
+    known("audio/x-wav", &["wav"]),
+    known("video/mp4", &["mp4"]),
+    known("video/quicktime", &["mov"]),
+    known("video/webm", &["webm"]),
+    known("image/avif", &["avif"]),
+    known("image/bmp", &["bmp"]),
+    known("image/tiff", &["tif", "tiff"]),
+    known("application/vnd.oasis.opendocument.text", &["odt"]),
+    known("application/vnd.oasis.opendocument.spreadsheet", &["ods"]),
+    known("application/vnd.oasis.opendocument.presentation", &["odp"]),
+    known("application/zip", &["zip"]),
+    known("application/gzip", &["gz", "tgz"]),
+    known("application/x-7z-compressed", &["7z"]),
 ];
 
 pub(crate) fn file_type(media_type: &str) -> Option<&'static FileType> {
     TYPES.iter().find(|known| known.media_type == media_type)
 }
 
-/// Returns the type of a file, or `None` if it can never be stored. Markup such as HTML and SVG is
-/// plain text.
-pub(crate) fn detect(bytes: &[u8]) -> Option<&'static FileType> {
+/// What a file is stored as.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Description {
+    pub name: String,
+    pub media_type: &'static str,
+    /// True for a mail's original or its HTML.
+    pub is_mail: bool,
+}
+
+/// Describes a file. Returns `None` for a program, and for a type that is not in `allowed_types`
+/// unless that is empty. With such a list, the name also gets an extension of its type.
+pub(crate) fn describe(name: &str, bytes: &[u8], allowed_types: &[String]) -> Option<Description> {
+    let file_type = detect(bytes)?;
+    let is_limited = !allowed_types.is_empty();
+    if is_limited && !allowed_types.iter().any(|allowed| allowed == file_type.media_type) {
+        return None;
+    }
+    let name = safe_name(name, file_type, is_limited);
+    let extension = name.rsplit('.').next().unwrap_or_default();
+    let is_program = has_extension(PROGRAM_EXTENSIONS, extension);
+    (!is_program).then_some(Description { name, media_type: file_type.media_type, is_mail: false })
+}
+
+/// Describes a mail's original or its HTML. Both are text to a browser.
+pub(crate) fn describe_mail(name: &str) -> Description {
+    let name = safe_name(name, &known(TEXT, &["eml", "html"]), true);
+    let media_type = if name.ends_with(".eml") { "message/rfc822" } else { TEXT };
+    Description { name, media_type, is_mail: true }
+}
+
+/// Returns the type of a file, or `None` for a program. Markup such as HTML and SVG is plain text,
+/// and so is text in any encoding that extends ASCII.
+fn detect(bytes: &[u8]) -> Option<&'static FileType> {
     let is_binary = |byte: &u8| byte.is_ascii_control() && !b"\t\n\r\x0c\x1b".contains(byte);
-    let is_text = !bytes.iter().any(is_binary) && std::str::from_utf8(bytes).is_ok();
     if bytes.starts_with(b"#!") {
         return None;
     }
     // Some signatures are only two letters long, so text takes precedence.
-    if is_text && !bytes.starts_with(b"%PDF-") {
+    if !bytes.iter().any(is_binary) && !bytes.starts_with(b"%PDF-") {
         return file_type(TEXT);
     }
-    file_type(infer::get(bytes)?.mime_type())
+    if PROGRAM_SIGNATURES.iter().any(|signature| bytes.starts_with(signature))
+        || compound_class(bytes) == Some(INSTALLER_CLASS)
+    {
+        return None;
+    }
+    Some(infer::get(bytes).and_then(|found| file_type(found.mime_type())).unwrap_or(&UNKNOWN))
 }
 
-/// Returns true if browsers may display the type instead of saving it.
+/// Returns the class ID in the root entry of a compound file (MS-CFB, sections 2.2 and 2.6).
+fn compound_class(bytes: &[u8]) -> Option<&[u8]> {
+    let header = bytes.get(..0x34).filter(|header| header.starts_with(COMPOUND_SIGNATURE))?;
+    let sector_bytes: usize = if header[0x1e] == 12 { 4096 } else { 512 };
+    let sector = u32::from_le_bytes(*header.last_chunk()?) as usize;
+    let root = bytes.get(sector.checked_add(1)?.checked_mul(sector_bytes)?..)?;
+    root.get(0x50..0x60)
+}
+
 pub(crate) fn is_inline(media_type: &str) -> bool {
-    ["image/png", "image/jpeg", "image/gif", "image/webp"].contains(&media_type)
+    INLINE_TYPES.contains(&media_type)
 }
 
-/// Returns `name` without directories and invisible characters, and with an extension of the type.
-pub(crate) fn safe_name(name: &str, file_type: &FileType) -> String {
+fn has_extension(extensions: &[&str], extension: &str) -> bool {
+    extensions.iter().any(|known| known.eq_ignore_ascii_case(extension))
+}
+
+/// Returns `name` without directories and invisible characters. It gets the type's extension if it
+/// has none, or if `must_match` is true and it has another.
+fn safe_name(name: &str, file_type: &FileType, must_match: bool) -> String {
     let is_visible = |c: &char| {
         let is_separator = matches!(c, '\u{2028}' | '\u{2029}');
         !c.is_control() && !is_separator && !text::is_ignorable(*c)
@@ -95,12 +160,12 @@ pub(crate) fn safe_name(name: &str, file_type: &FileType) -> String {
     let base: String = base.chars().filter(is_visible).collect();
     let base = base.replace(['"', '*', ':', '<', '>', '?', '|'], "_");
     let base = base.trim_matches(|c: char| c == '.' || c.is_whitespace());
-    let is_known = |extension: &str| {
-        let mut known = file_type.extensions.iter();
-        known.any(|known| known.eq_ignore_ascii_case(extension))
+    let is_kept = |extension: &str| match must_match {
+        true => has_extension(file_type.extensions, extension),
+        false => extension.len() <= EXTENSION_BYTES_MAX,
     };
     let (stem, extension) = match base.rsplit_once('.') {
-        Some((stem, extension)) if is_known(extension) => (stem, extension),
+        Some((stem, extension)) if is_kept(extension) => (stem, extension),
         _ if base.is_empty() => ("file", file_type.extensions[0]),
         _ => (base, file_type.extensions[0]),
     };
@@ -112,26 +177,46 @@ pub(crate) fn safe_name(name: &str, file_type: &FileType) -> String {
 mod tests {
     use super::*;
 
+    fn compound_file(class: &[u8]) -> Vec<u8> {
+        [COMPOUND_SIGNATURE, &[0; 504 + 0x50][..], class].concat()
+    }
+
     #[test]
-    fn programs_have_no_type_and_markup_is_plain_text() {
-        let detected = |bytes: &[u8]| detect(bytes).map(|found| found.media_type);
-        assert_eq!(detected(b"\x89PNG\r\n\x1a\n\0"), Some("image/png"));
-        assert_eq!(detected(b"%PDF-1.7\n"), Some("application/pdf"));
-        for text in ["<html><script>", "<svg onload=x>", "BMW 订单"] {
-            assert_eq!(detected(text.as_bytes()), Some(TEXT));
-        }
-        let installer = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0";
-        for program in [&b"MZ\x90\0"[..], b"\x7fELF\x02\0", b"#!/bin/sh", installer] {
-            assert_eq!(detected(program), None);
+    fn every_file_but_a_program_keeps_its_name() {
+        let document = compound_file(&[1; 16]);
+        let samples: [(&str, &[u8], &str); 9] = [
+            ("a.png", b"\x89PNG\r\n\x1a\n\0", "image/png"),
+            ("a.pdf", b"%PDF-1.7\n", "application/pdf"),
+            ("a.zip", b"PK\x03\x04\0", "application/zip"),
+            ("a.doc", &document[..], UNKNOWN.media_type),
+            ("a.msg", &document[..], UNKNOWN.media_type),
+            ("winmail.dat", b"\x78\x9f\x3e\x22\0", UNKNOWN.media_type),
+            ("a.csv", b"MZ;M\xfcller", TEXT),
+            ("a.html", b"<html><script>", TEXT),
+            ("a.svg", b"<svg onload=x>", TEXT),
+        ];
+        for (name, bytes, media_type) in samples {
+            let expected = Description { name: name.to_owned(), media_type, is_mail: false };
+            assert_eq!(describe(name, bytes, &[]), Some(expected));
         }
     }
 
     #[test]
-    fn name_is_visible_short_and_ends_in_an_extension_of_its_type() {
-        let safe = |name: &str| safe_name(name, file_type(TEXT).unwrap());
+    fn program_is_refused_by_its_content_or_its_name() {
+        let installer = compound_file(INSTALLER_CLASS);
+        for program in [&b"MZ\x90\0"[..], b"\x7fELF\x02\0", b"#!/bin/sh", &installer[..]] {
+            assert_eq!(describe("a.doc", program, &[]), None);
+        }
+        for name in ["run.BAT. ", "a.pdf.js", "a\u{202e}txt.e\u{200b}xe\r\n"] {
+            assert_eq!(describe(name, b"text", &[]), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn name_is_visible_and_short_and_matches_a_limited_type() {
+        let safe = |name: &str| describe(name, b"text", &[TEXT.to_owned()]).unwrap().name;
         assert_eq!(safe("Notes.CSV"), "Notes.CSV");
         assert_eq!(safe("../..\\run.bat. "), "run.bat.txt");
-        assert_eq!(safe("a\u{202e}txt.exe\r\n"), "atxt.exe.txt");
         assert_eq!(safe("a:\"b\".txt"), "a__b_.txt");
         assert_eq!(safe(".."), "file.txt");
         assert_eq!(safe(&"订".repeat(200)), "订".repeat(83) + ".txt");

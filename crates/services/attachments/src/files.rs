@@ -12,11 +12,11 @@ use service_kit::{
 };
 use types::routing_config::Residency;
 
-use crate::content::FileType;
+use crate::content::Description;
 use crate::copies::Spread;
 use crate::model::{self, IMAGES_OWNER, UNCLAIMED};
 use crate::stored::{File, Grant, Owner};
-use crate::{Attachments, MIB, content};
+use crate::{Attachments, MAIL_BYTES_MAX, MIB, content, settings};
 
 /// How long the record of an unfinished upload is kept.
 const INCOMPLETE_MS: u64 = 15 * MINUTE_MS;
@@ -29,7 +29,7 @@ const CHANGED_FILES_MAX: usize = 500;
 /// How long the URLs in an export are valid.
 const EXPORT_URL_MS: u64 = DAY_MS;
 /// How often a write is attempted while other requests change the same record.
-const ATTEMPTS_MAX: usize = 8;
+pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 /// A limit on a set of files. Uploads that run at the same time can each add one file above it.
 struct Quota {
@@ -52,6 +52,14 @@ impl Quota {
     fn admits<'a>(&self, existing: impl Iterator<Item = &'a Stored<File>>, new: &File) -> bool {
         let sizes = Vec::from_iter(existing.map(|file| file.value.size_bytes));
         sizes.len() < self.files && sizes.iter().sum::<u64>() + new.size_bytes <= self.bytes
+    }
+}
+
+/// Returns the ID of the record of an owner's attachment.
+pub(crate) fn record_id(owner: &Owner, attachment_id: &str) -> Result<String, Refusal> {
+    match model::is_content_hash(attachment_id) {
+        true => Ok(model::file_id(&owner.hash, attachment_id)),
+        false => Err(field_invalid("attachment_id", "must have 64 hexadecimal digits")),
     }
 }
 
@@ -90,24 +98,29 @@ impl Attachments {
     pub(crate) async fn store(&self, grant: &Grant, bytes: Bytes) -> Result<Attachment, Refusal> {
         let settings = self.settings()?;
         settings.check_size(bytes.len() as u64)?;
-        let allowed = &settings.allowed_types;
-        let file_type = (self.detect(&bytes).await)
-            .filter(|found| allowed.iter().any(|name| name == found.media_type))
-            .ok_or_else(|| not_allowed("this type of file is not allowed"))?;
-        self.store_checked(grant, file_type, bytes).await
+        let description = self.describe(&grant.name, &bytes, settings.allowed_types).await;
+        let description =
+            description.ok_or_else(|| not_allowed("this type of file is not allowed"))?;
+        self.store_checked(grant, description, bytes).await
     }
 
-    pub(crate) async fn detect(&self, bytes: &Bytes) -> Option<&'static FileType> {
-        let env = &self.context.env;
-        let sample = bytes.clone();
-        env.compute.run(move || content::detect(&sample)).await
+    /// Runs [`content::describe`] on the compute pool.
+    pub(crate) async fn describe(
+        &self,
+        name: &str,
+        bytes: &Bytes,
+        allowed_types: Vec<String>,
+    ) -> Option<Description> {
+        let name = name.to_owned();
+        let bytes = bytes.clone();
+        self.context.env.compute.run(move || content::describe(&name, &bytes, &allowed_types)).await
     }
 
     /// Stores a file whose size and type are allowed.
     pub(crate) async fn store_checked(
         &self,
         grant: &Grant,
-        file_type: &FileType,
+        description: Description,
         bytes: Bytes,
     ) -> Result<Attachment, Refusal> {
         let env = &self.context.env;
@@ -119,8 +132,10 @@ impl Attachments {
             owner: owner.hash,
             sha256: model::content_hash(env, &bytes).await,
             account: owner.account,
-            name: content::safe_name(&grant.name, file_type),
-            content_type: file_type.media_type.to_owned(),
+            name: description.name,
+            content_type: description.media_type.to_owned(),
+            is_mail: description.is_mail,
+            created_wall_ms: self.context.now_ms(),
             size_bytes: bytes.len() as u64,
             in_bucket: self.bucket.is_within(&residency),
             is_unclaimed: grant.is_unclaimed,
@@ -129,11 +144,12 @@ impl Attachments {
         };
         new.blob = model::new_blob(cell, &new, env.random.next_u64());
         // A repeated upload writes the bytes again, which also replaces copies that were lost.
-        let mut file = self.reserve(cell, &new, grant.is_anonymous).await?;
+        let reserved = self.reserve(cell, &new, grant.is_anonymous).await?;
+        let mut file = reserved.value.clone();
         file.is_unclaimed = grant.is_unclaimed;
         if file.in_bucket {
             self.bucket.put(&file.blob, bytes).await?;
-            self.complete(cell, &file).await?;
+            self.complete(cell, &reserved, &file).await?;
             return Ok(new.to_attachment());
         }
         let spread = || Spread::over(&self.nodes_within(&residency));
@@ -141,7 +157,7 @@ impl Attachments {
             let before = spread();
             let content = (&bytes, grant.is_anonymous);
             file.holders = self.replicate(&file, &residency, content, &[]).await?;
-            self.complete(cell, &file).await?;
+            self.complete(cell, &reserved, &file).await?;
             // The sweep after a join does not see a file that was still incomplete.
             if spread() == before {
                 return Ok(new.to_attachment());
@@ -151,54 +167,78 @@ impl Attachments {
     }
 
     /// Returns the record of this content, after creating it if the quotas allow that.
-    async fn reserve(&self, cell: u32, new: &File, is_anonymous: bool) -> Result<File, Refusal> {
+    async fn reserve(
+        &self,
+        cell: u32,
+        new: &File,
+        is_anonymous: bool,
+    ) -> Result<Stored<File>, Refusal> {
         let store = &self.context.store;
-        for _ in 0..ATTEMPTS_MAX {
-            let owned = self.owned(cell, &new.owner).await?;
-            if let Some(same) = owned.iter().find(|file| file.value.sha256 == new.sha256) {
-                return Ok(same.value.clone());
+        for attempt in 0..ATTEMPTS_MAX {
+            // A mail has no quota to check, and is almost always new.
+            let needs_lookup = attempt > 0 || !new.is_mail;
+            if needs_lookup && let Some(same) = store.get::<File>(cell, &new.id()).await? {
+                return Ok(same);
             }
-            if is_anonymous {
-                store.check_room_for_anonymous(cell)?;
-            }
-            let (quota, owner) = match is_anonymous {
-                true => (Quota::ANONYMOUS_OWNER, "the customer"),
-                false if new.owner == IMAGES_OWNER => (Quota::IMAGES, "the knowledge base"),
-                false => (Quota::OWNER, "the customer"),
-            };
-            let unclaimed = owned.iter().filter(|file| file.value.is_unclaimed);
-            let since = DataClass::Files.expiry(self.context.now_ms().saturating_sub(COUNTED_MS));
-            let recent = (owned.iter())
-                .filter(|file| !file.value.is_retained() || file.value.expires_wall_ms >= since);
-            if !quota.admits(recent, new)
-                || (new.is_unclaimed && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
-            {
-                let message = format!("{owner} has reached the limit for stored files");
-                return Err(not_allowed(message));
-            }
-            if new.is_unclaimed && is_anonymous {
-                let scan = Scan::prefix(File::KIND, Order::IndexKey, UNCLAIMED);
-                let all = store.scan::<File>(cell, scan).await?.items;
-                if !Quota::CELL_UNCLAIMED.admits(all.iter(), new) {
-                    let what = "files without a conversation";
-                    return Err(exhausted(what, Quota::CELL_UNCLAIMED.files));
-                }
+            if !new.is_mail {
+                self.check_quotas(cell, new, is_anonymous).await?;
             }
             let mut writes = Transaction::default();
             writes.create(new);
-            if store.commit(cell, writes).await?.is_some() {
-                return Ok(new.clone());
+            if let Some(revision) = store.commit(cell, writes).await? {
+                return Ok(Stored { value: new.clone(), revision });
             }
         }
         Err(contended())
     }
 
-    /// Records that a file's bytes are durable, and starts its retention.
-    async fn complete(&self, cell: u32, written: &File) -> Result<(), Refusal> {
+    async fn check_quotas(&self, cell: u32, new: &File, is_anonymous: bool) -> Result<(), Refusal> {
         let store = &self.context.store;
-        for _ in 0..ATTEMPTS_MAX {
+        if is_anonymous {
+            store.check_room_for_anonymous(cell)?;
+        }
+        let (quota, owner) = match is_anonymous {
+            true => (Quota::ANONYMOUS_OWNER, "the customer"),
+            false if new.owner == IMAGES_OWNER => (Quota::IMAGES, "the knowledge base"),
+            false => (Quota::OWNER, "the customer"),
+        };
+        let scan = Scan::prefix(File::KIND, Order::IndexKey, &model::counted_key(&new.owner));
+        let owned: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
+        let unclaimed = owned.iter().filter(|file| file.value.is_unclaimed);
+        let since = DataClass::Files.expiry(self.context.now_ms().saturating_sub(COUNTED_MS));
+        let recent = (owned.iter())
+            .filter(|file| !file.value.is_retained() || file.value.expires_wall_ms >= since);
+        if !quota.admits(recent, new)
+            || (new.is_unclaimed && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
+        {
+            return Err(not_allowed(format!("{owner} has reached the limit for stored files")));
+        }
+        if new.is_unclaimed && is_anonymous {
+            let scan = Scan::prefix(File::KIND, Order::IndexKey, UNCLAIMED);
+            let all = store.scan::<File>(cell, scan).await?.items;
+            if !Quota::CELL_UNCLAIMED.admits(all.iter(), new) {
+                let what = "files without a conversation";
+                return Err(exhausted(what, Quota::CELL_UNCLAIMED.files));
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that a file's bytes are durable, and starts its retention. The record is read only if
+    /// it has changed since it was `reserved`.
+    async fn complete(
+        &self,
+        cell: u32,
+        reserved: &Stored<File>,
+        written: &File,
+    ) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        for attempt in 0..ATTEMPTS_MAX {
             let mut writes = Transaction::default();
-            let found = store.get::<File>(cell, &written.id()).await?;
+            let found = match attempt {
+                0 => Some(reserved.clone()),
+                _ => store.get::<File>(cell, &written.id()).await?,
+            };
             let Some(found) = found.filter(|found| found.value.blob == written.blob) else {
                 // The file expired or was erased during the upload.
                 writes.put(&written.removal(self.context.now_ms()));
@@ -270,7 +310,7 @@ impl Attachments {
         Err(contended())
     }
 
-    /// Returns an owner's records in one cell. The quota bounds their number per year.
+    /// Returns an owner's records in one cell.
     async fn owned(&self, cell: u32, owner: &str) -> Result<Vec<Stored<File>>, Refusal> {
         let scan = Scan::prefix(File::KIND, Order::Id, &model::file_id(owner, ""));
         self.context.store.scan_all(cell, scan).await
@@ -278,11 +318,7 @@ impl Attachments {
 
     /// Returns a stored file's cell and record.
     pub(crate) async fn find(&self, owner: &Owner, id: &str) -> Result<(u32, File), Refusal> {
-        if !model::is_content_hash(id) {
-            let problem = "must have 64 hexadecimal digits";
-            return Err(field_invalid("attachment_id", problem));
-        }
-        let key = model::file_id(&owner.hash, id);
+        let key = record_id(owner, id)?;
         for &cell in &owner.cells {
             let found = self.context.store.get::<File>(cell, &key).await?;
             if let Some(found) = found.filter(|found| self.is_available(&found.value)) {
@@ -311,6 +347,17 @@ impl Files for Attachments {
             ..Grant::default()
         };
         self.store(&grant, bytes).await
+    }
+
+    async fn put_mail(
+        &self,
+        owner: &Address,
+        name: &str,
+        bytes: Bytes,
+    ) -> Result<Attachment, Refusal> {
+        settings::check_size(bytes.len() as u64, MAIL_BYTES_MAX)?;
+        let grant = Grant { owner: Some(self.uploading_owner(owner)?), ..Grant::default() };
+        self.store_checked(&grant, content::describe_mail(name), bytes).await
     }
 
     async fn get(&self, owner: &Address, id: &str) -> Result<(Attachment, Bytes), Refusal> {

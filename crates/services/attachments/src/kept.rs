@@ -6,18 +6,75 @@
 use bytes::Bytes;
 use proto_api::v1::{Attachment, Refusal};
 use requests::errors::{no_routing_config, not_found};
-use service_kit::{Address, Entity as _, KeptFiles, Stored, Transaction, not_allowed};
+use service_kit::{Address, Entity as _, KeptFiles, Stored, Transaction, contended, not_allowed};
 
+use crate::files::{ATTEMPTS_MAX, record_id};
 use crate::model::{self, IMAGES_OWNER};
 use crate::stored::{File, Grant, Owner};
 use crate::{Attachments, MIB, content, settings};
 
 /// The largest image, regardless of the settings for customers' files.
 const IMAGE_BYTES_MAX: u64 = 10 * MIB;
-/// The number of tickets that a file remembers.
-const TICKETS_MAX: usize = 32;
+/// The number of tickets that a file remembers. Each further one restarts its retention period.
+const TICKETS_MAX: usize = 256;
 
 impl Attachments {
+    /// Adds a ticket to a file, or returns `None` if the cell does not have the file. One that is
+    /// overdue counts too, because its conversation may not have claimed it yet.
+    async fn keep_in(
+        &self,
+        cell: u32,
+        key: &str,
+        ticket_id: &str,
+    ) -> Result<Option<File>, Refusal> {
+        let store = &self.context.store;
+        for _ in 0..ATTEMPTS_MAX {
+            let found = store.get::<File>(cell, key).await?;
+            let Some(found) = found.filter(|found| found.value.is_complete) else {
+                return Ok(None);
+            };
+            let mut file = found.value.clone();
+            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(false));
+            file.ticket_ids.retain(|other| other != ticket_id);
+            file.ticket_ids.insert(0, ticket_id.to_owned());
+            file.ticket_ids.truncate(TICKETS_MAX);
+            file.is_unclaimed = false;
+            let mut writes = Transaction::default();
+            writes.update(&found, &file);
+            if file == found.value || store.commit(cell, writes).await?.is_some() {
+                return Ok(Some(file));
+            }
+        }
+        Err(contended())
+    }
+
+    /// Removes a ticket from a file, and deletes the file if none of its other tickets exists.
+    async fn release_in(&self, cell: u32, key: &str, ticket_id: &str) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let tickets = self.context.links.tickets.get()?;
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(found) = store.get::<File>(cell, key).await? else {
+                return Ok(());
+            };
+            let mut file = found.value.clone();
+            file.ticket_ids.retain(|other| other != ticket_id);
+            let mut is_kept = false;
+            for other in &file.ticket_ids {
+                is_kept = is_kept || tickets.get(other).await?.is_some();
+            }
+            let mut writes = Transaction::default();
+            if is_kept {
+                writes.update(&found, &file).use_reserve();
+            } else {
+                model::delete(&mut writes, &found, self.context.now_ms());
+            }
+            if store.commit(cell, writes).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(contended())
+    }
+
     fn images_cell(&self) -> Result<u32, Refusal> {
         (self.context.cluster.first_cell()).ok_or_else(no_routing_config)
     }
@@ -46,39 +103,39 @@ impl KeptFiles for Attachments {
         ticket_id: &str,
     ) -> Result<Attachment, Refusal> {
         let owner = self.owner(owner)?;
-        let (cell, _) = self.find(&owner, id).await?;
-        let extend = |writes: &mut Transaction, found: &Stored<File>| {
-            let mut file = found.value.clone();
-            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(false));
-            file.ticket_ids.retain(|other| other != ticket_id);
-            file.ticket_ids.insert(0, ticket_id.to_owned());
-            file.ticket_ids.truncate(TICKETS_MAX);
-            file.is_unclaimed = false;
-            if file.sha256 == id && file.is_complete && file != found.value {
-                writes.update(found, &file);
+        let key = record_id(&owner, id)?;
+        for &cell in &owner.cells {
+            if let Some(file) = self.keep_in(cell, &key, ticket_id).await? {
+                return Ok(file.to_attachment());
             }
-        };
-        self.change_owned(cell, &owner.hash, extend).await?;
-        // The file may have expired before the change.
-        Ok(self.find(&owner, id).await?.1.to_attachment())
+        }
+        Err(not_found(File::KIND, id))
+    }
+
+    async fn release(&self, owner: &Address, id: &str, ticket_id: &str) -> Result<(), Refusal> {
+        let owner = self.owner(owner)?;
+        let key = record_id(&owner, id)?;
+        for &cell in &owner.cells {
+            self.release_in(cell, &key, ticket_id).await?;
+        }
+        Ok(())
     }
 
     async fn put_image(&self, name: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
         settings::check_size(bytes.len() as u64, IMAGE_BYTES_MAX)?;
         let message = "the file is not a PNG, JPEG, GIF or WebP image";
-        let file_type = (self.detect(&bytes).await)
-            .filter(|found| content::is_inline(found.media_type))
-            .ok_or_else(|| not_allowed(message))?;
+        let types = content::INLINE_TYPES.map(str::to_owned).to_vec();
+        let description = self.describe(name, &bytes, types).await;
+        let description = description.ok_or_else(|| not_allowed(message))?;
         let grant = Grant {
             owner: Some(Owner {
                 account: String::new(),
                 hash: IMAGES_OWNER.to_owned(),
                 cells: vec![self.images_cell()?],
             }),
-            name: name.to_owned(),
             ..Grant::default()
         };
-        self.store_checked(&grant, file_type, bytes).await
+        self.store_checked(&grant, description, bytes).await
     }
 
     async fn get_image(&self, id: &str) -> Result<(Attachment, Bytes), Refusal> {

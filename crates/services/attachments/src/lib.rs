@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `handlers`, `settings` | The RPCs and their access checks. |
 //! | `grant`, `routes` | Signed paths, and `PUT` and `GET` under `/files/`. |
-//! | `content` | Type detection and file names. |
+//! | `content` | Type detection, programs and file names. |
 //! | `model`, `files` | The records in the owner's cell, and storing, reading and erasing files. |
 //! | `kept` | The files of tickets and the images of articles. |
 //! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
@@ -46,6 +46,8 @@ service_kit::include_messages!("antiphon.attachments", stored);
 
 /// The upper bound of the configurable size limit of a file.
 pub const SIZE_BYTES_MAX: u64 = 25 * MIB;
+/// The largest mail, which is also the largest file that can be stored.
+const MAIL_BYTES_MAX: u64 = 64 * MIB;
 const MIB: u64 = 1 << 20;
 
 /// The service's state on one node.

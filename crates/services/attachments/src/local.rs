@@ -96,8 +96,7 @@ fn unless_absent<T: Default>(result: io::Result<T>) -> io::Result<T> {
 }
 
 fn options(create: CreateMode) -> OpenFileOptions {
-    let queue = DiskQueue::Bulk;
-    OpenFileOptions { create, queue }
+    OpenFileOptions { create, queue: DiskQueue::Parallel }
 }
 
 impl LocalFiles {

@@ -8,7 +8,7 @@ use service_kit::{
     Address, DAY_MS, DataClass, Entity as _, MINUTE_MS, RetryPolicy, Stored, Transaction, hex,
 };
 
-use crate::SIZE_BYTES_MAX;
+use crate::MAIL_BYTES_MAX;
 use crate::stored::{Claim, File, Removal};
 
 /// The prefix of the index key of unclaimed files. The account follows it.
@@ -23,8 +23,9 @@ service_kit::entity!(|file| File {
     kind: "attachment",
     id: file_id(&file.owner, &file.sha256),
     index_keys: {
-        let key = || format!("{UNCLAIMED}{}", file.account);
-        Vec::from_iter(file.is_unclaimed.then(key))
+        let unclaimed = file.is_unclaimed.then(|| format!("{UNCLAIMED}{}", file.account));
+        let counted = (!file.is_mail).then(|| counted_key(&file.owner));
+        Vec::from_iter(unclaimed.into_iter().chain(counted))
     },
     due_at_ms: if file.is_retained() { 0 } else { file.expires_wall_ms },
     expires_at_ms: if file.is_retained() { file.expires_wall_ms } else { 0 },
@@ -84,6 +85,11 @@ pub(crate) fn file_id(owner: &str, sha256: &str) -> String {
     format!("{owner}/{sha256}")
 }
 
+/// Returns the index key of the files that count against an owner's quota.
+pub(crate) fn counted_key(owner: &str) -> String {
+    format!("counted/{owner}")
+}
+
 pub(crate) fn is_content_hash(id: &str) -> bool {
     id.len() == 64 && is_hex(id)
 }
@@ -121,7 +127,7 @@ pub(crate) fn parse_blob(blob: &str) -> Option<Blob<'_>> {
         [cell, hash, nonce, size] => (cell, None, hash, nonce, size),
         _ => return None,
     };
-    let size_bytes = size.parse().ok().filter(|size| *size <= SIZE_BYTES_MAX)?;
+    let size_bytes = size.parse().ok().filter(|size| *size <= MAIL_BYTES_MAX)?;
     let cell = cell.parse().ok()?;
     (is_hex(hash) && is_hex(nonce)).then_some(Blob { cell, shard, size_bytes })
 }

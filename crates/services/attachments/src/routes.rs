@@ -205,10 +205,6 @@ async fn download(State(service): State<Arc<Attachments>>, uri: Uri) -> Result<R
 
 /// Returns the headers with a file's type, size and name (RFC 6266).
 fn describe(file: &File) -> [(&'static str, String); 3] {
-    let content_type = match file.content_type.as_str() {
-        content::TEXT => format!("{}; charset=utf-8", content::TEXT),
-        other => other.to_owned(),
-    };
     let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b".-_".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
@@ -219,7 +215,7 @@ fn describe(file: &File) -> [(&'static str, String); 3] {
         false => format!("attachment; filename*=UTF-8''{name}"),
     };
     [
-        ("content-type", content_type),
+        ("content-type", file.content_type.clone()),
         ("content-length", file.size_bytes.to_string()),
         ("content-disposition", disposition),
     ]

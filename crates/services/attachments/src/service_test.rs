@@ -19,9 +19,10 @@ use requests::errors::{not_leader, refusal};
 use requests::methods::Handlers;
 use service_kit::testing::{self, MemoryStore};
 use service_kit::{
-    Address, CONTROL_GROUP, ClusterNode, ClusterView, DAY_MS, DataSubject, Dispatcher, Event,
-    Files, KeptFiles, NewTicket, OutboundPause, PeerHandler, Peers, PersonalData, Registry,
-    Retention, Runner, TicketSummary, Tickets, Transaction, principal,
+    Address, CONTROL_GROUP, ChannelChange, ClusterNode, ClusterView, DAY_MS, DataSubject, Delivery,
+    Dispatcher, Envelope, Event, Files, KeptFiles, NewTicket, OutboundPause, PeerHandler, Peers,
+    PersonalData, Registry, Retention, Runner, Thread, TicketSummary, Tickets, Transaction,
+    principal,
 };
 use tokio::time::sleep;
 use tower::ServiceExt as _;
@@ -276,7 +277,7 @@ impl Cluster {
 async fn markup_is_served_as_inert_text_and_only_to_its_owner() {
     let cluster = Cluster::start();
     let stored = cluster.upload("ann", "页.html", b"<script>").await;
-    assert_eq!(stored["name"], "页.html.txt");
+    assert_eq!(stored["name"], "页.html");
     let id = stored["id"].as_str().unwrap();
     let request = v1::GetDownloadRequest {
         conversation_id: CONVERSATION.to_owned(),
@@ -291,9 +292,10 @@ async fn markup_is_served_as_inert_text_and_only_to_its_owner() {
     let response = cluster.http("GET", &found.path, b"").await;
     assert_eq!(response.body(), "<script>");
     let headers = response.headers();
-    assert_eq!(headers["content-type"], "text/plain; charset=utf-8");
+    assert_eq!(headers["content-type"], "text/plain");
+    assert_eq!(headers["x-content-type-options"], "nosniff");
     assert_eq!(headers["content-security-policy"], "sandbox; default-src 'none'");
-    let disposition = "attachment; filename*=UTF-8''%E9%A1%B5.html.txt";
+    let disposition = "attachment; filename*=UTF-8''%E9%A1%B5.html";
     assert_eq!(headers["content-disposition"], disposition);
     assert_eq!(cluster.http("PUT", &found.path, b"").await.status(), 403);
 }
@@ -315,7 +317,7 @@ async fn bad_uploads_are_refused_and_store_nothing() {
     assert_eq!(cluster.copies().await, [0, 0, 0]);
 
     for (who, size_bytes, reason) in [
-        ((Role::Customer, "ann"), 11 << 20, ErrorReason::MessageTooLarge),
+        ((Role::Customer, "ann"), 26 << 20, ErrorReason::MessageTooLarge),
         ((Role::Customer, "eve"), 1, ErrorReason::ConversationNotFound),
         ((Role::Agent, "max"), 1, ErrorReason::PermissionDenied),
     ] {
@@ -344,6 +346,11 @@ async fn settings_limit_the_types_and_never_allow_html() {
     assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
     cluster.call(admin, set("application/pdf")).await.unwrap();
     assert_eq!(cluster.put(0).await.unwrap_err().reason(), ErrorReason::NotAllowed);
+
+    let mail = Bytes::from(vec![b'a'; 2 << 20]);
+    let stored = cluster.nodes[0].put_mail(&owner("ann"), "mail.eml", mail).await.unwrap();
+    assert_eq!((&*stored.name, &*stored.content_type), ("mail.eml", "message/rfc822"));
+    assert!(model::parse_blob(&format!("1-00-0-0-{}", 64 << 20)).is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -704,6 +711,40 @@ impl Tickets for OneTicket {
     async fn comment(&self, _: &str, _: &str, _: &str) -> Result<(), Refusal> {
         Ok(())
     }
+
+    async fn thread(&self, _: &str) -> Result<Option<Thread>, Refusal> {
+        Ok(None)
+    }
+
+    async fn thread_of_conversation(&self, _: &str) -> Result<Option<Thread>, Refusal> {
+        Ok(None)
+    }
+
+    async fn latest_thread(&self, _: &Address) -> Result<Option<Thread>, Refusal> {
+        Ok(None)
+    }
+
+    async fn thread_of_mail(&self, _: &Address, _: &[String]) -> Result<Option<Thread>, Refusal> {
+        Ok(None)
+    }
+
+    fn attach_envelope(&self, _: &mut Transaction, _: &Address, _: &Envelope) {}
+
+    async fn add_quietly(&self, _: &str, _: &Envelope) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    async fn add_sent(&self, _: &str, _: &str, _: &str, _: &str) -> Result<u32, Refusal> {
+        Ok(0)
+    }
+
+    async fn report_delivery(&self, _: &str, _: u32, _: &Delivery) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    async fn change_channel(&self, _: &str, _: &ChannelChange) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -722,6 +763,56 @@ async fn file_stays_with_its_ticket_unless_files_have_the_shorter_period() {
         sleep(Duration::from_secs(5)).await;
         assert_eq!(node.get(&owner("ann"), &id).await.is_ok(), is_kept);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn released_file_is_deleted_unless_another_ticket_keeps_it() {
+    let cluster = Cluster::start();
+    let node = &cluster.nodes[0];
+    let tickets: Arc<dyn Tickets> = Arc::new(OneTicket);
+    node.context.links.tickets.set(&tickets);
+    let id = cluster.put(0).await.unwrap().id;
+    for ticket_id in ["deleted", "open", "other"] {
+        node.keep(&owner("ann"), &id, ticket_id).await.unwrap();
+    }
+    for (ticket_id, is_kept) in [("other", true), ("open", false), ("open", false)] {
+        node.release(&owner("ann"), &id, ticket_id).await.unwrap();
+        assert_eq!(node.get(&owner("ann"), &id).await.is_ok(), is_kept);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_waits_days_for_its_tickets_and_stays_with_either() {
+    let cluster = Cluster::start();
+    let node = &cluster.nodes[0];
+    let tickets: Arc<dyn Tickets> = Arc::new(OneTicket);
+    node.context.links.tickets.set(&tickets);
+    cluster.retain(1, 1).await;
+    let id = cluster.put(0).await.unwrap().id;
+    let unused = node.put(&owner("ann"), "", "text".into()).await.unwrap().id;
+    cluster.clock.advance_ms(5 * DAY_MS);
+    sleep(Duration::from_secs(30)).await;
+    node.keep(&owner("ann"), &id, "open").await.unwrap();
+    node.keep(&owner("ann"), &id, "deleted").await.unwrap();
+    cluster.clock.advance_ms(20 * DAY_MS);
+    sleep(Duration::from_secs(30)).await;
+    node.get(&owner("ann"), &id).await.unwrap();
+    assert!(node.get(&owner("ann"), &unused).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn ticket_keeps_an_upload_whose_claim_is_days_late() {
+    let cluster = Cluster::start();
+    let node = &cluster.nodes[0];
+    let stored = cluster.upload("ann", "", b"receipt").await;
+    let id = stored["id"].as_str().unwrap();
+    // Nothing expires while outbound work is paused, as while a claim is pending.
+    let mut pause = Transaction::default();
+    pause.put(&OutboundPause::default());
+    node.context.store.commit(CONTROL_GROUP, pause).await.unwrap();
+    cluster.clock.advance_ms(3 * DAY_MS);
+    node.keep(&owner("ann"), id, "open").await.unwrap();
+    node.get(&owner("ann"), id).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -753,6 +844,7 @@ async fn files_count_against_their_owner_for_a_year_and_are_all_erased() {
     node.context.store.commit(cell, writes).await.unwrap();
     let refused = node.put(&owner("ann"), "", "text".into()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
+    node.put_mail(&owner("ann"), "mail.html", "<p>".into()).await.unwrap();
     cluster.clock.advance_ms(366 * DAY_MS);
     node.put(&owner("ann"), "", "text".into()).await.unwrap();
     let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };

@@ -9,7 +9,7 @@ use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use service_kit::{Stored, not_allowed};
 
 use crate::stored::Settings;
-use crate::{Attachments, MIB, content, v1};
+use crate::{Attachments, SIZE_BYTES_MAX, content, v1};
 
 const SETTINGS_ID: &str = "attachments";
 
@@ -21,11 +21,7 @@ impl service_kit::Settings for Settings {
     }
 
     fn defaults() -> Self {
-        let types = content::TYPES.iter().filter(|known| known.is_default);
-        Self {
-            size_bytes_max: 10 * MIB,
-            allowed_types: types.map(|known| known.media_type.to_owned()).collect(),
-        }
+        Self { size_bytes_max: SIZE_BYTES_MAX, allowed_types: Vec::new() }
     }
 }
 

@@ -16,9 +16,13 @@ use crate::stored::{Claim, File, Removal};
 
 /// How much longer a file stays each time that one of its tickets is found to exist.
 const TICKET_CHECK_MS: u64 = 7 * DAY_MS;
+/// How long a new file waits for its ticket to keep it, even if the retention period is shorter.
+const KEEP_WAIT_MS: u64 = 14 * DAY_MS;
 /// The events after which a conversation's customer has no unclaimed files.
-const CLAIMING_EVENTS: [&str; 4] = [
+const CLAIMING_EVENTS: [&str; 6] = [
     "conversation.opened",
+    "conversation.queued",
+    "conversation.made_asynchronous",
     "conversation.assigned",
     "conversation.closed",
     "conversation.abandoned",
@@ -105,35 +109,34 @@ impl Expiry {
         self.0.context.store.read_local(cell, is_pending).await
     }
 
-    /// Returns the new expiry of a file that must stay although its time has come.
+    /// Returns the new expiry of a file that must stay although its time has come: one that a ticket
+    /// has or may yet get, unless files have a shorter retention period than tickets.
     async fn later_expiry(&self, file: &File) -> Result<Option<u64>, Refusal> {
         if file.is_complete && !file.is_unclaimed && !file.is_retained() {
             // An earlier version fixed this date, which the retention period replaces.
             return Ok(Some(DataClass::Files.expiry(file.expires_wall_ms)));
         }
-        let is_kept = self.is_kept_by_ticket(file).await?;
-        Ok(is_kept.then(|| file.expires_wall_ms + TICKET_CHECK_MS))
-    }
-
-    /// Returns true if one of a file's tickets still exists, and files do not have the shorter
-    /// retention period.
-    async fn is_kept_by_ticket(&self, file: &File) -> Result<bool, Refusal> {
-        if file.ticket_ids.is_empty() {
-            return Ok(false);
+        if !file.is_retained() {
+            return Ok(None);
         }
         let context = &self.0.context;
         let periods = context.store.settings::<Retention>(Retention::ID).await?.value;
         let days = |class| periods.days(class).unwrap_or(u32::MAX);
         if days(DataClass::Files) < days(DataClass::Tickets) {
-            return Ok(false);
+            return Ok(None);
+        }
+        let now_ms = context.now_ms();
+        if file.ticket_ids.is_empty() {
+            let is_awaited = now_ms < file.created_wall_ms + KEEP_WAIT_MS;
+            return Ok(is_awaited.then(|| DataClass::Files.expiry(now_ms)));
         }
         let tickets = context.links.tickets.get()?;
         for id in &file.ticket_ids {
             if tickets.get(id).await?.is_some() {
-                return Ok(true);
+                return Ok(Some(file.expires_wall_ms + TICKET_CHECK_MS));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 }
 

@@ -92,7 +92,7 @@ pub async fn register(
     registry: &mut Registry,
     deps: AuthDeps,
 ) -> io::Result<Arc<dyn ports::Authenticator>> {
-    service_kit::use_links!(registry, context.links, [customers]);
+    service_kit::use_links!(registry, context.links, [channels, customers]);
     let oidc = context.config.borrow().oidc.clone();
     let auth = Arc::new(Auth {
         context: context.clone(),

@@ -1,8 +1,12 @@
 //! Tests of signed tokens and of customer identity.
 
+use std::sync::Arc;
+
 use proto_api::v1::ErrorReason::{FieldInvalid, TokenExpired, Unauthenticated};
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
+use service_kit::testing::MemoryChannels;
+use service_kit::{ChannelInfo, Channels};
 
 use crate::fixture_test::{Node, reason};
 use crate::{jwt, recovery_token, v1};
@@ -97,6 +101,19 @@ async fn only_an_anonymous_token_of_the_same_account_is_renewed() {
     assert_ne!(visit(&node, "web", ("", "")).await.unwrap().principal, first.principal);
     assert_eq!(reason(visit(&node, "app", ("", &first.token)).await), Some(Unauthenticated));
     assert_eq!(reason(visit(&node, "web", ("", &admin_token(&node))).await), Some(Unauthenticated));
+}
+
+#[tokio::test]
+async fn mailbox_has_no_visitors() {
+    let node = node_with_identity_secret().await;
+    let channels = Arc::new(MemoryChannels::default());
+    let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
+    channels.accounts.lock().insert("web".to_owned(), mailbox);
+    node.context.links.channels.set(&(channels.clone() as Arc<dyn Channels>));
+    let signed = identity(&json!({"sub": "jo@example.com", "exp": 4e9}));
+    for identity_jwt in ["", signed.as_str()] {
+        assert_eq!(reason(visit(&node, "web", (identity_jwt, "")).await), Some(FieldInvalid));
+    }
 }
 
 #[tokio::test]

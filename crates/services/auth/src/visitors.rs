@@ -80,6 +80,11 @@ async fn create(
     auth: &Auth,
     request: &v1::CreateVisitorTokenRequest,
 ) -> Result<v1::CreateVisitorTokenResponse, Refusal> {
+    // The transcript of a mail thread has the private answers of third parties.
+    let channel = auth.context.links.channels.get().ok().and_then(|all| all.info(&request.account));
+    if channel.is_some_and(|channel| channel.is_email) {
+        return Err(field_invalid("account", "is a mailbox, which has no visitors"));
+    }
     let days = auth.context.config.borrow().auth.visitor_days;
     let mut expires_wall_ms = auth.context.now_ms() + u64::from(days) * DAY_MS;
     let visitor = match (request.identity_jwt.is_empty(), request.previous_token.is_empty()) {

@@ -1,4 +1,4 @@
-//! Takes a conversation from its bot: to the queue, into a ticket, or to its end.
+//! Takes a conversation from its bot: to the queue, or to its end with its ticket open or resolved.
 //!
 //! Every step is idempotent, so an ending that a failover interrupts is repeated from the start.
 //! So is a close that the engine refuses because the customer has just written.
@@ -85,7 +85,7 @@ impl Service {
     ) -> Result<(), Refusal> {
         let mut ticket = String::new();
         if session.stage() == Stage::ToTicket {
-            match timeout(TICKET_WAIT, self.create_ticket(conversation, &session)).await {
+            match timeout(TICKET_WAIT, self.keep_ticket(conversation, &session)).await {
                 Ok(Ok(id)) => ticket = id,
                 _ => session.set_stage(Stage::ToClosedQueue),
             }
@@ -203,13 +203,12 @@ impl Service {
         join(&[&session.farewell, closed, &opens, &outcome], "\n")
     }
 
-    async fn create_ticket(
+    /// Keeps the conversation's ticket open beyond its end, and returns the ticket's ID.
+    async fn keep_ticket(
         &self,
         conversation: &ConversationSummary,
         session: &Session,
     ) -> Result<String, Refusal> {
-        let fallback = locales::text(&session.language, "server.bots.subject");
-        let subject = session.questions.last().map_or(fallback, String::as_str);
         let ticket = NewTicket {
             key: format!("bot/{}", conversation.conversation_id),
             origin: TicketOrigin::Bot,
@@ -217,11 +216,9 @@ impl Service {
             customer_name: conversation.customer_display_name.clone(),
             language: session.language.clone(),
             conversation_id: conversation.conversation_id.clone(),
-            subject: subject.to_owned(),
-            description: match session.summary() {
-                summary if summary.is_empty() => fallback.to_owned(),
-                summary => summary,
-            },
+            // The ticket has the conversation's first message and the handoff note.
+            subject: String::new(),
+            description: String::new(),
         };
         self.context.links.tickets.get()?.create(&ticket).await
     }

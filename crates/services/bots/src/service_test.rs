@@ -14,11 +14,10 @@ use proto_internal::raft::v1::bot_action_request::Action;
 use proto_internal::raft::v1::{BotActionRequest, BotActionResponse, ForwardCall};
 use requests::errors::refusal;
 use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{self, FixedCluster, MemoryStore};
+use service_kit::testing::{self, FixedCluster, MemoryStore, MemoryTickets};
 use service_kit::{
     Address, ArticleMatch, ArticleQuery, ChatReply, ChatRequest, Crm, CrmOrder, Dispatcher,
-    Embeddings, Event, Knowledge, Models, NewTicket, Registry, Runner, ServiceContext, Tickets,
-    Transaction,
+    Embeddings, Event, Knowledge, Models, Registry, Runner, ServiceContext, Tickets, Transaction,
 };
 use tokio::time::{Instant, sleep};
 
@@ -75,7 +74,7 @@ struct World {
     memory: Arc<MemoryStore>,
     conversations: Mutex<Vec<Conversation>>,
     prompts: Mutex<Vec<ChatRequest>>,
-    tickets: Mutex<Vec<NewTicket>>,
+    tickets: Arc<MemoryTickets>,
 }
 
 impl World {
@@ -202,25 +201,6 @@ impl Crm for World {
     }
 }
 
-#[async_trait::async_trait]
-impl Tickets for World {
-    async fn create(&self, ticket: &NewTicket) -> Result<String, Refusal> {
-        if ticket.subject.contains("refused") {
-            return Err(refusal(ErrorReason::RecordQuotaExceeded, "full"));
-        }
-        self.tickets.lock().push(ticket.clone());
-        Ok("T-7".to_owned())
-    }
-
-    async fn get(&self, _: &str) -> Result<Option<service_kit::TicketSummary>, Refusal> {
-        unreachable!("bots only create tickets")
-    }
-
-    async fn comment(&self, _: &str, _: &str, _: &str) -> Result<(), Refusal> {
-        unreachable!("bots only create tickets")
-    }
-}
-
 struct Fixture {
     context: ServiceContext,
     world: Arc<World>,
@@ -248,12 +228,12 @@ impl Fixture {
             memory,
             conversations: Mutex::default(),
             prompts: Mutex::default(),
-            tickets: Mutex::default(),
+            tickets: Arc::default(),
         });
         (context.links.knowledge).set(&(world.clone() as Arc<dyn Knowledge>));
         (context.links.models).set(&(world.clone() as Arc<dyn Models>));
         (context.links.crm).set(&(world.clone() as Arc<dyn Crm>));
-        (context.links.tickets).set(&(world.clone() as Arc<dyn Tickets>));
+        (context.links.tickets).set(&(world.tickets.clone() as Arc<dyn Tickets>));
         let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
         let mut registry = Registry::default();
         register(&context, &mut registry);
@@ -438,7 +418,7 @@ async fn order_lookup_ignores_a_typed_address() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_outside_opening_hours_becomes_a_ticket_or_else_waits() {
+async fn request_outside_opening_hours_keeps_its_ticket_open_or_else_waits() {
     let mut bot = enabled(v1::BotKind::BuiltIn);
     bot.ticket_when_closed = true;
     let fixture = Fixture::new(bot).await;
@@ -448,8 +428,10 @@ async fn request_outside_opening_hours_becomes_a_ticket_or_else_waits() {
     }
     let taken = fixture.say(&ids[0], "My visa is lost").await;
     assert_eq!(taken.summary.state(), Closed);
-    assert!(taken.replies[0].contains("ticket T-7"));
-    assert_eq!(fixture.world.tickets.lock()[0].subject, "My visa is lost");
+    assert!(taken.replies[0].contains("ticket T1-99"));
+    assert_eq!(fixture.world.tickets.0.lock().created[0].conversation_id, ids[0]);
+    fixture.world.tickets.0.lock().refusal =
+        Some(refusal(ErrorReason::RecordQuotaExceeded, "full"));
     let queued = fixture.say(&ids[1], "My visa was refused").await;
     assert_eq!(queued.summary.state(), Queued);
     assert!(queued.summary.asynchronous && queued.replies[0].contains("not available"));

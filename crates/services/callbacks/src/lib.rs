@@ -1,7 +1,7 @@
-//! Callbacks and messages that customers leave instead of waiting.
+//! Phone calls that customers ask for instead of waiting.
 //!
 //! A callback is an ordinary conversation that stays in its queue without a connected customer, and
-//! a record in the conversation's cell that says how to reach them. `settings` decides what an
+//! a record in the conversation's cell that has their number. `settings` decides what an
 //! account offers, `request` creates callbacks, `staff` reads them, and `lifecycle` follows their
 //! conversations and deletes them.
 
@@ -20,7 +20,7 @@ service_kit::include_messages!("antiphon.callbacks", stored);
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    service_kit::use_links!(registry, context.links, [channels, incidents, regions]);
+    service_kit::use_links!(registry, context.links, [incidents, regions]);
     registry.serve(&v1::SCHEMA, HANDLERS, context.clone());
     let lifecycle = Arc::new(lifecycle::Lifecycle(context.clone()));
     let personal_data: Arc<dyn PersonalData> = lifecycle.clone();

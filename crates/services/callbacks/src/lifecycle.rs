@@ -22,9 +22,9 @@ pub(crate) fn account_key(account: &str) -> String {
     format!("account/{account}")
 }
 
-/// Returns the index key of the open callbacks for which anonymous visitors typed this address.
-pub(crate) fn address_key(address: &str) -> String {
-    format!("address/{address}")
+/// Returns the index key of the open callbacks for which anonymous visitors typed this number.
+pub(crate) fn number_key(phone: &str) -> String {
+    format!("address/{phone}")
 }
 
 service_kit::entity!(|callback| Callback {
@@ -36,9 +36,7 @@ service_kit::entity!(|callback| Callback {
         }
         let mut keys = vec![format!("{OPEN_PREFIX}{:013}", callback.requested_wall_ms)];
         if callback.anonymous {
-            let addresses = [&callback.phone, &callback.email].into_iter();
-            let addresses = addresses.filter(|address| !address.is_empty());
-            keys.extend(addresses.map(|address| address_key(address)));
+            keys.push(number_key(&callback.phone));
             keys.push(account_key(&callback.account));
         }
         keys
@@ -52,7 +50,6 @@ impl From<Callback> for v1::Callback {
         Self {
             conversation_id: stored.conversation_id,
             phone: stored.phone,
-            email: stored.email,
             requested_wall_ms: stored.requested_wall_ms,
             queue: stored.queue,
             display_name: stored.display_name,
@@ -144,7 +141,6 @@ impl PersonalData for Lifecycle {
             let value = json!({
                 "conversationId": callback.conversation_id,
                 "phone": callback.phone,
-                "email": callback.email,
                 "displayName": callback.display_name,
                 "requestedWallMs": callback.requested_wall_ms,
             });

@@ -12,20 +12,18 @@ use requests::customer_access::CustomerAccess;
 use requests::errors::{exhausted, field_invalid, permission_denied, refusal};
 use requests::{limits, normalize, validate};
 use service_kit::{
-    Address, Entity as _, Event, Scan, ServiceContext, Transaction, has_ended, not_allowed,
-    principal,
+    Entity as _, Event, Scan, ServiceContext, Transaction, has_ended, not_allowed, principal,
 };
 
-use crate::lifecycle::{account_key, address_key};
+use crate::lifecycle::{account_key, number_key};
 use crate::settings::offer;
 use crate::stored::Callback;
 use crate::v1;
 
 /// Maximum number of open callbacks from an account's anonymous visitors, in one cell.
 pub(crate) const ANONYMOUS_PER_ACCOUNT_MAX: usize = 500;
-/// Maximum number of open callbacks from anonymous visitors to one address, in one cell.
-pub(crate) const ANONYMOUS_PER_ADDRESS_MAX: usize = 3;
-const EMAIL_BYTES_MAX: usize = 254;
+/// Maximum number of open callbacks from anonymous visitors to one number, in one cell.
+pub(crate) const ANONYMOUS_PER_NUMBER_MAX: usize = 3;
 /// The delay before the first check that the conversation is still open.
 const FIRST_CHECK_MS: u64 = 60_000;
 
@@ -59,9 +57,8 @@ async fn get_offer(
         offer(context, &found.account, &found.queue)?
     };
     response.phone = offer.phone;
-    response.email = offer.email_account.is_some();
     response.suggested |= offer.is_suggested;
-    response.suggested &= response.phone || response.email;
+    response.suggested &= response.phone;
     Ok(response)
 }
 
@@ -105,7 +102,7 @@ async fn request_callback(
     context.store.write(call, target, rule).await
 }
 
-/// Validates a request, and brings its addresses into the form in which they are compared.
+/// Validates a request, and brings its number into the form in which it is compared.
 fn normalized(request: &v1::RequestCallbackRequest) -> Result<v1::RequestCallbackRequest, Refusal> {
     validate::request_id(&request.request_id)?;
     match request.conversation_id.is_empty() {
@@ -115,18 +112,11 @@ fn normalized(request: &v1::RequestCallbackRequest) -> Result<v1::RequestCallbac
     let display_name = normalize::metadata(&request.display_name);
     validate::max_bytes("display_name", &display_name, limits::SHORT_BYTES_MAX)?;
     let phone = normalize::customer(&request.phone);
-    let email = normalize::customer(&request.email);
-    if phone.is_empty() == email.is_empty() {
-        return Err(field_invalid("phone", "or email must be set, but not both"));
-    }
-    if !phone.is_empty() && !is_phone(&phone) {
+    if !is_phone(&phone) {
         let problem = "must be in international format, such as +49 69 1234567";
         return Err(field_invalid("phone", problem));
     }
-    if !email.is_empty() && !is_email(&email) {
-        return Err(field_invalid("email", "is not an email address"));
-    }
-    Ok(v1::RequestCallbackRequest { phone, email, display_name, ..request.clone() })
+    Ok(v1::RequestCallbackRequest { phone, display_name, ..request.clone() })
 }
 
 /// Returns true for a number in the format of ITU-T E.164.
@@ -135,16 +125,6 @@ fn is_phone(text: &str) -> bool {
     (7..=15).contains(&digits.len())
         && !digits.starts_with('0')
         && digits.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// Returns true for a single address without a display name, quotes or comments.
-fn is_email(text: &str) -> bool {
-    let is_special = |character: char| {
-        character.is_whitespace() || character.is_control() || "@<>()[],;:\\\"".contains(character)
-    };
-    let is_part = |part: &str| !part.contains(is_special) && !part.split('.').any(str::is_empty);
-    let is_address = |(local, domain)| is_part(local) && is_part(domain) && domain.contains('.');
-    text.len() <= EMAIL_BYTES_MAX && text.split_once('@').is_some_and(is_address)
 }
 
 /// One call of `RequestCallback`.
@@ -160,8 +140,8 @@ impl Attempt<'_> {
         self.caller.role() == Role::Customer && !self.caller.verified
     }
 
-    /// Opens a conversation with the customer's message. Only the system may open one outside opening
-    /// hours, so the restrictions on a visitor's own `Open` are applied here.
+    /// Opens a conversation with the customer's message. The call has the system's rights, so the
+    /// restrictions on a visitor's own `Open` are applied here.
     async fn open(&self) -> Result<String, Refusal> {
         let context = self.context;
         let request = &self.request;
@@ -195,8 +175,8 @@ impl Attempt<'_> {
         Ok(context.api.call_as_system(&open).await?.conversation_id)
     }
 
-    /// Checks that the account offers what the customer asks for, and that an anonymous visitor is
-    /// within the limits. Concurrent requests can exceed a limit by their own number.
+    /// Checks that the account offers calls, and that an anonymous visitor is within the limits.
+    /// Concurrent requests can exceed a limit by their own number.
     async fn admit(
         &self,
         cell: u32,
@@ -204,20 +184,15 @@ impl Attempt<'_> {
         customer: &str,
         queue: &str,
     ) -> Result<(), Refusal> {
-        let offer = offer(self.context, account, queue)?;
-        let (is_offered, address, what) = match &self.request {
-            request if request.email.is_empty() => (offer.phone, &request.phone, "phone callbacks"),
-            request => (offer.email_account.is_some(), &request.email, "replies by email"),
-        };
-        if !is_offered {
-            let message = format!("the channel account {account} does not offer {what}");
+        if !offer(self.context, account, queue)?.phone {
+            let message = format!("the channel account {account} does not offer phone callbacks");
             return Err(not_allowed(message));
         }
         if !self.is_anonymous() {
             return Ok(());
         }
         for (key, limit) in [
-            (address_key(address), ANONYMOUS_PER_ADDRESS_MAX),
+            (number_key(&self.request.phone), ANONYMOUS_PER_NUMBER_MAX),
             (account_key(account), ANONYMOUS_PER_ACCOUNT_MAX),
         ] {
             let scan = Scan::index_key(Callback::KIND, &key);
@@ -230,7 +205,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Keeps the conversation in its queue, with the customer's message and address.
+    /// Keeps the conversation in its queue, with the customer's message.
     async fn keep_waiting(&self, cell: u32, found: &ConversationSummary) -> Result<(), Refusal> {
         let context = self.context;
         let request = &self.request;
@@ -260,12 +235,6 @@ impl Attempt<'_> {
             };
             context.api.call_as_caller(&send, self.call).await?;
         }
-        if !request.email.is_empty() {
-            let account = offer(context, &found.account, &found.queue)?.email_account;
-            let to =
-                Address { account: account.unwrap_or_default(), customer: request.email.clone() };
-            context.links.channels.get()?.reply_at(id, &to).await?;
-        }
         Ok(())
     }
 
@@ -286,8 +255,7 @@ impl Attempt<'_> {
             conversation_id: id.clone(),
             account: found.account.clone(),
             customer: found.customer.clone(),
-            phone: or(&request.phone, &earlier.phone),
-            email: or(&request.email, &earlier.email),
+            phone: request.phone.clone(),
             display_name: or(verified_name, &or(&request.display_name, &known_name)),
             queue: found.queue.clone(),
             site: found.site.clone(),
@@ -299,23 +267,15 @@ impl Attempt<'_> {
         };
         let mut writes = Transaction::default();
         writes.create_or_update(read.as_ref(), &callback);
-        if (&callback.phone, &callback.email) != (&earlier.phone, &earlier.email) {
+        if callback.phone != earlier.phone {
             writes.event(self.event(found));
         }
         Ok(writes)
     }
 
-    /// Returns the event for the feed, which contains neither the address nor the customer's ID.
+    /// Returns the event for the feed, which contains neither the number nor the customer's ID.
     fn event(&self, found: &ConversationSummary) -> Event {
-        let method = match self.request.email.is_empty() {
-            true => "phone",
-            false => "email",
-        };
-        let data = [
-            ("queue", found.queue.as_str()),
-            ("account", found.account.as_str()),
-            ("method", method),
-        ];
+        let data = [("queue", found.queue.as_str()), ("account", found.account.as_str())];
         let synthetic = found.synthetic.then_some(("synthetic", "true"));
         let data = data.into_iter().chain(synthetic);
         Event {

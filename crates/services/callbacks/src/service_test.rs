@@ -10,15 +10,15 @@ use platform::memory::ManualClock;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{quorum_lost, refusal};
+use requests::errors::refusal;
 use requests::methods::Handlers;
 use service_kit::testing::{self, FixedCluster, MemoryStore};
 use service_kit::{
-    Address, ChannelInfo, Channels, DataSubject, Dispatcher, Event, Incidents, RegionFacts,
-    Regions, Registry, Runner, ServiceContext,
+    DataSubject, Dispatcher, Event, Incidents, RegionFacts, Regions, Registry, Runner,
+    ServiceContext,
 };
 
-use crate::request::ANONYMOUS_PER_ADDRESS_MAX;
+use crate::request::ANONYMOUS_PER_NUMBER_MAX;
 use crate::{register, v1};
 
 const ACCOUNT: &str = "web-de";
@@ -27,8 +27,6 @@ const ACCOUNT: &str = "web-de";
 #[derive(Default)]
 struct World {
     conversations: Mutex<Vec<api::ConversationSummary>>,
-    reply_addresses: Mutex<Vec<String>>,
-    is_mail_down: AtomicBool,
     has_incident: AtomicBool,
 }
 
@@ -109,25 +107,6 @@ impl Regions for World {
     }
 }
 
-#[async_trait::async_trait]
-impl Channels for World {
-    fn info(&self, account: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo { is_email: account == ACCOUNT, ..ChannelInfo::default() })
-    }
-
-    async fn send(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
-        Ok(())
-    }
-
-    async fn reply_at(&self, _: &str, to: &Address) -> Result<(), Refusal> {
-        if self.is_mail_down.load(Relaxed) {
-            return Err(quorum_lost());
-        }
-        self.reply_addresses.lock().push(to.customer.clone());
-        Ok(())
-    }
-}
-
 struct Fixture {
     context: ServiceContext,
     world: Arc<World>,
@@ -171,7 +150,6 @@ impl Fixture {
         let world = Arc::new(World::default());
         world.has_incident.store(true, Relaxed);
         (context.links.incidents).set(&(world.clone() as Arc<dyn Incidents>));
-        (context.links.channels).set(&(world.clone() as Arc<dyn Channels>));
         (context.links.regions).set(&(world.clone() as Arc<dyn Regions>));
         let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
         let mut registry = Registry::default();
@@ -219,10 +197,7 @@ async fn incident_offers_calls_that_the_settings_do_not() {
     for has_incident in [true, false] {
         fixture.world.has_incident.store(has_incident, Relaxed);
         let offer = fixture.call(visitor("ann"), &ask).await.unwrap();
-        assert_eq!(
-            [offer.phone, offer.suggested, offer.email],
-            [has_incident, has_incident, false]
-        );
+        assert_eq!([offer.phone, offer.suggested], [has_incident; 2]);
     }
     let refused = fixture.call(visitor("ann"), &call_me("")).await;
     assert_eq!(refused, Err(ErrorReason::NotAllowed));
@@ -236,7 +211,7 @@ async fn region_suggests_a_callback_after_its_wait() {
     let set = v1::SetCallbackSettingsRequest {
         request_id: "set".to_owned(),
         account: ACCOUNT.to_owned(),
-        settings: Some(v1::CallbackSettings { phone: true, ..Default::default() }),
+        settings: Some(v1::CallbackSettings { phone: true }),
         revision: 0,
     };
     fixture.call(staff(Role::Admin), &set).await.unwrap();
@@ -255,36 +230,12 @@ async fn region_suggests_a_callback_after_its_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_completes_a_left_message() {
-    let fixture = Fixture::new();
-    let set = v1::SetCallbackSettingsRequest {
-        request_id: "set".to_owned(),
-        account: ACCOUNT.to_owned(),
-        settings: Some(v1::CallbackSettings { phone: false, email_account: ACCOUNT.to_owned() }),
-        revision: 0,
-    };
-    let mut to_messenger = set.clone();
-    to_messenger.settings.as_mut().unwrap().email_account = "app-us".to_owned();
-    let refused = fixture.call(staff(Role::Admin), &to_messenger).await;
-    assert_eq!(refused, Err(ErrorReason::FieldInvalid));
-    fixture.call(staff(Role::Admin), &set).await.unwrap();
-    let mut request = call_me("");
-    (request.phone, request.email) = (String::new(), "Ann@Example.com".to_owned());
-    fixture.world.is_mail_down.store(true, Relaxed);
-    fixture.call(visitor("ann"), &request).await.unwrap_err();
-    fixture.world.is_mail_down.store(false, Relaxed);
-    fixture.call(visitor("ann"), &request).await.unwrap();
-    assert_eq!(*fixture.world.reply_addresses.lock(), ["ann@example.com"]);
-    assert_eq!(fixture.listed(staff(Role::Admin)).await.len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn bad_requests_open_nothing() {
     let fixture = Fixture::new();
     type Breakage = fn(&mut v1::RequestCallbackRequest, &mut Principal);
     let breakages: [(Breakage, _); 5] = [
         (|request, _| request.phone = "069 123".into(), ErrorReason::FieldInvalid),
-        (|request, _| request.email = "a@b.de".into(), ErrorReason::FieldInvalid),
+        (|request, _| request.phone.clear(), ErrorReason::FieldInvalid),
         (|request, _| request.text.clear(), ErrorReason::MessageEmpty),
         (|request, _| request.customer = "bob".into(), ErrorReason::PermissionDenied),
         (|_, by| by.account = "mail-de".into(), ErrorReason::PermissionDenied),
@@ -301,7 +252,7 @@ async fn bad_requests_open_nothing() {
 #[tokio::test(start_paused = true)]
 async fn anonymous_callbacks_to_one_number_are_limited_until_one_ends() {
     let fixture = Fixture::new();
-    for index in 0..ANONYMOUS_PER_ADDRESS_MAX {
+    for index in 0..ANONYMOUS_PER_NUMBER_MAX {
         let by = visitor(&format!("v{index}"));
         fixture.call(by, &call_me("")).await.unwrap();
     }

@@ -2,7 +2,6 @@
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::field_invalid;
 use service_kit::{CONTROL_GROUP, ServiceContext, Stored, queue_hours};
 
 use crate::stored::Settings;
@@ -24,8 +23,6 @@ service_kit::declare_handlers!(|context: &ServiceContext, request, call| {
 /// What the customers of an account and queue may ask for at this moment.
 pub(crate) struct Offer {
     pub(crate) phone: bool,
-    /// The account that sends the replies, if customers may leave a message.
-    pub(crate) email_account: Option<String>,
     /// True during an incident that offers callbacks, and while the queue is closed.
     pub(crate) is_suggested: bool,
 }
@@ -38,11 +35,8 @@ pub(crate) fn offer(
 ) -> Result<Offer, Refusal> {
     let settings = context.store.local_settings::<Settings>(account)?;
     let in_incident = (context.links.incidents.get()?).offers_callback(account, queue);
-    let can_reply = !settings.email_account.is_empty()
-        && check_email_account(context, account, &settings.email_account).is_ok();
     Ok(Offer {
         phone: settings.phone || in_incident,
-        email_account: can_reply.then_some(settings.email_account),
         is_suggested: in_incident || is_closed(context, queue).unwrap_or(false),
     })
 }
@@ -52,23 +46,6 @@ fn is_closed(context: &ServiceContext, queue: &str) -> Option<bool> {
     let config = context.cluster.routing_config()?;
     let hours = queue_hours(&config, queue)?;
     Some(!hours.at(context.now_ms()).is_open())
-}
-
-/// Checks that `email_account` can send the replies to the customers of `account`.
-fn check_email_account(
-    context: &ServiceContext,
-    account: &str,
-    email_account: &str,
-) -> Result<(), Refusal> {
-    let field = "settings.email_account";
-    let residency = context.channel_account(account)?.residency;
-    if context.channel_account(email_account)?.residency != residency {
-        return Err(field_invalid(field, "has a different data residency"));
-    }
-    match context.links.channels.get()?.info(email_account) {
-        Some(info) if info.is_email => Ok(()),
-        _ => Err(field_invalid(field, "has no email adapter")),
-    }
 }
 
 async fn get(
@@ -81,8 +58,7 @@ async fn get(
     if revision == 0 {
         context.channel_account(account)?;
     }
-    let settings =
-        Some(v1::CallbackSettings { phone: settings.phone, email_account: settings.email_account });
+    let settings = Some(v1::CallbackSettings { phone: settings.phone });
     Ok(v1::GetCallbackSettingsResponse { settings, revision })
 }
 
@@ -93,17 +69,10 @@ async fn set(
 ) -> Result<v1::SetCallbackSettingsResponse, Refusal> {
     let account = &request.account;
     let store = &context.store;
-    let given = &request.settings.clone().unwrap_or_default();
-    let settings = Settings {
-        account: account.clone(),
-        phone: given.phone,
-        email_account: given.email_account.clone(),
-    };
+    let phone = request.settings.as_ref().is_some_and(|given| given.phone);
+    let settings = Settings { account: account.clone(), phone };
     let rule = || async {
         context.channel_account(account)?;
-        if !settings.email_account.is_empty() {
-            check_email_account(context, account, &settings.email_account)?;
-        }
         let writes = store.replace(&settings, request.revision).await?;
         Ok((writes, v1::SetCallbackSettingsResponse {}))
     };

@@ -7,6 +7,8 @@
 //!
 //! Invariant: no error or log line of an adapter contains a credential or a message's text.
 
+pub mod formatting;
+pub mod html;
 mod message;
 mod options;
 
@@ -16,8 +18,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use message::{
-    DeliveryReport, DeliveryStatus, Event, FileContent, InboundFile, InboundMessage, OutboundFile,
-    OutboundMessage, Rejected, Template,
+    Consent, DeliveryReport, DeliveryStatus, Event, FileContent, InboundFile, InboundMail,
+    InboundMessage, Mailbox, OutboundFile, OutboundMail, OutboundMessage, Relation, RelationKind,
+    Suspended, SuspensionCause, Template,
 };
 pub use options::{OptionError, OptionSpec, Options};
 
@@ -90,7 +93,7 @@ pub trait Adapter: Send + Sync + 'static {
     fn capabilities(&self) -> Capabilities;
 
     /// Verifies a webhook request over its raw body, and then parses it. Authentic data that cannot
-    /// be parsed becomes an [`Event::Rejected`].
+    /// be parsed becomes an [`Event::Suspended`].
     ///
     /// # Errors
     /// Fails if the signature is wrong or the timestamp is stale.
@@ -103,6 +106,13 @@ pub trait Adapter: Send + Sync + 'static {
     /// adapter must not acknowledge anything beyond `cursor` to the provider.
     async fn poll(&self, _cursor: &str) -> Result<Polled, ProviderError> {
         std::future::pending().await
+    }
+
+    /// Reads [`Suspended::raw`], or the data of its `reference`, as a message regardless of the
+    /// doubts about it. Returns `None` if it has no usable sender. The time is linear in the size, so
+    /// call this on the compute pool.
+    fn release(&self, _raw: &Bytes) -> Option<InboundMessage> {
+        None
     }
 
     /// Downloads a file that an event refers to with [`FileContent::Remote`].
@@ -178,4 +188,14 @@ pub enum ProviderError {
     /// The provider will never accept this message. It is not retried.
     #[error("{0}")]
     Refused(String),
+    /// The provider has accepted a mail for its first recipient, and refused some of the others.
+    #[error("{reason}")]
+    CopiesRefused {
+        /// The ID that [`Adapter::send`] returns for an accepted mail.
+        provider_id: String,
+        /// The refused addresses.
+        recipients: Vec<String>,
+        /// Which addresses were refused, and why.
+        reason: String,
+    },
 }

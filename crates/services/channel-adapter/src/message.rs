@@ -9,8 +9,8 @@ pub enum Event {
     Message(InboundMessage),
     /// A message that was sent earlier has a new status.
     Report(DeliveryReport),
-    /// Authentic data could not be parsed, or failed a check of its sender.
-    Rejected(Rejected),
+    /// Authentic data that a person must look at before it can become a message.
+    Suspended(Suspended),
 }
 
 /// A message from a customer.
@@ -27,8 +27,15 @@ pub struct InboundMessage {
     pub language: String,
     /// The plain text, without quoted earlier messages. It has no length limit.
     pub text: String,
-    /// The earlier messages that the customer's mail client quoted. May be empty.
-    pub quoted: String,
+    /// The headers and the whole body, if the message is a mail.
+    pub mail: Option<Box<InboundMail>>,
+    /// The earlier message that this one quotes, edits, deletes or reacts to.
+    pub relation: Option<Relation>,
+    /// Set if the message is a keyword such as `STOP`, which changes what may be sent.
+    pub consent: Option<Consent>,
+    /// Another address under which the provider knows the same sender, such as a phone number
+    /// beside a user ID. May be empty.
+    pub sender_alias: String,
     /// The attached files.
     pub files: Vec<InboundFile>,
     /// If not empty, the provider keeps the message, and its inline file with the index `N` can be
@@ -36,15 +43,91 @@ pub struct InboundMessage {
     pub files_reference: String,
     /// When the customer sent it, in Unix milliseconds, or 0 if unknown.
     pub sent_ms: u64,
-    /// True if a program sent it, like an out-of-office reply. It must never be answered
-    /// automatically.
+    /// True if it is a program's answer to our message, like an out-of-office reply. It opens and
+    /// reopens nothing.
     pub is_automatic: bool,
-    /// State that replies need, such as a mail's subject and references. At most 4 KiB. The latest
-    /// one is passed back in [`OutboundMessage::thread`].
+    /// A messenger's state that replies need. At most 4 KiB. The latest one is passed back in
+    /// [`OutboundMessage::thread`].
     pub thread: String,
     /// The [`OutboundMessage::reply_token`]s that the message claims to answer, newest first and at
     /// most 8. They are not verified yet.
     pub reply_tokens: Vec<String>,
+}
+
+/// A mail address with a name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Mailbox {
+    /// The address, in lowercase.
+    pub address: String,
+    /// The name, as one line. May be empty.
+    pub name: String,
+}
+
+/// What a mail has beyond a message. No header proves anything.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct InboundMail {
+    /// The subject, as one line. [`InboundMessage::text`] does not repeat it.
+    pub subject: String,
+    /// The recipients, at most 100.
+    pub to: Vec<Mailbox>,
+    /// The recipients of copies, at most 100.
+    pub cc: Vec<Mailbox>,
+    /// The first valid address in `Reply-To` that is not the sender's, the account's or a mailing
+    /// list's own. Without one, it is the sender if that stands for an unknown author, as a list or
+    /// a `noreply` address does. If it is set, staff choose who receives an answer.
+    pub reply_to: Option<Mailbox>,
+    /// The further addresses in `Reply-To`, fewer than 100.
+    pub other_reply_to: Vec<Mailbox>,
+    /// The Message-ID without angle brackets. Empty if it is missing or malformed.
+    pub message_id: String,
+    /// The IDs in `References` and `In-Reply-To`, oldest first: the first and the latest nine.
+    pub references: Vec<String>,
+    /// The whole body from [`crate::html::sanitize`], with the quoted history inside
+    /// `<div class="quoted">`. Empty if [`InboundMessage::text`] has all of it.
+    pub html: String,
+    /// The mail as it arrived. Empty if only its start was fetched.
+    pub original: Bytes,
+    /// True if it failed the sender checks of the receiving server.
+    pub fails_checks: bool,
+    /// True if it came from a list or a program, and so gets no automatic answer.
+    pub is_bulk: bool,
+    /// The mailbox that the mail says Antiphon has sent it from, in lowercase, or empty. It can
+    /// belong to another company's cluster.
+    pub sending_mailbox: String,
+}
+
+/// A message's reference to an earlier one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Relation {
+    /// What the message does to the earlier one.
+    pub kind: RelationKind,
+    /// The earlier message's [`InboundMessage::provider_id`], or the ID that
+    /// [`Adapter::send`](crate::Adapter::send) returned for it.
+    pub provider_id: String,
+    /// The earlier text, if the provider repeats it.
+    pub excerpt: String,
+}
+
+/// What a message does to an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RelationKind {
+    /// It answers the earlier message.
+    Quote,
+    /// Its text replaces that of the earlier message.
+    Edit,
+    /// It has no text, and the customer has deleted the earlier message.
+    Deletion,
+    /// Its text is an emoji, or empty if the customer has removed their reaction.
+    Reaction,
+}
+
+/// A customer's decision about further messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Consent {
+    /// Nothing may be sent to the address.
+    Withdrawn,
+    /// Messages may be sent again.
+    Given,
 }
 
 /// A file in a customer's message. Its type is detected later, from its content.
@@ -54,6 +137,8 @@ pub struct InboundFile {
     pub name: String,
     /// The content.
     pub content: FileContent,
+    /// For an image that a mail's HTML shows, the ID in its `cid:` address. Otherwise empty.
+    pub content_id: String,
 }
 
 /// The content of an inbound file.
@@ -81,21 +166,51 @@ pub enum DeliveryStatus {
     Delivered,
     /// The customer read it.
     Read,
-    /// It bounced or was dropped, for this reason.
+    /// It was dropped, for this reason.
     Failed(String),
+    /// A mail did not reach some or all of its recipients.
+    Bounced {
+        /// The addresses that it did not reach. Empty unless all of them are known.
+        recipients: Vec<String>,
+        /// Which addresses it did not reach, and why.
+        reason: String,
+    },
 }
 
-/// Inbound data that is kept for an admin to inspect.
+/// Inbound data that waits for a person's decision.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Rejected {
+pub struct Suspended {
     /// The claimed sender. May be empty.
     pub sender: String,
     /// Why the data did not become a message.
+    pub cause: SuspensionCause,
+    /// The cause in detail, for staff.
     pub reason: String,
-    /// The data, or its start.
+    /// The data, or its start if it is too large to fetch.
     pub raw: Bytes,
     /// The size of the whole data.
     pub size_bytes: u64,
+    /// If not empty, the provider keeps the whole data, and
+    /// [`Adapter::download`](crate::Adapter::download) returns it for this reference.
+    pub reference: String,
+}
+
+/// Why inbound data is suspended.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SuspensionCause {
+    /// It failed the sender checks, and the sender's domain asks not to deliver such mail.
+    Forged,
+    /// The mail server has marked it as spam.
+    Spam,
+    /// It is too large.
+    TooLarge,
+    /// It could not be parsed, or has no usable sender.
+    #[default]
+    Unreadable,
+    /// It is a bounce or a similar report that matches no sent message.
+    Automatic,
+    /// Only its subject says that it is an automatic answer, so a person may have written it.
+    PossiblyAutomatic,
 }
 
 /// One message to a customer, within the adapter's [`Capabilities`](crate::Capabilities).
@@ -107,8 +222,11 @@ pub struct OutboundMessage {
     pub recipient: String,
     /// The name of the agent who wrote the message. May be empty.
     pub author_name: String,
-    /// The plain text. May be empty if there is a file.
+    /// The text, which may have the chat formatting `**bold**`, `_italic_` and `` `code` ``. May be
+    /// empty if there is a file.
     pub text: String,
+    /// The headers and the formatted body of a mail. Other adapters ignore it.
+    pub mail: OutboundMail,
     /// The attached files.
     pub files: Vec<OutboundFile>,
     /// The template to send in place of `text`.
@@ -117,11 +235,32 @@ pub struct OutboundMessage {
     pub is_automatic: bool,
     /// The [`InboundMessage::thread`] of the customer's latest message. May be empty.
     pub thread: String,
-    /// A signed token that identifies the conversation when the customer's reply repeats it. It has
+    /// A signed token that identifies the ticket when the customer's reply repeats it. It has
     /// at most 64 lowercase letters, digits and hyphens, and may be empty.
     pub reply_token: String,
     /// The address of the account's webhook, for providers that take it with each message.
     pub webhook_url: String,
+}
+
+/// What a mail to a customer has beyond a message. Every field may be empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OutboundMail {
+    /// The complete subject. If empty, the adapter derives one from the text.
+    pub subject: String,
+    /// The recipients. If empty, the mail goes to [`OutboundMessage::recipient`].
+    pub to: Vec<String>,
+    /// The recipients of copies.
+    pub cc: Vec<String>,
+    /// The hidden recipients.
+    pub bcc: Vec<String>,
+    /// The Message-IDs of the thread without angle brackets, oldest first. The mail answers the last.
+    pub references: Vec<String>,
+    /// The sanitized body. If empty, it is made from [`OutboundMessage::text`].
+    pub html: String,
+    /// The line above the quoted or forwarded mail, such as `On 3 May, Ann wrote:`.
+    pub quote_heading: String,
+    /// The quoted or forwarded mail as sanitized HTML, with its own history.
+    pub quoted_html: String,
 }
 
 /// A file in a message to a customer.
@@ -135,6 +274,8 @@ pub struct OutboundFile {
     pub bytes: Bytes,
     /// A signed public address of the file, for providers that fetch it or cannot carry its type.
     pub url: String,
+    /// For an image that a mail's HTML shows, the ID in its `cid:` address. Otherwise empty.
+    pub content_id: String,
 }
 
 /// A message template that the provider has approved.

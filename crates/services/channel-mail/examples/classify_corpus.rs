@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use channel_adapter::Event;
+use channel_adapter::{Event, SuspensionCause};
 
 const RECOGNIZED_PERCENT_MIN: usize = 97;
 
@@ -27,10 +27,10 @@ fn main() -> io::Result<ExitCode> {
     let mut others = 0;
     let mut flagged = 0;
     for path in files(Path::new(&directory))? {
-        let event = channel_mail::read_mail(&load(&path)?, "help@antiphon.test");
+        let event = channel_mail::read_mail(&load(&path)?.into(), "help@antiphon.test");
         let is_automatic = match &event {
             Some(Event::Message(message)) => message.is_automatic,
-            Some(Event::Rejected(rejected)) => rejected.reason.starts_with("an automatic"),
+            Some(Event::Suspended(suspended)) => suspended.cause == SuspensionCause::Automatic,
             Some(Event::Report(_)) | None => true,
         };
         let name = path.to_string_lossy();
@@ -48,9 +48,11 @@ fn main() -> io::Result<ExitCode> {
             _ if is_automatic => println!("automatic: {name}"),
             Some(Event::Message(message)) if verbose => {
                 let start: String = message.text.chars().take(400).collect();
-                println!("{name}: {start:?}, {} bytes folded", message.quoted.len());
+                let html = message.mail.map(|mail| mail.html).unwrap_or_default();
+                let history = html.split_once(r#"<div class="quoted">"#).unwrap_or_default().1;
+                println!("{name}: {start:?}, {} bytes of history", history.len());
             }
-            Some(Event::Rejected(rejected)) if verbose => println!("{name}: {}", rejected.reason),
+            Some(Event::Suspended(mail)) if verbose => println!("{name}: {}", mail.reason),
             _ => {}
         }
     }
@@ -80,6 +82,7 @@ fn load(path: &Path) -> io::Result<Vec<u8>> {
         Some("html") => "html",
         _ => return std::fs::read(path),
     };
-    let headers = format!("From: customer@example.com\nContent-Type: text/{subtype}\n\n");
+    let headers =
+        format!("From: customer@example.com\nSubject: Re: Test\nContent-Type: text/{subtype}\n\n");
     Ok([headers.into_bytes(), std::fs::read(path)?].concat())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use channel_adapter::{
-    Adapter, Event, FileContent, OptionError, Options, OutboundFile, OutboundMessage, ProviderError,
+    Adapter, Event, OptionError, Options, OutboundMessage, ProviderError, SuspensionCause,
 };
 use platform::{Env, Network as _};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -31,13 +31,13 @@ async fn start(extra: &[(&str, &str)]) -> (Servers, Arc<dyn Adapter>) {
     (Servers::start(&env).await, build(&env, extra).await.unwrap())
 }
 
-/// Polls once, advances the cursor, and returns the texts and the reasons for rejections.
+/// Polls once, advances the cursor, and returns the texts and the reasons for suspensions.
 async fn poll(adapter: &Arc<dyn Adapter>, cursor: &mut String) -> Vec<String> {
     let polled = adapter.poll(cursor).await.unwrap();
     *cursor = polled.cursor;
     let describe = |event| match event {
         Event::Message(message) => message.text,
-        Event::Rejected(rejected) => format!("{}: {}", rejected.sender, rejected.reason),
+        Event::Suspended(suspended) => format!("{}: {}", suspended.sender, suspended.reason),
         Event::Report(report) => report.provider_id,
     };
     polled.events.into_iter().map(describe).collect()
@@ -68,12 +68,30 @@ async fn first_poll_reads_only_unseen_mail_and_later_polls_read_all() {
 #[tokio::test(start_paused = true)]
 async fn mail_is_repeated_and_stays_unseen_until_its_cursor_is_passed() {
     let (servers, adapter) = start(&[]).await;
-    (0..25).for_each(|number| servers.deliver(&number.to_string(), false));
+    (0..69).for_each(|number| servers.deliver(&number.to_string(), false));
     let first = adapter.poll("").await.unwrap();
     assert_eq!(adapter.poll("").await.unwrap(), first);
     assert!(servers.state().mails.iter().all(|(_, seen)| !seen));
     assert_eq!(adapter.poll(&first.cursor).await.unwrap().events.len(), 5);
-    assert_eq!(servers.state().mails.iter().filter(|(_, seen)| *seen).count(), 20);
+    assert_eq!(servers.state().mails.iter().filter(|(_, seen)| *seen).count(), 64);
+}
+
+#[tokio::test(start_paused = true)]
+async fn batch_of_a_backlog_takes_one_short_search_and_one_fetch() {
+    let (servers, adapter) = start(&[]).await;
+    (0..3_000).for_each(|number| servers.deliver(&number.to_string(), false));
+    assert_eq!(adapter.poll("").await.unwrap().events.len(), 64);
+    assert!(servers.has_received("UID 1:1000 UNSEEN"));
+    assert_eq!(servers.state().received.iter().filter(|line| line.contains(" UID ")).count(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_mail_far_beyond_the_cursor_is_found_and_read_whole() {
+    let (servers, adapter) = start(&[]).await;
+    (0..3_000).for_each(|_| servers.deliver("old", true));
+    let text = "x".repeat(100_000);
+    servers.deliver(&text, false);
+    assert_eq!(poll(&adapter, &mut String::new()).await, [text]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +146,7 @@ async fn file_can_be_downloaded_again_while_its_mail_is_in_the_mailbox() {
     servers.state().mails.push((mail.into(), false));
     let polled = adapter.poll("").await.unwrap();
     let Event::Message(message) = &polled.events[0] else {
-        panic!("the mail was rejected");
+        panic!("the mail was suspended");
     };
     let reference = format!("{}/0", message.files_reference);
     assert_eq!(adapter.download(&reference, 100).await.unwrap(), "%PDF");
@@ -142,12 +160,25 @@ async fn file_can_be_downloaded_again_while_its_mail_is_in_the_mailbox() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn oversized_mail_is_rejected_without_fetching_it() {
+async fn oversized_mail_is_fetched_only_for_its_release() {
     let (servers, adapter) = start(&[("size_max_mib", "1")]).await;
-    servers.deliver(&"x".repeat(1 << 20), false);
-    let events = poll(&adapter, &mut String::new()).await;
-    assert_eq!(events, ["ann@example.org: the mail is larger than 1 MiB"]);
-    assert!(servers.has_received("<0.196608>"));
+    let head = "From: ann@example.org\r\nContent-Type: video/mp4\r\n\r\n";
+    servers.state().mails.push((head.to_owned() + &"x".repeat(1 << 20), false));
+    let polled = adapter.poll("").await.unwrap();
+    let Event::Suspended(suspended) = &polled.events[0] else {
+        panic!("the mail was not suspended");
+    };
+    assert_eq!(
+        (&*suspended.sender, suspended.cause),
+        ("ann@example.org", SuspensionCause::TooLarge)
+    );
+    assert!(servers.has_received("<0.196608>") && suspended.size_bytes > 1 << 20);
+
+    let refused = adapter.download(&suspended.reference, 1 << 20).await;
+    assert!(matches!(refused, Err(ProviderError::Refused(_))));
+    let whole = adapter.download(&suspended.reference, 2 << 20).await.unwrap();
+    assert_eq!(whole.len() as u64, suspended.size_bytes);
+    assert_eq!(adapter.release(&whole).unwrap().files.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,49 +207,35 @@ async fn failed_commands_skip_no_mail_until_one_mail_stays_unreadable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reply_is_threaded_and_no_value_can_add_a_header() {
-    let (servers, adapter) = start(&[("sender_name", "Acme, Inc.")]).await;
-    let injection = "\r\nBcc: eve@example.org";
-    let thread = serde_json::json!({
-        "subject": format!("AW: 订单{injection}"),
-        "references": ["a@example.org", format!("x{injection}"), "b@example.org"],
-    });
-    let message = OutboundMessage {
-        author_name: format!("Jörg \"J\" <李>{injection}"),
-        text: "one\r.\rtwo".into(),
-        thread: thread.to_string(),
-        is_automatic: true,
-        files: vec![OutboundFile {
-            name: format!("发票.txt{injection}"),
-            content_type: format!("text/plain{injection}"),
-            bytes: "a\nb".into(),
-            url: String::new(),
-        }],
-        ..reply()
-    };
+async fn sent_mail_has_its_token_and_is_no_request_if_it_comes_back() {
+    let (servers, adapter) = start(&[]).await;
+    let message = OutboundMessage { text: "one\r.\rtwo".into(), ..reply() };
     let id = adapter.send(&message).await.unwrap();
     assert_eq!(id, format!("antiphon.{}.c1-7-signed@acme.test", message.idempotency_key));
-    let lines = servers.state().received.clone();
-    assert!(!lines.iter().any(|line| line.starts_with("Bcc")));
-    for line in [
-        "In-Reply-To: <b@example.org>",
-        "References: <a@example.org> <b@example.org>",
-        "Auto-Submitted: auto-replied",
-        "..",
-    ] {
-        assert!(lines.iter().any(|sent| sent == line), "{line}");
-    }
-    let sent = lines.join("\r\n");
-    let sent = sent.split_once("DATA\r\n").unwrap().1;
-    let Some(Event::Message(sent)) = crate::read_mail(sent.as_bytes(), "ann@example.org") else {
-        panic!("the mail cannot be read");
-    };
-    assert!(sent.text.starts_with("Re: 订单 Bcc"));
-    assert_eq!(sent.files[0].content, FileContent::Inline("a\nb".into()));
+    let sent = servers.state().received.join("\r\n");
+    assert!(sent.contains("\r\n..\r\n"));
+    servers.state().mails.push((sent.split_once("DATA\r\n").unwrap().1.to_owned(), false));
+    let events = poll(&adapter, &mut String::new()).await;
+    assert_eq!(events, ["help@acme.test: a mail from this mailbox has come back to it"]);
+}
 
-    let recipient = format!("ann@example.org>{injection}");
-    let refused = adapter.send(&OutboundMessage { recipient, ..reply() }).await;
-    assert!(matches!(refused, Err(ProviderError::Refused(_))));
+#[tokio::test(start_paused = true)]
+async fn refused_recipient_is_named_and_only_the_main_one_stops_the_mail() {
+    for (address, status, is_sent) in [
+        ("ann@example.org", "550 no such user", false),
+        ("bob@example.org", "550 no such user", true),
+        ("bob@example.org", "450 unknown domain", true),
+    ] {
+        let (servers, adapter) = start(&[]).await;
+        let mut message = reply();
+        message.mail.bcc = vec!["bob@example.org".into(), "cat@example.org".into()];
+        // The hidden recipients appear only in the envelope.
+        servers.state().refusal = Some((address, status));
+        let error = adapter.send(&message).await.unwrap_err();
+        assert!(error.to_string().contains(address), "{error}");
+        assert_eq!(matches!(error, ProviderError::CopiesRefused { .. }), is_sent);
+        assert_eq!(servers.has_received("cat@") && servers.has_received("Hello"), is_sent);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,15 +14,26 @@ const CANDIDATES: [(&str, &str); 4] = [
 ];
 
 /// Decodes `bytes`. The encoding is guessed if `declared` is absent or unknown, or if it is ASCII
-/// or UTF-8, which many programs declare regardless of the content.
+/// or UTF-8, which many programs declare regardless of the content. Text that is evidently UTF-8 is
+/// read as that.
 pub(crate) fn decode(bytes: &[u8], declared: Option<&str>) -> String {
     let declared = declared.unwrap_or_default().trim().to_ascii_lowercase();
     let is_default = declared.contains("ascii") || matches!(&*declared, "" | "utf-8" | "utf8");
-    let decoder = (!is_default).then(|| charset_decoder(declared.as_bytes()));
+    let is_credible = !is_default && !is_mislabeled_utf8(bytes, &declared);
+    let decoder = is_credible.then(|| charset_decoder(declared.as_bytes()));
     match decoder.flatten() {
         Some(decoder) => decoder(bytes),
         None => decode_as(guess(&bytes[..bytes.len().min(SAMPLE_BYTES_MAX)], bytes), bytes),
     }
+}
+
+/// Returns true for UTF-8 that declares another encoding. A few Chinese, Japanese or Korean
+/// characters can form two-byte sequences of UTF-8 by chance, so those count only in Western text.
+fn is_mislabeled_utf8(bytes: &[u8], declared: &str) -> bool {
+    let is_western = matches!(declared, "iso-8859-1" | "iso-8859-15" | "windows-1252");
+    let sequence_bytes_min = if is_western { 2 } else { 3 };
+    let has_sequence = |text: &str| text.chars().any(|c| c.len_utf8() >= sequence_bytes_min);
+    !declared.starts_with("utf") && std::str::from_utf8(bytes).is_ok_and(has_sequence)
 }
 
 fn decode_as(encoding: &str, bytes: &[u8]) -> String {

@@ -1,4 +1,4 @@
-//! Recognizes bounces, automatic mail (RFC 3834) and forged senders.
+//! Recognizes bounces, automatic answers (RFC 3834), and mail from lists and programs.
 
 use std::sync::LazyLock;
 
@@ -10,34 +10,39 @@ use crate::{one_line, pattern};
 
 /// How much of a report is searched for its details.
 const REPORT_BYTES_MAX: usize = 256 * 1024;
-/// Headers that only lists and automatic responders add.
-const AUTOMATIC_HEADERS: [&str; 9] = [
-    "List-Id",
-    "List-Unsubscribe",
-    "List-Post",
-    "X-MLServer",
-    "X-Autoreply",
-    "X-Autorespond",
-    "X-Auto-Reply",
-    "X-QQ-Auto-Reply",
-    "X-MS-Exchange-Inbox-Rules-Loop",
-];
+/// How many of a report's failed recipients are named.
+const RECIPIENTS_MAX: usize = 5;
+const LIST_HEADERS: [&str; 4] = ["List-Id", "List-Post", "Mailing-List", "X-MLServer"];
+/// Headers that only automatic responders add.
+const RESPONDER_HEADERS: [&str; 4] =
+    ["X-Autoreply", "X-Autorespond", "X-Auto-Reply", "X-QQ-Auto-Reply"];
 
 static BOUNCE_SUBJECT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
-        r"(?i)^(?:undeliver|returned mail|failure notice|(?:mail |message )?delivery ",
+        r"(?i)^(?:undeliver|returned mail|failure notice|mail system error|",
+        r"(?:mail |message )?delivery ",
         r"(?:status|fail|notif|report|has failed)|unzustellbar|系统退信|退信|未送达|无法投递)"
     ))
 });
 static DELAY_SUBJECT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"(?i)^(?:warning:|delayed mail|delivery delayed|verzögert)|\(delay\)$")
 });
-static AUTOMATIC_SUBJECT: LazyLock<Regex> = LazyLock::new(|| {
+static ANSWER_SUBJECT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
-        r"(?i)^[\[【]?(?:auto(?:matic)?[ -]?(?:reply|response)|out of (?:the )?office(?: autoreply)?|",
-        r"automatische antwort|abwesenheitsnotiz|abwesend|自动回复|自动答复|自動回覆)\s*(?:[:：\]】])"
+        r"(?i)^[\[【]?(?:(?:out of office )?auto(?:matic)?[ -]?(?:reply|response)|",
+        r"automatische? antwoo?r[td]|abwesenheitsnotiz|r[eé]ponse automatique|",
+        r"(?:respuesta|resposta|risposta) autom[aá]tica|autosvar|automatiskt? svar|",
+        r"automaattinen vastaus|odpowiedź automatyczna|automatyczna odpowiedź|",
+        r"automatická odpověď|automatikus válasz|otomatik yanıt|автоматический ответ|автоответ|",
+        r"자동 ?회신|自動返信|自动回复|自动答复|自動回覆|自動応答)\s*[:：\]】]"
     ))
 });
+/// Subjects that a responder uses, but that a person could also choose for a new mail.
+static ABSENCE_SUBJECT: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"(?i)^[\[【]?(?:out of (?:the )?office|abwesend)\s*(?:[:：\]】]|re:|$)")
+});
+static RECIPIENT: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"(?im)^(?:original|final)-recipient:(?:[^;\n]*;)? *<?([^\s<>]+)"));
 static ACTION: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?im-u)^action:[ \t]*([a-z]+)"));
 static DIAGNOSTIC: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"(?im)^diagnostic-code:(?:[^;\n]*;)?(.*(?:\n[ \t].*)*)"));
@@ -50,8 +55,13 @@ static MESSAGE_ID: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?i)message-id:\
 pub(crate) enum Kind {
     /// A person wrote it.
     Personal,
-    /// An automatic reply, or mail from a list or a program.
-    Automatic,
+    /// A list or a program sent it. It may still be a request, but gets no automatic answer.
+    Bulk,
+    /// A program answers another mail, as with an out-of-office reply.
+    Answer,
+    /// Only its subject says that it is an answer. Some responders add no header, and a person can
+    /// choose any subject.
+    PossibleAnswer,
     /// A server reports on the delivery of another mail, or a client on its display.
     Report,
     /// A provider reports that a recipient marked a mail as spam.
@@ -61,39 +71,77 @@ pub(crate) enum Kind {
 /// Classifies a mail. `sender` is its address in lowercase, which need not be valid.
 pub(crate) fn kind(mail: &Part<'_>, sender: &str) -> Kind {
     let subject = mail.headers.subject().unwrap_or_default().trim();
-    let local_part = sender.split('@').next().unwrap_or_default();
-    let local_part = local_part.replace(['-', '_', '.'], "");
-    let has = |name| mail.fields(name).next().is_some();
-    let contains = |name, words: &[&str]| {
-        mail.field(name).is_some_and(|value| words.iter().any(|word| value.contains(word)))
-    };
     let report_type = mail.parameter("report-type").unwrap_or_default();
-    if report_type.eq_ignore_ascii_case("feedback-report") {
+    let has_part =
+        |suffix: &str| mail.leaves().iter().any(|part| part.media_type.ends_with(suffix));
+    if report_type.eq_ignore_ascii_case("feedback-report")
+        || (subject.starts_with("complaint about message from") && has_part("rfc822"))
+    {
         return Kind::Complaint;
     }
-    let is_automatic = mail.field("Auto-Submitted").is_some_and(|value| !value.starts_with("no"))
-        || mail.field("Return-Path").is_some_and(|path| !path.contains('@'))
-        || contains("Return-Path", &["mailer-daemon"])
-        || contains("Precedence", &["bulk", "junk", "list", "auto_reply"])
-        || contains("X-Auto-Response-Suppress", &["all", "oof", "autoreply"])
-        || AUTOMATIC_HEADERS.into_iter().any(has)
-        || ["noreply", "donotreply"].iter().any(|word| local_part.contains(word))
-        || matches!(&*local_part, "" | "postmaster")
-        || AUTOMATIC_SUBJECT.is_match(subject);
-    let has_status =
-        || mail.leaves().iter().any(|part| part.media_type.ends_with("delivery-status"));
+    let local_part = bare_local_part(sender);
+    let has_no_return_path = mail.field("Return-Path").is_some_and(|path| !path.contains('@'));
+    let is_from_server = has_no_return_path
+        || contains(mail, "Return-Path", &["mailer-daemon"])
+        || matches!(&*local_part, "" | "postmaster");
+    let is_generated = is_from_server
+        || mail.field("Auto-Submitted").is_some_and(|value| !value.starts_with("no"));
+    let is_from_program = is_generated || is_no_reply(sender);
+    let is_bulk = is_from_program
+        || is_list(mail)
+        || mail.has("List-Unsubscribe")
+        || contains(mail, "Precedence", &["bulk", "junk", "list"])
+        || contains(mail, "X-Auto-Response-Suppress", &["all", "oof", "autoreply"]);
+    let is_reply = mail.has("In-Reply-To") || mail.has("References");
+    let has_answer_subject = ANSWER_SUBJECT.is_match(subject)
+        || ((is_from_program || is_reply) && ABSENCE_SUBJECT.is_match(subject));
+    // The headers that a list adds to a person's mail do not count.
+    let has_automatic_header = is_generated
+        || contains(mail, "Precedence", &["bulk", "junk"])
+        || contains(mail, "X-Auto-Response-Suppress", &["all"]);
+    let is_answer = contains(mail, "Auto-Submitted", &["auto-replied"])
+        || contains(mail, "Precedence", &["auto_reply"])
+        || contains(mail, "X-Apple-Action", &["vacation"])
+        || RESPONDER_HEADERS.into_iter().any(|name| mail.has(name))
+        || (has_answer_subject && has_automatic_header);
     let has_report_subject = BOUNCE_SUBJECT.is_match(subject) || DELAY_SUBJECT.is_match(subject);
     if mail.media_type == "multipart/report"
         || local_part == "mailerdaemon"
-        || has("X-Failed-Recipients")
-        || (is_automatic && (has_report_subject || has_status()))
+        || mail.has("X-Failed-Recipients")
+        || (is_from_program && has_part("delivery-status"))
+        || (is_from_server && (has_report_subject || (!is_answer && has_part("rfc822"))))
     {
         Kind::Report
-    } else if is_automatic {
-        Kind::Automatic
+    } else if is_answer || (has_no_return_path && is_reply) {
+        Kind::Answer
+    } else if has_answer_subject {
+        Kind::PossibleAnswer
+    } else if is_bulk {
+        Kind::Bulk
     } else {
         Kind::Personal
     }
+}
+
+/// Returns what precedes the `@` of an address, without separators.
+fn bare_local_part(address: &str) -> String {
+    address.split('@').next().unwrap_or_default().replace(['-', '_', '.'], "")
+}
+
+/// Returns true if a lowercase address says that no one reads its mail.
+pub(crate) fn is_no_reply(address: &str) -> bool {
+    let local_part = bare_local_part(address);
+    ["noreply", "donotreply"].iter().any(|word| local_part.contains(word))
+}
+
+/// Returns true if a mail says that it came through a mailing list.
+pub(crate) fn is_list(mail: &Part<'_>) -> bool {
+    LIST_HEADERS.into_iter().any(|name| mail.has(name))
+}
+
+/// Returns true if the top header with this name contains one of these lowercase words.
+fn contains(mail: &Part<'_>, name: &str, words: &[&str]) -> bool {
+    mail.field(name).is_some_and(|value| words.iter().any(|word| value.contains(word)))
 }
 
 /// The content of a mail of [`Kind::Report`].
@@ -102,6 +150,8 @@ pub(crate) struct Report {
     pub message_id: Option<String>,
     /// Why delivery failed, or `None` for a delay warning or a receipt.
     pub failure: Option<String>,
+    /// The addresses that the mail did not reach. Empty unless all of them are known.
+    pub recipients: Vec<String>,
 }
 
 /// Reads a report in the format of RFC 3464, or in free text.
@@ -111,7 +161,7 @@ pub(crate) fn report(mail: &Part<'_>, domain: &str) -> Report {
         if part.media_type.starts_with("text/") || part.media_type.starts_with("message/") {
             let content = part.content();
             let length = content.len().min(REPORT_BYTES_MAX.saturating_sub(text.len()));
-            text.push_str(&String::from_utf8_lossy(&content[..length]));
+            text.push_str(&String::from_utf8_lossy(&content[..length]).replace('\r', ""));
             text.push('\n');
         }
     }
@@ -122,46 +172,56 @@ pub(crate) fn report(mail: &Part<'_>, domain: &str) -> Report {
     let message_id = candidates.find_map(|value| own_ids(value, domain).next());
 
     let subject = mail.headers.subject().unwrap_or_default().trim();
-    let actions = Vec::from_iter(
-        ACTION.captures_iter(&text).map(|captures| captures[1].to_ascii_lowercase()),
-    );
-    let is_harmless =
-        |action: &String| matches!(&**action, "delayed" | "delivered" | "relayed" | "expanded");
     let report_type = mail.parameter("report-type").unwrap_or_default();
-    let has_failed = match actions.is_empty() {
-        true => {
+    // The standard format has one paragraph for each recipient.
+    let failed = Vec::from_iter(text.split("\n\n").filter(|paragraph| has_failure(paragraph)));
+    let has_failed = match ACTION.is_match(&text) {
+        true => !failed.is_empty(),
+        false => {
             !DELAY_SUBJECT.is_match(subject)
                 && !report_type.eq_ignore_ascii_case("disposition-notification")
         }
-        false => !actions.iter().all(is_harmless),
     };
-    let failure = has_failed.then(|| {
-        match DIAGNOSTIC.captures(&text).or_else(|| SMTP_REPLY.captures(&text)) {
-            Some(detail) => format!("the mail bounced: {}", one_line(&detail[1], 200)),
-            None => "the mail bounced".to_owned(),
-        }
-    });
-    Report { message_id: message_id.map(|own| own.id.to_owned()), failure }
+    let failure = has_failed.then(|| describe_failure(mail, &failed, &text));
+    let recipients = failed_recipients(mail, &failed).unwrap_or_default();
+    Report { message_id: message_id.map(|own| own.id.to_owned()), failure, recipients }
 }
 
-/// Returns true if the top `Authentication-Results` header (RFC 8601), which the receiving server
-/// adds, reports a DMARC failure. The sender can write the headers below it.
-pub(crate) fn fails_dmarc(mail: &Part<'_>) -> bool {
-    let header = mail.field("Authentication-Results").unwrap_or_default();
-    // Comments and quoted strings repeat what the sender chose, so they are removed.
-    let mut results = String::new();
-    let mut depth = 0_usize;
-    let mut is_quoted = false;
-    let mut characters = header.chars();
-    while let Some(character) = characters.next() {
-        match character {
-            '\\' => drop(characters.next()),
-            '"' if depth == 0 => is_quoted = !is_quoted,
-            '(' if !is_quoted => depth += 1,
-            ')' if !is_quoted => depth = depth.saturating_sub(1),
-            _ if depth == 0 && !is_quoted && !character.is_whitespace() => results.push(character),
-            _ => {}
+/// Returns the addresses of the `failed` paragraphs, or `None` if one of them names none.
+fn failed_recipients(mail: &Part<'_>, failed: &[&str]) -> Option<Vec<String>> {
+    let mut recipients = Vec::new();
+    for paragraph in failed {
+        recipients.push(RECIPIENT.captures(paragraph)?.get(1)?.as_str().to_owned());
+    }
+    if recipients.is_empty() {
+        for list in mail.fields("X-Failed-Recipients") {
+            recipients.extend(list.split(',').map(|address| address.trim().to_owned()));
         }
     }
-    results.split(';').any(|result| result.starts_with("dmarc=fail"))
+    Some(recipients)
+}
+
+fn has_failure(paragraph: &str) -> bool {
+    ACTION.captures_iter(paragraph).any(|captures| {
+        let action = captures[1].to_ascii_lowercase();
+        !matches!(&*action, "delayed" | "delivered" | "relayed" | "expanded")
+    })
+}
+
+/// Says which recipients a mail did not reach, and why. `failed` are their paragraphs in `text`.
+fn describe_failure(mail: &Part<'_>, failed: &[&str], text: &str) -> String {
+    let named = failed.iter().filter_map(|paragraph| RECIPIENT.captures(paragraph)?.get(1));
+    let mut recipients = Vec::from_iter(named.map(|found| found.as_str()).take(RECIPIENTS_MAX));
+    if recipients.is_empty() {
+        recipients.extend(mail.fields("X-Failed-Recipients").next());
+    }
+    let summary = match one_line(&recipients.join(", "), 250).as_str() {
+        "" => "the mail bounced".to_owned(),
+        recipients => format!("the mail to {recipients} bounced"),
+    };
+    let diagnostic = failed.iter().find_map(|paragraph| DIAGNOSTIC.captures(paragraph));
+    match diagnostic.or_else(|| DIAGNOSTIC.captures(text)).or_else(|| SMTP_REPLY.captures(text)) {
+        Some(detail) => format!("{summary}: {}", one_line(&detail[1], 200)),
+        None => summary,
+    }
 }

@@ -144,18 +144,22 @@ fn imap(state: &mut State, line: &str, pending: &mut String) -> String {
             range(set).for_each(|uid| state.mails[uid - 1].1 = true);
             String::new()
         }
-        ["UID", "FETCH", uid, item] => {
-            let mail = &state.mails[uid.parse::<usize>().unwrap() - 1].0;
-            let value = match item.strip_prefix("(BODY.PEEK[]<0.") {
-                None => format!("RFC822.SIZE {}", mail.len()),
-                Some(limit) => {
-                    let length = mail.len().min(limit.trim_end_matches(">)").parse().unwrap());
-                    format!("BODY[]<0> {{{length}}}\r\n{}", &mail[..length])
-                }
-            };
-            format!("* {uid} FETCH (UID {uid} {value})\r\n")
+        ["UID", "FETCH", uids, item] => {
+            uids.split(',').map(|uid| fetch(state, uid, item)).collect()
         }
         _ => String::new(),
     };
     format!("{data}{} OK done", words[0])
+}
+
+fn fetch(state: &State, uid: &str, item: &str) -> String {
+    let mail = &state.mails[uid.parse::<usize>().unwrap() - 1].0;
+    let value = match item.strip_prefix("(BODY.PEEK[]<0.") {
+        None => format!("RFC822.SIZE {}", mail.len()),
+        Some(limit) => {
+            let length = mail.len().min(limit.trim_end_matches(">)").parse().unwrap());
+            format!("BODY[]<0> {{{length}}}\r\n{}", &mail[..length])
+        }
+    };
+    format!("* {uid} FETCH (UID {uid} {value})\r\n")
 }

@@ -4,6 +4,7 @@
 //! or interrupted `SEARCH` or `FETCH` as an empty result, which would skip mail, and because it
 //! logs passwords and mail at the trace level.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_imap::imap_proto::{AttributeValue, Capability, MailboxDatum, Response, ResponseCode};
@@ -17,7 +18,7 @@ use crate::credentials::Secret;
 use crate::settings::{Account, Security};
 use crate::wire::{Wire, unavailable};
 
-/// The most that a server may send in reply to one command, besides one mail. It has room for a
+/// The most that a server may send in reply to one command, besides the mail. It has room for a
 /// search that finds a million mails.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The time between two checks if the server does not support `IDLE`.
@@ -80,7 +81,7 @@ impl Session {
         let mut session = Self {
             wire: Wire::dial(account, &account.imap).await?,
             tag: 0,
-            reply_bytes_max: REPLY_BYTES_MAX + account.mail_bytes_max,
+            reply_bytes_max: REPLY_BYTES_MAX,
             bytes_left: REPLY_BYTES_MAX,
             supports_idle: false,
             has_news: false,
@@ -151,11 +152,12 @@ impl Session {
 
     /// Returns a mail's size, or `None` if the server does not provide it.
     pub async fn size(&mut self, uid: u32) -> Result<Option<usize>, ProviderError> {
-        self.fetch(uid, "RFC822.SIZE", |attribute| match attribute {
+        let uids = [uid];
+        let sizes = self.fetch(&uids, "RFC822.SIZE", |attribute| match attribute {
             AttributeValue::Rfc822Size(size) => Some(size as usize),
             _ => None,
-        })
-        .await
+        });
+        Ok(sizes.await?.remove(&uid))
     }
 
     /// Returns the first `bytes_max` bytes of a mail without marking it as seen, or `None` if the
@@ -165,28 +167,44 @@ impl Session {
         uid: u32,
         bytes_max: usize,
     ) -> Result<Option<Bytes>, ProviderError> {
+        Ok(self.contents(&[uid], bytes_max).await?.remove(&uid))
+    }
+
+    /// Like [`Self::content`], for several mails in one round trip. Returns them by UID.
+    pub async fn contents(
+        &mut self,
+        uids: &[u32],
+        bytes_max: usize,
+    ) -> Result<BTreeMap<u32, Bytes>, ProviderError> {
+        self.reply_bytes_max = self.reply_bytes_max.max(REPLY_BYTES_MAX + uids.len() * bytes_max);
         let item = format!("BODY.PEEK[]<0.{bytes_max}>");
-        self.fetch(uid, &item, |attribute| match attribute {
-            AttributeValue::BodySection { data, .. } => Some(data?.into_owned().into()),
+        self.fetch(uids, &item, |attribute| match attribute {
+            AttributeValue::BodySection { data, .. } => Some(Bytes::from(data?.into_owned())),
             _ => None,
         })
         .await
     }
 
+    /// Returns an item of each mail for which the server provides it, by UID.
     async fn fetch<T>(
         &mut self,
-        uid: u32,
+        uids: &[u32],
         item: &str,
         pick: fn(AttributeValue<'_>) -> Option<T>,
-    ) -> Result<Option<T>, ProviderError> {
-        let reply = self.command(&format!("UID FETCH {uid} ({item})")).await?;
+    ) -> Result<BTreeMap<u32, T>, ProviderError> {
+        let set = Vec::from_iter(uids.iter().map(u32::to_string)).join(",");
+        let reply = self.command(&format!("UID FETCH {set} ({item})")).await?;
         let reply = reply.unwrap_or_default();
-        Ok(parsed(&reply).find_map(|response| match response {
-            Response::Fetch(_, attributes) if attributes.contains(&AttributeValue::Uid(uid)) => {
-                attributes.into_iter().find_map(pick)
-            }
-            _ => None,
-        }))
+        let mut found = BTreeMap::new();
+        for response in parsed(&reply) {
+            let Response::Fetch(_, attributes) = response else { continue };
+            let uid = attributes.iter().find_map(|attribute| match attribute {
+                AttributeValue::Uid(uid) => Some(*uid),
+                _ => None,
+            });
+            found.extend(uid.zip(attributes.into_iter().find_map(pick)));
+        }
+        Ok(found)
     }
 
     /// Marks the mail up to `uid` as seen. A read-only mailbox is not an error.

@@ -1,49 +1,73 @@
-//! Tests of the conversion from mail to events.
+//! Tests of what a mail's headers decide: its sender, its thread, and whether it is delivered.
 
-use channel_adapter::{DeliveryStatus, Event, FileContent, InboundMessage};
+use bytes::Bytes;
+use channel_adapter::{
+    DeliveryStatus, Event, InboundMail, InboundMessage, Mailbox, SuspensionCause,
+};
 
-use crate::{html, quotes};
+use crate::inbound::START_BYTES;
 
+const OWN: &str = "help@acme.test";
 const SENT: &str = "antiphon.0123456789abcdef0123456789abcdef.new@acme.test";
 const EARLIER: &str = "antiphon.ffffffffffffffffffffffffffffffff.old@acme.test";
+const GROUP: &str = "List-ID: <support.acme.test>\nPrecedence: list\nTo: support@acme.test\n";
 
 fn read(raw: impl AsRef<[u8]>) -> Option<Event> {
-    crate::read_mail(raw.as_ref(), "help@acme.test")
+    crate::read_mail(&Bytes::copy_from_slice(raw.as_ref()), OWN)
 }
 
-fn message(rest: impl AsRef<[u8]>) -> InboundMessage {
-    match read([b"From: Ann <Ann@Example.org>\n", rest.as_ref()].concat()) {
+fn release(raw: &str) -> Option<InboundMessage> {
+    crate::release_mail(&Bytes::copy_from_slice(raw.as_bytes()), OWN)
+}
+
+fn delivered(raw: impl AsRef<[u8]>) -> InboundMessage {
+    match read(raw) {
         Some(Event::Message(message)) => message,
         other => panic!("{other:?}"),
     }
 }
 
-fn rejection(raw: &str) -> String {
+/// Reads a mail from Ann that has these further headers and this body.
+pub(crate) fn message(rest: impl AsRef<[u8]>) -> InboundMessage {
+    delivered([b"From: Ann <Ann@Example.org>\n", rest.as_ref()].concat())
+}
+
+pub(crate) fn mail_of(message: &InboundMessage) -> &InboundMail {
+    message.mail.as_deref().unwrap()
+}
+
+fn cause(raw: &str) -> SuspensionCause {
     match read(raw) {
-        Some(Event::Rejected(rejected)) => rejected.reason,
+        Some(Event::Suspended(suspended)) if suspended.raw == raw => suspended.cause,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn first_mail_includes_its_subject_and_a_reply_carries_tokens() {
-    let first = message("Subject: Parcel\nDate: Thu, 1 Jan 2026 01:00:00 +0100\n\nWhere is it?");
-    assert_eq!((&*first.sender, &*first.sender_name), ("ann@example.org", "Ann"));
-    assert_eq!((&*first.text, first.sent_ms), ("Parcel\n\nWhere is it?", 1_767_225_600_000));
-    assert!(!first.is_automatic);
-    let foreign = SENT.replace("new@acme", "foreign@other");
-    let reply = message(format!(
-        "Subject: Re: Parcel\nReferences: <{EARLIER}> <{foreign}>\n <{SENT}>\nIn-Reply-To: <{SENT}>\n\nThanks"
+fn mail_has_its_headers_and_its_original() {
+    let first = message(concat!(
+        "Subject: Parcel\nDate: Thu, 1 Jan 2026 01:00:00 +0100\nMessage-ID: <a@x>\n",
+        "To: help@acme.test\nCc: Bob <BOB@x.test>, invalid\n\nWhere is it?"
     ));
-    assert_eq!(reply.text, "Thanks");
-    assert_eq!(reply.reply_tokens, ["new", "old"]);
+    assert_eq!((&*first.sender, &*first.sender_name), ("ann@example.org", "Ann"));
+    assert_eq!((&*first.text, first.sent_ms), ("Where is it?", 1_767_225_600_000));
+    let mail = mail_of(&first);
+    assert_eq!((&*mail.subject, &*mail.message_id, &*mail.to[0].address), ("Parcel", "a@x", OWN));
+    assert_eq!(mail.cc, [Mailbox { address: "bob@x.test".into(), name: "Bob".into() }]);
+    assert!(mail.original.starts_with(b"From: Ann") && mail.html.is_empty());
+    assert!(!first.is_automatic && !mail.is_bulk && !mail.fails_checks);
 }
 
 #[test]
-fn thread_is_bounded() {
-    let references = Vec::from_iter((0..99).map(|number| format!("<{number:0240}@x>"))).join(" ");
-    let mail = message(format!("Subject: {}\nReferences: {references}\n\nHi", "𠀀".repeat(5000)));
-    assert!(mail.thread.len() <= 4096);
+fn reply_carries_the_tokens_of_this_domain_and_bounded_references() {
+    let foreign = SENT.replace("new@acme", "foreign@other");
+    let many = Vec::from_iter((0..99).map(|number| format!("<{number}@x>"))).join(" ");
+    let reply = message(format!(
+        "References: {many} <{EARLIER}> <{foreign}>\n <{SENT}>\nIn-Reply-To: <{SENT}>\n\nThanks"
+    ));
+    assert_eq!(reply.reply_tokens, ["new", "old"]);
+    let references = &mail_of(&reply).references;
+    assert_eq!((references.len(), &*references[0], &*references[9]), (10, "0@x", SENT));
 }
 
 #[test]
@@ -54,143 +78,234 @@ fn only_a_redelivery_has_the_same_id() {
 }
 
 #[test]
-fn legacy_encodings_are_decoded_with_or_without_a_declaration() {
-    let samples: [(&str, &[u8], &str); 6] = [
-        ("gb2312", b"\xce\xd2\xb5\xc4\xb6\xa9\xb5\xa5", "我的订单"),
-        ("GBK", b"\xd6\xec\xe9F\xbb\xf9\xb5\xc4\xb6\xa9\xb5\xa5", "朱镕基的订单"),
-        ("gb18030", b"\x952\x826\xb5\xc4\xb6\xa9\xb5\xa5", "𠀀的订单"),
-        ("big5", b"\xa7\xda\xaa\xba\xadq\xb3\xe6", "我的訂單"),
-        ("iso-8859-1", b"Gr\xfc\xdfe", "Grüße"),
-        ("shift_jis", b"\x82\xb1\x82\xf1\x82\xc9\x82\xbf\x82\xcd", "こんにちは"),
-    ];
-    for (charset, bytes, expected) in samples {
-        for declared in [charset, "us-ascii", "unknown"] {
-            let head = format!("Content-Type: text/plain; charset={declared}\n\n");
-            assert_eq!(message([head.as_bytes(), bytes].concat()).text, expected);
-        }
-        assert_eq!(message([b"Subject: ", bytes, b"\n\n"].concat()).text, expected);
-    }
-    assert_eq!(message("Subject: =?GBK?B?tqm1pQ==?=\n\n").text, "订单");
+fn empty_mail_is_a_request_if_it_has_a_subject() {
+    assert_eq!(message("Subject: Cancel order 12\n\n").text, "Cancel order 12");
+    assert_eq!(cause("From: ann@example.org\n\n"), SuspensionCause::Unreadable);
 }
 
 #[test]
-fn plain_alternative_is_preferred_and_files_keep_their_bytes() {
-    let mail = message(concat!(
-        "Content-Type: multipart/mixed; boundary=a\n\n",
-        "--a\nContent-Type: multipart/alternative; boundary=ab\n\n",
-        "--ab\nContent-Transfer-Encoding: quoted-printable\n\nGr=C3=BC=\n=C3=9Fe = hi\n",
-        "--ab\nContent-Type: text/html\n\n<b>other</b>\n--ab--\n",
-        "--a\nContent-Type: text/plain; name=\"../a.txt\"\nContent-Transfer-Encoding: base64\n\n",
-        "/wAK\n--a--\n"
-    ));
-    assert_eq!((&*mail.text, &*mail.files[0].name), ("Grüße = hi", "a.txt"));
-    assert_eq!(mail.files[0].content, FileContent::Inline(b"\xff\0\n".as_slice().into()));
-}
-
-#[test]
-fn html_becomes_text_with_link_targets() {
-    let text = html::to_text(concat!(
-        "<title>T</title><style>p{}</style><script>alert('<p>')</script><p>A &amp;\n B<br>",
-        "<img src=https://t.test/pixel onerror=x><a href='https://a.test/x'>here</a> ",
-        "<a href='javascript:x()'>bad</a> <a href=https://b.test/>b.test</a></p>",
-        "<blockquote>old<br>mail</blockquote>"
-    ));
-    assert_eq!(text, "A & B\nhere (https://a.test/x) bad b.test\n\n> old\n> mail");
-}
-
-#[test]
-fn quotes_and_signatures_are_folded() {
-    for rest in [
-        "On Mon, 5 Jan 2026 at 10:00, Acme <\nhelp@acme.test> wrote:\n\n> Old\n\n-- \nAnn",
-        "Am 05.01.2026 um 10:00 schrieb Acme <help@acme.test>:\n> Alt",
-        "Von meinem iPhone gesendet\n\n> Am 05.01.2026 um 10:00 schrieb Acme:\n> Alt",
-        "________________\nVon: Acme\nGesendet: Montag\nAn: Ann\nBetreff: Paket\n\nAlt",
-        "-----Original Message-----\nFrom: Acme\n\nOld",
-        "在 2026-01-05 10:00:00，\"Acme\" <help@acme.test> 写道：\n旧邮件",
-        "Acme <help@acme.test> 于2026年1月5日周一 10:00写道：\n> 旧邮件",
-        "------------------ 原始邮件 ------------------\n发件人: Acme\n\n旧邮件",
-        "发件人： help@acme.test\n发送时间： 2026-01-05\n收件人： Ann\n旧邮件",
-        "发自我的iPhone",
+fn mail_from_lists_and_programs_is_delivered_as_bulk() {
+    for headers in [
+        "From: ann@example.org\nList-ID: <support.acme.test>\nPrecedence: list",
+        "From: ann@example.org\nX-Auto-Response-Suppress: DR, OOF, AutoReply",
+        "From: ann@example.org\nAuto-Submitted: auto-generated\nX-MS-Exchange-Inbox-Rules-Loop: a@b",
+        "From: ann@example.org\nPrecedence: bulk\nSubject: Delivery failed again",
+        "From: ann@example.org\nReturn-Path: <>",
+        "From: no-reply@shop.test\nSubject: Delivery status of your order",
+        &format!("From: desk@x.test\nAuto-Submitted: auto-generated\nIn-Reply-To: <{SENT}>"),
     ] {
-        assert_eq!(quotes::split(&format!("New\n\n{rest}")), ("New", rest));
+        let request = delivered(format!("{headers}\n\nHelp"));
+        assert!(mail_of(&request).is_bulk && !request.is_automatic, "{headers}");
+    }
+    for header in ["Auto-Submitted: no", "Subject: Out of office: how?", "Subject: Auto: Panne"] {
+        let request = message(format!("{header}\n\nHelp"));
+        assert!(!mail_of(&request).is_bulk && !request.is_automatic, "{header}");
     }
 }
 
 #[test]
-fn inline_answers_and_forwarded_mail_are_not_folded() {
-    for text in [
-        "Hi\nOn 5 Jan 2026, 10:00, Acme wrote:\n> Which order?\n42\n> Which day?\nMonday",
-        "Hi\n-----Original Message-----\nFrom: Acme\n> Which order?\n42",
-        "My flight:\nFrom: Berlin\nTo: Shanghai\nDate: 5 January\nPlease change it.",
-        "See below\n--- Forwarded message ---\nFrom: a@x.test\nTo: b@x.test\nDate: today\n\nBooked",
-        "> Only a quote",
-    ] {
-        assert_eq!(quotes::split(text), (text, ""));
+fn contact_form_stays_the_sender_and_names_its_user() {
+    for form in ["noreply@shop.test", OWN] {
+        let submit = |user: &str| delivered(format!("From: {form}\nReply-To: {user}\n\nHelp"));
+        let request = submit("ann@example.org");
+        assert_eq!(request.sender, form);
+        assert_eq!(mail_of(&request).reply_to.as_ref().unwrap().address, "ann@example.org");
+        assert!(mail_of(&request).is_bulk && !request.is_automatic);
+        assert_ne!(request.provider_id, submit("bob@example.org").provider_id);
     }
+    let listed = message(format!("{GROUP}Reply-To: support@acme.test\n\nHelp"));
+    assert_eq!(mail_of(&listed).reply_to, None);
+}
+
+#[test]
+fn author_behind_a_list_is_marked_unless_the_list_is_our_own() {
+    let original = "X-Original-From: Ann <ann@example.org>";
+    let unproven = format!("Authentication-Results: mx; dmarc=none\n{original}");
+    let repeated = format!("{original}\nX-Original-From: eve@evil.test");
+    for (list, headers, is_marked) in [
+        ("support@acme.test", original, false),
+        ("support@acme.test", repeated.as_str(), true),
+        ("evil@evil.test", original, true),
+        ("support@acme.test", unproven.as_str(), true),
+    ] {
+        let from = format!("From: \"'Ann' via Support\" <{list}>");
+        let request = delivered(format!("{from}\n{GROUP}{headers}\n\nHelp"));
+        assert_eq!((&*request.sender, &*request.sender_name), ("ann@example.org", "Ann"));
+        assert_eq!(mail_of(&request).fails_checks, is_marked, "{list} {headers}");
+    }
+    let direct = delivered(format!("From: eve@evil.test\n{original}\n\nHelp"));
+    assert_eq!(direct.sender, "eve@evil.test");
+    let from = "From: \"'Eve' via Support\" <support@acme.test>";
+    let posing = delivered(format!("{from}\n{GROUP}Reply-To: ann@example.org\n\nHelp"));
+    assert_eq!(posing.sender, "support@acme.test");
+    assert_eq!(mail_of(&posing).reply_to.as_ref().unwrap().address, "ann@example.org");
+}
+
+#[test]
+fn automatic_answers_are_marked_and_own_mail_is_suspended() {
+    for headers in [
+        "Auto-Submitted: auto-replied",
+        "X-Autoreply: yes",
+        "Return-Path: <>\nIn-Reply-To: <a@x>",
+        "Auto-Submitted: auto-generated\nSubject: Out of Office: Parcel",
+        "Auto-Submitted: auto-generated\nSubject: Automatische Antwort: Paket",
+        "Precedence: bulk\nSubject: 自动回复：订单",
+        "X-Auto-Response-Suppress: All\nSubject: Automatic reply: Parcel",
+        "Auto-Submitted: auto-generated\nSubject: Resposta automática: Pedido",
+        "Auto-Submitted: auto-generated\nSubject: Autosvar: Paket",
+        "Auto-Submitted: auto-generated\nSubject: Автоматический ответ: Заказ",
+    ] {
+        assert!(message(format!("{headers}\n\nAway")).is_automatic, "{headers}");
+    }
+    for header in [format!("Message-ID: <{SENT}>"), format!("X-Antiphon-Mailbox: {OWN}")] {
+        let returned = format!("From: support@acme.test\n{header}\n\nHello");
+        assert_eq!(cause(&returned), SuspensionCause::Automatic);
+    }
+    let forwarded = message(format!("Message-ID: <{SENT}>\nX-Antiphon-Mailbox: b@acme.test\n\nHi"));
+    assert!(mail_of(&forwarded).is_bulk && !forwarded.is_automatic);
+    assert_eq!(mail_of(&forwarded).sending_mailbox, "b@acme.test");
+}
+
+#[test]
+fn subject_alone_leaves_the_decision_to_a_person() {
+    for headers in [
+        "Subject: Automatic reply: does not work in your app",
+        "Subject: 自动回复：订单\nIn-Reply-To: <a@x>",
+        "Subject: Out of office: still broken\nIn-Reply-To: <a@x>",
+        "Subject: Automatic reply: how?\nList-ID: <support.acme.test>\nPrecedence: list",
+    ] {
+        let raw = format!("From: ann@example.org\n{headers}\n\nHelp");
+        assert_eq!(cause(&raw), SuspensionCause::PossiblyAutomatic, "{headers}");
+        let released = release(&raw).unwrap();
+        assert!(mail_of(&released).is_bulk && !released.is_automatic, "{headers}");
+    }
+}
+
+#[test]
+fn sender_that_stands_for_no_one_is_its_own_reply_address() {
+    for headers in [
+        "From: support@acme.test\nList-ID: <support.acme.test>",
+        "From: a@x.test\nList-Post: <mailto:a@x.test>\nReply-To: a@x.test",
+        "From: a@x.test\nMailing-List: list\nTo: a@x.test",
+        "From: Ann via Support <a@x.test>\nList-ID: <1.x.test>",
+        "From: no-reply@shop.test",
+    ] {
+        let request = delivered(format!("{headers}\n\nHelp"));
+        let reply_to = mail_of(&request).reply_to.as_ref();
+        assert_eq!(reply_to.map(|named| &named.address), Some(&request.sender), "{headers}");
+    }
+    assert_eq!(mail_of(&message(format!("{GROUP}\nHelp"))).reply_to, None);
+}
+
+#[test]
+fn every_reply_address_is_kept() {
+    let request = message("Reply-To: p@x.test, q@x.test\n\nHelp");
+    let mail = mail_of(&request);
+    let all = mail.reply_to.iter().chain(&mail.other_reply_to);
+    assert_eq!(Vec::from_iter(all.map(|named| named.address.as_str())), ["p@x.test", "q@x.test"]);
 }
 
 fn delivery_report(action: &str, id: &str) -> String {
     format!(
         "From: MAILER-DAEMON@example.org\nContent-Type: multipart/report; boundary=b\n\n\
          --b\nContent-Type: message/delivery-status\n\n\
-         Action: {action}\nDiagnostic-Code: smtp; 550 no such\n user\n\
+         Final-Recipient: rfc822; ann@x.test\r\nAction: delivered\r\nDiagnostic-Code: smtp; 250\r\n\r\n\
+         Final-Recipient: rfc822; bob@x.test\nAction: {action}\n\
+         Diagnostic-Code: smtp; 550 no such\n user\n\
          --b\nContent-Type: text/rfc822-headers\n\nReferences: <{EARLIER}>\nMessage-ID:\n <{id}>\n--b--"
     )
 }
 
 #[test]
-fn bounce_fails_the_returned_mail_and_a_delay_does_not() {
-    let free_text =
-        format!("From: mailer-daemon@x.test\n\nSaid: 550 no such user\nMessage-ID: <{SENT}>");
+fn bounce_names_the_failed_recipient_and_a_delay_is_ignored() {
+    let free_text = format!(
+        "From: a@x.test\nX-Failed-Recipients: bob@x.test\n\nSaid: 550 no such user\nMessage-ID: <{SENT}>"
+    );
     for bounce in [delivery_report("failed", SENT), free_text] {
         let Some(Event::Report(report)) = read(bounce) else {
             panic!("the bounce is not recognized");
         };
         assert_eq!(report.provider_id, SENT);
-        assert_eq!(
-            report.status,
-            DeliveryStatus::Failed("the mail bounced: 550 no such user".into())
-        );
+        let reason = "the mail to bob@x.test bounced: 550 no such user".to_owned();
+        let recipients = vec!["bob@x.test".to_owned()];
+        assert_eq!(report.status, DeliveryStatus::Bounced { recipients, reason });
     }
     assert_eq!(read(delivery_report("delayed", SENT)), None);
-    assert!(rejection(&delivery_report("failed", "other@x.test")).contains("matches no sent mail"));
+    assert_eq!(cause(&delivery_report("failed", "other@x.test")), SuspensionCause::Automatic);
 }
 
 #[test]
-fn automatic_replies_lists_and_own_mail_are_marked() {
-    for header in [
-        "Auto-Submitted: auto-replied",
-        "Return-Path: <>",
-        "Precedence: bulk",
-        "List-Id: <news.example.org>",
-        "Subject: Automatische Antwort: Paket",
-        "Subject: 自动回复：订单",
-        &format!("Message-ID: <{SENT}>"),
+fn failed_checks_mark_a_mail_and_a_strict_policy_suspends_it() {
+    let mail = |results: &str| format!("Authentication-Results: {results}\nFrom: a@x.test\n\nHi");
+    for results in [
+        "mx; dmarc=fail (p=NONE sp=REJECT dis=NONE) header.from=x.test",
+        "mx; dmarc=fail header.from=x.test",
+        "spf=none; dmarc=fail action=none",
+        "mx; spf=fail smtp.mailfrom=x.test",
+        "mx; dkim=none\nAuthentication-Results: mx; dmarc=fail (p=none)",
     ] {
-        assert!(message(format!("{header}\n\nAway")).is_automatic, "{header}");
+        assert!(mail_of(&delivered(mail(results))).fails_checks, "{results}");
     }
-    for header in ["Auto-Submitted: no", "Subject: Delivery failed again", "Subject: Auto: Panne"] {
-        assert!(!message(format!("{header}\n\nHelp")).is_automatic, "{header}");
+    for results in [
+        "mx; dmarc=fail (p=REJECT sp=REJECT dis=NONE)",
+        "mx; dmarc=fail (p=quarantine; dis=none)\nAuthentication-Results: mx; dmarc=pass",
+        "mx; dmarc=fail reason=\"a; dmarc=pass\" header.from=x.test (policy=reject)",
+        "spf=none; dmarc=fail action=oreject",
+    ] {
+        assert_eq!(cause(&mail(results)), SuspensionCause::Forged, "{results}");
+        assert!(mail_of(&release(&mail(results)).unwrap()).fails_checks);
+    }
+    for results in [
+        "mx; spf=pass (a; dmarc=fail);\n dmarc=pass (p=reject)",
+        "mx; spf=pass\nAuthentication-Results: other; dmarc=fail (p=reject)",
+    ] {
+        assert!(!mail_of(&delivered(mail(results))).fails_checks, "{results}");
     }
 }
 
 #[test]
-fn forged_senders_are_rejected() {
-    let results =
-        |dmarc| format!("Authentication-Results: mx; spf=pass (a; dmarc=fail);\n dmarc={dmarc}\n");
-    let forged = format!("{}{}From: ann@example.org\n\nHi", results("fail"), results("pass"));
-    assert!(rejection(&forged).contains("forged"));
-    assert_eq!(message(format!("{}{}\nHi", results("pass"), results("fail"))).text, "Hi");
-    assert!(rejection("From: a@x.test\nFrom: b@x.test\n\nHi").contains("several senders"));
+fn doubtful_mail_is_suspended_and_can_be_released() {
+    for (headers, expected, is_marked) in [
+        ("From: a@x.test\nX-Spam-Flag: NO\nX-Spam-Flag: YES", SuspensionCause::Spam, false),
+        ("From: a@x.test\nX-MS-Exchange-Organization-SCL: 6", SuspensionCause::Spam, false),
+        ("From: a@x.test, b@x.test", SuspensionCause::Unreadable, true),
+        ("From: a@x.test\nFrom: a@x.test", SuspensionCause::Unreadable, true),
+        ("From: Web form\nReply-To: a@x.test", SuspensionCause::Unreadable, true),
+    ] {
+        let raw = format!("{headers}\n\nHi");
+        assert_eq!(cause(&raw), expected, "{headers}");
+        let released = release(&raw).unwrap();
+        assert_eq!((&*released.sender, &*released.text), ("a@x.test", "Hi"));
+        assert_eq!(mail_of(&released).fails_checks, is_marked, "{headers}");
+    }
+    assert_eq!(release("From: Web form\n\nHi"), None);
 }
 
 #[test]
-fn mail_beyond_the_limits_is_rejected() {
+fn mail_beyond_the_limits_is_suspended_and_released_with_its_original() {
     let level = |depth| format!("Content-Type: multipart/mixed; boundary={depth}\n\n--{depth}\n");
-    assert!(rejection(&Vec::from_iter((0..1000).map(level)).concat()).contains("too deeply"));
-    assert!(rejection(&(level(0) + &"\nx\n--0\n".repeat(1000))).contains("too many parts"));
-    assert!(rejection(&"A: b\n".repeat(200_000)).contains("headers are too long"));
+    for rest in [
+        Vec::from_iter((0..1000).map(level)).concat(),
+        level(0) + &"\nx\n--0\n".repeat(1000),
+        "A: b\n".repeat(110_000),
+    ] {
+        let raw = format!("From: a@x.test\nSubject: Help\n{rest}");
+        assert_eq!(cause(&raw), SuspensionCause::Unreadable);
+        let released = release(&raw).unwrap();
+        assert!(released.text == "Help" && mail_of(&released).original == raw);
+    }
     assert_eq!(message("Content-Type: message/rfc822\n\n".repeat(10_000)).files.len(), 1);
+}
+
+#[test]
+fn start_of_an_oversized_mail_is_released_with_its_cut_file_marked() {
+    let mut raw = "From: a@x.test\nContent-Type: multipart/mixed; boundary=b\n\n\
+                   --b\n\nHi\n--b\nContent-Type: video/mp4; name=a.mp4\n\n"
+        .to_owned();
+    raw.push_str(&"x".repeat(START_BYTES - raw.len()));
+    let released = release(&raw).unwrap();
+    assert_eq!((&*released.text, &*released.files[0].name), ("Hi", "a.mp4.incomplete"));
+    assert!(mail_of(&released).original.is_empty());
 }
 
 #[test]
@@ -198,5 +313,6 @@ fn truncated_mail_never_panics() {
     let raw = delivery_report("failed", SENT);
     for length in 0..raw.len() {
         read(&raw[..length]);
+        release(&raw[..length]);
     }
 }

@@ -8,22 +8,29 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use channel_adapter::{Event, FileContent, Polled, ProviderError, Rejected};
+use channel_adapter::{Event, FileContent, Polled, ProviderError, Suspended, SuspensionCause};
 use tokio::time::Instant;
 
+use crate::digest;
 use crate::imap::Session;
-use crate::inbound::{RAW_BYTES_MAX, read_mail, reject, reject_oversized};
+use crate::inbound::{START_BYTES, read_mail, release_mail, suspend_unparsed};
 use crate::settings::Account;
 use crate::wire::unavailable;
 
 /// How long a poll waits for mail. The rest of its 25 s is left for reading it.
 const WAIT: Duration = Duration::from_secs(20);
 /// A batch ends after this many mails, or after the mail that exceeds one of the next two limits.
-const BATCH_MAILS_MAX: usize = 20;
+const BATCH_MAILS_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 const BATCH_TIME_MAX: Duration = Duration::from_secs(3);
+/// A batch's mails of at most this size are fetched together, which takes at most 4 MiB.
+const SMALL_BYTES_MAX: usize = 64 * 1024;
+/// The number of UIDs that a search tries first, so that not every batch lists a whole backlog.
+const SEARCH_WINDOW: u32 = 1_000;
 /// How long a mail that the server lists but does not return may block the later ones.
 const UNREADABLE_TIME_MAX: Duration = Duration::from_secs(600);
+/// The largest suspended mail that can be fetched as a whole.
+const DOWNLOAD_BYTES_MAX: usize = 64 * 1024 * 1024;
 const DAY_S: i64 = 86_400;
 
 /// A position in a mailbox.
@@ -139,19 +146,29 @@ impl Mailbox {
         uids: &[u32],
         cursor: &mut Cursor,
     ) -> Result<Vec<Event>, ProviderError> {
+        let uids = &uids[..uids.len().min(BATCH_MAILS_MAX)];
+        // One more byte shows whether a mail is complete.
+        let mut small = session.contents(uids, SMALL_BYTES_MAX + 1).await?;
+        small.retain(|_, raw| raw.len() <= SMALL_BYTES_MAX);
         let started = Instant::now();
         let mut events = Vec::new();
         let mut batch_bytes = 0;
-        for (index, &uid) in uids.iter().take(BATCH_MAILS_MAX).enumerate() {
-            match download(session, uid, account.mail_bytes_max).await? {
+        for (index, &uid) in uids.iter().enumerate() {
+            let mail = match small.remove(&uid) {
+                Some(raw) => Some((raw.clone(), raw.len())),
+                None => download(session, uid, account.mail_bytes_max).await?,
+            };
+            match mail {
                 Some((raw, size_bytes)) => {
                     batch_bytes += raw.len();
+                    let reference = format!("{}/{uid}/{}", cursor.validity, fingerprint(&raw));
                     let mut event = parse(account, raw, size_bytes).await;
-                    if let Some(Event::Message(message)) = &mut event
-                        && !message.files.is_empty()
-                    {
-                        let print = fingerprint(message);
-                        message.files_reference = format!("{}/{uid}/{print}", cursor.validity);
+                    match &mut event {
+                        Some(Event::Message(message)) if !message.files.is_empty() => {
+                            message.files_reference = reference;
+                        }
+                        Some(Event::Suspended(suspended)) => suspended.reference = reference,
+                        _ => {}
                     }
                     events.extend(event);
                 }
@@ -168,7 +185,7 @@ impl Mailbox {
         Ok(events)
     }
 
-    /// Fails until the mail has been unreadable for [`UNREADABLE_TIME_MAX`], and then rejects it.
+    /// Fails until the mail has been unreadable for [`UNREADABLE_TIME_MAX`], and then suspends it.
     fn give_up_on(&mut self, uid: u32) -> Result<Event, ProviderError> {
         let known = self.unreadable.filter(|(known, _)| *known == uid);
         let (_, since) = *self.unreadable.insert(known.unwrap_or((uid, Instant::now())));
@@ -176,68 +193,100 @@ impl Mailbox {
         if since.elapsed() < UNREADABLE_TIME_MAX {
             return Err(ProviderError::Refused(error));
         }
-        Ok(Event::Rejected(Rejected {
+        Ok(Event::Suspended(Suspended {
             reason: format!("{error}; it is still in the mailbox"),
-            ..Rejected::default()
+            ..Suspended::default()
         }))
     }
 }
 
 /// Tells a mail from another that has the same UID, such as after the account has been pointed at
 /// another mailbox.
-fn fingerprint(message: &channel_adapter::InboundMessage) -> u32 {
-    let mut hash = ring::digest::Context::new(&ring::digest::SHA256);
-    let names = message.files.iter().map(|file| &file.name);
-    for text in [&message.sender, &message.text].into_iter().chain(names) {
-        hash.update(text.as_bytes());
-    }
-    let first = hash.finish().as_ref().first_chunk().copied();
-    u32::from_be_bytes(first.unwrap_or_default())
+fn fingerprint(raw: &[u8]) -> String {
+    digest(&[&raw[..raw.len().min(START_BYTES)]])
 }
 
-/// Reads a mail again, and returns the file with the reference `UIDVALIDITY/UID/FINGERPRINT/INDEX`.
-pub(crate) async fn download_file(
+/// Reads a mail again. Returns all of it for the reference `UIDVALIDITY/UID/FINGERPRINT`, and one
+/// of its files if `/INDEX` follows.
+pub(crate) async fn download_again(
     account: &Account,
     reference: &str,
+    bytes_max: usize,
 ) -> Result<Bytes, ProviderError> {
     let gone = || ProviderError::Refused("the mail is no longer in the mailbox".to_owned());
-    let numbers = Vec::from_iter(reference.split('/').flat_map(str::parse::<u32>));
-    let [validity, uid, print, index] = numbers[..] else {
-        return Err(gone());
+    let parts = Vec::from_iter(reference.split('/'));
+    let (validity, uid, print, index) = match parts[..] {
+        [validity, uid, print] => (validity, uid, print, None),
+        [validity, uid, print, index] => (validity, uid, print, Some(index)),
+        _ => return Err(gone()),
     };
+    let uid: u32 = uid.parse().map_err(|_| gone())?;
     let mut session = Session::open(account).await?;
-    if session.validity != validity || !session.search(&format!("UID {uid}")).await?.contains(&uid)
+    if session.validity.to_string() != validity
+        || !session.search(&format!("UID {uid}")).await?.contains(&uid)
     {
         return Err(gone());
     }
-    let mail = download(&mut session, uid, account.mail_bytes_max).await?;
+    let limit =
+        if index.is_some() { DOWNLOAD_BYTES_MAX } else { bytes_max.min(DOWNLOAD_BYTES_MAX) };
+    let mail = download(&mut session, uid, limit).await?;
     let (raw, size_bytes) = mail.ok_or_else(|| unavailable("IMAP", "does not return the mail"))?;
-    let Some(Event::Message(message)) = parse(account, raw, size_bytes).await else {
+    if size_bytes > limit {
+        return Err(ProviderError::Refused(too_large(limit)));
+    }
+    if fingerprint(&raw) != print {
         return Err(gone());
+    }
+    let Some(index) = index else {
+        return Ok(raw);
     };
-    match message.files.get(index as usize).map(|file| &file.content) {
-        Some(FileContent::Inline(bytes)) if fingerprint(&message) == print => Ok(bytes.clone()),
+    let index: usize = index.parse().map_err(|_| gone())?;
+    let address = account.origin.address.clone();
+    let message = account.env.compute.run(move || release_mail(&raw, &address)).await;
+    match message.and_then(|message| message.files.into_iter().nth(index)).map(|file| file.content)
+    {
+        Some(FileContent::Inline(bytes)) => Ok(bytes),
         _ => Err(gone()),
     }
+}
+
+fn too_large(bytes_max: usize) -> String {
+    format!("the mail is larger than {} MiB", bytes_max >> 20)
 }
 
 /// Returns the UIDs to read next. Moves the cursor past a backlog that has nothing left to read.
 async fn unread(session: &mut Session, cursor: &mut Cursor) -> Result<Vec<u32>, ProviderError> {
     if cursor.uid < cursor.backlog_uid {
-        let first = cursor.uid + 1;
-        let last = cursor.backlog_uid;
-        let criteria = format!("UID {first}:{last} {}", cursor.backlog_criteria());
-        let mut uids = session.search(&criteria).await?;
-        uids.retain(|uid| (first..=last).contains(uid));
+        let criteria = format!(" {}", cursor.backlog_criteria());
+        let uids = search_after(session, cursor.uid, cursor.backlog_uid, &criteria).await?;
         if !uids.is_empty() {
             return Ok(uids);
         }
-        cursor.uid = last;
+        cursor.uid = cursor.backlog_uid;
     }
-    let mut uids = session.search(&format!("UID {}:*", cursor.uid.saturating_add(1))).await?;
-    // The range includes the newest mail even if its UID is lower.
-    uids.retain(|uid| *uid > cursor.uid);
-    Ok(uids)
+    search_after(session, cursor.uid, u32::MAX, "").await
+}
+
+/// Returns the lowest of the matching UIDs above `after` and up to `last`. `criteria` is empty, or
+/// starts with a space.
+async fn search_after(
+    session: &mut Session,
+    after: u32,
+    last: u32,
+    criteria: &str,
+) -> Result<Vec<u32>, ProviderError> {
+    let first = after.saturating_add(1);
+    let mut end = after.saturating_add(SEARCH_WINDOW).min(last);
+    loop {
+        let bound = if end == u32::MAX { "*".to_owned() } else { end.to_string() };
+        let mut uids = session.search(&format!("UID {first}:{bound}{criteria}")).await?;
+        // A range with `*` includes the newest mail even if its UID is lower.
+        uids.retain(|uid| after < *uid && *uid <= end);
+        if !uids.is_empty() || end == last {
+            return Ok(uids);
+        }
+        end = last;
+    }
 }
 
 /// Returns a mail and its size. Of a mail that exceeds `bytes_max`, only the start is fetched.
@@ -250,7 +299,7 @@ async fn download(
         return Ok(None);
     };
     if size > bytes_max {
-        let start = session.content(uid, RAW_BYTES_MAX).await?;
+        let start = session.content(uid, START_BYTES).await?;
         return Ok(start.map(|start| (start, size)));
     }
     // Some servers only estimate the size. One more byte shows whether the mail is complete.
@@ -259,16 +308,29 @@ async fn download(
 }
 
 async fn parse(account: &Account, raw: Bytes, size_bytes: usize) -> Option<Event> {
-    let address = account.address.to_string();
+    let address = account.origin.address.clone();
     let bytes_max = account.mail_bytes_max;
     let job = move || {
-        let read = || match size_bytes > bytes_max {
-            true => Some(reject_oversized(&raw, size_bytes, bytes_max)),
-            false => read_mail(&raw, &address),
+        let read = || {
+            if size_bytes <= bytes_max {
+                return read_mail(&raw, &address);
+            }
+            let start = raw.slice(..raw.len().min(START_BYTES));
+            Some(Event::Suspended(Suspended {
+                cause: SuspensionCause::TooLarge,
+                size_bytes: size_bytes as u64,
+                ..suspend_unparsed(&start, &address, &too_large(bytes_max))
+            }))
         };
         // Otherwise a bug in a parser would block the mailbox at this mail.
-        catch_unwind(AssertUnwindSafe(read))
-            .unwrap_or_else(|_| Some(reject(&raw, "", "the mail cannot be parsed")))
+        catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| {
+            Some(Event::Suspended(Suspended {
+                reason: "the mail cannot be parsed".to_owned(),
+                raw: raw.clone(),
+                size_bytes: size_bytes as u64,
+                ..Suspended::default()
+            }))
+        })
     };
     account.env.compute.run(job).await
 }

@@ -104,6 +104,11 @@ impl<'r> Part<'r> {
         self.fields(name).next().map(str::to_ascii_lowercase)
     }
 
+    /// Returns true if there is a header with this name.
+    pub fn has(&self, name: &str) -> bool {
+        self.fields(name).next().is_some()
+    }
+
     /// Returns a parameter of `Content-Type`.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         self.headers.content_type()?.attribute(name)

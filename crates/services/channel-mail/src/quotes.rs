@@ -1,7 +1,7 @@
-//! Separates what a customer wrote from the quoted mail and the signature below it.
+//! Finds where the quoted history of a reply starts.
 //!
-//! Invariant: the text is cut in one place and both halves are kept. Lines that start with `>` are
-//! cut off only if no answer follows them, so inline answers stay next to their questions.
+//! Invariant: the history is the end of the text. Lines that start with `>` belong to it only if no
+//! answer follows them, so inline answers stay next to their questions.
 
 use std::sync::LazyLock;
 
@@ -28,7 +28,8 @@ static FORWARD: LazyLock<Regex> = LazyLock::new(|| {
 /// A line of the headers that Outlook and others put above the earlier mail. Group 1 is `From`.
 static HEADER: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
-        r"(?i)^[*|]?\s*(?:(from|von|发件人|寄件者|寄件人)|sent|date|to|cc|subject|gesendet|datum|an|",
+        r"(?i)^[*|]?\s*(?:(from|von|de|发件人|寄件者|寄件人)|sent|date|to|cc|subject|gesendet|datum|an|",
+        r"envoyé|à|objet|enviado(?: el)?|para|asunto|",
         r"betreff|发送时间|发送日期|日期|时间|收件人|收件者|抄送|主\s*题|寄件日期|主旨)\*?\s*[:：|]"
     ))
 });
@@ -37,6 +38,12 @@ static ATTRIBUTION: LazyLock<Regex> = LazyLock::new(|| {
         r"^(?:-* ?On .*[0-9].*[ >]wrote ?(?::|-+)|Am .*[0-9].* schrieb.*:|.* schrieb am .*[0-9].*:|",
         r".*[0-9].*(?:写道|寫道) ?[:：]|.*[0-9]:[0-9]{2}.*@.*> ?:|.*@.* (?:wrote|schrieb):)$"
     ))
+});
+/// Words with which a customer points to answers inside the quoted mail, where nothing marks them.
+static POINTER: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(
+        r"(?i)\b(?:below|inline|unten|in (?:red|blue|green|rot|blau|grün))\b|下面|下方|红色|紅色",
+    )
 });
 static TIME_OR_ADDRESS: LazyLock<Regex> = LazyLock::new(|| pattern("[0-9]:[0-9]{2}|@"));
 static DEVICE_SIGNATURE: LazyLock<Regex> = LazyLock::new(|| {
@@ -47,22 +54,24 @@ static DEVICE_SIGNATURE: LazyLock<Regex> = LazyLock::new(|| {
     ))
 });
 
-/// Splits `text` into the new part and the rest. If nothing would be new, all of it is.
-pub(crate) fn split(text: &str) -> (&str, &str) {
+/// Returns the length of the part of `text` in front of its history, without the blank end. If that
+/// part is blank or refers to the history, or if a mail is forwarded, all of the text is new.
+pub(crate) fn new_bytes(text: &str) -> usize {
     let raw_lines: Vec<&str> = text.split_inclusive('\n').collect();
     let lines: Vec<&str> = raw_lines.iter().map(|line| line.trim()).collect();
-    let mut end = lines.len();
-    if !lines.iter().any(|line| is_match(&FORWARD, line)) {
-        end = unmarked_quote_start(&lines).unwrap_or(end);
-        end = signature_start(&lines[..end]);
-        end = marked_quote_start(&lines[..end]);
+    if lines.iter().any(|line| is_match(&FORWARD, line)) {
+        return text.len();
     }
-    end = signature_start(&lines[..end]);
-    let (new, rest) = text.split_at(raw_lines[..end].iter().map(|line| line.len()).sum());
-    match new.trim() {
-        "" => (text.trim(), ""),
-        new => (new, rest.trim()),
+    let mut end = unmarked_quote_start(&lines).unwrap_or(lines.len());
+    // Some clients put the signature below the quoted mail.
+    let signature = signature_start(&lines[..end]);
+    let marked = marked_quote_start(&lines[..signature]);
+    if marked < signature {
+        end = marked;
     }
+    let length: usize = raw_lines[..end].iter().map(|line| line.len()).sum();
+    let new = text[..length].trim_end();
+    if new.is_empty() || POINTER.is_match(new) { text.len() } else { new.len() }
 }
 
 fn is_match(regex: &Regex, line: &str) -> bool {

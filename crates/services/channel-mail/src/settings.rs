@@ -10,6 +10,7 @@ use platform::Env;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
+use crate::compose::Origin;
 use crate::credentials::{Credentials, OAuth, Secret};
 
 pub(crate) static SPEC: AdapterSpec = AdapterSpec {
@@ -22,8 +23,8 @@ pub(crate) static SPEC: AdapterSpec = AdapterSpec {
         OptionSpec::optional("sender_name", "", "The name that replies come from."),
         OptionSpec::optional(
             "subject",
-            "Your request",
-            "The subject of a mail that is not a reply.",
+            "",
+            "The subject of a mail that has none. Defaults to the start of its text.",
         ),
         OptionSpec::optional("username", "", "The user name. Defaults to the address."),
         OptionSpec::optional("password", "", "The password. Required without OAuth2.").secret(),
@@ -59,7 +60,8 @@ pub(crate) static SPEC: AdapterSpec = AdapterSpec {
         ),
         OptionSpec::optional(
             "size_max_mib",
-            "25",
+            // Files of 25 MiB have almost this size in a mail.
+            "35",
             "The size of the largest mail that is read, from 1 to 40 MiB.",
         ),
     ],
@@ -88,8 +90,7 @@ pub(crate) struct Server {
 pub(crate) struct Account {
     pub env: Env,
     pub address: Address,
-    pub sender_name: String,
-    pub subject: String,
+    pub origin: Origin,
     pub imap: Server,
     pub imap_credentials: Credentials,
     pub mailbox: String,
@@ -136,9 +137,12 @@ impl Account {
         });
         Ok(Self {
             env: env.clone(),
+            origin: Origin {
+                address: address.to_string().to_ascii_lowercase(),
+                name: options.get("sender_name").to_owned(),
+                subject: options.get("subject").to_owned(),
+            },
             address,
-            sender_name: options.get("sender_name").to_owned(),
-            subject: options.get("subject").to_owned(),
             imap,
             imap_credentials: Credentials { username, secret },
             mailbox: mailbox.to_owned(),

@@ -28,6 +28,9 @@ const QUIT_TIMEOUT: Duration = Duration::from_millis(200);
 const REPLY_BYTES_MAX: usize = 16 * 1024;
 
 /// Submits one mail. Returns after the server has taken responsibility for it.
+///
+/// If the server refuses the first recipient, nothing is sent. If it refuses only others, the mail
+/// goes to the rest, and the result is [`ProviderError::CopiesRefused`].
 pub(crate) async fn send(account: &Account, mail: &Composed) -> Result<(), ProviderError> {
     let mut connection = connect(account).await?;
     let result = submit(&mut connection, account, mail).await;
@@ -48,7 +51,7 @@ async fn submit(
     mail: &Composed,
 ) -> Result<(), ProviderError> {
     let mut parameters = Vec::new();
-    if !mail.recipient.to_string().is_ascii() {
+    if mail.recipients.iter().any(|recipient| !recipient.to_string().is_ascii()) {
         if !connection.server_info().supports_feature(Extension::SmtpUtfEight) {
             let reason = "the SMTP server supports only addresses in ASCII";
             return Err(ProviderError::Refused(reason.into()));
@@ -58,17 +61,47 @@ async fn submit(
     // A refusal of the sender concerns every mail of the account.
     let sender = Mail::new(Some(account.address.clone()), parameters);
     connection.command(sender).await.map_err(server_failure)?;
-    let recipient = Rcpt::new(mail.recipient.clone(), Vec::new());
-    connection.command(recipient).await.map_err(mail_failure)?;
+    let refusal = add_recipients(connection, mail).await?;
     let ready = connection.command(Data).await.map_err(mail_failure)?;
     if !ready.has_code(354) {
         return Err(unavailable("SMTP", "did not ask for the mail"));
     }
     let accepted = connection.message(&mail.bytes).await.map_err(mail_failure)?;
     match accepted.has_code(250) {
-        true => Ok(()),
+        true => refusal.map_or(Ok(()), Err),
         false => Err(unavailable("SMTP", "did not confirm the mail")),
     }
+}
+
+/// Names the recipients. Returns the error to report after sending, if a copy is refused. That
+/// includes a temporary refusal, so that a copy never delays the answer to the customer.
+async fn add_recipients(
+    connection: &mut AsyncSmtpConnection,
+    mail: &Composed,
+) -> Result<Option<ProviderError>, ProviderError> {
+    let mut refused = Vec::new();
+    let mut detail = String::new();
+    for (index, recipient) in mail.recipients.iter().enumerate() {
+        let Err(error) = connection.command(Rcpt::new(recipient.clone(), Vec::new())).await else {
+            continue;
+        };
+        detail = one_line(&error.to_string(), 200);
+        match mail_failure(error) {
+            ProviderError::Refused(_) | ProviderError::RetryAfter(_) if index > 0 => {
+                refused.push(recipient.to_string());
+            }
+            ProviderError::Refused(_) => {
+                let reason = format!("the SMTP server refused the mail to {recipient}: {detail}");
+                return Err(ProviderError::Refused(reason));
+            }
+            failure => return Err(failure),
+        }
+    }
+    Ok((!refused.is_empty()).then(|| ProviderError::CopiesRefused {
+        provider_id: mail.message_id.clone(),
+        reason: format!("the SMTP server refused the copy to {}: {detail}", refused.join(", ")),
+        recipients: refused,
+    }))
 }
 
 fn server_failure(error: Error) -> ProviderError {

@@ -1,20 +1,29 @@
-//! The headers that tie a mail to its conversation.
+//! The headers that tie a mail to its ticket.
 //!
 //! A mail that Antiphon sends has the Message-ID `antiphon.KEY.TOKEN@DOMAIN`. Every attempt has the
 //! same one, so that the recipient's server can drop a duplicate. Replies and bounces repeat it.
+//!
+//! Some relays, such as Amazon SES, replace the Message-ID. The mail therefore also refers to an
+//! anchor: an ID of the same form that has the token and belongs to no mail.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
-use serde::{Deserialize, Serialize};
 
-use crate::{one_line, pattern};
+use crate::pattern;
 
-/// These three limits keep the encoded thread below 4 KiB.
+/// The header in which a mail names the mailbox that sent it. Unlike `From` and the Message-ID, it
+/// survives lists and relays.
+pub(crate) const MAILBOX_HEADER: &str = "X-Antiphon-Mailbox";
+pub(crate) const SUBJECT_CHARS_MAX: usize = 250;
 const REFERENCES_MAX: usize = 10;
 const ID_BYTES_MAX: usize = 250;
-const SUBJECT_CHARS_MAX: usize = 250;
+const ANCHOR_KEY: &str = "00000000000000000000000000000000";
 
+static FORWARD_SUBJECT: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"(?i)^(?:\[[^\]]*\] ?)*(?:fwd?|wg|tr|rv|转发|轉寄) ?[:：]"));
+static REPLY_SUBJECT: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"(?i)^(?:\[[^\]]*\] ?)*(?:re|aw|antw|sv|回复|答复|回覆) ?[:：]"));
 static OWN_ID: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"antiphon\.[0-9a-f]{32}(?:\.([a-z0-9-]{1,64}))?@([A-Za-z0-9.-]*[A-Za-z0-9])")
 });
@@ -26,6 +35,16 @@ pub(crate) fn message_id(key: &str, token: &str, domain: &str) -> Option<String>
     let id = format!("antiphon.{key}{dot}{token}@{}", domain.to_ascii_lowercase());
     let is_valid = own_ids(&id, domain).next().is_some_and(|own| own.id == id);
     is_valid.then_some(id)
+}
+
+/// Returns the anchor for a token, or `None` if the token is empty or malformed.
+pub(crate) fn anchor(token: &str, domain: &str) -> Option<String> {
+    message_id(ANCHOR_KEY, token, domain).filter(|_| !token.is_empty())
+}
+
+/// Returns true if an ID is an anchor.
+pub(crate) fn is_anchor(id: &str) -> bool {
+    id.strip_prefix("antiphon.").is_some_and(|rest| rest.starts_with(ANCHOR_KEY))
 }
 
 /// The Message-ID of a mail that Antiphon sent.
@@ -45,35 +64,29 @@ pub(crate) fn own_ids<'t>(text: &'t str, domain: &str) -> impl Iterator<Item = O
     })
 }
 
-/// What a reply needs to know about the mail that it answers. Safe to put in headers.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Thread {
-    pub subject: String,
-    /// Message-IDs without angle brackets, oldest first. The last one is the mail's own.
-    pub references: Vec<String>,
+/// Returns the Message-IDs that are safe to put in a header: the first one and the latest nine.
+pub(crate) fn safe_ids<'a>(ids: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let is_safe = |byte: u8| byte.is_ascii_graphic() && !b"<>\"\\".contains(&byte);
+    let is_valid = |id: &&str| (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_safe);
+    let mut ids: Vec<String> = ids.filter(is_valid).map(str::to_owned).collect();
+    ids.dedup();
+    if ids.len() > REFERENCES_MAX {
+        ids.drain(1..=ids.len() - REFERENCES_MAX);
+    }
+    ids
 }
 
-impl Thread {
-    /// Keeps the first reference and the latest ones, and drops malformed ones.
-    pub fn new<'a>(subject: &str, references: impl Iterator<Item = &'a str>) -> Self {
-        let is_safe = |byte: u8| byte.is_ascii_graphic() && !b"<>\"\\".contains(&byte);
-        let is_valid =
-            |id: &&str| (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_safe);
-        let mut references: Vec<String> = references.filter(is_valid).map(str::to_owned).collect();
-        references.dedup();
-        if references.len() > REFERENCES_MAX {
-            references.drain(1..=references.len() - REFERENCES_MAX);
-        }
-        Self { subject: one_line(subject, SUBJECT_CHARS_MAX), references }
-    }
+/// Returns true if a subject says that its mail forwards another.
+pub(crate) fn is_forward(subject: &str) -> bool {
+    FORWARD_SUBJECT.is_match(subject)
+}
 
-    /// Decodes a thread. One of another adapter counts as empty.
-    pub fn decode(encoded: &str) -> Self {
-        let thread: Self = serde_json::from_str(encoded).unwrap_or_default();
-        Self::new(&thread.subject, thread.references.iter().map(String::as_str))
-    }
+/// Returns true if a subject says that its mail answers another.
+pub(crate) fn is_reply(subject: &str) -> bool {
+    REPLY_SUBJECT.is_match(subject)
+}
 
-    pub fn encode(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default()
-    }
+/// Returns what follows the `@` of an address.
+pub(crate) fn domain(address: &str) -> &str {
+    address.rsplit('@').next().unwrap_or_default()
 }

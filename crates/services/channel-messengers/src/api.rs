@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use channel_adapter::{
     Capabilities, OptionError, OptionSpec, Options, OutboundFile, OutboundMessage, ProviderError,
+    formatting,
 };
 use http::header::{LOCATION, RETRY_AFTER};
 use outbound::http::{parse_retry_after, root_cause};
@@ -13,6 +14,8 @@ use reqwest::multipart::Part;
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
 use url::Url;
+
+use crate::inbound;
 
 /// The longest response of an API call. A full page of Telegram updates is the largest.
 const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -125,7 +128,7 @@ impl Api {
         let body = read(response, RESPONSE_BYTES_MAX).await?;
         let body = body.ok_or_else(|| unavailable("the provider's response is too large"))?;
         reply.is_empty = body.is_empty();
-        reply.json = serde_json::from_slice(&body).unwrap_or_default();
+        reply.json = inbound::parse_json(&body);
         Ok(reply)
     }
 
@@ -278,9 +281,10 @@ pub(crate) fn file_part(file: &OutboundFile) -> Result<Part, ProviderError> {
         .map_err(|_| refused("the file's type is malformed"))
 }
 
-/// Returns a message's text followed by a link to each file, for files that a provider cannot carry.
-pub(crate) fn text_with_links(message: &OutboundMessage) -> Result<String, ProviderError> {
-    let mut lines = Vec::from_iter((!message.text.is_empty()).then(|| message.text.clone()));
+/// Returns `text` followed by a link to each of a message's files, for files that a provider cannot
+/// carry. `text` is the message's text in the provider's formatting.
+pub(crate) fn with_links(text: String, message: &OutboundMessage) -> Result<String, ProviderError> {
+    let mut lines = Vec::from_iter((!text.is_empty()).then_some(text));
     for file in &message.files {
         if file.url.is_empty() {
             return Err(refused("this channel cannot carry the file"));
@@ -288,4 +292,9 @@ pub(crate) fn text_with_links(message: &OutboundMessage) -> Result<String, Provi
         lines.push(format!("{}: {}", file.name, file.url));
     }
     Ok(lines.join("\n"))
+}
+
+/// Returns a message's text without formatting, followed by a link to each file.
+pub(crate) fn plain_text(message: &OutboundMessage) -> Result<String, ProviderError> {
+    with_links(formatting::strip(&message.text), message)
 }

@@ -10,9 +10,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use channel_adapter::{
-    Adapter, AdapterSpec, Capabilities, DeliveryStatus, Event, FileContent, InboundFile,
-    InboundMessage, OptionError, OptionSpec, Options, OutboundMessage, ProviderError, Unauthentic,
-    Webhook, WebhookRequest,
+    Adapter, AdapterSpec, Capabilities, Consent, DeliveryStatus, Event, FileContent, InboundFile,
+    InboundMessage, OptionError, OptionSpec, Options, OutboundMessage, ProviderError, Relation,
+    RelationKind, Unauthentic, Webhook, WebhookRequest,
 };
 use http::header::CONTENT_TYPE;
 use outbound::signing;
@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use crate::Created;
 use crate::api::{self, Api, as_outage, refused};
+use crate::content::{describe, join_lines, label};
 use crate::inbound::{self, items, one_line, text};
 
 pub(crate) static SPEC: AdapterSpec = AdapterSpec {
@@ -80,9 +81,13 @@ impl Adapter for Custom {
         let body = &request.body;
         let now_s = request.now_ms / 1_000;
         signing::verify(&self.key, &request.headers, body, now_s).map_err(Unauthentic)?;
-        let json: Value = serde_json::from_slice(body).unwrap_or_default();
+        let json = inbound::parse_json(body);
         let events = json["events"].as_array().map(Vec::from_iter);
         Ok(inbound::batch(events, body, |item| Some(parse_event(item))))
+    }
+
+    fn release(&self, raw: &Bytes) -> Option<InboundMessage> {
+        inbound::released(parse_message(&inbound::parse_json(raw)), raw)
     }
 
     async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
@@ -129,38 +134,77 @@ impl Adapter for Custom {
 
 fn parse_event(item: &Value) -> Event {
     let raw = item.to_string().into_bytes();
-    let reject = |reason| inbound::rejected(&text(&item["sender"]), reason, &raw);
+    let suspend = |reason| inbound::suspended(&text(&item["sender"]), reason, &raw);
     match item["type"].as_str() {
-        Some("message") => match parse_message(item) {
-            Some(message) => inbound::message_event(message, &raw),
-            None => reject("a file has neither a `reference` nor `data` in Base64"),
-        },
+        Some("message") => {
+            let message = parse_message(item);
+            if message.relation.is_none() && !item["relation"].is_null() {
+                suspend("the relation's type is unknown")
+            } else if message.consent.is_none() && !item["consent"].is_null() {
+                suspend("`consent` is neither `withdrawn` nor `given`")
+            } else {
+                inbound::message_event(message, &raw)
+            }
+        }
         Some("report") => {
             let status = match item["status"].as_str() {
                 Some("delivered") => DeliveryStatus::Delivered,
                 Some("read") => DeliveryStatus::Read,
                 Some("failed") => DeliveryStatus::Failed(reason_in(item)),
-                _ => return reject("the report's status is unknown"),
+                _ => return suspend("the report's status is unknown"),
             };
             inbound::report_event(text(&item["id"]), status, &raw)
         }
-        _ => reject("the event's type is unknown"),
+        _ => suspend("the event's type is unknown"),
     }
 }
 
-fn parse_message(item: &Value) -> Option<InboundMessage> {
-    let files = items(&item["files"]).iter().map(parse_file);
-    Some(InboundMessage {
+fn parse_message(item: &Value) -> InboundMessage {
+    let mut lines = vec![text(&item["text"])];
+    let mut files = Vec::new();
+    for file in items(&item["files"]) {
+        match parse_file(file) {
+            Some(parsed) => files.push(parsed),
+            None => lines.push(describe("Unreadable file", &[text(&file["name"])])),
+        }
+    }
+    let mut message = InboundMessage {
         provider_id: text(&item["id"]),
         sender: text(&item["sender"]),
+        sender_alias: text(&item["senderAlias"]),
         sender_name: text(&item["senderName"]),
         language: text(&item["language"]),
-        text: text(&item["text"]),
-        files: files.collect::<Option<_>>()?,
+        text: join_lines(lines),
+        files,
+        relation: parse_relation(&item["relation"]),
+        consent: match item["consent"].as_str() {
+            Some("withdrawn") => Some(Consent::Withdrawn),
+            Some("given") => Some(Consent::Given),
+            _ => None,
+        },
         sent_ms: item["sentMs"].as_u64().unwrap_or(0),
         is_automatic: item["automatic"] == true,
         ..InboundMessage::default()
-    })
+    };
+    if message.relation.as_ref().is_some_and(|relation| relation.kind == RelationKind::Deletion) {
+        message.text.clear();
+    } else if message.consent.is_some() && message.text.is_empty() && message.files.is_empty() {
+        let is_given = message.consent == Some(Consent::Given);
+        message.text = label(if is_given { "Opted in" } else { "Opted out" });
+        message.is_automatic = true;
+    }
+    message
+}
+
+fn parse_relation(relation: &Value) -> Option<Relation> {
+    let kind = match relation["type"].as_str()? {
+        "quote" => RelationKind::Quote,
+        "edit" => RelationKind::Edit,
+        "deletion" => RelationKind::Deletion,
+        "reaction" => RelationKind::Reaction,
+        _ => return None,
+    };
+    Some(inbound::relation(kind, text(&relation["id"]), &text(&relation["excerpt"])))
 }
 
 fn parse_file(file: &Value) -> Option<InboundFile> {
@@ -169,7 +213,7 @@ fn parse_file(file: &Value) -> Option<InboundFile> {
         None => FileContent::Remote(file["reference"].as_str()?.to_owned()),
     };
     let name = file["name"].as_str().unwrap_or("file").to_owned();
-    Some(InboundFile { name, content })
+    Some(InboundFile { name, content, content_id: String::new() })
 }
 
 fn reason_in(json: &Value) -> String {

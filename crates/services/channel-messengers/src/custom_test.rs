@@ -1,6 +1,6 @@
 //! Tests of the `custom` adapter.
 
-use channel_adapter::{FileContent, WebhookRequest};
+use channel_adapter::{Event, FileContent, WebhookRequest};
 use outbound::signing;
 use serde_json::json;
 
@@ -51,9 +51,9 @@ async fn malformed_event_does_not_fail_its_batch() {
     let events = adapter.receive(&batch).unwrap().events;
     let expected = [
         "u1: ",
-        "rejected: the message has no valid sender",
+        "suspended: the message has no valid sender",
         "r1 Failed(\"gone\")",
-        "rejected: the event's type is unknown",
+        "suspended: the event's type is unknown",
     ];
     assert_eq!(summary(&events), expected);
     let files = &message(&events[0]).files;
@@ -62,12 +62,48 @@ async fn malformed_event_does_not_fail_its_batch() {
 }
 
 #[tokio::test]
-async fn unusable_batch_is_kept_as_one_rejection() {
+async fn relations_and_consent_are_read() {
+    let adapter = build("custom", &[]).await.unwrap();
+    let to_first = |kind: &str| json!({"type": kind, "id": "m1"});
+    for (fields, expected) in [
+        (json!({"text": "This", "relation": to_first("quote")}), "This (Quote m1)"),
+        (json!({"text": "21", "relation": to_first("edit")}), "21 (Edit m1)"),
+        (json!({"relation": to_first("deletion")}), "(Deletion m1)"),
+        (json!({"text": "👍", "relation": to_first("reaction")}), "👍 (Reaction m1)"),
+        (json!({"relation": to_first("reaction")}), "(Reaction m1)"),
+        (json!({"text": "STOP", "consent": "withdrawn"}), "STOP (Withdrawn)"),
+        (json!({"consent": "given"}), "[Opted in] (Given) (automatic)"),
+        (json!({"text": "Hi", "files": [{"name": "a", "data": "?"}]}), "Hi\n[Unreadable file] a"),
+    ] {
+        let event = merged(json!({"type": "message", "id": "m2", "sender": "u1"}), fields);
+        let events = adapter.receive(&signed(json!({"events": [event]}))).unwrap().events;
+        assert_eq!(details(&events[0]), expected);
+    }
+}
+
+#[tokio::test]
+async fn doubtful_message_is_suspended_and_can_be_released() {
+    let adapter = build("custom", &[]).await.unwrap();
+    for fields in [
+        json!({"id": null}),
+        json!({"relation": {"type": "pin", "id": "m1"}}),
+        json!({"consent": "maybe"}),
+    ] {
+        let valid = json!({"type": "message", "id": "m2", "sender": "u1", "text": "Hi"});
+        let batch = signed(json!({"events": [merged(valid, fields)]}));
+        let events = adapter.receive(&batch).unwrap().events;
+        let [Event::Suspended(suspended)] = &events[..] else { panic!("{events:?}") };
+        assert_eq!(adapter.release(&suspended.raw).unwrap().text, "Hi");
+    }
+}
+
+#[tokio::test]
+async fn unusable_batch_is_suspended_as_a_whole() {
     let adapter = build("custom", &[]).await.unwrap();
     let oversized = json!({"events": vec![0; 1_001]}).to_string();
     for body in ["[".repeat(10_000), oversized] {
         let events = summary(&adapter.receive(&signed(body)).unwrap().events);
-        assert!(matches!(&events[..], [only] if only.starts_with("rejected")));
+        assert!(matches!(&events[..], [only] if only.starts_with("suspended")));
     }
 }
 

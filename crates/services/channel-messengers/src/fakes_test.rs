@@ -14,6 +14,8 @@ use tokio::io::{
 };
 
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
+/// The text of [`formatted_reply`] without its formatting.
+pub(crate) const PLAIN_REPLY: &str = "👍 Done, see a_b at https://a.example/_x_";
 pub(crate) const CUSTOM_SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 /// A request that the fake received.
@@ -152,6 +154,11 @@ pub(crate) fn text_reply() -> OutboundMessage {
     }
 }
 
+pub(crate) fn formatted_reply() -> OutboundMessage {
+    let text = "👍 **Done**, _see_ `a_b` at https://a.example/_x_".to_owned();
+    OutboundMessage { text, ..text_reply() }
+}
+
 pub(crate) fn file_reply(content_type: &str) -> OutboundMessage {
     OutboundMessage {
         text: String::new(),
@@ -160,6 +167,7 @@ pub(crate) fn file_reply(content_type: &str) -> OutboundMessage {
             content_type: content_type.to_owned(),
             bytes: "CONTENT".into(),
             url: "https://a.example/f".to_owned(),
+            content_id: String::new(),
         }],
         ..text_reply()
     }
@@ -172,12 +180,33 @@ pub(crate) fn message(event: &Event) -> &InboundMessage {
     }
 }
 
+/// Adds the fields of one JSON object to another.
+pub(crate) fn merged(mut object: Value, fields: Value) -> Value {
+    for (name, value) in fields.as_object().unwrap() {
+        object[name] = value.clone();
+    }
+    object
+}
+
+/// Describes a message's content, such as `Look +photo.jpg (Quote m1)`.
+pub(crate) fn details(event: &Event) -> String {
+    let message = message(event);
+    let mut parts = vec![message.text.clone()];
+    parts.extend(message.files.iter().map(|file| format!("+{}", file.name)));
+    if let Some(relation) = &message.relation {
+        parts.push(format!("({:?} {})", relation.kind, relation.provider_id));
+    }
+    parts.extend(message.consent.map(|consent| format!("({consent:?})")));
+    parts.extend(message.is_automatic.then(|| "(automatic)".to_owned()));
+    parts.join(" ").trim_start().to_owned()
+}
+
 /// Describes each event in one line.
 pub(crate) fn summary(events: &[Event]) -> Vec<String> {
     let describe = |event: &Event| match event {
         Event::Message(message) => format!("{}: {}", message.sender, message.text),
         Event::Report(report) => format!("{} {:?}", report.provider_id, report.status),
-        Event::Rejected(rejected) => format!("rejected: {}", rejected.reason),
+        Event::Suspended(suspended) => format!("suspended: {}", suspended.reason),
     };
     events.iter().map(describe).collect()
 }

@@ -1,20 +1,26 @@
 //! Channel adapters for messengers, SMS and custom systems.
 //!
 //! Each adapter is one module that implements [`channel_adapter::Adapter`]. They share the HTTP client in
-//! `api`, and the checks and conversions of inbound data in `inbound`.
+//! `api`, the checks of inbound data in `inbound`, and the descriptions of rich content in `content`.
+//!
+//! Invariant: whatever a customer sends becomes text or a file. A message of an unknown type shows
+//! the type's name and its fields, and one without a usable ID or sender is suspended.
 //!
 //! Invariant: credentials go only to the account's `api_url` and to the provider's own hosts. No
 //! error contains a URL, because some providers put the token there.
 
 mod api;
+mod content;
 mod custom;
 mod inbound;
 mod signature;
 mod telegram;
+mod telegram_updates;
 mod twilio;
 mod wechat;
 mod weibo;
 mod whatsapp;
+mod whatsapp_events;
 mod xml;
 
 #[cfg(test)]
@@ -26,11 +32,15 @@ mod fakes_test;
 #[cfg(test)]
 mod telegram_test;
 #[cfg(test)]
+mod telegram_updates_test;
+#[cfg(test)]
 mod twilio_test;
 #[cfg(test)]
 mod wechat_test;
 #[cfg(test)]
 mod weibo_test;
+#[cfg(test)]
+mod whatsapp_events_test;
 #[cfg(test)]
 mod whatsapp_test;
 

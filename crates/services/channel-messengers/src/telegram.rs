@@ -7,18 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use channel_adapter::formatting::{self, Style, Token};
 use channel_adapter::{
-    Adapter, AdapterSpec, Capabilities, Event, InboundFile, InboundMessage, OptionError,
-    OptionSpec, Options, OutboundFile, OutboundMessage, Polled, ProviderError,
+    Adapter, AdapterSpec, Capabilities, OptionError, OptionSpec, Options, OutboundFile,
+    OutboundMessage, Polled, ProviderError,
 };
 use reqwest::RequestBuilder;
 use reqwest::multipart::Form;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::Created;
 use crate::api::{self, Api, as_outage, refused, unavailable};
-use crate::inbound::{self, describe, items, text};
+use crate::inbound::{self, text};
+use crate::{Created, telegram_updates};
 
 const POLL_TIMEOUT_S: u64 = 20;
 /// The shortest duration of an empty poll, in case a server ignores the timeout.
@@ -27,21 +28,6 @@ const EMPTY_POLL_MIN: Duration = Duration::from_millis(250);
 const UPDATES_MAX: u64 = 50;
 const PHOTO_BYTES_MAX: usize = 10_000_000;
 const DOCUMENT_BYTES_MAX: usize = 50_000_000;
-/// The fields of a message that can hold a file, each with the name of a file that has none.
-const FILE_FIELDS: [(&str, &str); 5] = [
-    ("document", "document"),
-    ("video", "video.mp4"),
-    ("video_note", "video.mp4"),
-    ("audio", "audio"),
-    ("voice", "voice.ogg"),
-];
-/// The fields that mark a notification about the chat, which the customer did not write.
-const SERVICE_FIELDS: [&str; 4] = [
-    "pinned_message",
-    "message_auto_delete_timer_changed",
-    "write_access_allowed",
-    "chat_background_set",
-];
 
 pub(crate) static SPEC: AdapterSpec = AdapterSpec {
     name: "telegram",
@@ -142,19 +128,17 @@ impl Adapter for Telegram {
             "offset": offset,
             "limit": UPDATES_MAX,
             "timeout": POLL_TIMEOUT_S,
-            "allowed_updates": ["message", "edited_message"],
+            "allowed_updates": telegram_updates::TYPES,
         }));
         let started = Instant::now();
         let result = self.call(request).await.map_err(as_outage)?;
         let updates = result.as_array().ok_or_else(api::malformed)?;
-        match updates.last() {
-            Some(last) => {
-                let id = last["update_id"].as_u64().ok_or_else(api::malformed)?;
-                offset = id.saturating_add(1);
-            }
-            None => tokio::time::sleep_until(started + EMPTY_POLL_MIN).await,
+        match updates.iter().rev().find_map(|update| update["update_id"].as_u64()) {
+            Some(last_id) => offset = last_id.saturating_add(1),
+            None if updates.is_empty() => tokio::time::sleep_until(started + EMPTY_POLL_MIN).await,
+            None => return Err(api::malformed()),
         }
-        let parse = |update| parse_update(&self.bot_id, update);
+        let parse = |update| telegram_updates::parse(&self.bot_id, update);
         Ok(Polled {
             events: updates.iter().filter_map(parse).collect(),
             cursor: format!("{}:{offset}", self.bot_id),
@@ -172,18 +156,22 @@ impl Adapter for Telegram {
     }
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
-        match api::lone_file(message) {
+        let sent = match api::lone_file(message) {
             Some(file) if file.bytes.len() <= DOCUMENT_BYTES_MAX => {
                 self.send_file(message, file).await?
             }
             _ => {
-                let text = api::text_with_links(message)?;
-                let body = json!({"chat_id": message.recipient, "text": text});
+                let (text, entities) = text_and_entities(&message.text);
+                let body = json!({
+                    "chat_id": message.recipient,
+                    "text": api::with_links(text, message)?,
+                    "entities": entities,
+                });
                 self.call(self.method("sendMessage").json(&body)).await?
             }
         };
-        // Bots receive no delivery reports.
-        Ok(String::new())
+        // Bots receive no delivery reports, but quotes and reactions refer to this ID.
+        Ok(telegram_updates::message_id(&self.bot_id, &sent))
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {
@@ -192,64 +180,31 @@ impl Adapter for Telegram {
     }
 }
 
-/// Converts an update. Ignores groups, notifications, and the moves of a live location.
-fn parse_update(bot_id: &str, update: &Value) -> Option<Event> {
-    let edited = update.get("edited_message");
-    let message = edited.or(update.get("message"))?;
-    let is_group = (message["chat"]["type"].as_str()).is_some_and(|kind| kind != "private");
-    let is_service = SERVICE_FIELDS.iter().any(|key| message.get(key).is_some());
-    if is_group || is_service {
-        return None;
+/// Returns a text without its marks, and the entities that style it. Unlike Telegram's Markdown,
+/// entities need no escaping, so no text can make Telegram refuse a message.
+fn text_and_entities(formatted: &str) -> (String, Vec<Value>) {
+    let mut plain = String::new();
+    let mut entities = Vec::new();
+    // Telegram counts in UTF-16 code units.
+    let mut position = 0;
+    let mut starts = Vec::new();
+    for token in formatting::parse(formatted) {
+        match token {
+            Token::Text(part) => {
+                plain.push_str(part);
+                position += part.encode_utf16().count();
+            }
+            Token::Start(_) => starts.push(position),
+            Token::End(style) => {
+                let kind = match style {
+                    Style::Bold => "bold",
+                    Style::Italic => "italic",
+                    Style::Code => "code",
+                };
+                let offset = starts.pop().unwrap_or(position);
+                entities.push(json!({"type": kind, "offset": offset, "length": position - offset}));
+            }
+        }
     }
-    let written = text(message.get("text").unwrap_or(&message["caption"]));
-    let (text_of_message, files) = match edited {
-        Some(_) if written.is_empty() => return None,
-        Some(_) => (describe("Edited", &[&written]), Vec::new()),
-        None => match parse_file(message) {
-            None if written.is_empty() => (describe_content(message), Vec::new()),
-            file => (written, Vec::from_iter(file)),
-        },
-    };
-    let from = &message["from"];
-    let name = format!("{} {}", text(&from["first_name"]), text(&from["last_name"]));
-    let parsed = InboundMessage {
-        provider_id: format!("{bot_id}:{}", text(&update["update_id"])),
-        sender: text(&message["chat"]["id"]),
-        sender_name: name.trim().to_owned(),
-        language: text(&from["language_code"]),
-        text: text_of_message,
-        files,
-        sent_ms: inbound::seconds_to_ms(&text(&message["date"])),
-        is_automatic: from["is_bot"] == true,
-        ..InboundMessage::default()
-    };
-    let raw = update.to_string();
-    Some(inbound::message_event(parsed, raw.as_bytes()))
-}
-
-fn parse_file(message: &Value) -> Option<InboundFile> {
-    // The sizes of a photo are in ascending order.
-    let photo = items(&message["photo"]).last();
-    let other = |(field, name): &(&str, &'static str)| Some((message.get(field)?, *name));
-    let (file, default_name) =
-        (photo.map(|photo| (photo, "photo.jpg"))).or_else(|| FILE_FIELDS.iter().find_map(other))?;
-    let name = text(&file["file_name"]);
-    let id = text(&file["file_id"]);
-    Some(inbound::remote_file(&name, default_name, id))
-}
-
-fn describe_content(message: &Value) -> String {
-    let field = |object: &str, name: &str| text(&message[object][name]);
-    if message["location"].is_object() {
-        let [latitude, longitude] = ["latitude", "longitude"].map(|name| field("location", name));
-        let [title, address] = ["title", "address"].map(|name| field("venue", name));
-        describe("Location", &[&latitude, &longitude, &title, &address])
-    } else if message["contact"].is_object() {
-        let [name, phone] = ["first_name", "phone_number"].map(|name| field("contact", name));
-        describe("Contact", &[&name, &phone])
-    } else if message["sticker"].is_object() {
-        describe("Sticker", &[&field("sticker", "emoji")])
-    } else {
-        describe("Unsupported message", &[])
-    }
+    (plain, entities)
 }

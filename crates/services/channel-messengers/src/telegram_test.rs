@@ -29,11 +29,14 @@ async fn poll_converts_private_messages_and_skips_the_rest() {
     let expected = [
         "7: Look",
         "7: [Location] 1.5, 2",
-        "7: [Edited] Fixed",
-        "rejected: the message has no valid sender",
+        "7: Fixed",
+        "suspended: the message has no valid sender",
     ];
     assert_eq!(summary(&polled.events), expected);
     assert_eq!(polled.cursor, "42:15");
+    let [seen] = fake.take();
+    let types = seen.json()["allowed_updates"].to_string();
+    assert!(types.contains("message_reaction") && types.contains("my_chat_member"));
     let first = message(&polled.events[0]);
     assert_eq!(first.files[0].content, FileContent::Remote("large".into()));
     assert_eq!((&*first.sender_name, first.sent_ms), ("Ann", 5_000));
@@ -49,6 +52,22 @@ async fn offset_comes_only_from_this_bots_cursor() {
         assert_eq!(seen.line, "POST /bot42:SECRET/getUpdates");
         assert_eq!(seen.json()["offset"], offset);
     }
+}
+
+#[tokio::test]
+async fn reply_has_entities_and_returns_the_id_that_quotes_use() {
+    let (adapter, fake) = connect("telegram").await;
+    fake.respond(200, ok(json!({"message_id": 5, "chat": {"id": 7, "type": "private"}})));
+    assert_eq!(adapter.send(&formatted_reply()).await.unwrap(), "42:7:5");
+    let [seen] = fake.take();
+    assert_eq!(seen.json()["text"], PLAIN_REPLY);
+    // The emoji has two UTF-16 code units.
+    let entities = json!([
+        {"type": "bold", "offset": 3, "length": 4},
+        {"type": "italic", "offset": 9, "length": 3},
+        {"type": "code", "offset": 13, "length": 3},
+    ]);
+    assert_eq!(seen.json()["entities"], entities);
 }
 
 #[tokio::test]

@@ -10,8 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use channel_adapter::{
-    Adapter, AdapterSpec, Capabilities, DeliveryStatus, Event, InboundMessage, OptionSpec, Options,
-    OutboundFile, OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
+    Adapter, AdapterSpec, Capabilities, Consent, DeliveryStatus, Event, InboundMessage, OptionSpec,
+    Options, OutboundFile, OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
 };
 use reqwest::RequestBuilder;
 use ring::hmac;
@@ -19,7 +19,8 @@ use url::{Position, Url};
 
 use crate::Created;
 use crate::api::{self, Api, as_outage, refused};
-use crate::inbound::{self, describe};
+use crate::content::{self, describe, describe_fields, join_lines, label};
+use crate::inbound;
 use crate::signature::{self, Fields, WRONG_SIGNATURE};
 
 /// The domains to which a request for media is redirected.
@@ -28,6 +29,8 @@ const IMAGE_BYTES_MAX: usize = 5_000_000;
 const FILES_MAX: usize = 10;
 /// The largest webhook body, which must be decoded before it can be verified.
 const FORM_BYTES_MAX: usize = 64 * 1024;
+/// The longest text that can be a keyword with punctuation.
+const KEYWORD_BYTES_MAX: usize = 32;
 
 pub(crate) static SPEC: AdapterSpec = AdapterSpec {
     name: "twilio",
@@ -163,7 +166,7 @@ impl Adapter for Twilio {
             ("To", message.recipient.clone()),
             match api::lone_file(message).filter(|file| self.is_mms(file)) {
                 Some(file) => ("MediaUrl", file.url.clone()),
-                None => ("Body", api::text_with_links(message)?),
+                None => ("Body", api::plain_text(message)?),
             },
         ];
         // Twilio refuses the whole message for a callback address such as a development cluster's.
@@ -225,18 +228,79 @@ fn parse_event(form: &[u8]) -> Option<Event> {
     Some(inbound::report_event(id, status, form))
 }
 
+/// Converts a message. Only RCS and WhatsApp senders have more than a body and media.
 fn parse_message(provider_id: String, fields: &Fields) -> InboundMessage {
-    let urls = (0..FILES_MAX).filter_map(|index| fields.0.get(&format!("MediaUrl{index}")));
-    let files = Vec::from_iter(urls.map(|url| inbound::remote_file("", "media", url.clone())));
-    let text = match fields.get("Body") {
-        "" if files.is_empty() => describe("Empty message", &[]),
-        body => body.to_owned(),
-    };
+    let files = Vec::from_iter((0..FILES_MAX).filter_map(|index| {
+        let url = fields.0.get(&format!("MediaUrl{index}"))?;
+        let name = content::file_name("media", fields.get(&format!("MediaContentType{index}")));
+        Some(inbound::remote_file("", &name, url.clone()))
+    }));
+    let mut text = read_text(fields);
+    if text.is_empty() && files.is_empty() {
+        text = label(fields.get("MessageType"));
+    }
     InboundMessage {
         provider_id,
         sender: fields.get("From").to_owned(),
+        sender_alias: fields.get("ExternalUserId").to_owned(),
+        sender_name: fields.get("ProfileName").to_owned(),
         text,
         files,
+        relation: inbound::quote(fields.get("OriginalRepliedMessageSid").to_owned(), ""),
+        consent: consent_of(fields),
         ..InboundMessage::default()
+    }
+}
+
+fn read_text(fields: &Fields) -> String {
+    let field = |name: &str| fields.get(name);
+    let first_of = |names: &[&str]| {
+        names.iter().map(|name| fields.get(name)).find(|value| !value.is_empty()).unwrap_or("")
+    };
+    let mut lines = Vec::new();
+    if field("Forwarded") == "true" {
+        lines.push(label("Forwarded"));
+    }
+    // The body of a list's answer is the item's ID.
+    lines.push(first_of(&["ListTitle", "Body", "ButtonText"]).to_owned());
+    if !field("Latitude").is_empty() {
+        lines.push(describe("Location", &["Latitude", "Longitude", "Label", "Address"].map(field)));
+    }
+    let form = first_of(&["FlowData", "InteractiveData"]);
+    if !form.is_empty() {
+        let answers = content::form_answers(&serde_json::Value::from(form));
+        lines.push(describe_fields("Form", &answers));
+    }
+    let referral = ["ReferralHeadline", "ReferralBody", "ReferralSourceUrl"].map(field);
+    if referral.iter().any(|detail| !detail.is_empty()) {
+        lines.push(describe("Ad", &referral));
+    }
+    join_lines(lines)
+}
+
+/// Returns the decision that a message stands for, if the whole message is a keyword.
+fn consent_of(fields: &Fields) -> Option<Consent> {
+    // A messaging service reports its own keywords, which can be in any language.
+    match fields.get("OptOutType") {
+        "STOP" => return Some(Consent::Withdrawn),
+        "START" => return Some(Consent::Given),
+        "HELP" => return None,
+        _ => {}
+    }
+    let body = Some(fields.get("Body").trim()).filter(|body| body.len() <= KEYWORD_BYTES_MAX)?;
+    let exact = body.to_uppercase();
+    match exact.replace(|character: char| !character.is_alphanumeric(), "").as_str() {
+        "STOP" | "STOPALL" | "UNSUBSCRIBE" | "OPTOUT" | "ARRET" | "ARRÊT" => {
+            return Some(Consent::Withdrawn);
+        }
+        "START" | "UNSTOP" => return Some(Consent::Given),
+        _ => {}
+    }
+    // These words also answer questions. They count only where Twilio itself acts on them.
+    match exact.as_str() {
+        _ if fields.get("From").starts_with("whatsapp:") => None,
+        "CANCEL" | "END" | "QUIT" | "REVOKE" => Some(Consent::Withdrawn),
+        "YES" => Some(Consent::Given),
+        _ => None,
     }
 }

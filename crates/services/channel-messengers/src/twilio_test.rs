@@ -1,13 +1,25 @@
 //! Tests of the `twilio` adapter.
 
 use base64::Engine as _;
-use channel_adapter::FileContent;
+use channel_adapter::{Adapter, Consent, Event, FileContent};
 use ring::hmac;
 use serde_json::json;
 
 use crate::fakes_test::*;
+use crate::signature::Fields;
 
 const MEDIA_URL: &str = "https://api.twilio.com/2010-04-01/Accounts/AC1/Messages/MM1/Media/ME1";
+
+/// Signs and delivers a form. Later fields replace the default ID and sender.
+fn receive(adapter: &dyn Adapter, fields: &str) -> Vec<Event> {
+    let form = Fields::from_form(format!("MessageSid=SM1&From=%2B15550001&{fields}").as_bytes()).0;
+    let body = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(&form).finish();
+    let mut signed = "https://a.example/channels/a".to_owned();
+    signed.extend(form.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]));
+    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, b"auth-SECRET");
+    let tag = base64::prelude::BASE64_STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
+    adapter.receive(&webhook("", &[("x-twilio-signature", &tag)], &body)).unwrap().events
+}
 
 #[tokio::test]
 async fn signatures_from_twilios_validator_are_accepted_for_any_site() {
@@ -37,17 +49,64 @@ async fn signatures_from_twilios_validator_are_accepted_for_any_site() {
 #[tokio::test]
 async fn only_final_statuses_are_reported() {
     let adapter = build("twilio", &[]).await.unwrap();
-    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, b"auth-SECRET");
     let report = |status: &str| {
-        let body = format!("ErrorCode=30007&MessageSid=SM1&MessageStatus={status}");
-        let signed = format!("https://a.example/channels/a{}", body.replace(['=', '&'], ""));
-        let tag = base64::prelude::BASE64_STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
-        let request = webhook("", &[("x-twilio-signature", &tag)], &body);
-        summary(&adapter.receive(&request).unwrap().events).concat()
+        summary(&receive(&*adapter, &format!("ErrorCode=30007&MessageStatus={status}"))).concat()
     };
     assert_eq!(report("sent"), "");
     assert_eq!(report("delivered"), "SM1 Delivered");
     assert!(report("undelivered").contains("carrier blocked"));
+}
+
+#[tokio::test]
+async fn only_a_whole_keyword_changes_consent() {
+    let adapter = build("twilio", &[]).await.unwrap();
+    for (fields, expected) in [
+        ("Body=STOP", Some(Consent::Withdrawn)),
+        ("Body=+Stop.%0A", Some(Consent::Withdrawn)),
+        ("Body=opt-out", Some(Consent::Withdrawn)),
+        ("Body=cancel", Some(Consent::Withdrawn)),
+        ("Body=BAJA&OptOutType=STOP", Some(Consent::Withdrawn)),
+        ("Body=unstop", Some(Consent::Given)),
+        ("Body=Yes", Some(Consent::Given)),
+        ("Body=ALTA&OptOutType=START", Some(Consent::Given)),
+        ("Body=Cancel+my+order", None),
+        ("Body=Cancel%3F", None),
+        ("Body=It+does+not+stop", None),
+        ("Body=HELP&OptOutType=HELP", None),
+        ("Body=Cancel&From=whatsapp:%2B15550001", None),
+    ] {
+        let events = receive(&*adapter, fields);
+        let received = message(&events[0]);
+        assert_eq!(received.consent, expected, "{fields}");
+        assert!(!received.text.is_empty() && !received.is_automatic);
+    }
+}
+
+#[tokio::test]
+async fn rich_content_becomes_text_or_files() {
+    let adapter = build("twilio", &[]).await.unwrap();
+    for (fields, expected) in [
+        ("Body=&MediaUrl0=u&MediaContentType0=text/x-vcard", "+media.vcf"),
+        ("Body=&Latitude=38.9&Longitude=-77.4&Label=Shop", "[Location] 38.9, -77.4, Shop"),
+        ("Body=This&OriginalRepliedMessageSid=SM0", "This (Quote SM0)"),
+        ("Body=&ButtonText=Track+it&ButtonPayload=p1", "Track it"),
+        ("Body=r1&ListId=r1&ListTitle=Express", "Express"),
+        ("Body=&FlowData={\"size\":42}", "[Form]\nsize: 42"),
+        ("Body=Hi&ReferralHeadline=Sale", "Hi\n[Ad] Sale"),
+        ("Body=&MessageType=poll", "[poll]"),
+        ("Body=", "[Empty message]"),
+    ] {
+        assert_eq!(details(&receive(&*adapter, fields)[0]), expected);
+    }
+}
+
+#[tokio::test]
+async fn formatting_is_removed() {
+    let (adapter, fake) = connect("twilio").await;
+    fake.respond(201, json!({"sid": "SM1"}));
+    adapter.send(&formatted_reply()).await.unwrap();
+    let [seen] = fake.take();
+    assert_eq!(Fields::from_form(seen.body.as_bytes()).get("Body"), PLAIN_REPLY);
 }
 
 #[tokio::test]

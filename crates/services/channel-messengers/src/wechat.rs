@@ -14,17 +14,19 @@ use base64::engine::GeneralPurpose;
 use base64::engine::general_purpose::{NO_PAD, STANDARD};
 use bytes::Bytes;
 use channel_adapter::{
-    Adapter, AdapterSpec, Capabilities, Event, InboundMessage, OptionError, OptionSpec, Options,
-    OutboundFile, OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
+    Adapter, AdapterSpec, Capabilities, Consent, Event, InboundMessage, OptionError, OptionSpec,
+    Options, OutboundFile, OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
 };
 use parking_lot::Mutex;
 use reqwest::RequestBuilder;
 use reqwest::multipart::Form;
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use url::Url;
 
 use crate::api::{self, Api, as_outage, refused, unavailable};
-use crate::inbound::{self, describe, text};
+use crate::content::{self, describe, describe_fields, label};
+use crate::inbound::{self, text};
 use crate::signature::{self, Fields, WRONG_SIGNATURE};
 use crate::{Created, xml};
 
@@ -34,8 +36,14 @@ const TOKEN_MARGIN_S: u64 = 240;
 const TOKEN_LIFETIME_MAX_S: u64 = 7_200;
 /// The error codes for an access token that is invalid or has expired.
 const STALE_TOKEN_CODES: [i64; 3] = [40001, 40014, 42001];
-/// Room for the error that WeChat sends, with status 200, in place of a file.
-const ERROR_BYTES_MAX: usize = 4_096;
+/// Room for the error or the video's address that WeChat sends, with status 200, in place of a file.
+const NOTICE_BYTES_MAX: usize = 4_096;
+/// The domains from which WeChat serves videos.
+const VIDEO_DOMAINS: [&str; 1] = ["qq.com"];
+/// The fields that a message of any type has.
+const ENVELOPE_FIELDS: [&str; 5] = ["ToUserName", "FromUserName", "CreateTime", "MsgType", "MsgId"];
+/// The texts that WeChat sends, in brackets, in place of a sticker or a file.
+const PLACEHOLDERS: [&str; 2] = ["收到不支持的消息类型，暂无法显示", "Unsupported Message"];
 
 pub(crate) static SPEC: AdapterSpec = AdapterSpec {
     name: "wechat",
@@ -154,6 +162,15 @@ impl WeChat {
         required(&self.with_token(upload).await?, "media_id")
     }
 
+    /// Downloads a video, without credentials. WeChat gives its address with plain HTTP.
+    async fn download_video(&self, url: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
+        let candidates = [url.to_owned(), url.replacen("http://", "https://", 1)];
+        let mut urls = candidates.into_iter().filter_map(|url| Url::parse(&url).ok());
+        let trusted = urls.find(|url| self.api.is_trusted(url, &VIDEO_DOMAINS));
+        let request = self.api.client.get(trusted.ok_or_else(api::foreign_file)?);
+        self.api.download(request, &VIDEO_DOMAINS, bytes_max).await
+    }
+
     /// Verifies a safe-mode request, and returns the ciphertext that its signature covers.
     fn verify_envelope(&self, query: &Fields, body: &[u8]) -> Result<String, Unauthentic> {
         let envelope = xml::parse(body).map_err(Unauthentic)?;
@@ -199,12 +216,12 @@ impl Adapter for WeChat {
         }
         let body = &request.body;
         let event = match &self.aes_key {
-            None => parse_message(body),
+            None => parse_document(body),
             Some(key) => match self.decrypt(key, &self.verify_envelope(&query, body)?) {
-                Some(document) => parse_message(&document),
+                Some(document) => parse_document(&document),
                 None => {
                     let reason = "the message does not match the options `aes_key` and `app_id`";
-                    Some(inbound::rejected("", reason, body))
+                    Some(inbound::suspended("", reason, body))
                 }
             },
         };
@@ -215,14 +232,27 @@ impl Adapter for WeChat {
         })
     }
 
+    fn release(&self, raw: &Bytes) -> Option<InboundMessage> {
+        let mut fields = xml::parse(raw).ok()?;
+        // A message that could not be decrypted becomes readable once the options are corrected.
+        if !fields.get("Encrypt").is_empty() {
+            let document = self.decrypt(self.aes_key.as_ref()?, fields.get("Encrypt"))?;
+            fields = xml::parse(&document).ok()?;
+        }
+        inbound::released(parse_message(&fields)?, raw)
+    }
+
     async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
         let download = |token: String| async move {
             let query = [("access_token", token.as_str()), ("media_id", reference)];
             let request = self.api.get("cgi-bin/media/get").query(&query);
-            let limit = bytes_max.max(ERROR_BYTES_MAX);
+            let limit = bytes_max.max(NOTICE_BYTES_MAX);
             let bytes = self.api.download(request, &[], limit).await?;
-            let error: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-            match error["errcode"].as_i64() {
+            let notice: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+            if let Some(url) = notice["video_url"].as_str() {
+                return self.download_video(url, bytes_max).await.map(Ok);
+            }
+            match notice["errcode"].as_i64() {
                 Some(code) => Ok(Err(code)),
                 None if bytes.len() > bytes_max => Err(api::oversized_file(bytes_max)),
                 None => Ok(Ok(bytes)),
@@ -234,7 +264,7 @@ impl Adapter for WeChat {
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
         let (kind, content) = match api::lone_file(message).filter(|file| is_image(file)) {
             Some(file) => ("image", json!({"media_id": self.upload(file).await?})),
-            None => ("text", json!({"content": api::text_with_links(message)?})),
+            None => ("text", json!({"content": api::plain_text(message)?})),
         };
         let body = json!({"touser": message.recipient, "msgtype": kind, kind: content});
         let send = |token: String| {
@@ -283,39 +313,85 @@ fn explain(code: i64) -> ProviderError {
     }
 }
 
-/// Converts a message. Ignores events such as a follow or a menu click.
-fn parse_message(document: &[u8]) -> Option<Event> {
+fn parse_document(document: &[u8]) -> Option<Event> {
     let fields = match xml::parse(document) {
         Ok(fields) => fields,
-        Err(reason) => return Some(inbound::rejected("", reason, document)),
+        Err(reason) => return Some(inbound::suspended("", reason, document)),
     };
-    let field = |name: &str| fields.get(name);
-    let mut files = Vec::new();
-    let text = match field("MsgType") {
-        "event" => return None,
-        "" if !field("Encrypt").is_empty() => {
-            let reason = "the message is encrypted, but the option `aes_key` is not set";
-            return Some(inbound::rejected("", reason, document));
-        }
-        "text" => field("Content").to_owned(),
-        "image" => {
-            let reference = field("MediaId").to_owned();
-            files.push(inbound::remote_file("", "image.jpg", reference));
-            String::new()
-        }
-        "voice" => describe("Voice message", &[field("Recognition")]),
-        "video" | "shortvideo" => describe("Video", &[]),
-        "location" => describe("Location", &["Location_X", "Location_Y", "Label"].map(field)),
-        "link" => describe("Link", &["Title", "Url"].map(field)),
-        _ => describe("Unsupported message", &[]),
+    if fields.get("MsgType").is_empty() && !fields.get("Encrypt").is_empty() {
+        let reason = "the message is encrypted, but the option `aes_key` is not set";
+        return Some(inbound::suspended("", reason, document));
+    }
+    Some(inbound::message_event(parse_message(&fields)?, document))
+}
+
+/// Converts a message or an event, or returns `None` for an event that is ignored.
+fn parse_message(fields: &Fields) -> Option<InboundMessage> {
+    let content = match fields.get("MsgType") {
+        "event" => parse_event(fields)?,
+        _ => parse_content(fields),
     };
-    let message = InboundMessage {
-        provider_id: field("MsgId").to_owned(),
-        sender: field("FromUserName").to_owned(),
+    Some(InboundMessage {
+        sender: fields.get("FromUserName").to_owned(),
+        sent_ms: inbound::seconds_to_ms(fields.get("CreateTime")),
+        ..content
+    })
+}
+
+/// Converts a follow, an unfollow or a menu click. None of them is a request.
+fn parse_event(fields: &Fields) -> Option<InboundMessage> {
+    let (text, consent) = match fields.get("Event") {
+        "subscribe" => (label("Followed the account"), Some(Consent::Given)),
+        "unsubscribe" => (label("Unfollowed the account"), Some(Consent::Withdrawn)),
+        "CLICK" => (describe("Menu", &[fields.get("EventKey")]), None),
+        _ => return None,
+    };
+    let identity = format!("{} {text}", fields.get("CreateTime"));
+    Some(InboundMessage {
+        provider_id: inbound::derived_id(identity.as_bytes()),
         text,
-        files,
-        sent_ms: inbound::seconds_to_ms(field("CreateTime")),
+        consent,
+        is_automatic: true,
         ..InboundMessage::default()
+    })
+}
+
+fn parse_content(fields: &Fields) -> InboundMessage {
+    let field = |name: &str| fields.get(name);
+    let kind = field("MsgType");
+    let text = match kind {
+        "text" if is_placeholder(field("Content")) => {
+            describe("Sticker or file", &["WeChat did not pass on the content."])
+        }
+        "text" if !field("Content").is_empty() => field("Content").to_owned(),
+        "image" if !field("MediaId").is_empty() => String::new(),
+        "voice" => describe("Voice message", &[field("Recognition")]),
+        "video" | "shortvideo" => label("Video"),
+        "location" => describe("Location", &["Location_X", "Location_Y", "Label"].map(field)),
+        "link" => describe("Link", &["Title", "Description", "Url"].map(field)),
+        "miniprogrampage" => describe("Mini program", &["Title", "AppId", "PagePath"].map(field)),
+        _ => {
+            let mut others = fields.0.clone();
+            others.retain(|name, _| !ENVELOPE_FIELDS.contains(&name.as_str()));
+            describe_fields(kind, &json!(others))
+        }
     };
-    Some(inbound::message_event(message, document))
+    let name = match kind {
+        "image" => "image.jpg".to_owned(),
+        "voice" => content::file_name("voice", &format!("audio/{}", field("Format"))),
+        "video" | "shortvideo" => "video.mp4".to_owned(),
+        _ => field("Title").to_owned(),
+    };
+    let media_id = fields.0.get("MediaId").filter(|id| !id.is_empty());
+    InboundMessage {
+        provider_id: field("MsgId").to_owned(),
+        text,
+        files: Vec::from_iter(media_id.map(|id| inbound::remote_file(&name, "file", id.clone()))),
+        ..InboundMessage::default()
+    }
+}
+
+fn is_placeholder(text: &str) -> bool {
+    let inner = text.strip_prefix(['[', '【']).and_then(|rest| rest.strip_suffix([']', '】']));
+    inner.is_some_and(|inner| PLACEHOLDERS.iter().any(|known| known.eq_ignore_ascii_case(inner)))
 }

@@ -50,7 +50,10 @@ async fn message_that_cannot_be_decrypted_is_kept() {
         let adapter = build("wechat", options).await.unwrap();
         let received = adapter.receive(&webhook(QUERY, &[], ENCRYPTED)).unwrap();
         assert!(summary(&received.events)[0].contains("`aes_key`"));
+        assert_eq!(adapter.release(&ENCRYPTED.into()), None);
     }
+    let corrected = build("wechat", &[AES_KEY]).await.unwrap();
+    assert_eq!(corrected.release(&ENCRYPTED.into()).unwrap().text, "你好");
 }
 
 #[tokio::test]
@@ -68,13 +71,28 @@ async fn handshake_needs_a_recent_signature() {
 async fn other_content_becomes_a_file_a_line_or_nothing() {
     let adapter = build("wechat", &[]).await.unwrap();
     let receive = |body: &str| adapter.receive(&webhook(QUERY, &[], body)).unwrap().events;
-    let image = receive(&plain("image", "<MediaId>m1</MediaId>"));
-    assert_eq!(message(&image[0]).files.len(), 1);
-    let location = receive(&plain("location", "<Label>外滩</Label>"));
-    assert_eq!(summary(&location), ["o1: [Location] 外滩"]);
-    assert_eq!(receive(&plain("event", "<Event>subscribe</Event>")), []);
+    for (kind, rest, expected) in [
+        ("image", "<MediaId>m1</MediaId>", "+image.jpg"),
+        ("voice", "<MediaId>m1</MediaId><Format>amr</Format>", "[Voice message] +voice.amr"),
+        ("shortvideo", "<MediaId>m1</MediaId>", "[Video] +video.mp4"),
+        ("location", "<Label>外滩</Label>", "[Location] 外滩"),
+        ("link", "<Title>订单</Title><Url>https://a.cn</Url>", "[Link] 订单, https://a.cn"),
+        ("miniprogrampage", "<Title>商城</Title>", "[Mini program] 商城"),
+        ("file", "<Title>a.pdf</Title>", "[file]\nTitle: a.pdf"),
+        (
+            "text",
+            "<Content>【收到不支持的消息类型，暂无法显示】</Content>",
+            "[Sticker or file] WeChat did not pass on the content.",
+        ),
+        ("event", "<Event>subscribe</Event>", "[Followed the account] (Given) (automatic)"),
+        ("event", "<Event>unsubscribe</Event>", "[Unfollowed the account] (Withdrawn) (automatic)"),
+        ("event", "<Event>CLICK</Event><EventKey>HELP</EventKey>", "[Menu] HELP (automatic)"),
+    ] {
+        assert_eq!(details(&receive(&plain(kind, rest))[0]), expected);
+    }
+    assert_eq!(receive(&plain("event", "<Event>VIEW</Event>")), []);
     let entity = receive(&plain("text", "<Content>&a;</Content>"));
-    assert_eq!(summary(&entity), ["rejected: the XML uses an entity"]);
+    assert_eq!(summary(&entity), ["suspended: the XML uses an entity"]);
 }
 
 #[tokio::test]
@@ -126,4 +144,25 @@ async fn images_are_uploaded_and_downloaded() {
     fake.respond(200, "JPEG").respond(200, code(40007));
     assert_eq!(adapter.download("m1", 4).await.unwrap(), "JPEG");
     assert_refused(adapter.download("m1", 4).await, "no longer");
+}
+
+#[tokio::test]
+async fn video_is_fetched_from_its_address_without_the_token() {
+    let (adapter, fake) = connect("wechat").await;
+    fake.respond(200, token("t1"));
+    fake.respond(200, json!({"video_url": format!("{}/video", fake.url)})).respond(200, "MP4");
+    assert_eq!(adapter.download("m1", 4).await.unwrap(), "MP4");
+    let [_, _, video] = fake.take();
+    assert_eq!(video.line, "GET /video");
+    fake.respond(200, json!({"video_url": "http://169.254.169.254/"}));
+    assert_refused(adapter.download("m1", 4).await, "does not belong");
+}
+
+#[tokio::test]
+async fn formatting_is_removed() {
+    let (adapter, fake) = connect("wechat").await;
+    fake.respond(200, token("t1")).respond(200, code(0));
+    adapter.send(&formatted_reply()).await.unwrap();
+    let [_, seen] = fake.take();
+    assert_eq!(seen.json()["text"]["content"], PLAIN_REPLY);
 }

@@ -6,17 +6,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use channel_adapter::{
     Adapter, AdapterSpec, Capabilities, Event, InboundMessage, OptionSpec, Options,
     OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
 };
-use data_encoding::HEXLOWER;
-use ring::digest;
 use serde_json::{Value, json};
 
 use crate::api::{self, Api, Reply, refused, unavailable};
-use crate::inbound::{self, describe, text};
+use crate::content::{describe, describe_fields, join_lines, label};
+use crate::inbound::{self, text};
 use crate::{Created, signature};
+
+/// The host of the default `api_url`. Weibo serves files from another one.
+const API_HOST: &str = "m.api.weibo.com";
+const FILE_URL: &str = "https://upload.api.weibo.com/2/mss/msget";
+/// The domains to which a request for a file is redirected.
+const FILE_DOMAINS: [&str; 2] = ["weibo.com", "sinaimg.cn"];
 
 pub(crate) static SPEC: AdapterSpec = AdapterSpec {
     name: "weibo",
@@ -77,8 +83,20 @@ impl Adapter for Weibo {
         Ok(Webhook { events: Vec::from_iter(parse_message(&request.body)), ..Webhook::default() })
     }
 
+    async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
+        let request = match self.api.base.host_str() {
+            Some(API_HOST) => self.api.client.get(FILE_URL),
+            _ => self.api.get("2/mss/msget"),
+        };
+        let query = [("access_token", self.access_token.as_str()), ("fid", reference)];
+        let bytes = self.api.download(request.query(&query), &FILE_DOMAINS, bytes_max).await?;
+        // An error can come with status 200.
+        let error: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        if error.get("error_code").is_some() { Err(api::missing_file()) } else { Ok(bytes) }
+    }
+
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
-        let data = json!({"text": api::text_with_links(message)?}).to_string();
+        let data = json!({"text": api::plain_text(message)?}).to_string();
         let fields = [
             ("receiver_id", message.recipient.as_str()),
             ("type", "text"),
@@ -115,29 +133,35 @@ fn explain(code: u32, reply: &Reply) -> ProviderError {
     }
 }
 
-/// Converts a message. Ignores events such as a follow, and mentions in public posts.
+/// Converts a message or a menu click. Ignores other events, and mentions in public posts. An
+/// unfollow is no withdrawal of consent, because customers can write without following.
 fn parse_message(body: &[u8]) -> Option<Event> {
-    let json: Value = serde_json::from_slice(body).unwrap_or_default();
-    let data = |name: &str| text(&json["data"][name]);
-    let content = match json["type"].as_str() {
-        None => {
-            return Some(inbound::rejected("", "the body is not a JSON message", body));
-        }
-        Some("event" | "mention") => return None,
-        Some("text") => text(&json["text"]),
-        Some("position") => describe("Location", &[&data("latitude"), &data("longitude")]),
-        Some("image") => describe("Image", &[]),
-        Some("voice") => describe("Voice message", &[]),
-        Some(_) => describe("Unsupported message", &[]),
+    let json = inbound::parse_json(body);
+    let Some(kind) = json["type"].as_str() else {
+        return Some(inbound::suspended("", "the body is not a JSON message", body));
     };
+    let data = |name: &str| text(&json["data"][name]);
+    let (content, file_name) = match kind {
+        "event" if data("subtype") == "click" => (describe("Menu", &[data("key")]), None),
+        "event" | "mention" => return None,
+        "text" => (text(&json["text"]), None),
+        "position" => (describe("Location", &["latitude", "longitude"].map(data)), None),
+        "image" => (label("Image"), Some("image.jpg")),
+        "voice" => (label("Voice message"), Some("voice.amr")),
+        _ => (join_lines([describe_fields(kind, &json["data"]), text(&json["text"])]), None),
+    };
+    // Of a file's two IDs, `tovfid` is the one that the recipient may read.
+    let file_name = file_name.filter(|_| !data("tovfid").is_empty());
+    let file = file_name.map(|name| inbound::remote_file("", name, data("tovfid")));
     // The time has whole seconds, so the content distinguishes messages within one second.
     let identity = json!([json["created_at"], json["text"], json["data"]]).to_string();
-    let hash = digest::digest(&digest::SHA256, identity.as_bytes());
     let message = InboundMessage {
-        provider_id: HEXLOWER.encode(&hash.as_ref()[..16]),
+        provider_id: inbound::derived_id(identity.as_bytes()),
         sender: text(&json["sender_id"]),
         text: content,
+        files: Vec::from_iter(file),
         sent_ms: parse_time_ms(&text(&json["created_at"])).unwrap_or(0),
+        is_automatic: kind == "event",
         ..InboundMessage::default()
     };
     Some(inbound::message_event(message, body))

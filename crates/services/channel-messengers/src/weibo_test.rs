@@ -39,14 +39,40 @@ async fn id_is_stable_and_differs_within_one_second() {
 }
 
 #[tokio::test]
-async fn reply_is_a_form_with_json_data() {
+async fn other_content_becomes_text_or_files() {
+    let adapter = build("weibo", &[]).await.unwrap();
+    for (kind, data, expected) in [
+        ("image", json!({"vfid": 821, "tovfid": 822}), "[Image] +image.jpg"),
+        ("voice", json!({"vfid": 821, "tovfid": 822}), "[Voice message] +voice.amr"),
+        ("position", json!({"longitude": "116.3", "latitude": "39.9"}), "[Location] 39.9, 116.3"),
+        ("event", json!({"subtype": "click", "key": "HELP"}), "[Menu] HELP (automatic)"),
+        ("card", json!({"title": "订单"}), "[card]\ntitle: 订单\n私信"),
+    ] {
+        let body = json!({"type": kind, "sender_id": 7, "text": "私信", "data": data});
+        let events = adapter.receive(&signed(&body.to_string())).unwrap().events;
+        assert_eq!(details(&events[0]), expected);
+    }
+}
+
+#[tokio::test]
+async fn file_is_downloaded_by_its_id() {
+    let (adapter, fake) = connect("weibo").await;
+    fake.respond(200, "JPEG").respond(200, json!({"error_code": 30021}));
+    assert_eq!(adapter.download("822", 99).await.unwrap(), "JPEG");
+    assert_refused(adapter.download("822", 99).await, "no longer");
+    let [seen, _] = fake.take();
+    assert_eq!(seen.line, "GET /2/mss/msget?access_token=SECRET&fid=822");
+}
+
+#[tokio::test]
+async fn reply_is_a_form_with_plain_text_in_json() {
     let (adapter, fake) = connect("weibo").await;
     fake.respond(200, json!({"result": true}));
-    adapter.send(&text_reply()).await.unwrap();
+    adapter.send(&formatted_reply()).await.unwrap();
     let [seen] = fake.take();
     let form = Fields::from_form(seen.body.as_bytes());
     assert_eq!(form.get("receiver_id"), "7");
-    assert_eq!(form.get("data"), r#"{"text":"好的"}"#);
+    assert_eq!(form.get("data"), json!({"text": PLAIN_REPLY}).to_string());
 }
 
 #[tokio::test]

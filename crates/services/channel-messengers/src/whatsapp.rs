@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use channel_adapter::formatting::{self, Style};
 use channel_adapter::{
-    Adapter, AdapterSpec, Capabilities, DeliveryStatus, Event, InboundMessage, OptionSpec, Options,
-    OutboundFile, OutboundMessage, ProviderError, Template, Unauthentic, Webhook, WebhookRequest,
+    Adapter, AdapterSpec, Capabilities, InboundMessage, OptionSpec, Options, OutboundFile,
+    OutboundMessage, ProviderError, Template, Unauthentic, Webhook, WebhookRequest,
 };
 use data_encoding::HEXLOWER_PERMISSIVE;
 use reqwest::RequestBuilder;
@@ -18,10 +19,10 @@ use ring::hmac;
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::Created;
 use crate::api::{self, Api, as_outage, refused, unavailable};
-use crate::inbound::{self, describe, items, text};
+use crate::inbound::{self, text};
 use crate::signature::{self, Fields, WRONG_SIGNATURE};
+use crate::{Created, whatsapp_events};
 
 /// The domains from which Meta serves media.
 const MEDIA_DOMAINS: [&str; 3] = ["lookaside.fbsbx.com", "fbcdn.net", "whatsapp.net"];
@@ -60,13 +61,6 @@ struct WhatsApp {
     access_token: String,
     key: hmac::Key,
     verify_token: String,
-}
-
-/// One item of a batch.
-enum Item<'j> {
-    /// A message, and the list that has its sender's name.
-    Message(&'j Value, &'j Value),
-    Status(&'j Value),
 }
 
 impl WhatsApp {
@@ -108,20 +102,6 @@ impl WhatsApp {
             _ => json!({"id": id}),
         })
     }
-
-    fn items_of<'j>(&self, json: &'j Value) -> Option<Vec<Item<'j>>> {
-        let entries = json["entry"].as_array()?.iter();
-        let changes = entries.flat_map(|entry| items(&entry["changes"]));
-        let mut found = Vec::new();
-        for value in changes.map(|change| &change["value"]) {
-            if text(&value["metadata"]["phone_number_id"]) == self.number_id {
-                let messages = items(&value["messages"]).iter();
-                found.extend(messages.map(|message| Item::Message(message, &value["contacts"])));
-                found.extend(items(&value["statuses"]).iter().map(Item::Status));
-            }
-        }
-        Some(found)
-    }
 }
 
 #[async_trait::async_trait]
@@ -145,12 +125,12 @@ impl Adapter for WhatsApp {
         let tag = tag.and_then(|tag| HEXLOWER_PERMISSIVE.decode(tag).ok());
         hmac::verify(&self.key, &request.body, &tag.unwrap_or_default())
             .map_err(|_| WRONG_SIGNATURE)?;
-        let json: Value = serde_json::from_slice(&request.body).unwrap_or_default();
-        let convert = |item| match item {
-            Item::Message(message, contacts) => parse_message(message, contacts),
-            Item::Status(status) => parse_status(status),
-        };
-        Ok(inbound::batch(self.items_of(&json), &request.body, convert))
+        Ok(whatsapp_events::parse(&request.body, &self.number_id))
+    }
+
+    fn release(&self, raw: &Bytes) -> Option<InboundMessage> {
+        let message = whatsapp_events::parse_message(&inbound::parse_json(raw), &Value::Null);
+        inbound::released(message, raw)
     }
 
     async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
@@ -172,12 +152,19 @@ impl Adapter for WhatsApp {
         let (kind, content) = match (&message.template, media) {
             (Some(template), _) => ("template", template_json(template)),
             (None, Some((file, kind))) => (kind, self.upload(file, kind).await?),
-            (None, None) => ("text", json!({"body": api::text_with_links(message)?})),
+            (None, None) => {
+                let text = formatting::replace_marks(&message.text, mark_of);
+                ("text", json!({"body": api::with_links(text, message)?}))
+            }
         };
+        // Meta accepts a user ID in `to`, but takes it for a phone number and delivers nothing.
+        let is_user_id = whatsapp_events::is_user_id(&message.recipient);
+        let address_field = if is_user_id { "recipient" } else { "to" };
         let request = self.api.post(&format!("{}/messages", self.number_id));
         let request = request.json(&json!({
             "messaging_product": "whatsapp",
-            "to": message.recipient,
+            "recipient_type": "individual",
+            address_field: message.recipient,
             "type": kind,
             kind: content,
         }));
@@ -187,6 +174,14 @@ impl Adapter for WhatsApp {
     async fn probe(&self) -> Result<(), ProviderError> {
         let request = self.api.get(&self.number_id).query(&[("fields", "id")]);
         self.call(request, "/id").await.map(drop).map_err(as_outage)
+    }
+}
+
+fn mark_of(style: Style) -> &'static str {
+    match style {
+        Style::Bold => "*",
+        Style::Italic => "_",
+        Style::Code => "`",
     }
 }
 
@@ -214,13 +209,14 @@ fn template_json(template: &Template) -> Value {
 }
 
 /// Describes an error code. Meta's own text is not used, because it can repeat the request.
-fn explain(code: u64) -> String {
+pub(crate) fn explain(code: u64) -> String {
     let reason = match code {
         131_047 => "the 24-hour reply window has closed; send a template",
         131_026 => "the customer cannot receive WhatsApp messages",
         131_048 | 131_049 => "WhatsApp is limiting the messages that this number may start",
         131_050 => "the customer has opted out of marketing messages",
         131_052 | 131_053 => "WhatsApp does not accept the file",
+        131_062 => "this template can be sent only to a phone number, which the customer hides",
         132_000 | 132_012 => "the parameters do not match the template",
         132_001 => "the template is not approved in this language",
         132_015 | 132_016 => "the template is paused or disabled",
@@ -230,61 +226,4 @@ fn explain(code: u64) -> String {
         _ => "the request failed",
     };
     format!("{reason} (WhatsApp error {code})")
-}
-
-fn parse_status(item: &Value) -> Option<Event> {
-    let status = match item["status"].as_str()? {
-        "delivered" => DeliveryStatus::Delivered,
-        "read" => DeliveryStatus::Read,
-        "failed" => DeliveryStatus::Failed(match item["errors"][0]["code"].as_u64() {
-            Some(code) => explain(code),
-            None => "WhatsApp could not deliver the message".to_owned(),
-        }),
-        _ => return None,
-    };
-    let raw = item.to_string().into_bytes();
-    Some(inbound::report_event(text(&item["id"]), status, &raw))
-}
-
-/// Converts a message. Ignores reactions and notifications about the chat.
-fn parse_message(item: &Value, contacts: &Value) -> Option<Event> {
-    let kind = item["type"].as_str().unwrap_or_default();
-    let content = &item[kind];
-    let field = |name: &str| text(&content[name]);
-    let mut files = Vec::new();
-    let written = match kind {
-        "reaction" | "system" | "request_welcome" => return None,
-        "text" => field("body"),
-        "button" => field("text"),
-        "interactive" => match content[field("type")]["title"].as_str() {
-            Some(title) => title.to_owned(),
-            None => describe("Unsupported message", &[]),
-        },
-        "image" | "document" | "audio" | "video" => {
-            files.push(inbound::remote_file(&field("filename"), kind, field("id")));
-            field("caption")
-        }
-        "location" => {
-            let details = ["latitude", "longitude", "name", "address"].map(field);
-            describe("Location", &details.each_ref().map(String::as_str))
-        }
-        "contacts" => {
-            let name = text(&content[0]["name"]["formatted_name"]);
-            describe("Contact", &[&name, &text(&content[0]["phones"][0]["phone"])])
-        }
-        "sticker" => describe("Sticker", &[]),
-        _ => describe("Unsupported message", &[]),
-    };
-    let is_sender = |contact: &&Value| contact["wa_id"] == item["from"];
-    let contact = items(contacts).iter().find(is_sender);
-    let message = InboundMessage {
-        provider_id: text(&item["id"]),
-        sender: text(&item["from"]),
-        sender_name: text(&contact.unwrap_or(&Value::Null)["profile"]["name"]),
-        text: written,
-        files,
-        sent_ms: inbound::seconds_to_ms(&text(&item["timestamp"])),
-        ..InboundMessage::default()
-    };
-    Some(inbound::message_event(message, item.to_string().as_bytes()))
 }

@@ -33,8 +33,8 @@ async fn signed_batch_yields_this_numbers_messages_and_reports() {
         "messages": [
             {"id": "a", "from": "7", "type": "image", "image": {"id": "m1", "caption": "Look"}},
             {"id": "b", "from": "8", "type": "text", "text": {"body": "Hi"}},
-            {"id": "c", "from": "8", "type": "reaction"},
-            {"id": "d", "from": "8", "type": "sticker"},
+            {"id": "c", "from": "8", "type": "request_welcome"},
+            {"id": "d", "from": "8", "type": "sticker", "sticker": {"id": "m2"}},
         ],
         "statuses": [
             {"id": "x", "status": "sent"},
@@ -81,6 +81,33 @@ async fn templates_documents_and_links_are_sent() {
     assert_eq!(upload.line, "POST /10/media");
     assert_eq!(document.json()["document"]["filename"], "label");
     assert_eq!(link.json()["text"]["body"], "label: https://a.example/f");
+}
+
+#[tokio::test]
+async fn user_id_and_phone_number_go_in_different_fields() {
+    let (adapter, fake) = connect("whatsapp").await;
+    for (address, used, unused) in [
+        ("16505551234", "to", "recipient"),
+        ("US.13491208655302741918", "recipient", "to"),
+        ("US.ENT.11815799212886844830", "recipient", "to"),
+    ] {
+        let mut reply = text_reply();
+        reply.recipient = address.to_owned();
+        fake.respond(200, json!({"messages": [{"id": "wamid.1"}]}));
+        adapter.send(&reply).await.unwrap();
+        let [seen] = fake.take();
+        assert_eq!(seen.json()[used], address);
+        assert_eq!(seen.json().get(unused), None);
+    }
+}
+
+#[tokio::test]
+async fn formatting_becomes_whatsapps_own() {
+    let (adapter, fake) = connect("whatsapp").await;
+    fake.respond(200, json!({"messages": [{"id": "wamid.1"}]}));
+    adapter.send(&formatted_reply()).await.unwrap();
+    let [seen] = fake.take();
+    assert_eq!(seen.json()["text"]["body"], "👍 *Done*, _see_ `a_b` at https://a.example/_x_");
 }
 
 #[tokio::test]

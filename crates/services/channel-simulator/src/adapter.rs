@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use channel_adapter::{
     Adapter, AdapterFactory, AdapterSpec, Capabilities, Event, InboundMessage, OptionError,
     OptionSpec, Options, OutboundMessage, Polled, ProviderError,
 };
 use platform::Env;
 use proto_api::v1::Refusal;
-use service_kit::{CONTROL_GROUP, Entity as _, Snapshot, Store};
+use service_kit::{CONTROL_GROUP, Entity as _, Snapshot, Store, Stored};
 
+use crate::mail;
 use crate::provider::{self, TEXT_BYTES_MAX};
 use crate::stored::{Entry, Outage};
 
@@ -88,41 +90,55 @@ impl Simulated {
     }
 
     /// Returns the customers' messages after a revision, or `None` if there are none.
-    fn fetch(&self, after: u64) -> Result<Option<Polled>, ProviderError> {
+    async fn fetch(&self, after: u64) -> Result<Option<Polled>, ProviderError> {
         let key = provider::inbound_key(&self.account);
         let mut found = provider::entries(&self.reach()?, &key, after).map_err(busy)?;
         found.truncate(POLL_EVENTS_MAX);
-        let event = |entry: Entry| {
-            Event::Message(InboundMessage {
-                provider_id: entry.key,
-                sender: entry.address,
-                sender_name: entry.display_name,
-                text: entry.text,
-                sent_ms: entry.wall_ms,
-                ..InboundMessage::default()
-            })
+        let Some(cursor) = found.last().map(|last| last.revision.to_string()) else {
+            return Ok(None);
         };
-        let cursor = found.last().map(|last| last.revision.to_string());
-        Ok(cursor.map(|cursor| Polled {
-            events: found.into_iter().map(|stored| event(stored.value)).collect(),
-            cursor,
-        }))
+        let is_mailbox = self.is_mailbox;
+        let event = move |stored: Stored<Entry>| to_event(stored.value, is_mailbox);
+        let read = move || Vec::from_iter(found.into_iter().filter_map(event));
+        Ok(Some(Polled { events: self.env.compute.run(read).await, cursor }))
     }
+}
+
+fn to_event(entry: Entry, is_mailbox: bool) -> Option<Event> {
+    if is_mailbox && !entry.raw.is_empty() {
+        return channel_mail::read_mail(&Bytes::from(entry.raw), mail::ADDRESS);
+    }
+    Some(Event::Message(InboundMessage {
+        provider_id: entry.key,
+        sender: entry.address,
+        sender_name: entry.display_name,
+        text: entry.text,
+        sent_ms: entry.wall_ms,
+        ..InboundMessage::default()
+    }))
 }
 
 #[async_trait::async_trait]
 impl Adapter for Simulated {
     fn capabilities(&self) -> Capabilities {
+        let probe_interval = Duration::from_secs(1);
+        if self.is_mailbox {
+            return Capabilities { probe_interval, ..channel_mail::CAPABILITIES };
+        }
         Capabilities {
             polls: true,
             reply_window: None,
             reply_quota: None,
             text_bytes_max: TEXT_BYTES_MAX,
-            combines_files: self.is_mailbox,
-            templates: !self.is_mailbox,
-            sender_is_forgeable: self.is_mailbox,
-            probe_interval: Duration::from_secs(1),
+            combines_files: false,
+            templates: true,
+            sender_is_forgeable: false,
+            probe_interval,
         }
+    }
+
+    fn release(&self, raw: &Bytes) -> Option<InboundMessage> {
+        channel_mail::release_mail(raw, mail::ADDRESS)
     }
 
     async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
@@ -131,7 +147,7 @@ impl Adapter for Simulated {
         let mut revisions = replica.map(|replica| replica.revisions());
         let deadline = tokio::time::Instant::now() + POLL_WAIT;
         loop {
-            if let Some(polled) = self.fetch(after)? {
+            if let Some(polled) = self.fetch(after).await? {
                 return Ok(polled);
             }
             let Some(revisions) = &mut revisions else {
@@ -150,7 +166,7 @@ impl Adapter for Simulated {
             Some(template) => format!("[{}] {}", template.name, template.parameters.join(", ")),
             None => message.text.clone(),
         };
-        let entry = Entry {
+        let mut entry = Entry {
             account: self.account.clone(),
             key: format!("out-{}", message.idempotency_key),
             address: requests::normalize::customer(&message.recipient),
@@ -159,6 +175,10 @@ impl Adapter for Simulated {
             wall_ms: self.env.clock.now_ms(),
             ..Entry::default()
         };
+        if self.is_mailbox {
+            let message = message.clone();
+            entry = self.env.compute.run(move || mail::send(entry, &message)).await?;
+        }
         let mut writes = provider::append(&self.reach()?, &entry).map_err(busy)?;
         writes.require_absent::<Outage>(&self.account);
         let committed = self.store.commit(CONTROL_GROUP, writes).await;
@@ -167,7 +187,7 @@ impl Adapter for Simulated {
             let earlier = self.store.get::<Entry>(CONTROL_GROUP, &entry.id()).await;
             earlier.map_err(busy)?.ok_or_else(down)?;
         }
-        Ok(String::new())
+        Ok(entry.mail.map(|mail| mail.message_id).unwrap_or_default())
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {

@@ -2,10 +2,12 @@
 //!
 //! `provider` keeps the messages and outages in the control group, so that every node sees the same
 //! provider. `adapter` connects the `channels` service to it, and `service` plays the customers.
+//! `mail` puts the mailbox's messages through the parser and the composer of real mail.
 //!
 //! Invariant: outside a development cluster, the adapter does not exist and every RPC is refused.
 
 mod adapter;
+mod mail;
 mod provider;
 mod service;
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::stored::{Entry, Outage};
 
 /// The number of messages that an account keeps.
 pub(crate) const ENTRIES_MAX: usize = 2_000;
-/// The longest text of a message.
+/// The longest text of a message on the messenger.
 pub(crate) const TEXT_BYTES_MAX: usize = 4 * 1024;
 
 service_kit::entity!(|entry| Entry {
@@ -19,6 +19,7 @@ service_kit::entity!(|entry| Entry {
         let mut keys =
             vec![account_key(&entry.account), thread_key(&entry.account, &entry.address)];
         keys.extend(entry.from_customer.then(|| inbound_key(&entry.account)));
+        keys.extend((entry.recipients().len() > 1).then(|| copies_key(&entry.account)));
         keys
     },
     expires_at_ms: entry.wall_ms + 7 * DAY_MS,
@@ -30,6 +31,18 @@ service_kit::entity!(|outage| Outage {
     expires_at_ms: outage.expires_wall_ms,
 });
 
+impl Entry {
+    /// Returns every address that a mail was sent to. The first is the entry's own.
+    fn recipients(&self) -> &[String] {
+        self.mail.as_ref().map(|mail| mail.recipients.as_slice()).unwrap_or_default()
+    }
+}
+
+/// Returns the index key of an account's mails that have several recipients.
+fn copies_key(account: &str) -> String {
+    format!("copies/{account}")
+}
+
 fn account_key(account: &str) -> String {
     format!("account/{account}")
 }
@@ -40,7 +53,7 @@ pub(crate) fn inbound_key(account: &str) -> String {
 }
 
 /// Returns the index key of the messages from and to one customer.
-pub(crate) fn thread_key(account: &str, address: &str) -> String {
+fn thread_key(account: &str, address: &str) -> String {
     format!("thread/{account}/{address}")
 }
 
@@ -54,6 +67,19 @@ pub(crate) fn entries(
     let mut found = Vec::from_iter(found.filter(|record| record.revision > after));
     found.sort_by_key(|record| record.revision);
     found.iter().map(Arc::as_ref).map(Stored::decode).collect()
+}
+
+/// Returns the messages from and to a normalized address, including copies, oldest first.
+pub(crate) fn seen_by(
+    records: &Snapshot,
+    account: &str,
+    address: &str,
+) -> Result<Vec<Entry>, Refusal> {
+    let mut found = entries(records, &copies_key(account), 0)?;
+    found.retain(|copy| copy.value.recipients().iter().skip(1).any(|other| other == address));
+    found.extend(entries(records, &thread_key(account, address), 0)?);
+    found.sort_by_key(|stored| stored.revision);
+    Ok(found.into_iter().map(|stored| stored.value).collect())
 }
 
 /// Returns the writes that add a message and delete the account's oldest ones beyond the limit.

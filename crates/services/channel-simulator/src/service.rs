@@ -3,13 +3,10 @@
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::{normalize, validate};
-use service_kit::{
-    CONTROL_GROUP, DAY_MS, Entity as _, ServiceContext, Stored, Transaction, not_allowed,
-};
+use service_kit::{CONTROL_GROUP, DAY_MS, Entity as _, ServiceContext, Transaction, not_allowed};
 
-use crate::provider::{self};
 use crate::stored::{Entry, Outage};
-use crate::v1;
+use crate::{mail, provider, v1};
 
 const LISTED_MAX: usize = 100;
 
@@ -34,14 +31,14 @@ impl Simulator {
         self.context.channel_account(account).map(drop)
     }
 
-    async fn send(
-        &self,
-        request: &v1::SendSimulatedMessageRequest,
-        call: &ForwardCall,
-    ) -> Result<v1::SendSimulatedMessageResponse, Refusal> {
-        self.admit(&request.account)?;
-        validate::text(&request.text)?;
-        let store = &self.context.store;
+    /// Returns a customer's message, which is a mail if it comes from an email address.
+    async fn entry(&self, request: &v1::SendSimulatedMessageRequest) -> Result<Entry, Refusal> {
+        let is_mail = request.address.contains('@');
+        let has_mail_content =
+            [&request.subject, &request.html, &request.raw].iter().any(|field| !field.is_empty());
+        if !(is_mail && has_mail_content) {
+            validate::text(&request.text)?;
+        }
         let entry = Entry {
             account: request.account.clone(),
             key: format!("in-{}", request.request_id),
@@ -49,9 +46,27 @@ impl Simulator {
             display_name: request.display_name.clone(),
             from_customer: true,
             text: request.text.clone(),
-            file_names: Vec::new(),
             wall_ms: self.context.now_ms(),
+            ..Entry::default()
         };
+        if !is_mail {
+            return Ok(entry);
+        }
+        let seen =
+            provider::seen_by(&self.context.store.local_control(), &entry.account, &entry.address)?;
+        let earlier = Vec::from_iter(seen.into_iter().filter_map(|message| message.mail));
+        let request = request.clone();
+        Ok(self.context.env.compute.run(move || mail::receive(entry, &request, &earlier)).await)
+    }
+
+    async fn send(
+        &self,
+        request: &v1::SendSimulatedMessageRequest,
+        call: &ForwardCall,
+    ) -> Result<v1::SendSimulatedMessageResponse, Refusal> {
+        self.admit(&request.account)?;
+        let store = &self.context.store;
+        let entry = self.entry(request).await?;
         let rule = || async {
             // A message outlives its request's receipt.
             let writes = match store.get::<Entry>(CONTROL_GROUP, &entry.id()).await? {
@@ -72,15 +87,16 @@ impl Simulator {
         let account = &request.account;
         self.admit(account)?;
         let outage = store.get::<Outage>(CONTROL_GROUP, account).await?;
-        let key = provider::thread_key(account, &normalize::customer(&request.address));
-        let found = provider::entries(&store.local_control(), &key, 0)?;
+        let address = normalize::customer(&request.address);
+        let found = provider::seen_by(&store.local_control(), account, &address)?;
         let older = found.len().saturating_sub(LISTED_MAX);
-        let message = |Stored { value, .. }: Stored<Entry>| v1::SimulatedMessage {
-            id: value.key,
-            from_customer: value.from_customer,
-            text: value.text,
-            file_names: value.file_names,
-            wall_ms: value.wall_ms,
+        let message = |entry: Entry| v1::SimulatedMessage {
+            id: entry.key,
+            from_customer: entry.from_customer,
+            text: entry.text,
+            file_names: entry.file_names,
+            wall_ms: entry.wall_ms,
+            mail: entry.mail,
         };
         Ok(v1::ListSimulatedMessagesResponse {
             messages: found.into_iter().skip(older).map(message).collect(),

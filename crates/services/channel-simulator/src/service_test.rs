@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use channel_adapter::{Adapter, Event, Options, OutboundMessage, ProviderError};
+use channel_adapter::{Adapter, Event, Options, OutboundMail, OutboundMessage, ProviderError};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::ErrorReason;
 use proto_internal::raft::v1::ForwardCall;
@@ -26,9 +26,9 @@ fn simulator(is_dev: bool) -> Simulator {
 }
 
 impl Simulator {
-    async fn adapter(&self) -> Arc<dyn Adapter> {
+    async fn adapter(&self, kind: &str) -> Arc<dyn Adapter> {
         let factory = register(&self.context, &mut Registry::default(), true).unwrap();
-        let options = Options::new(factory.spec().options, []).unwrap();
+        let options = Options::new(factory.spec().options, [("kind", kind)]).unwrap();
         let built = factory.build(ACCOUNT, &options, &self.context.env).await;
         built.unwrap()
     }
@@ -44,8 +44,8 @@ impl Simulator {
             request_id: text.to_owned(),
             account: ACCOUNT.to_owned(),
             address: "ann".to_owned(),
-            display_name: String::new(),
             text: text.to_owned(),
+            ..Default::default()
         };
         self.call(request).await.map(drop)
     }
@@ -81,7 +81,7 @@ fn reply(text: &str) -> OutboundMessage {
 #[tokio::test(start_paused = true)]
 async fn waiting_poll_wakes_for_a_message_and_repeats_change_nothing() {
     let simulator = simulator(true);
-    let adapter = simulator.adapter().await;
+    let adapter = simulator.adapter("messenger").await;
     let started = Instant::now();
     let (polled, written) = tokio::join!(biased; adapter.poll(""), simulator.write("question"));
     let polled = polled.unwrap();
@@ -100,7 +100,7 @@ async fn waiting_poll_wakes_for_a_message_and_repeats_change_nothing() {
 #[tokio::test(start_paused = true)]
 async fn outage_fails_every_call_and_keeps_the_customers_messages() {
     let simulator = simulator(true);
-    let adapter = simulator.adapter().await;
+    let adapter = simulator.adapter("messenger").await;
     let (polled, _) = tokio::join!(biased; adapter.poll(""), simulator.set_down(true));
     simulator.write("second").await.unwrap();
     simulator.write("last").await.unwrap();
@@ -112,6 +112,62 @@ async fn outage_fails_every_call_and_keeps_the_customers_messages() {
     adapter.probe().await.unwrap();
     assert_eq!(adapter.poll("").await.unwrap().events.len(), 2);
     assert_eq!(simulator.texts().await.unwrap(), ["second", "last"]);
+}
+
+fn mail_from_ann(request_id: &str) -> v1::SendSimulatedMessageRequest {
+    v1::SendSimulatedMessageRequest {
+        request_id: request_id.to_owned(),
+        account: ACCOUNT.to_owned(),
+        address: "ann@example.org".to_owned(),
+        text: "Thanks".to_owned(),
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn mailbox_exchanges_real_mail_and_an_answer_repeats_the_token() {
+    let simulator = simulator(true);
+    let adapter = simulator.adapter("mailbox").await;
+    let message = OutboundMessage {
+        idempotency_key: "0123456789abcdef".repeat(2),
+        recipient: "ann@example.org".to_owned(),
+        text: "**Hello**".to_owned(),
+        reply_token: "token".to_owned(),
+        mail: OutboundMail {
+            subject: "Parcel".to_owned(),
+            bcc: vec!["bob@example.org".to_owned()],
+            ..OutboundMail::default()
+        },
+        ..OutboundMessage::default()
+    };
+    let id = adapter.send(&message).await.unwrap();
+    let address = "bob@example.org".to_owned();
+    let list = v1::ListSimulatedMessagesRequest { account: ACCOUNT.to_owned(), address };
+    let copy = simulator.call(list).await.unwrap().messages.remove(0).mail.unwrap();
+    assert!(copy.headers.contains("Subject: Parcel") && !copy.headers.contains("bob@"));
+    assert!(copy.message_id == id && copy.html.contains("<b>Hello</b>"));
+
+    simulator.call(mail_from_ann("answer")).await.unwrap();
+    let new = v1::SendSimulatedMessageRequest {
+        subject: "Invoice".to_owned(),
+        cc: vec!["cat@example.org".to_owned()],
+        html: "<i>Wrong</i>".to_owned(),
+        ..mail_from_ann("new")
+    };
+    simulator.call(new).await.unwrap();
+    let raw = "From: ann@example.org\nX-Spam-Flag: YES\n\nBuy".to_owned();
+    simulator.call(v1::SendSimulatedMessageRequest { raw, ..mail_from_ann("spam") }).await.unwrap();
+
+    let events = adapter.poll("").await.unwrap().events;
+    let [Event::Message(answer), Event::Message(new), Event::Suspended(spam)] = &events[..] else {
+        panic!("{events:?}");
+    };
+    assert_eq!(answer.reply_tokens, ["token"]);
+    assert_eq!(answer.mail.as_ref().unwrap().subject, "Re: Parcel");
+    let mail = new.mail.as_ref().unwrap();
+    assert_eq!((&*mail.html, &*mail.cc[0].address), ("<i>Wrong</i>", "cat@example.org"));
+    assert!(new.reply_tokens.is_empty() && mail.references.is_empty());
+    assert_eq!(adapter.release(&spam.raw).unwrap().text, "Buy");
 }
 
 #[tokio::test(start_paused = true)]

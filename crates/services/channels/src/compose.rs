@@ -1,21 +1,34 @@
-//! Turns an inbound message of any size into messages that the engine accepts.
+//! Bounds an inbound message of any size, and gives it the forms that a transcript and a timeline
+//! show.
 
+use channel_adapter::{InboundMail, InboundMessage};
 use proto_api::v1::Attachment;
-use requests::limits::TEXT_BYTES_MAX;
+use requests::limits::{SHORT_BYTES_MAX, TEXT_BYTES_MAX};
 use requests::validate;
-use service_kit::truncate;
+use service_kit::{
+    Address, EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageFile, MessageRelation,
+    SenderDoubt, truncate,
+};
 
-/// The most text of one inbound message that enters a transcript.
-pub(crate) const TOTAL_BYTES_MAX: usize = 3 * TEXT_BYTES_MAX;
-const QUOTED_BYTES_MAX: usize = 8 * 1024;
-const FILES_PER_MESSAGE: usize = 10;
+use crate::model::{hash, identity};
+use crate::stored::{FileReference, Incoming, IncomingMail, Mailbox, RelationKind, SenderRole};
 
-/// One message for the engine.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Part {
-    pub(crate) text: String,
-    pub(crate) attachments: Vec<Attachment>,
-}
+/// The most text of a message. With the remarks and a heading, it fits in a transcript item.
+pub(crate) const KEPT_BYTES_MAX: usize = 56 * 1024;
+const REMARKS_BYTES_MAX: usize = 6 * 1024;
+/// The longest subject or excerpt.
+const LINE_BYTES_MAX: usize = 1024;
+/// The longest address, Message-ID or content ID.
+pub(crate) const ID_BYTES_MAX: usize = 254;
+const ADAPTER_STATE_BYTES_MAX: usize = 4 * 1024;
+const TOKENS_MAX: usize = 8;
+const REFERENCES_MAX: usize = 10;
+const RECIPIENTS_MAX: usize = 100;
+/// The most addresses of `Reply-To` that get a remark.
+const REPLY_ADDRESSES_MAX: usize = 10;
+/// The most files of a transcript item.
+const ATTACHMENTS_MAX: usize = 10;
+const EMPTY: &str = "[The message is empty.]";
 
 /// Splits text into pieces of at most `bytes_max` bytes, after whitespace where possible. Pieces
 /// without a visible character are left out.
@@ -32,32 +45,261 @@ pub(crate) fn split_text(mut text: &str, bytes_max: usize) -> Vec<&str> {
     pieces
 }
 
-/// Returns at least one message with the text, then the `remarks` in brackets, then the quotation.
-pub(crate) fn parts(
-    text: &str,
-    quoted: &str,
-    remarks: &[String],
-    files: &[Attachment],
-) -> Vec<Part> {
-    let mut lines =
-        Vec::from_iter((!text.is_empty()).then(|| truncate(text, TOTAL_BYTES_MAX).to_owned()));
-    if text.len() > TOTAL_BYTES_MAX {
-        lines.push(format!("[The message has {} bytes and was shortened.]", text.len()));
+fn shortened(text: &str, bytes_max: usize) -> String {
+    truncate(text, bytes_max).to_owned()
+}
+
+fn identifiers(all: &[String], count_max: usize) -> Vec<String> {
+    all.iter().take(count_max).map(|id| shortened(id, ID_BYTES_MAX)).collect()
+}
+
+fn to_mailbox(given: &channel_adapter::Mailbox) -> Mailbox {
+    Mailbox {
+        address: shortened(&given.address, ID_BYTES_MAX),
+        name: shortened(&given.name, SHORT_BYTES_MAX),
     }
-    lines.extend(remarks.iter().map(|remark| format!("[{remark}]")));
-    let quoted = truncate(quoted.trim(), QUOTED_BYTES_MAX).lines();
-    lines.extend(quoted.map(|line| format!("> {line}")));
-    let whole = lines.join("\n");
-    let mut texts = split_text(&whole, TEXT_BYTES_MAX);
-    if texts.is_empty() && files.is_empty() {
-        texts.push("[The message is empty.]");
+}
+
+fn to_incoming_mail(mail: &InboundMail) -> IncomingMail {
+    IncomingMail {
+        subject: shortened(&mail.subject, LINE_BYTES_MAX),
+        to: mail.to.iter().take(RECIPIENTS_MAX).map(to_mailbox).collect(),
+        cc: mail.cc.iter().take(RECIPIENTS_MAX).map(to_mailbox).collect(),
+        reply_to: mail.reply_to.as_ref().map(to_mailbox),
+        message_id: shortened(&mail.message_id, ID_BYTES_MAX),
+        references: identifiers(&mail.references, REFERENCES_MAX),
+        fails_checks: mail.fails_checks,
+        is_bulk: mail.is_bulk,
+        ..IncomingMail::default()
     }
-    let files = Vec::from_iter(files.chunks(FILES_PER_MESSAGE));
-    let part = |index: usize| Part {
-        text: texts.get(index).copied().unwrap_or_default().to_owned(),
-        attachments: files.get(index).copied().unwrap_or_default().to_vec(),
-    };
-    (0..texts.len().max(files.len())).map(part).collect()
+}
+
+/// Returns the ID of a customer's message, which is the same for every redelivery.
+pub(crate) fn message_id(sender: &Address, provider_id: &str) -> String {
+    hash(&[&sender.account, &sender.customer, provider_id])
+}
+
+impl FileReference {
+    pub(crate) fn new(file: Attachment, content_id: &str) -> Self {
+        Self {
+            id: file.id,
+            name: file.name,
+            content_type: file.content_type,
+            size_bytes: file.size_bytes,
+            content_id: shortened(content_id, ID_BYTES_MAX),
+        }
+    }
+
+    fn to_attachment(&self) -> Attachment {
+        Attachment {
+            id: self.id.clone(),
+            name: self.name.clone(),
+            content_type: self.content_type.clone(),
+            size_bytes: self.size_bytes,
+        }
+    }
+}
+
+impl Mailbox {
+    fn to_address(&self) -> MailAddress {
+        MailAddress { address: self.address.clone(), name: self.name.clone() }
+    }
+}
+
+impl Incoming {
+    /// Takes everything but the files from a message of the customer `sender`.
+    pub(crate) fn new(message: &InboundMessage, sender: Address) -> Self {
+        let id = message_id(&sender, &message.provider_id);
+        let written_from = identity(&sender.account, &message.sender).customer;
+        let state = Some(&message.thread).filter(|state| state.len() <= ADAPTER_STATE_BYTES_MAX);
+        let mut incoming = Self {
+            thread_key: if message.mail.is_some() { format!("mail:{id}") } else { String::new() },
+            id,
+            reply_address: if written_from == sender.customer {
+                String::new()
+            } else {
+                written_from
+            },
+            owner_account: sender.account.clone(),
+            owner_customer: sender.customer.clone(),
+            account: sender.account,
+            sender: sender.customer,
+            sender_name: shortened(&message.sender_name, SHORT_BYTES_MAX),
+            language: shortened(&message.language, SHORT_BYTES_MAX),
+            sent_ms: message.sent_ms,
+            is_automatic: message.is_automatic,
+            adapter_state: state.cloned().unwrap_or_default(),
+            reply_tokens: identifiers(&message.reply_tokens, TOKENS_MAX),
+            text: shortened(&message.text, KEPT_BYTES_MAX),
+            mail: message.mail.as_deref().map(to_incoming_mail),
+            ..Self::default()
+        };
+        if message.text.len() > KEPT_BYTES_MAX {
+            let bytes = message.text.len();
+            incoming.remarks.push(format!("The text has {bytes} bytes and was shortened."));
+        }
+        let others = message.mail.iter().flat_map(|mail| &mail.other_reply_to);
+        for other in others.take(REPLY_ADDRESSES_MAX) {
+            let address = truncate(&other.address, ID_BYTES_MAX);
+            incoming.remarks.push(format!("The mail also asks for replies to go to {address}."));
+        }
+        if let Some(relation) = &message.relation {
+            incoming.set_relation(match relation.kind {
+                channel_adapter::RelationKind::Quote => RelationKind::Quote,
+                channel_adapter::RelationKind::Edit => RelationKind::Edit,
+                channel_adapter::RelationKind::Deletion => RelationKind::Deletion,
+                channel_adapter::RelationKind::Reaction => RelationKind::Reaction,
+            });
+            incoming.related_id = shortened(&relation.provider_id, LINE_BYTES_MAX);
+            incoming.related_excerpt = shortened(&relation.excerpt, LINE_BYTES_MAX);
+        }
+        incoming
+    }
+
+    /// Makes a contact form's mail a new request of its user, who is already the sender. The form's
+    /// other headers say nothing about that user.
+    pub(crate) fn attribute_to_form_user(&mut self, name: &str) {
+        self.sender_name = shortened(name, SHORT_BYTES_MAX);
+        self.reply_address.clear();
+        self.reply_tokens.clear();
+        self.is_automatic = false;
+        if let Some(mail) = &mut self.mail {
+            mail.is_form = true;
+            mail.reply_to = None;
+            mail.references.clear();
+        }
+    }
+
+    /// Says that a mail's sender stands for an unknown author. See [`InboundMail::reply_to`].
+    pub(crate) fn mark_anonymous(&mut self) {
+        if let Some(mail) = &mut self.mail {
+            mail.reply_to = Some(Mailbox { address: self.sender.clone(), name: String::new() });
+        }
+    }
+
+    /// Returns the message that later brings one of this message's files.
+    pub(crate) fn for_late_file(&self, index: usize) -> Self {
+        let mut late = Self {
+            id: hash(&[&self.id, &index.to_string()]),
+            is_late_file: true,
+            text: String::new(),
+            remarks: Vec::new(),
+            files: Vec::new(),
+            ..self.clone()
+        };
+        late.set_relation(RelationKind::Unspecified);
+        if let Some(mail) = &mut late.mail {
+            mail.html = None;
+            mail.original = None;
+            mail.is_bulk = true;
+        }
+        late
+    }
+
+    /// Returns why a mail may not be from the person that it names.
+    pub(crate) fn doubt(&self) -> Option<SenderDoubt> {
+        let mail = self.mail.as_ref()?;
+        if mail.fails_checks {
+            Some(SenderDoubt::FailedChecks)
+        } else if mail.is_form {
+            Some(SenderDoubt::ContactForm)
+        } else {
+            (self.role() == SenderRole::Stranger).then_some(SenderDoubt::NewParticipant)
+        }
+    }
+
+    /// Returns true if the message is from the ticket's customer, under any of their identities.
+    pub(crate) fn is_from_customer(&self) -> bool {
+        !matches!(self.role(), SenderRole::Participant | SenderRole::Stranger)
+    }
+
+    /// Returns the files that a transcript shows.
+    pub(crate) fn attachments(&self) -> Vec<Attachment> {
+        let attached = self.files.iter().filter(|file| file.content_id.is_empty());
+        attached.take(ATTACHMENTS_MAX).map(FileReference::to_attachment).collect()
+    }
+
+    /// Returns the text, followed by the remarks in brackets.
+    fn annotated_text(&self, names_sender: bool) -> String {
+        let mut remarks = Vec::new();
+        if names_sender && !self.is_from_customer() {
+            remarks.push(format!("[Sent from {}]", self.sender));
+        }
+        remarks.extend(self.remarks.iter().map(|remark| format!("[{remark}]")));
+        let remarks = remarks.join("\n");
+        join_lines(&[self.text.as_str(), truncate(&remarks, REMARKS_BYTES_MAX)])
+    }
+
+    /// Returns the text of the transcript item, which says in words what a timeline shows otherwise.
+    pub(crate) fn plain_text(&self) -> String {
+        let body = self.annotated_text(true);
+        let body = match self.relation() {
+            RelationKind::Unspecified => body,
+            RelationKind::Quote if self.related_excerpt.is_empty() => {
+                format!("[In reply to an earlier message]\n{body}")
+            }
+            RelationKind::Quote => format!("[In reply to: {}]\n{body}", self.related_excerpt),
+            RelationKind::Edit => format!("[Edited] {body}"),
+            RelationKind::Deletion => "[The customer deleted a message.]".to_owned(),
+            RelationKind::Reaction if body.is_empty() => {
+                "[The customer removed a reaction.]".to_owned()
+            }
+            RelationKind::Reaction => format!("[Reaction] {body}"),
+        };
+        let warning = match self.doubt() {
+            Some(SenderDoubt::FailedChecks) => "[This mail failed the sender checks.]",
+            Some(SenderDoubt::ContactForm) => "[This mail came through a contact form.]",
+            Some(SenderDoubt::NewParticipant) | None => "",
+        };
+        // Intake rules and offers read the subject of a new request.
+        let starts_ticket = self.ticket_id.is_empty() && !self.is_late_file;
+        let subject = self.mail.as_ref().filter(|_| starts_ticket).map(|mail| &*mail.subject);
+        let whole = join_lines(&[subject.unwrap_or_default(), body.as_str(), warning]);
+        let whole = shortened(&whole, TEXT_BYTES_MAX);
+        match validate::text(&whole).is_err() && self.attachments().is_empty() {
+            true => EMPTY.to_owned(),
+            false => whole,
+        }
+    }
+
+    /// Returns the form in which a timeline shows the message. `earlier` is the one that it refers to.
+    pub(crate) fn envelope(&self, earlier: EarlierMessage) -> Envelope {
+        let relation = match self.relation() {
+            RelationKind::Unspecified => None,
+            RelationKind::Quote => Some(MessageRelation::Quote(earlier)),
+            RelationKind::Edit => Some(MessageRelation::Edit(earlier)),
+            RelationKind::Deletion => Some(MessageRelation::Deletion(earlier)),
+            RelationKind::Reaction => Some(MessageRelation::Reaction(earlier)),
+        };
+        let mut text = self.annotated_text(self.mail.is_none());
+        let has_content = relation.is_some() || self.mail.is_some() || !self.files.is_empty();
+        if !has_content && validate::text(&text).is_err() {
+            EMPTY.clone_into(&mut text);
+        }
+        let files = self.files.iter().map(|file| MessageFile {
+            attachment: file.to_attachment(),
+            content_id: file.content_id.clone(),
+        });
+        let mail = self.mail.as_ref().map(|mail| MailEnvelope {
+            from: MailAddress { address: self.sender.clone(), name: self.sender_name.clone() },
+            to: mail.to.iter().map(Mailbox::to_address).collect(),
+            cc: mail.cc.iter().map(Mailbox::to_address).collect(),
+            reply_to: mail.reply_to.as_ref().map(Mailbox::to_address),
+            subject: mail.subject.clone(),
+            message_id: mail.message_id.clone(),
+            references: mail.references.clone(),
+            html: mail.html.as_ref().map(FileReference::to_attachment),
+            original: mail.original.as_ref().map(FileReference::to_attachment),
+            doubt: self.doubt(),
+            is_bulk: mail.is_bulk || self.is_automatic,
+        });
+        Envelope { message_id: self.id.clone(), text, files: files.collect(), mail, relation }
+    }
+}
+
+/// Joins the lines that are not empty.
+fn join_lines(lines: &[&str]) -> String {
+    Vec::from_iter(lines.iter().copied().filter(|line| !line.is_empty())).join("\n")
 }
 
 #[cfg(test)]

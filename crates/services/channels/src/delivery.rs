@@ -1,30 +1,44 @@
-//! `DeliveryService`: a conversation's route and statuses, templates, and resume links.
+//! `DeliveryService`: a ticket's route, templates, and resume links.
 
 use std::sync::Arc;
 
+use proto_api::rpc::Rpc;
 use proto_api::v1::{
-    ConversationSummary, ErrorReason, KeepWaitingRequest, OpenRequest, PostNoticeRequest, Refusal,
-    Role,
+    ConversationState, ErrorReason, KeepWaitingRequest, OpenRequest, Refusal, Role,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
 use service_kit::{
-    Entity as _, Order, Scan, Transaction, allows, contended, has_ended, locate_conversation,
-    not_allowed, principal,
+    OutboxMessage, Thread, Transaction, agent_profile, allows, contended, has_ended,
+    locate_conversation, not_allowed, principal, require,
 };
 
-use crate::model::{hash, identity, template_id};
-use crate::routing::{Move, value_or_default};
-use crate::service::{Service, no_adapter};
-use crate::stored::{Account, Progress, Redeemed, Routing, Status, Template, Wake};
-use crate::tokens::{Resume, invalid_link};
-use crate::v1::{self, Route, RouteChangeCause};
+use crate::model::{WEEK_MS, hash, identity};
+use crate::service::{Service, no_adapter, value_or_default};
+use crate::stored::{Account, Heard, Purpose, Redeemed, Routing, Seen, Template, Wake};
+use crate::tokens::{RESUME_TTL_MS, Resume, invalid_link, revocation_id};
+use crate::v1::{self, Route, RouteChange, RouteChangeCause};
 
-const STATUSES_MAX: u32 = 200;
-const NOTICE_BYTES_MAX: usize = 4 * 1024;
+const TEMPLATE_BYTES_MAX: usize = 4 * 1024;
 /// How often a route is read and written before a change fails with `CONFLICT`.
-pub(crate) const ATTEMPTS_MAX: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
+
+/// The fields of `GetTicketRequest` that an access check needs.
+#[derive(Clone, prost::Message)]
+pub(crate) struct GetTicketRequest {
+    #[prost(string, tag = "1")]
+    pub(crate) ticket_id: String,
+    /// With 1, the response has no entries.
+    #[prost(uint32, tag = "2")]
+    before_sequence: u32,
+}
+
+impl Rpc for GetTicketRequest {
+    type Response = ();
+    const PATH: &'static str = "/antiphon.tickets.v1.TicketService/GetTicket";
+    const READ_ONLY: bool = true;
+}
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::GetDeliveryRequest => get(service, request, call).await,
@@ -49,10 +63,10 @@ fn scoped_id(call: &ForwardCall, request_id: &str) -> Result<String, Refusal> {
     ]))
 }
 
-pub(crate) fn require_open(found: &ConversationSummary) -> Result<(), Refusal> {
-    match has_ended(found.state()) {
-        true => Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended")),
-        false => Ok(()),
+fn require_open(thread: &Thread) -> Result<(), Refusal> {
+    match thread.is_conversation_open {
+        true => Ok(()),
+        false => Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended")),
     }
 }
 
@@ -63,68 +77,124 @@ impl Service {
         self.site_urls().first().map(url).unwrap_or_default()
     }
 
-    /// Returns a conversation's routing before the outbox has stored one.
-    fn first_routing(&self, found: &ConversationSummary) -> Routing {
-        let own = self.route_to(&identity(&found.account, &found.customer));
-        let is_streamed = own.is_widget || !found.asynchronous;
-        Routing {
-            conversation_id: found.conversation_id.clone(),
-            account: found.account.clone(),
-            customer: found.customer.clone(),
-            start_sequence: if is_streamed { found.last_sequence } else { 0 },
-            route: (!is_streamed).then_some(own),
-            ..Routing::default()
-        }
+    async fn check_visible(&self, ticket_id: &str, call: &ForwardCall) -> Result<(), Refusal> {
+        principal(call)?;
+        let request = GetTicketRequest { ticket_id: ticket_id.to_owned(), before_sequence: 1 };
+        self.context.api.call_as_caller(&request, call).await
     }
 
-    /// Returns the writes that move a conversation by a person's choice. `is_verified` also directs
-    /// the route's messages to the conversation.
-    pub(crate) async fn choose_route(
+    /// Returns the ticket that a request names, if the caller may read it or the named conversation.
+    /// Returns `None` for a conversation that has no ticket.
+    async fn visible_thread(
         &self,
-        found: &ConversationSummary,
-        (to, is_verified): (&Route, bool),
-        (cause, by): (RouteChangeCause, &str),
+        ticket_id: &str,
+        conversation_id: &str,
+        call: &ForwardCall,
+    ) -> Result<Option<Thread>, Refusal> {
+        let names_one = ticket_id.is_empty() != conversation_id.is_empty();
+        require(names_one, "ticket_id", "is required, unless conversation_id is set instead")?;
+        let tickets = self.context.links.tickets.get()?;
+        if ticket_id.is_empty() {
+            let (_, id) = locate_conversation(conversation_id)?;
+            self.context.api.conversation_as_caller(&id, call).await?;
+            return tickets.thread_of_conversation(&id).await;
+        }
+        self.check_visible(ticket_id, call).await?;
+        let thread = tickets.thread(ticket_id).await?;
+        let thread = thread.ok_or_else(|| not_found("ticket", ticket_id))?;
+        if thread.ticket_id != ticket_id {
+            self.check_visible(&thread.ticket_id, call).await?;
+        }
+        Ok(Some(thread))
+    }
+
+    /// Like [`Self::visible_thread`], for a change. Staff who see a ticket may make it, unless another
+    /// agent has its conversation and they do not supervise that.
+    async fn managed_thread(
+        &self,
+        ticket_id: &str,
+        conversation_id: &str,
+        call: &ForwardCall,
+    ) -> Result<Thread, Refusal> {
+        let thread = self.visible_thread(ticket_id, conversation_id, call).await?;
+        let thread = thread.ok_or_else(|| not_allowed("the conversation has no ticket"))?;
+        if thread.is_conversation_open {
+            let found = self.context.api.conversation_as_system(&thread.conversation_id).await?;
+            if self.context.manages(principal(call)?, &found) {
+                return Ok(thread);
+            }
+            let state = found.state();
+            let is_waiting =
+                matches!(state, ConversationState::Queued | ConversationState::Offered);
+            if !found.agent.is_empty() && !is_waiting && !has_ended(state) {
+                return Err(permission_denied(
+                    "only the conversation's agent and its supervisors can do this",
+                ));
+            }
+        }
+        if ticket_id.is_empty() {
+            self.check_visible(&thread.ticket_id, call).await?;
+        }
+        Ok(thread)
+    }
+
+    /// Returns the writes that move a ticket by a person's choice.
+    async fn choose_route(
+        &self,
+        thread: &Thread,
+        change: RouteChange,
     ) -> Result<Transaction, Refusal> {
-        let (cell, id) = locate_conversation(&found.conversation_id)?;
-        let stored = self.context.store.get::<Routing>(cell, &id).await?;
-        let mut routing = stored
-            .as_ref()
-            .map_or_else(|| self.first_routing(found), |stored| stored.value.clone());
-        if is_verified && !self.claim(&mut routing, to).await? {
+        let store = &self.context.store;
+        let id = &thread.ticket_id;
+        let stored = store.get::<Routing>(thread.cell, id).await?;
+        let mut routing = match &stored {
+            Some(stored) => stored.value.clone(),
+            None => self.first_routing(thread),
+        };
+        let to = change.to.clone().unwrap_or_default();
+        if !self.claim(&mut routing, &to).await? {
             return Err(not_allowed("the customer has another open conversation at that address"));
         }
         // A message that the outbox has not seen yet is older than this choice.
-        let heard = self
-            .context
-            .store
-            .get::<crate::stored::Heard>(cell, &crate::model::identity_id(&routing.owner()))
-            .await?;
+        let heard = store.get::<Heard>(thread.cell, id).await?;
         routing.heard_id = value_or_default(heard.as_ref()).message_id;
-        let how = Move { cause, by, queue: &found.queue, last_sequence: found.last_sequence };
-        let mut writes = Transaction::default();
-        self.change_route(&mut routing, to.clone(), &how, &mut writes);
-        writes.create_or_update(stored.as_ref(), &routing);
-        writes.put(&Wake::due(&id, &to.account, self.context.now_ms()));
+        routing.moved_conversation_id.clone_from(&thread.conversation_id);
+        routing.apply(change);
+        let mut writes = self.routing_writes(thread, stored.as_ref(), &mut routing).await;
+        writes.put(&Wake::of_ticket(id, &to.account, self.context.now_ms()));
         Ok(writes)
     }
 
-    /// Makes a conversation asynchronous, so that its events reach the outbox.
-    pub(crate) async fn keep_waiting(&self, found: &ConversationSummary) -> Result<(), Refusal> {
-        if !found.asynchronous {
+    /// Prepares a chat to continue on an external channel. It no longer needs a connection, and its
+    /// ticket copies the replies that the widget has shown, so that they are not sent again.
+    async fn keep_waiting(&self, conversation_id: &str) -> Result<(), Refusal> {
+        let api = &self.context.api;
+        let found = api.conversation_as_system(conversation_id).await?;
+        if !found.asynchronous && !has_ended(found.state()) {
             let request = KeepWaitingRequest {
-                conversation_id: found.conversation_id.clone(),
-                request_id: hash(&[&found.conversation_id, "asynchronous"]),
+                conversation_id: conversation_id.to_owned(),
+                request_id: hash(&[conversation_id, "asynchronous"]),
             };
-            self.context.api.call_as_system(&request).await?;
+            api.call_as_system(&request).await?;
         }
-        Ok(())
+        let tickets = self.context.links.tickets.get()?;
+        tickets.thread_of_conversation(conversation_id).await.map(drop)
     }
 
-    /// Returns a conversation's current routing.
-    async fn current_routing(&self, found: &ConversationSummary) -> Result<Routing, Refusal> {
-        let (cell, id) = locate_conversation(&found.conversation_id)?;
-        let stored = self.context.store.get::<Routing>(cell, &id).await?;
-        Ok(stored.map_or_else(|| self.first_routing(found), |stored| stored.value))
+    /// Returns the writes that move a conversation's ticket to the widget, if it is the ticket's open
+    /// conversation and its replies go elsewhere.
+    async fn move_to_widget(&self, thread: &Thread, id: &str) -> Result<Transaction, Refusal> {
+        let is_current = thread.is_conversation_open && thread.conversation_id == id;
+        let Some(current) = self.routing(thread).await?.route.filter(|_| is_current) else {
+            return Ok(Transaction::default());
+        };
+        let own = Route {
+            display_name: "Web".to_owned(),
+            is_widget: true,
+            ..self.route_to(&thread.customer)
+        };
+        let to = if current.is_widget { current } else { own };
+        self.choose_route(thread, self.change_to(to, RouteChangeCause::Customer)).await
     }
 }
 
@@ -133,32 +203,18 @@ async fn get(
     request: &v1::GetDeliveryRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetDeliveryResponse, Refusal> {
-    let store = &service.context.store;
-    let (cell, id) = locate_conversation(&request.conversation_id)?;
-    let found = service.context.api.conversation_as_caller(&id, call).await?;
-    let latest = Scan {
-        reverse: true,
-        limit: STATUSES_MAX,
-        ..Scan::prefix(Status::KIND, Order::Id, &format!("{id}/"))
+    let thread = service.visible_thread(&request.ticket_id, &request.conversation_id, call).await?;
+    // A problem has no customer.
+    let Some(thread) = thread.filter(|thread| !thread.customer.account.is_empty()) else {
+        return Ok(v1::GetDeliveryResponse::default());
     };
-    let (routing, progress, statuses) = futures::try_join!(
-        service.current_routing(&found),
-        store.get::<Progress>(cell, &id),
-        store.scan::<Status>(cell, latest),
-    )?;
-    let status = |stored: service_kit::Stored<Status>| v1::MessageStatus {
-        sequence: stored.value.sequence,
-        state: stored.value.state,
-        reason: stored.value.reason,
-    };
+    let routing = service.routing(&thread).await?;
     // The rest of the response is useful even if the profile's cell is unreachable.
     let mut alternatives = service.verified_routes(&routing.owner()).await.unwrap_or_default();
     let current = routing.route.as_ref().map_or_else(|| routing.owner(), Route::identity);
     let is_in_widget = routing.route.as_ref().is_none_or(|route| route.is_widget);
     alternatives.retain(|route| route.identity() != current || route.is_widget != is_in_widget);
     let mut response = v1::GetDeliveryResponse {
-        sent_through: value_or_default(progress.as_ref()).sequence.max(routing.start_sequence),
-        statuses: statuses.items.into_iter().rev().map(status).collect(),
         alternatives,
         changes: routing.changes,
         route: routing.route,
@@ -171,10 +227,11 @@ async fn get(
         response.set_health(v1::ChannelHealth::Disabled);
         return Ok(response);
     };
-    let allowance = service.allowance(cell, &route.identity()).await?;
+    let allowance = service.allowance(thread.cell, &route.identity()).await?;
     response.set_health(service.health(&route.account));
     response.window_ends_wall_ms = allowance.window_end_ms().unwrap_or(0);
     response.replies_left = allowance.replies_left();
+    response.opted_out = allowance.is_opted_out;
     response.text_bytes_max = u32::try_from(allowance.limits.text_bytes_max).unwrap_or(u32::MAX);
     if allowance.limits.templates {
         response.templates = account.settings().templates;
@@ -187,31 +244,38 @@ async fn move_conversation(
     request: &v1::MoveConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::MoveConversationResponse, Refusal> {
-    let (cell, id) = locate_conversation(&request.conversation_id)?;
-    let found = service.context.managed_conversation(&id, call).await?;
+    let thread = service.managed_thread(&request.ticket_id, &request.conversation_id, call).await?;
     let caller = principal(call)?;
     let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
     let rule = || async {
-        require_open(&found)?;
         let wanted = identity(&request.account, &request.address);
-        let routes = service.verified_routes(&identity(&found.account, &found.customer)).await?;
-        let to = routes.iter().find(|route| route.identity() == wanted);
+        let routes = service.verified_routes(&thread.customer).await?;
+        let to = routes.into_iter().find(|route| route.identity() == wanted);
         let to = to
             .ok_or_else(|| not_allowed("the address is not a verified identity of the customer"))?;
-        if !to.is_widget && !service.is_usable(&to.account) {
-            return Err(not_allowed(format!(
-                "the channel account {} is down or disabled",
-                to.account
-            )));
+        if to.is_widget && wanted != thread.customer {
+            require_open(&thread)?;
         }
-        let writes =
-            service.choose_route(&found, (to, true), (RouteChangeCause::Staff, by)).await?;
-        if !to.is_widget {
-            service.keep_waiting(&found).await?;
+        if !to.is_widget && !service.is_usable(&to.account) {
+            let account = &to.account;
+            return Err(not_allowed(format!("the channel account {account} is down or disabled")));
+        }
+        let needs_waiting = !to.is_widget && thread.is_conversation_open;
+        let change =
+            RouteChange { by: by.clone(), ..service.change_to(to, RouteChangeCause::Staff) };
+        let writes = service.choose_route(&thread, change).await?;
+        if needs_waiting {
+            service.keep_waiting(&thread.conversation_id).await?;
         }
         Ok((writes, v1::MoveConversationResponse {}))
     };
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    let response =
+        service.context.store.write(call, (thread.cell, &request.request_id), rule).await?;
+    // The caller's next reply must take the new route. After a failure, the outbox repeats this.
+    if let Ok(routing) = service.routing(&thread).await {
+        service.report_changes(&routing).await.ok();
+    }
+    Ok(response)
 }
 
 /// Replaces the placeholders `{{1}}`, `{{2}}` and so on. A value is never searched for placeholders.
@@ -233,7 +297,7 @@ fn fill(text: &str, parameters: &[String]) -> Result<String, Refusal> {
     if needed != parameters.len() {
         return Err(field_invalid("parameters", format!("must have {needed} values")));
     }
-    validate::max_bytes("parameters", &filled, NOTICE_BYTES_MAX)?;
+    validate::max_bytes("parameters", &filled, TEMPLATE_BYTES_MAX)?;
     Ok(filled.trim().to_owned())
 }
 
@@ -242,33 +306,45 @@ async fn send_template(
     request: &v1::SendTemplateRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendTemplateResponse, Refusal> {
-    let (cell, id) = locate_conversation(&request.conversation_id)?;
-    let request_id = scoped_id(call, &request.request_id)?;
-    let found = service.context.managed_conversation(&id, call).await?;
-    let route = service.current_routing(&found).await?.route.filter(|route| !route.is_widget);
-    let account = route.and_then(|route| service.control::<Account>(&route.account));
-    let account =
-        account.ok_or_else(|| not_allowed("the conversation is not on an external channel"))?;
-    if !service.connect(&account.name).await?.limits.templates {
-        return Err(not_allowed("the conversation's channel has no templates"));
+    let store = &service.context.store;
+    let message_id = scoped_id(call, &request.request_id)?;
+    let thread = service.managed_thread(&request.ticket_id, &request.conversation_id, call).await?;
+    if store.get::<Seen>(thread.cell, &message_id).await?.is_some() {
+        return Ok(v1::SendTemplateResponse {});
     }
-    let mut templates = account.settings().templates.into_iter();
+    let route = service.routing(&thread).await?.route.filter(|route| !route.is_widget);
+    let route = route.ok_or_else(|| not_allowed("the ticket is not on an external channel"))?;
+    if !service.connect(&route.account).await?.limits.templates {
+        return Err(not_allowed("the ticket's channel has no templates"));
+    }
+    let mut templates = service.settings(&route.account).templates.into_iter();
     let template = templates
         .find(|template| template.name == request.name && template.language == request.language);
     let template = template.ok_or_else(|| not_found("template", &request.name))?;
     let text = fill(&template.text, &request.parameters)?;
-    let mut writes = Transaction::default();
-    writes.put(&Template {
-        id: template_id(&id, &text),
-        account: account.name,
+    let tickets = service.context.links.tickets.get()?;
+    let user = &principal(call)?.name;
+    let sequence = tickets.add_sent(&thread.ticket_id, &message_id, user, &text).await?;
+    let mut queued = service.to_queued(&OutboxMessage {
+        thread: thread.ticket_id,
+        sequence,
+        is_ticket: true,
+        customer: thread.customer,
+        recipient: Some(route.identity()),
+        text,
+        ..OutboxMessage::default()
+    });
+    queued.set_purpose(Purpose::Template);
+    queued.content.get_or_insert_default().template = Some(Template {
         name: template.name,
         language: template.language,
         parameters: request.parameters.clone(),
-        wall_ms: service.context.now_ms(),
     });
-    let notice = PostNoticeRequest { conversation_id: id, request_id, text };
-    let writes = service.context.store.attachment(cell, writes);
-    service.context.api.call_as_system_with_writes(&notice, writes).await?;
+    let mut writes = Transaction::default();
+    writes.create(&Seen { id: message_id, wall_ms: service.context.now_ms() }).use_reserve();
+    service.add_to_outbox(&mut writes, &queued);
+    // After a conflict, another attempt of this request has enqueued the template.
+    store.commit(thread.cell, writes).await?;
     Ok(v1::SendTemplateResponse {})
 }
 
@@ -299,12 +375,22 @@ async fn start(
             "you cannot start a conversation for this agent on this account",
         ));
     }
+    // The engine checks this only for a new conversation.
+    let routing = service.context.routing_config()?;
+    let is_resident =
+        agent_profile(&routing, agent).is_some_and(|agent| config.residency.allows(&agent.site));
+    if !is_resident && !config.residency.is_anywhere() {
+        let message = "the channel account's residency excludes the agent's site";
+        return Err(refusal(ErrorReason::AgentNotEligible, message));
+    }
     let to = identity(&request.account, &request.address);
-    if let Some(moved) = service.aliased_routing(&to).await?.filter(|routing| !routing.is_closed) {
-        return Ok(v1::StartConversationResponse {
-            conversation_id: moved.conversation_id,
-            existing: true,
-        });
+    if !service.is_mailbox(&to.account) {
+        let tickets = service.context.links.tickets.get()?;
+        let own = tickets.latest_thread(&to).await?.filter(|thread| thread.is_conversation_open);
+        if let Some(thread) = own.or(service.moved_thread(&to).await?) {
+            let conversation_id = thread.conversation_id;
+            return Ok(v1::StartConversationResponse { conversation_id, existing: true });
+        }
     }
     let open = OpenRequest {
         request_id,
@@ -327,10 +413,13 @@ async fn create_link(
     request: &v1::CreateResumeLinkRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateResumeLinkResponse, Refusal> {
-    let (_, id) = locate_conversation(&request.conversation_id)?;
     let nonce = scoped_id(call, &request.request_id)?;
-    require_open(&service.context.managed_conversation(&id, call).await?)?;
-    let resume = Resume::new(&id, &nonce, service.context.now_ms());
+    let thread = service.managed_thread(&request.ticket_id, &request.conversation_id, call).await?;
+    if !service.may_use_widget(&thread.customer) {
+        return Err(not_allowed("an email ticket cannot continue in the widget; reply by email"));
+    }
+    require_open(&thread)?;
+    let resume = Resume::new(&thread.conversation_id, &nonce, service.context.now_ms());
     Ok(v1::CreateResumeLinkResponse {
         url: service.resume_url(&resume),
         expires_wall_ms: resume.expires_wall_ms,
@@ -345,21 +434,56 @@ async fn find_moved(
     let caller = principal(call)?;
     let nonce = scoped_id(call, &request.request_id)?;
     let visitor = identity(&caller.account, &caller.name);
-    let moved = match caller.verified {
-        true => service.aliased_routing(&visitor).await?,
-        false => None,
+    let none = v1::FindMovedConversationResponse::default();
+    if !caller.verified {
+        return Ok(none);
+    }
+    let Some(moved) = service.moved_thread(&visitor).await? else {
+        return Ok(none);
     };
-    let is_here = |routing: &Routing| {
-        !routing.is_closed && routing.route().is_widget && routing.route().identity() == visitor
-    };
-    let Some(moved) = moved.filter(is_here) else {
-        return Ok(v1::FindMovedConversationResponse::default());
-    };
+    let route = service.routing(&moved).await?.route();
+    let is_here = route.is_widget && route.identity() == visitor;
+    if !is_here || !service.is_linked(&moved.customer, &visitor).await? {
+        return Ok(none);
+    }
+    let resume = Resume::new(&moved.conversation_id, &nonce, service.context.now_ms());
     Ok(v1::FindMovedConversationResponse {
-        token: Resume::new(&moved.conversation_id, &nonce, service.context.now_ms())
-            .sign(&service.context),
-        from_display_name: service.display_name(&moved.account),
+        token: resume.sign(&service.context),
+        from_display_name: service.display_name(&moved.customer.account),
     })
+}
+
+/// Uses a resume link up, and moves the ticket to the widget. Returns false after a conflict.
+async fn use_link(
+    service: &Service,
+    id: &str,
+    resume: &Resume,
+    redeemed: &Redeemed,
+) -> Result<bool, Refusal> {
+    let store = &service.context.store;
+    let tickets = service.context.links.tickets.get()?;
+    let (cell, _) = locate_conversation(id)?;
+    match store.get::<Redeemed>(cell, &redeemed.id).await? {
+        Some(earlier) if earlier.value.request_id == redeemed.request_id => return Ok(true),
+        Some(_) => return Err(invalid_link()),
+        None => {}
+    }
+    let mut writes = Transaction::default();
+    if let Some(thread) = tickets.thread_of_conversation(id).await? {
+        let revoked = store.get::<Seen>(thread.cell, &revocation_id(&thread.ticket_id)).await?;
+        let issued_ms = resume.expires_wall_ms.saturating_sub(RESUME_TTL_MS);
+        if revoked.is_some_and(|revoked| issued_ms < revoked.value.wall_ms) {
+            return Err(invalid_link());
+        }
+        let moving = service.move_to_widget(&thread, id).await?;
+        if thread.cell == cell {
+            writes = moving;
+        } else if !moving.is_empty() && store.commit(thread.cell, moving).await?.is_none() {
+            return Ok(false);
+        }
+    }
+    writes.create(redeemed);
+    Ok(store.commit(cell, writes).await?.is_some())
 }
 
 async fn redeem(
@@ -368,54 +492,31 @@ async fn redeem(
 ) -> Result<v1::RedeemResumeLinkResponse, Refusal> {
     validate::request_id(&request.request_id)?;
     let resume = Resume::verify(&service.context, &request.token)?;
-    let store = &service.context.store;
-    let (cell, id) = locate_conversation(&resume.conversation_id)?;
+    let (_, id) = locate_conversation(&resume.conversation_id)?;
     let found = service.context.api.conversation_as_system(&id).await?;
     let issuer = service.context.links.visitor_tokens.get()?;
     let owner = identity(&found.account, &found.customer);
-    let fallbacks =
-        service.control::<Account>(&found.account).unwrap_or_default().settings().fallback_accounts;
+    let fallbacks = service.settings(&found.account).fallback_accounts;
     let mut accounts = std::iter::once(&found.account).chain(&fallbacks);
     let widget_account =
         accounts.find(|account| service.control::<Account>(account).is_none()).cloned();
     let redeemed = Redeemed {
         id: format!("{id}/{}", resume.nonce),
         request_id: request.request_id.clone(),
-        // A repeated announcement has the same nonce and a later expiry.
-        expires_wall_ms: resume.expires_wall_ms + crate::model::WEEK_MS,
+        // A repeated request for a link has the same nonce and a later expiry.
+        expires_wall_ms: resume.expires_wall_ms + WEEK_MS,
     };
     for _ in 0..ATTEMPTS_MAX {
-        match store.get::<Redeemed>(cell, &redeemed.id).await? {
-            Some(earlier) if earlier.value.request_id == request.request_id => {}
-            Some(_) => return Err(invalid_link()),
-            None => {
-                let mut writes = Transaction::default();
-                let current = service.current_routing(&found).await?.route;
-                if let Some(current) = current.filter(|_| !has_ended(found.state())) {
-                    let own = Route {
-                        display_name: "Web".to_owned(),
-                        is_widget: true,
-                        ..service.route_to(&owner)
-                    };
-                    let to = if current.is_widget { current } else { own };
-                    writes = service
-                        .choose_route(&found, (&to, false), (RouteChangeCause::Customer, ""))
-                        .await?;
-                }
-                writes.create(&redeemed);
-                if store.commit(cell, writes).await?.is_none() {
-                    continue;
-                }
-            }
+        if use_link(service, &id, &resume, &redeemed).await? {
+            let (visitor_token, expires_wall_ms) = issuer.issue(&owner, &id)?;
+            return Ok(v1::RedeemResumeLinkResponse {
+                visitor_token,
+                expires_wall_ms,
+                conversation_id: id,
+                account: found.account,
+                widget_account: widget_account.unwrap_or_default(),
+            });
         }
-        let (visitor_token, expires_wall_ms) = issuer.issue(&owner, &id)?;
-        return Ok(v1::RedeemResumeLinkResponse {
-            visitor_token,
-            expires_wall_ms,
-            conversation_id: id,
-            account: found.account,
-            widget_account: widget_account.unwrap_or_default(),
-        });
     }
     Err(contended())
 }

@@ -1,15 +1,15 @@
 //! Tests for health, both levels of failover, failback and resume links.
 
 use proto_api::v1::{ErrorReason, Principal, Role};
-use service_kit::HOUR_MS;
+use service_kit::{Delivery, HOUR_MS, OutboxMessage, Transaction};
 
-use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait};
+use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, mail, wait, written};
 use crate::model::WEEK_MS;
 use crate::v1::*;
 
 const ADDRESS: &str = "ann@example.com";
 
-/// Starts with the conversation `c1-1` on [`CHAT`], whose customer has a verified mail address.
+/// Starts with the ticket `T1-1` and its conversation `c1-1` on [`CHAT`], whose customer has a verified mail address.
 async fn linked() -> Fixture {
     let node = Fixture::start().await;
     node.link("ann", MAIL, ADDRESS);
@@ -29,8 +29,8 @@ fn redeeming(node: &Fixture, token: &str) -> RedeemResumeLinkRequest {
 async fn conversation_moves_to_a_verified_identity_and_returns_after_recovery() {
     let node = linked().await;
     node.set_down(CHAT, true);
-    node.world.reply("c1-1", "one");
-    node.world.reply("c1-1", "two");
+    node.reply("T1-1", "one").await;
+    node.reply("T1-1", "two").await;
     wait(5).await;
     assert_eq!(node.events(0), ["channel.down"]);
     let page = telemetry::metrics::MetricsPage::gather(&node.metrics).into_text();
@@ -44,14 +44,15 @@ async fn conversation_moves_to_a_verified_identity_and_returns_after_recovery() 
     node.set_down(CHAT, false);
     wait(5).await;
     assert_eq!(node.events(0), ["channel.down", "channel.up"]);
-    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    assert_eq!(account_of(&node, "T1-1").await, MAIL);
     wait(9).await;
-    node.world.reply("c1-1", "three");
+    node.reply("T1-1", "three").await;
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["three"]);
     assert_eq!(node.events(1), ["conversation.channel_changed"; 2]);
+    assert_eq!(node.world.ticket("T1-1", |ticket| ticket.causes.clone()), ["failover", "failback"]);
     node.write(MAIL, ADDRESS, "I prefer mail").await;
-    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    assert_eq!(account_of(&node, "T1-1").await, MAIL);
 }
 
 #[tokio::test(start_paused = true)]
@@ -62,30 +63,31 @@ async fn unlinked_identity_neither_receives_replies_nor_joins_the_conversation()
     node.write(MAIL, ADDRESS, "here I am").await;
     node.set_down(CHAT, false);
     wait(20).await;
-    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    assert_eq!(account_of(&node, "T1-1").await, MAIL);
 
     node.world.people.lock().clear();
-    node.world.reply("c1-1", "secret");
+    node.reply("T1-1", "secret").await;
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["secret"]);
     assert!(!node.sent(MAIL).contains(&"secret".to_owned()));
     let before = node.world.messages("c1-1");
     node.write(MAIL, ADDRESS, "a stranger").await;
     assert_eq!(node.world.messages("c1-1"), before);
-    assert_eq!(account_of(&node, "c1-1").await, CHAT);
+    assert_eq!(account_of(&node, "T1-1").await, CHAT);
 }
 
 #[tokio::test(start_paused = true)]
 async fn hanging_provider_is_down_within_5_s_and_blocks_no_other_channel() {
     let node = linked().await;
-    let messages = (0..70).map(|number| {
-        channel_adapter::Event::Message(crate::fixture_test::written(&format!("u{number}"), "hi"))
-    });
+    let messages =
+        (0..70).map(|number| channel_adapter::Event::Message(written(&format!("u{number}"), "hi")));
     assert_eq!(node.post(CHAT, "signed", messages.collect()).await, 200);
     node.write(MAIL, "bob@example.com", "hello").await;
     node.world.provider(CHAT, |provider| provider.hangs = true);
-    (1..=71).for_each(|number| node.world.reply(&format!("c1-{number}"), "stuck"));
-    node.world.reply("c2-72", "free");
+    for number in 1..=71 {
+        node.reply(&format!("T1-{number}"), "stuck").await;
+    }
+    node.reply("T2-72", "free").await;
     wait(1).await;
     assert_eq!(node.sent(MAIL), ["free"]);
     wait(4).await;
@@ -100,12 +102,12 @@ async fn another_site_sends_and_polls_for_one_that_is_cut_off() {
     for account in [CHAT, MAIL] {
         node.world.provider(account, |provider| provider.cut.insert("fra"));
     }
-    node.world.reply("c1-1", "one");
+    node.reply("T1-1", "one").await;
     node.write(MAIL, "bob@example.com", "hello").await;
     wait(5).await;
     assert_eq!(node.world.provider(CHAT, |provider| provider.sent[0].0), "iad");
     assert_eq!(node.world.messages("c2-2").len(), 1);
-    let delivery = node.delivery("c1-1").await;
+    let delivery = node.delivery("T1-1").await;
     assert_eq!((delivery.health(), delivery.changes.len()), (ChannelHealth::Degraded, 0));
 }
 
@@ -115,8 +117,8 @@ async fn replies_without_a_fallback_wait_even_after_closing_and_without_a_contro
     node.write(CHAT, "ann", "hello").await;
     node.set_down(CHAT, true);
     wait(5).await;
-    node.world.reply("c1-1", "one");
-    node.world.reply("c1-1", "two");
+    node.reply("T1-1", "one").await;
+    node.reply("T1-1", "two").await;
     node.world.close("c1-1");
     wait(1).await;
     node.world.group(0).set_quorum(false);
@@ -135,20 +137,12 @@ async fn reply_fails_after_a_week_on_a_disabled_account() {
         ..Default::default()
     };
     node.call(disable).await.unwrap();
-    node.world.reply("c1-1", "one");
+    node.reply("T1-1", "one").await;
     wait(1).await;
+    assert!(matches!(node.states("T1-1")[..], [Delivery::Held(_)]));
     node.skip(WEEK_MS).await;
-    assert_eq!(node.delivery("c1-1").await.statuses[0].state(), DeliveryState::Failed);
+    assert!(matches!(node.states("T1-1")[..], [Delivery::Failed(_)]));
     assert!(node.sent(CHAT).is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn identity_with_its_own_conversation_is_not_taken_over() {
-    let node = linked().await;
-    node.write(MAIL, ADDRESS, "another matter").await;
-    node.set_down(CHAT, true);
-    wait(5).await;
-    assert_eq!(account_of(&node, "c1-1").await, CHAT);
 }
 
 #[tokio::test(start_paused = true)]
@@ -159,7 +153,7 @@ async fn conversation_does_not_return_to_a_closed_window() {
     node.skip(HOUR_MS).await;
     node.set_down(CHAT, false);
     wait(15).await;
-    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    assert_eq!(account_of(&node, "T1-1").await, MAIL);
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,24 +161,52 @@ async fn staff_move_only_to_verified_identities_and_the_route_stays() {
     let node = linked().await;
     let moving = |address: &str| MoveConversationRequest {
         request_id: node.id(),
-        conversation_id: "c1-1".into(),
+        ticket_id: "T1-1".into(),
         account: MAIL.into(),
         address: address.into(),
+        ..Default::default()
     };
     let refused = node.call(moving("eve@example.com")).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
     node.call(moving(ADDRESS)).await.unwrap();
     wait(12).await;
-    assert_eq!(account_of(&node, "c1-1").await, MAIL);
-    assert_eq!(node.delivery("c1-1").await.alternatives[0].account, CHAT);
+    assert_eq!(account_of(&node, "T1-1").await, MAIL);
+    assert_eq!(node.delivery("T1-1").await.alternatives[0].account, CHAT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn canceled_reply_ends_the_earlier_resume_links() {
+    let node = linked().await;
+    let create = || async {
+        let request = CreateResumeLinkRequest {
+            request_id: node.id(),
+            conversation_id: "c1-1".into(),
+            ticket_id: String::new(),
+        };
+        node.call(request).await.unwrap().url.split_once('#').unwrap().1.to_owned()
+    };
+    let earlier = create().await;
+    node.skip(1_000).await;
+    let not_before_ms = node.context.now_ms() + HOUR_MS;
+    node.enqueue(OutboxMessage { not_before_ms, ..node.draft("T1-1", "wrong") }).await;
+    let mut writes = Transaction::default();
+    let channels = node.context.links.channels.get().unwrap();
+    channels.cancel(&mut writes, 1, "T1-1", 1).await.unwrap();
+    node.context.store.commit(1, writes).await.unwrap().unwrap();
+    let refused = node.call(redeeming(&node, &earlier)).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::Unauthenticated);
+    node.call(redeeming(&node, &create().await)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn resume_link_works_once_and_expires() {
     let node = linked().await;
     let create = || async {
-        let request =
-            CreateResumeLinkRequest { request_id: node.id(), conversation_id: "c1-1".into() };
+        let request = CreateResumeLinkRequest {
+            request_id: node.id(),
+            conversation_id: "c1-1".into(),
+            ticket_id: String::new(),
+        };
         node.call(request).await.unwrap().url.split_once('#').unwrap().1.to_owned()
     };
     let token = create().await;
@@ -197,14 +219,39 @@ async fn resume_link_works_once_and_expires() {
         let refused = node.call(redeeming(&node, &invalid)).await.unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::Unauthenticated);
     }
-    node.world.reply("c1-1", "in the widget");
+    node.reply("T1-1", "in the widget").await;
     node.skip(HOUR_MS).await;
     let refused = node.call(redeeming(&node, &unused)).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::TokenExpired);
     node.write(CHAT, "ann", "back").await;
-    node.world.reply("c1-1", "in the chat");
+    node.reply("T1-1", "in the chat").await;
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["in the chat"]);
+    assert_eq!(node.states("T1-1"), [Delivery::InWidget, Delivery::Sent]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn email_ticket_never_continues_in_the_widget() {
+    let node = linked().await;
+    node.world.people.lock()[0].push(crate::model::identity(WEB, "user-1"));
+    node.world.close("c1-1");
+    node.configure(CHAT, |settings| settings.reply_quota = 100).await;
+    node.configure(MAIL, |settings| settings.fallback_accounts = vec![WEB.into(), CHAT.into()])
+        .await;
+    node.receive(MAIL, mail(ADDRESS, "Invoice", "another matter")).await;
+    let request = CreateResumeLinkRequest {
+        request_id: node.id(),
+        ticket_id: "T2-2".into(),
+        conversation_id: String::new(),
+    };
+    assert_eq!(node.call(request).await.unwrap_err().reason(), ErrorReason::NotAllowed);
+    assert!(node.delivery("T2-2").await.alternatives.iter().all(|route| !route.is_widget));
+    node.set_down(MAIL, true);
+    node.reply("T2-2", "about the invoice").await;
+    wait(5).await;
+    assert_eq!(account_of(&node, "T2-2").await, CHAT);
+    let announcement = node.sent(CHAT).concat();
+    assert!(announcement.contains("+49") && !announcement.contains("https:"), "{announcement}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,7 +260,7 @@ async fn widget_fallback_is_offered_to_its_visitor_and_keeps_unseen_replies() {
     node.link("ann", WEB, "user-1");
     node.write(CHAT, "ann", "hello").await;
     node.set_down(CHAT, true);
-    node.world.reply("c1-1", "one");
+    node.reply("T1-1", "one").await;
     wait(5).await;
     for (name, finds) in [("user-1", true), ("user-2", false)] {
         let visitor = Principal {
@@ -240,10 +287,10 @@ async fn customer_who_answers_on_the_fallback_stays_there_until_it_goes_down() {
     assert_eq!(node.world.messages("c1-1")[1].0, "got it");
     node.set_down(CHAT, false);
     wait(15).await;
-    assert_eq!(account_of(&node, "c1-1").await, MAIL);
+    assert_eq!(account_of(&node, "T1-1").await, MAIL);
     node.set_down(MAIL, true);
     wait(5).await;
-    assert_eq!(account_of(&node, "c1-1").await, CHAT);
+    assert_eq!(account_of(&node, "T1-1").await, CHAT);
 }
 
 #[tokio::test(start_paused = true)]
@@ -253,12 +300,17 @@ async fn separated_identity_does_not_reopen_the_other_customers_conversation() {
     wait(5).await;
     node.world.close("c1-1");
     wait(1).await;
-    node.write(MAIL, ADDRESS, "one more thing").await;
+    let token = node.last_sent(MAIL).reply_token;
+    let answer = |text: &str| channel_adapter::InboundMessage {
+        reply_tokens: vec![token.clone()],
+        ..mail(ADDRESS, "Re: help", text)
+    };
+    node.receive(MAIL, answer("one more thing")).await;
     assert_eq!(node.world.summary("c1-2").customer, "ann");
     node.world.close("c1-2");
     node.world.people.lock().clear();
     wait(1).await;
-    node.write(MAIL, ADDRESS, "I am someone else").await;
+    node.receive(MAIL, answer("I am someone else")).await;
     assert_eq!(node.world.summary("c2-3").customer, ADDRESS);
 }
 
@@ -266,8 +318,8 @@ async fn separated_identity_does_not_reopen_the_other_customers_conversation() {
 async fn fail_reply(node: &Fixture, customer: &str) {
     node.write(CHAT, customer, "hello").await;
     node.world.provider(CHAT, |provider| provider.broken.insert(customer.to_owned()));
-    let id = format!("c1-{}", node.world.conversations.lock().len());
-    node.world.reply(&id, customer);
+    let id = format!("T1-{}", node.world.tickets.lock().len());
+    node.reply(&id, customer).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -292,8 +344,62 @@ async fn messages_that_fail_while_others_succeed_never_take_a_channel_down() {
     for customer in ["bob", "eve", "joe"] {
         fail_reply(&node, customer).await;
         wait(4).await;
-        node.world.reply("c1-1", "fine");
+        node.reply("T1-1", "fine").await;
     }
     wait(40).await;
     assert!(node.events(0).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn messenger_identity_with_its_own_conversation_is_not_taken_over() {
+    let node = linked().await;
+    node.configure(MAIL, |settings| settings.fallback_accounts = vec![CHAT.into()]).await;
+    node.receive(MAIL, mail(ADDRESS, "Invoice", "another matter")).await;
+    node.set_down(MAIL, true);
+    node.reply("T2-2", "about the invoice").await;
+    wait(5).await;
+    assert_eq!(account_of(&node, "T2-2").await, MAIL);
+    assert!(matches!(node.states("T2-2")[..], [Delivery::Held(_)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn send_and_resolve_fails_over_but_a_backlog_hears_nothing_of_an_outage() {
+    let node = linked().await;
+    node.link("bob", MAIL, "bob@example.com");
+    node.write(CHAT, "bob", "hello").await;
+    node.skip(2 * HOUR_MS).await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    assert!(node.sent(MAIL).is_empty());
+
+    node.world.close("c1-1");
+    node.reply("T1-1", "solved").await;
+    wait(1).await;
+    assert_eq!(node.sent(MAIL)[1..], ["solved"]);
+    assert_eq!(account_of(&node, "T1-2").await, CHAT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_outside_the_window_takes_a_verified_fallback() {
+    let node = linked().await;
+    node.skip(2 * HOUR_MS).await;
+    node.reply("T1-1", "late").await;
+    wait(1).await;
+    let sent = node.sent(MAIL);
+    assert!(!sent[0].contains("zurzeit") && sent[1] == "late", "{sent:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_that_fails_the_checks_changes_no_route() {
+    let node = linked().await;
+    node.set_down(CHAT, true);
+    wait(5).await;
+    let mut forged = mail(ADDRESS, "Re: help", "stay on mail");
+    forged.reply_tokens.push(node.last_sent(MAIL).reply_token);
+    forged.mail.as_mut().unwrap().fails_checks = true;
+    node.receive(MAIL, forged).await;
+    assert_eq!(node.texts("c1-1")[1], "stay on mail\n[This mail failed the sender checks.]");
+    node.set_down(CHAT, false);
+    wait(15).await;
+    assert_eq!(account_of(&node, "T1-1").await, CHAT);
 }

@@ -16,22 +16,27 @@ use requests::errors::{not_found, quorum_lost, refusal};
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{self, MemoryStore, admin_call};
 use service_kit::{
-    Address, ClusterNode, CustomerProfile, PeerHandler, PeerHandlers, Registry, Runner,
-    ServiceContext, locate_conversation,
+    Address, ClusterNode, CustomerProfile, Delivery, Envelope, OutboxMessage, PeerHandler,
+    PeerHandlers, Registry, Runner, ServiceContext, Transaction, locate_conversation,
 };
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
-use types::routing_config::RoutingConfig;
+use types::routing_config::{Residency, RoutingConfig};
 
-use crate::health::event;
-use crate::model::identity;
+use crate::delivery::GetTicketRequest;
+use crate::model::{identity, ticket_cell};
+use crate::tickets_test::Ticket;
 use crate::v1;
 
 /// A messenger with a reply window of an hour and a quota of 5.
 pub(crate) const CHAT: &str = "app-cn";
 /// A polled mailbox.
 pub(crate) const MAIL: &str = "mail-de";
+/// A second mailbox, which a test connects if it needs one.
+pub(crate) const SALES: &str = "mail-us";
 pub(crate) const WEB: &str = "web-de";
+/// An account whose residency is its own site, `iad`.
+pub(crate) const RESIDENT: &str = "app-us";
 const SITES: [&str; 2] = ["fra", "iad"];
 
 static SPEC: AdapterSpec = AdapterSpec {
@@ -39,7 +44,12 @@ static SPEC: AdapterSpec = AdapterSpec {
     display_name: "Fake",
     description: "",
     experimental: false,
-    options: &[OptionSpec::required("token", "").secret(), OptionSpec::optional("api_url", "", "")],
+    options: &[
+        OptionSpec::required("token", "").secret(),
+        OptionSpec::optional("api_url", "", ""),
+        OptionSpec::optional("mailbox", "", ""),
+        OptionSpec::optional("address", "", ""),
+    ],
 };
 
 #[derive(Default)]
@@ -52,12 +62,15 @@ pub(crate) struct Provider {
     /// The recipients for which every send fails.
     pub(crate) broken: BTreeSet<String>,
     pub(crate) inbox: Vec<Event>,
+    /// What every download returns.
+    pub(crate) download: Bytes,
     pub(crate) sent: Vec<(&'static str, OutboundMessage)>,
 }
 
 #[derive(Default)]
 pub(crate) struct Conversation {
     pub(crate) summary: api::ConversationSummary,
+    pub(crate) skips_bot: bool,
     items: Vec<Content>,
     times: Vec<u64>,
 }
@@ -67,6 +80,12 @@ pub(crate) struct World {
     pub(crate) memory: std::sync::OnceLock<Arc<MemoryStore>>,
     pub(crate) providers: Mutex<BTreeMap<String, Provider>>,
     pub(crate) conversations: Mutex<Vec<Conversation>>,
+    pub(crate) tickets: Mutex<Vec<Ticket>>,
+    /// True while no lookup finds a ticket, as if none had been created yet.
+    pub(crate) hides_tickets: Mutex<bool>,
+    pub(crate) envelopes: Mutex<Vec<Envelope>>,
+    /// The files that `put_mail` has stored, by ID.
+    pub(crate) mail_files: Mutex<BTreeMap<String, Bytes>>,
     /// Groups of identities that are the same person.
     pub(crate) people: Mutex<Vec<Vec<Address>>>,
     /// The engine's answers to the next requests that open a conversation, last first.
@@ -128,6 +147,11 @@ impl service_kit::Customers for World {
             ..CustomerProfile::default()
         }))
     }
+
+    async fn link_mailboxes(&self, identities: &[Address]) -> Result<(), Refusal> {
+        self.people.lock().push(identities.to_vec());
+        Ok(())
+    }
 }
 
 #[async_trait::async_trait]
@@ -147,8 +171,22 @@ impl service_kit::Files for World {
         }
     }
 
-    async fn get(&self, _: &Address, _: &str) -> Result<(api::Attachment, Bytes), Refusal> {
-        Ok(Default::default())
+    async fn put_mail(
+        &self,
+        _: &Address,
+        _: &str,
+        bytes: Bytes,
+    ) -> Result<api::Attachment, Refusal> {
+        self.file_refusal.lock().clone().map_or(Ok(()), Err)?;
+        let mut files = self.mail_files.lock();
+        let id = files.len().to_string();
+        files.insert(id.clone(), bytes);
+        Ok(api::Attachment { id, ..Default::default() })
+    }
+
+    async fn get(&self, _: &Address, id: &str) -> Result<(api::Attachment, Bytes), Refusal> {
+        let bytes = self.mail_files.lock().get(id).cloned();
+        Ok((api::Attachment::default(), bytes.unwrap_or_default()))
     }
 
     fn url(&self, _: &Address, id: &str, _: u64) -> Result<String, Refusal> {
@@ -194,6 +232,10 @@ impl AdapterFactory for Site {
         &SPEC
     }
 
+    fn is_email(&self, options: &BTreeMap<String, String>) -> bool {
+        options.contains_key("mailbox")
+    }
+
     async fn build(
         &self,
         account: &str,
@@ -207,7 +249,7 @@ impl AdapterFactory for Site {
 #[async_trait::async_trait]
 impl Adapter for Site {
     fn capabilities(&self) -> Capabilities {
-        let is_mail = self.account == MAIL;
+        let is_mail = self.account != CHAT;
         Capabilities {
             polls: is_mail,
             reply_window: (!is_mail).then_some(Duration::from_secs(3_600)),
@@ -237,7 +279,18 @@ impl Adapter for Site {
     }
 
     async fn download(&self, _: &str, _: usize) -> Result<Bytes, ProviderError> {
-        self.probe().await.map(|()| Bytes::new())
+        self.probe().await?;
+        Ok(self.world.provider(&self.account, |provider| provider.download.clone()))
+    }
+
+    /// Reads a line with the sender and an optional `Reply-To` after a space, and then the text.
+    fn release(&self, raw: &Bytes) -> Option<InboundMessage> {
+        let (line, text) = std::str::from_utf8(raw).ok()?.split_once('\n')?;
+        let mut addresses = line.split(' ');
+        let mut message = mail(addresses.next()?, "Released", text);
+        let named = |address: &str| Mailbox { address: address.to_owned(), name: String::new() };
+        message.mail.as_mut()?.reply_to = addresses.next().map(named);
+        Some(message)
     }
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
@@ -266,11 +319,13 @@ impl Adapter for Site {
     }
 }
 
-fn message(kind: author::Kind, text: &str, attachments: &[api::Attachment]) -> Content {
+fn customer_message(text: &str, attachments: &[api::Attachment], sent_ms: u64) -> Content {
+    let kind = author::Kind::Customer;
     Content::Message(api::CustomerMessage {
         author: Some(api::CustomerAuthor { kind: kind.into(), ..Default::default() }),
         text: text.to_owned(),
         attachments: attachments.to_vec(),
+        sent_ms,
         ..Default::default()
     })
 }
@@ -298,14 +353,6 @@ impl World {
         self.with(id, |conversation| conversation.summary.clone()).unwrap()
     }
 
-    fn emit(&self, id: &str, kind: &str) {
-        let summary = self.summary(id);
-        let data =
-            [("account", &*summary.account), ("asynchronous", &summary.asynchronous.to_string())];
-        self.group(cell_of(id))
-            .append_event(event(kind, id, &data), platform::WallClock::now_ms(self));
-    }
-
     fn append(&self, id: &str, content: Content) {
         let append = |conversation: &mut Conversation| {
             conversation.items.push(content);
@@ -313,29 +360,12 @@ impl World {
             conversation.summary.last_sequence += 1;
         };
         self.with(id, append).unwrap();
-        self.emit(id, "message.created");
     }
 
-    pub(crate) fn reply(&self, id: &str, text: &str) {
-        self.append(id, message(author::Kind::Agent, text, &[]));
-    }
-
-    pub(crate) fn notice(&self, id: &str, text: &str) {
-        let kind = api::conversation_change::Kind::Notice.into();
-        self.append(
-            id,
-            Content::Change(api::CustomerConversationChange {
-                kind,
-                by: None,
-                text: text.to_owned(),
-            }),
-        );
-    }
-
+    /// Ends a conversation, which also resolves its ticket.
     pub(crate) fn close(&self, id: &str) {
         self.with(id, |conversation| conversation.summary.set_state(ConversationState::Closed))
             .unwrap();
-        self.emit(id, "conversation.closed");
     }
 
     /// Returns the text and the number of files of each of a conversation's messages.
@@ -365,6 +395,9 @@ impl World {
         call: &ForwardCall,
     ) -> Result<api::OpenResponse, Refusal> {
         self.refusals.lock().pop().map_or(Ok(()), Err)?;
+        if request.agent == "gone" {
+            return Err(refusal(ErrorReason::AgentNotFound, "no such agent"));
+        }
         let is_theirs = |known: &Conversation| known.summary.customer == request.customer;
         if !self.conversations.lock().iter().any(is_theirs) {
             self.queue_refusal.lock().clone().map_or(Ok(()), Err)?;
@@ -378,7 +411,9 @@ impl World {
             .map(|conversation| &conversation.summary)
             .filter(|summary| summary.state() != ConversationState::Closed);
         let found = open.find(|summary| {
-            summary.account == request.account && summary.customer == request.customer
+            summary.account == request.account
+                && summary.customer == request.customer
+                && summary.thread == request.thread
         });
         let existing = found.is_some();
         let id = found.map_or(format!("c{cell}-{}", all.len() + 1), |summary| {
@@ -391,17 +426,21 @@ impl World {
                 account: request.account.clone(),
                 customer: request.customer.clone(),
                 agent: request.agent.clone(),
+                queue: request.queue.clone(),
+                thread: request.thread.clone(),
+                attributes: request.attributes.clone(),
                 asynchronous: request.asynchronous,
                 opened_wall_ms: platform::WallClock::now_ms(self),
                 ..Default::default()
             };
-            all.push(Conversation { summary, ..Default::default() });
+            all.push(Conversation { summary, skips_bot: request.skip_bot, ..Default::default() });
         }
         drop(all);
         self.with(&id, |conversation| conversation.summary.asynchronous |= request.asynchronous)?;
-        self.emit(&id, "conversation.opened");
+        self.sync(cell, &self.summary(&id));
         if !request.text.is_empty() {
-            self.append(&id, message(author::Kind::Customer, &request.text, &request.attachments));
+            let message = customer_message(&request.text, &request.attachments, request.sent_ms);
+            self.append(&id, message);
         }
         Ok(api::OpenResponse { conversation_id: id, existing, ..Default::default() })
     }
@@ -416,7 +455,7 @@ impl World {
             return Err(refusal(ErrorReason::ConversationClosed, "closed"));
         }
         self.attach(cell_of(id), call).await?;
-        self.append(id, message(author::Kind::Customer, &request.text, &request.attachments));
+        self.append(id, customer_message(&request.text, &request.attachments, request.sent_ms));
         Ok(Default::default())
     }
 
@@ -454,33 +493,17 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
         let conversation = Some(world.summary(&request.conversation_id));
         Box::pin(async { Ok(api::GetConversationResponse { conversation, ..Default::default() }) })
     });
-    handlers.add::<api::ListConversationsRequest>(|world, _, _| {
-        let conversations = world
-            .conversations
-            .lock()
-            .iter()
-            .map(|conversation| conversation.summary.clone())
-            .collect();
-        Box::pin(async {
-            Ok(api::ListConversationsResponse { conversations, ..Default::default() })
-        })
-    });
-    handlers.add::<api::CloseRequest>(|world, request, _| {
-        world.close(&request.conversation_id);
-        Box::pin(async { Ok(Default::default()) })
+    handlers.add::<GetTicketRequest>(|_, request, call| {
+        let is_stranger = call.principal.as_ref().is_some_and(|caller| caller.agent == "eve");
+        let result =
+            if is_stranger { Err(not_found("ticket", &request.ticket_id)) } else { Ok(()) };
+        Box::pin(async { result })
     });
     handlers.add::<api::KeepWaitingRequest>(|world, request, _| {
         let kept = world.with(&request.conversation_id, |conversation| {
             conversation.summary.asynchronous = true
         });
         Box::pin(async { kept.map(|()| Default::default()) })
-    });
-    handlers.add::<api::PostNoticeRequest>(|world, request, call| {
-        Box::pin(async move {
-            world.attach(cell_of(&request.conversation_id), call).await?;
-            world.notice(&request.conversation_id, &request.text);
-            Ok(Default::default())
-        })
     });
 }
 
@@ -502,6 +525,24 @@ pub(crate) fn written(sender: &str, text: &str) -> InboundMessage {
     }
 }
 
+/// Returns a mail whose Message-ID is the start of its text.
+pub(crate) fn mail(sender: &str, subject: &str, text: &str) -> InboundMessage {
+    let mail = InboundMail {
+        subject: subject.to_owned(),
+        message_id: service_kit::truncate(text, 64).to_owned(),
+        ..InboundMail::default()
+    };
+    InboundMessage { mail: Some(Box::new(mail)), ..written(sender, text) }
+}
+
+fn routing_config() -> RoutingConfig {
+    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let mut accounts = config.channel_accounts.iter_mut();
+    let (_, account) = accounts.find(|(name, _)| name.as_str() == RESIDENT).unwrap();
+    account.residency = Residency::restricted_to([account.site.clone()].into());
+    config
+}
+
 pub(crate) async fn wait(seconds: u64) {
     sleep(Duration::from_secs(seconds)).await;
 }
@@ -517,12 +558,16 @@ impl Fixture {
             memory: Default::default(),
             providers: Mutex::default(),
             conversations: Mutex::default(),
+            tickets: Mutex::default(),
+            hides_tickets: Mutex::default(),
+            envelopes: Mutex::default(),
+            mail_files: Mutex::default(),
             people: Mutex::default(),
             refusals: Mutex::default(),
             queue_refusal: Mutex::default(),
             file_refusal: Mutex::default(),
             skipped_ms: Mutex::default(),
-            config: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
+            config: Arc::new(routing_config()),
             peers: Default::default(),
             start: Instant::now(),
         });
@@ -541,6 +586,7 @@ impl Fixture {
                 ..base.clone()
             };
             context.links.files.set(&(world.clone() as Arc<dyn service_kit::Files>));
+            context.links.tickets.set(&(world.clone() as Arc<dyn service_kit::Tickets>));
             context.links.customers.set(&(world.clone() as Arc<dyn service_kit::Customers>));
             context
                 .links
@@ -567,7 +613,7 @@ impl Fixture {
     }
 
     pub(crate) fn setting(&self, account: &str, fallbacks: &[&str]) -> v1::SetChannelRequest {
-        let settings = v1::ChannelSettings {
+        let mut settings = v1::ChannelSettings {
             adapter: "fake".to_owned(),
             options: [("token".to_owned(), "hunter2".to_owned())].into(),
             fallback_accounts: fallbacks.iter().map(|fallback| (*fallback).to_owned()).collect(),
@@ -579,6 +625,9 @@ impl Fixture {
             }],
             ..Default::default()
         };
+        if account != CHAT {
+            settings.options.insert("mailbox".to_owned(), "true".to_owned());
+        }
         v1::SetChannelRequest {
             request_id: self.id(),
             account: account.to_owned(),
@@ -616,14 +665,80 @@ impl Fixture {
     /// Delivers an event, and lets the service handle it.
     pub(crate) async fn deliver(&self, account: &str, event: Event) {
         match account {
-            MAIL => self.world.provider(MAIL, |provider| provider.inbox.push(event)),
-            _ => assert_eq!(self.post(account, "signed", vec![event]).await, 200),
+            CHAT => assert_eq!(self.post(account, "signed", vec![event]).await, 200),
+            _ => self.world.provider(account, |provider| provider.inbox.push(event)),
         }
         wait(1).await;
     }
 
+    pub(crate) async fn receive(&self, account: &str, message: InboundMessage) {
+        self.deliver(account, Event::Message(message)).await;
+    }
+
+    /// Delivers a message. On a mailbox, it is a mail without a subject.
     pub(crate) async fn write(&self, account: &str, sender: &str, text: &str) {
-        self.deliver(account, Event::Message(written(sender, text))).await;
+        let message = if account == CHAT { written(sender, text) } else { mail(sender, "", text) };
+        self.receive(account, message).await;
+    }
+
+    /// Changes an account's settings.
+    pub(crate) async fn configure(
+        &self,
+        account: &str,
+        change: impl FnOnce(&mut v1::ChannelSettings),
+    ) {
+        let read = self.call(v1::GetChannelRequest { account: account.to_owned() }).await.unwrap();
+        let mut settings = read.settings.unwrap();
+        change(&mut settings);
+        let request = v1::SetChannelRequest {
+            settings: Some(settings),
+            revision: read.revision,
+            ..self.setting(account, &[])
+        };
+        self.call(request).await.unwrap();
+        wait(1).await;
+    }
+
+    /// Returns a person's reply as a ticket's next entry.
+    pub(crate) fn draft(&self, ticket_id: &str, text: &str) -> OutboxMessage {
+        self.world.ticket(ticket_id, |ticket| OutboxMessage {
+            thread: ticket_id.to_owned(),
+            sequence: ticket.next_sequence(),
+            is_ticket: true,
+            customer: ticket.customer.clone(),
+            text: text.to_owned(),
+            ..OutboxMessage::default()
+        })
+    }
+
+    pub(crate) async fn enqueue(&self, message: OutboxMessage) {
+        let mut writes = Transaction::default();
+        self.context.links.channels.get().unwrap().enqueue(&mut writes, &message);
+        writes.use_reserve();
+        let cell = ticket_cell(&message.thread).unwrap_or(1);
+        self.context.store.commit(cell, writes).await.unwrap().unwrap();
+    }
+
+    pub(crate) async fn reply(&self, ticket_id: &str, text: &str) {
+        self.enqueue(self.draft(ticket_id, text)).await;
+    }
+
+    /// Returns the latest state of each of a ticket's messages that has one.
+    pub(crate) fn states(&self, ticket_id: &str) -> Vec<Delivery> {
+        self.world.ticket(ticket_id, |ticket| ticket.states.values().cloned().collect())
+    }
+
+    pub(crate) fn last_sent(&self, account: &str) -> OutboundMessage {
+        self.world.provider(account, |provider| provider.sent.last().unwrap().1.clone())
+    }
+
+    pub(crate) fn last_envelope(&self) -> Envelope {
+        self.world.envelopes.lock().last().unwrap().clone()
+    }
+
+    /// Returns the texts in a conversation's transcript.
+    pub(crate) fn texts(&self, id: &str) -> Vec<String> {
+        self.world.messages(id).into_iter().map(|(text, _)| text).collect()
     }
 
     /// Verifies that a customer on [`CHAT`] also has another identity.
@@ -644,16 +759,14 @@ impl Fixture {
     }
 
     pub(crate) async fn delivery(&self, id: &str) -> v1::GetDeliveryResponse {
-        self.call(v1::GetDeliveryRequest { conversation_id: id.to_owned() }).await.unwrap()
+        let request = v1::GetDeliveryRequest { ticket_id: id.to_owned(), ..Default::default() };
+        self.call(request).await.unwrap()
     }
 
     /// Returns the kinds of a group's events that the service has emitted.
     pub(crate) fn events(&self, group: u32) -> Vec<String> {
         let records = ports::RecordReplica::records(self.world.group(group));
-        let own = records
-            .events_after(0)
-            .filter(|entry| entry.event.data.iter().all(|fact| fact.0 != "asynchronous"));
-        own.map(|entry| entry.event.kind.clone()).collect()
+        records.events_after(0).map(|entry| entry.event.kind.clone()).collect()
     }
 
     /// Moves the wall clock forward, and lets the timers run.

@@ -1,36 +1,33 @@
 //! Keeps the inbound messages and files that cannot be stored yet, and stores them later.
 //!
-//! A message is held if its queue is full, for example, and a file if the nodes have no space. The
-//! provider is then told that the message has arrived, so the ones behind it are not delayed.
+//! A message is held if its cell is full, for example, and a file if the nodes have no space. The
+//! provider is then notified that the message has arrived, so the ones behind it are not delayed.
 //!
-//! Invariant: a sender's held messages are stored in order, and before their later ones. A held file
-//! delays nothing, and follows as a message of its own.
+//! Invariant: the held messages of one line are stored in order, and before its later ones. A line is
+//! a messenger's sender, or one thread of a mail's sender. A held file delays nothing, and follows as
+//! a message of its own in the same thread.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use channel_adapter::{FileContent, InboundFile, InboundMessage};
+use channel_adapter::{FileContent, InboundFile};
 use prost::Message as _;
-use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::disk_room::headroom_step_bytes;
-use requests::errors::{internal, refusal};
-use requests::limits::SHORT_BYTES_MAX;
+use requests::errors::refusal;
 use service_kit::{
     Address, Entity as _, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer, Transaction,
     truncate,
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::compose::{self, Part};
-use crate::inbound::{
-    Arrival, FileFailure, NOT_DOWNLOADED, THREAD_BYTES_MAX, as_rejected, is_permanent,
-    refusal_remark, shown_name,
-};
-use crate::model::{hash, identity, identity_id};
+use crate::inbound::is_permanent;
+use crate::inbound_files::{FileFailure, NOT_DOWNLOADED, NewFile, refusal_remark, shown_name};
+use crate::model::{hash, identity_id};
 use crate::rules::{RETRY, millis};
 use crate::service::{LEADER_WAIT, Service};
-use crate::stored::{Download, Held, HeldChunk, HeldPart};
+use crate::stored::{Download, FileReference, Held, HeldChunk, Incoming};
 
 const CHUNK_BYTES: usize = 192 * 1024;
 /// How long after a piece of a file was stored its `Held` must exist.
@@ -52,23 +49,22 @@ const MESSAGE_PAUSE: Duration = Duration::from_secs(1);
 /// The same for files, which are downloaded again for each attempt.
 const FILE_PAUSE: Duration = Duration::from_secs(15);
 
-/// A file that could not be stored with its message.
-pub(crate) struct LateFile<'a> {
-    /// The position among the message's files.
-    pub(crate) index: usize,
-    pub(crate) file: &'a InboundFile,
-    pub(crate) reason: &'a str,
-}
-
 /// Returns the index key of an account's held files, or of its held messages.
 pub(crate) fn waiting_key(account: &str, is_file: bool) -> String {
     let what = if is_file { "files" } else { "messages" };
     format!("{what}/{account}")
 }
 
-/// Returns the index key of a sender's held messages.
-fn line_key(sender: &Address) -> String {
-    format!("line/{}", identity_id(sender))
+/// Identifies the messages that are stored in order with this one.
+fn line_of(incoming: &Incoming) -> String {
+    let root =
+        incoming.mail.as_ref().map(|mail| mail.references.first().unwrap_or(&mail.message_id));
+    hash(&[&incoming.account, &incoming.sender, root.map_or("", String::as_str)])
+}
+
+/// Returns the index key of a line's held messages.
+fn line_key(line: &str) -> String {
+    format!("line/{line}")
 }
 
 fn message_key(message_id: &str) -> String {
@@ -81,7 +77,7 @@ service_kit::entity!(|held| Held {
     id: held.id.clone(),
     index_keys: {
         let mut keys = vec![waiting_key(&held.account, held.file.is_some())];
-        keys.extend(held.file.is_none().then(|| line_key(&held.identity())));
+        keys.extend(held.file.is_none().then(|| line_key(&held.line)));
         keys.extend((held.attempts == 0).then(|| UNTRIED_KEY.to_owned()));
         keys
     },
@@ -97,28 +93,6 @@ service_kit::entity!(|chunk| HeldChunk {
 });
 
 impl Held {
-    fn identity(&self) -> Address {
-        identity(&self.account, &self.sender)
-    }
-
-    pub(crate) fn text(&self) -> String {
-        self.parts.iter().map(|part| part.text.as_str()).collect()
-    }
-
-    fn to_message(&self) -> InboundMessage {
-        InboundMessage {
-            sender: self.sender.clone(),
-            sender_name: self.sender_name.clone(),
-            language: self.language.clone(),
-            text: self.text(),
-            sent_ms: self.sent_ms,
-            is_automatic: self.is_automatic,
-            thread: self.thread.clone(),
-            reply_tokens: self.reply_tokens.clone(),
-            ..InboundMessage::default()
-        }
-    }
-
     fn chunks(&self) -> Scan {
         Scan::prefix(HeldChunk::KIND, Order::Id, &format!("{}/", self.id))
     }
@@ -135,11 +109,11 @@ impl Service {
         headroom_step_bytes(self.context.store.quota_bytes(cell))
     }
 
-    /// Returns a sender's oldest held message. If the cell does not answer, it finds none, because
-    /// a message out of order is better than a delayed one.
-    pub(crate) async fn first_held(&self, sender: &Address) -> Option<Held> {
-        let cell = self.account_cell(&sender.account).ok()?;
-        let key = line_key(sender);
+    /// Returns the oldest held message of a message's line. If the cell does not answer, it finds
+    /// none, because a message out of order is better than a delayed one.
+    pub(crate) async fn first_held(&self, incoming: &Incoming) -> Option<Held> {
+        let cell = self.account_cell(&incoming.account).ok()?;
+        let key = line_key(&line_of(incoming));
         let found = timeout(2 * LEADER_WAIT, self.find_available(cell, &key)).await;
         found.ok()?.ok()?
     }
@@ -160,24 +134,12 @@ impl Service {
         self.context.store.scan_values(cell, scan).await
     }
 
-    /// Returns a record with everything but its ID and its content.
-    fn envelope(&self, arrival: &Arrival<'_>, reason: &str) -> Held {
-        let message = arrival.message;
-        let owner = arrival.owner();
-        let tokens = message.reply_tokens.iter().take(8);
-        let thread = Some(&message.thread).filter(|thread| thread.len() <= THREAD_BYTES_MAX);
+    /// Returns a record with everything but its ID and its line or file.
+    fn to_held(&self, incoming: Incoming, reason: &str) -> Held {
         Held {
-            account: arrival.sender.account.clone(),
-            message_id: arrival.id.clone(),
-            sender: arrival.sender.customer.clone(),
-            sender_name: truncate(&message.sender_name, SHORT_BYTES_MAX).to_owned(),
-            language: truncate(&message.language, SHORT_BYTES_MAX).to_owned(),
-            sent_ms: message.sent_ms,
-            is_automatic: message.is_automatic,
-            thread: thread.cloned().unwrap_or_default(),
-            reply_tokens: tokens.cloned().collect(),
-            owner_account: owner.account,
-            owner_customer: owner.customer,
+            account: incoming.account.clone(),
+            message_id: incoming.id.clone(),
+            message: Some(incoming),
             reason: truncate(reason, 512).to_owned(),
             due_wall_ms: self.context.now_ms() + millis(MESSAGE_PAUSE),
             ..Held::default()
@@ -219,29 +181,24 @@ impl Service {
         Ok(())
     }
 
-    /// Holds a message behind the sender's other held messages.
+    /// Holds a message behind the other held messages of its line.
     pub(crate) async fn hold_message(
         &self,
-        arrival: &Arrival<'_>,
-        parts: &[Part],
+        incoming: &Incoming,
         reason: &str,
     ) -> Result<(), Refusal> {
-        let cell = self.account_cell(&arrival.sender.account)?;
-        let prefix = format!("{}/message/", identity_id(&arrival.sender));
+        let cell = self.account_cell(&incoming.account)?;
+        let line = line_of(incoming);
+        let prefix = format!("{}/message/{line}/", identity_id(&incoming.identity()));
         let newest =
             Scan { reverse: true, limit: 1, ..Scan::prefix(Held::KIND, Order::Id, &prefix) };
         let last = self.context.store.scan::<Held>(cell, newest).await?.items;
         let position = |last: &Stored<Held>| last.value.id.strip_prefix(&prefix)?.parse().ok();
         let position: u64 = last.first().and_then(position).unwrap_or(0);
-        let encode = |file: &Attachment| file.encode_to_vec().into();
-        let part = |part: &Part| HeldPart {
-            text: part.text.clone(),
-            attachments: part.attachments.iter().map(encode).collect(),
-        };
         let held = Held {
             id: format!("{prefix}{:020}", position + 1),
-            parts: parts.iter().map(part).collect(),
-            ..self.envelope(arrival, reason)
+            line,
+            ..self.to_held(incoming.clone(), reason)
         };
         self.check_room_to_hold(cell, held.encoded_len())?;
         let mut writes = Transaction::default();
@@ -253,13 +210,14 @@ impl Service {
     /// is copied, unless space is short and the provider keeps it.
     pub(crate) async fn hold_file(
         &self,
-        arrival: &Arrival<'_>,
-        late: LateFile<'_>,
+        incoming: &Incoming,
+        late: &NewFile<'_>,
+        reason: &str,
     ) -> Result<(), Refusal> {
-        let cell = self.account_cell(&arrival.sender.account)?;
-        let message_id = hash(&[&arrival.id, &late.index.to_string()]);
-        let id = format!("{}/file/{message_id}", identity_id(&arrival.sender));
-        let (reference, bytes) = match (&late.file.content, &*arrival.message.files_reference) {
+        let cell = self.account_cell(&incoming.account)?;
+        let message = incoming.for_late_file(late.index);
+        let id = format!("{}/file/{}", identity_id(&incoming.identity()), message.id);
+        let (reference, bytes) = match (&late.file.content, late.files_reference) {
             (FileContent::Remote(reference), _) => (reference.clone(), &[][..]),
             (FileContent::Inline(bytes), kept)
                 if kept.is_empty() || self.has_ample_room(cell, bytes.len()) =>
@@ -270,13 +228,13 @@ impl Service {
         };
         let held = Held {
             id,
-            message_id,
             file: Some(Download {
                 reference,
                 name: shown_name(&late.file.name),
+                is_mail: late.is_mail,
                 ..Download::default()
             }),
-            ..self.envelope(arrival, late.reason)
+            ..self.to_held(message, reason)
         };
         self.check_room_to_hold(cell, held.encoded_len() + bytes.len())?;
         // After a failure, the provider delivers the message again, which replaces the chunks.
@@ -297,7 +255,7 @@ impl Service {
     /// Deletes everything that is held for a sender, including the pieces of unfinished files.
     pub(crate) async fn erase_held(&self, cell: u32, sender: &Address) -> Result<(), Refusal> {
         for held in self.held_from(cell, sender).await? {
-            self.release(cell, &held).await?;
+            self.delete_held(cell, &held).await?;
         }
         let pieces = Scan::prefix(HeldChunk::KIND, Order::Id, &identity_id(sender));
         for chunk in self.context.store.scan_values::<HeldChunk>(cell, pieces).await? {
@@ -309,7 +267,7 @@ impl Service {
     }
 
     /// Deletes a held message or file.
-    pub(crate) async fn release(&self, cell: u32, held: &Held) -> Result<(), Refusal> {
+    async fn delete_held(&self, cell: u32, held: &Held) -> Result<(), Refusal> {
         let mut writes = Transaction::default();
         for chunk in self.context.store.scan_values::<HeldChunk>(cell, held.chunks()).await? {
             writes.delete::<HeldChunk>(&chunk.id);
@@ -318,24 +276,11 @@ impl Service {
         self.commit(cell, writes).await.map(drop)
     }
 
-    /// Stores a held message or file in its conversation, or as rejected data if that can never
-    /// succeed. A failed download is counted in `held`.
+    /// Stores a held message or file in its conversation, or suspends it if that can never succeed.
+    /// A failed download is counted in `held`.
     async fn store_held(&self, cell: u32, held: &mut Held) -> Result<(), Refusal> {
-        let sender = held.identity();
-        let message = held.to_message();
-        let stored = async {
-            if self.is_seen(&held.message_id, &sender).await? {
-                return Ok(());
-            }
-            let mut arrival = self.arrival(&held.message_id, sender, &message).await?;
-            arrival.is_late_file = held.file.is_some();
-            let parts = match held.file.clone() {
-                Some(file) => self.late_file_parts((cell, held), &arrival, file).await?,
-                None => self.held_parts(held, &arrival.owner()).await?,
-            };
-            self.store_parts(&arrival, parts).await
-        };
-        match stored.await {
+        let mut incoming = held.message.clone().unwrap_or_default();
+        match Box::pin(self.deliver_held(cell, held, &mut incoming)).await {
             Err(refused)
                 if refused.reason() == ErrorReason::AccountNotFound
                     && !MESSAGE_RETRY.is_exhausted(held.attempts) =>
@@ -343,61 +288,51 @@ impl Service {
                 Err(refused)
             }
             Err(refused) if is_permanent(&refused) => {
-                let rejected = as_rejected(&message, &refused.message);
-                self.reject(&held.account, &held.message_id, &rejected).await
+                self.suspend_incoming(&incoming, &refused.message).await
             }
             result => result,
         }
     }
 
-    /// Returns a held message's parts. If it now joins the conversation of another identity, that
-    /// identity gets a copy of each file.
-    async fn held_parts(&self, held: &Held, owner: &Address) -> Result<Vec<Part>, Refusal> {
-        let first_owner = identity(&held.owner_account, &held.owner_customer);
-        let mut parts = Vec::new();
-        for part in &held.parts {
-            let mut attachments = Vec::new();
-            for encoded in &part.attachments {
-                let file = Attachment::decode(&**encoded);
-                let file = file.map_err(|_| internal("a stored channel_held is corrupt"))?;
-                if *owner != first_owner {
-                    let files = self.context.links.files.get()?;
-                    match files.get(&first_owner, &file.id).await {
-                        Ok((_, bytes)) => drop(files.put(owner, &file.name, bytes).await?),
-                        // The file has expired, as it would have in the conversation.
-                        Err(refused) if refused.reason() == ErrorReason::NotFound => {}
-                        Err(refused) => return Err(refused),
-                    }
-                }
-                attachments.push(file);
-            }
-            let text = part.text.clone();
-            parts.push(Part { text, attachments });
+    async fn deliver_held(
+        &self,
+        cell: u32,
+        held: &mut Held,
+        incoming: &mut Incoming,
+    ) -> Result<(), Refusal> {
+        if self.is_seen(incoming).await? {
+            return Ok(());
         }
-        Ok(parts)
+        let thread = self.place(incoming).await?;
+        if let Some(file) = held.file.clone() {
+            self.add_late_file(cell, held, incoming, file).await?;
+        }
+        self.deliver(incoming, thread.as_ref()).await
     }
 
-    /// Stores a held file, and returns the message that brings it or says why it will never come.
-    async fn late_file_parts(
+    /// Stores a held file and adds it to its message, or adds why it will never come.
+    async fn add_late_file(
         &self,
-        (cell, held): (u32, &mut Held),
-        arrival: &Arrival<'_>,
-        Download { name, reference, .. }: Download,
-    ) -> Result<Vec<Part>, Refusal> {
+        cell: u32,
+        held: &mut Held,
+        incoming: &mut Incoming,
+        Download { name, reference, is_mail, .. }: Download,
+    ) -> Result<(), Refusal> {
         let chunks = self.context.store.scan_values::<HeldChunk>(cell, held.chunks()).await?;
         let content = match reference.is_empty() {
             true => FileContent::Inline(chunks.into_iter().flat_map(|chunk| chunk.data).collect()),
             false => FileContent::Remote(reference),
         };
-        let file = InboundFile { name, content };
+        let file = InboundFile { name, content, content_id: String::new() };
         let waits = |reason: &str| Err(refusal(ErrorReason::ResourceExhausted, reason));
-        let stored = self.store_file(arrival, &file, Instant::now() + FILE_TIMEOUT);
-        let (remark, files) = match stored.await {
+        let deadline = Instant::now() + FILE_TIMEOUT;
+        let stored = self.store_file(incoming, &file, is_mail, deadline).await;
+        let remark = match stored {
             Ok(attachment) => {
-                let remark = format!("The file {} belongs to an earlier message.", file.name);
-                (remark, vec![attachment])
+                incoming.files.push(FileReference::new(attachment, ""));
+                format!("The file {} belongs to an earlier message.", file.name)
             }
-            Err(FileFailure::Refused(reason)) => (refusal_remark(&file.name, &reason), Vec::new()),
+            Err(FileFailure::Refused(reason)) => refusal_remark(&file.name, &reason),
             Err(FileFailure::NotStored(reason)) => {
                 return waits(reason.as_ref().unwrap_or(&held.reason));
             }
@@ -405,25 +340,24 @@ impl Service {
                 held.download_failures += 1;
                 return waits(NOT_DOWNLOADED);
             }
-            Err(FileFailure::NotDownloaded) => {
-                (refusal_remark(&file.name, NOT_DOWNLOADED), Vec::new())
-            }
+            Err(FileFailure::NotDownloaded) => refusal_remark(&file.name, NOT_DOWNLOADED),
         };
-        Ok(compose::parts("", "", &[remark], &files))
+        incoming.remarks.push(remark);
+        Ok(())
     }
 
-    /// Stores the sender's held messages that are ahead of `due`, and then `due` itself.
+    /// Stores the held messages that are ahead of `due` in its line, and then `due` itself.
     async fn store_through(&self, cell: u32, due: &mut Held) -> Result<(), Refusal> {
-        let key = line_key(&due.identity());
+        let key = line_key(&due.line);
         while let Some(Stored { value: mut first, .. }) =
             self.context.store.find::<Held>(cell, &key).await?
             && first.id != due.id
         {
             self.store_held(cell, &mut first).await?;
-            self.release(cell, &first).await?;
+            self.delete_held(cell, &first).await?;
         }
         self.store_held(cell, due).await?;
-        self.release(cell, due).await
+        self.delete_held(cell, due).await
     }
 }
 

@@ -5,7 +5,7 @@ use proto_api::v1::ErrorReason;
 use requests::errors::{RefusalExt as _, refusal};
 use service_kit::{DataSubject, Headroom, testing};
 
-use crate::fixture_test::{CHAT, Fixture, MAIL, wait, written};
+use crate::fixture_test::{CHAT, Fixture, MAIL, mail, wait, written};
 use crate::model::identity;
 use crate::v1::{ChannelHealth, GetChannelRequest, TestChannelRequest};
 
@@ -14,15 +14,20 @@ fn fill_queue(node: &Fixture) {
     *node.world.queue_refusal.lock() = Some(full);
 }
 
+/// Returns a message in the thread that began with the text `first`.
+fn following(account: &str, sender: &str, first: &str, text: &str) -> InboundMessage {
+    if account == CHAT {
+        return written(sender, text);
+    }
+    let mut message = mail(sender, "", text);
+    message.mail.as_mut().unwrap().references.push(first.to_owned());
+    message
+}
+
 async fn health(node: &Fixture, account: &str) -> ChannelHealth {
     let account = account.to_owned();
     let found = node.call(GetChannelRequest { account }).await.unwrap();
     found.channel.unwrap().health()
-}
-
-fn texts(node: &Fixture, id: &str) -> Vec<String> {
-    let messages = node.world.messages(id).into_iter();
-    messages.map(|(text, _)| text).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -31,11 +36,12 @@ async fn full_queue_holds_new_messages_in_order_and_lets_follow_ups_through() {
         let node = Fixture::start().await;
         node.write(account, "ann", "hello").await;
         fill_queue(&node);
-        for text in ["one", "two", "one", "three"] {
-            node.write(account, "bob", text).await;
+        node.write(account, "bob", "one").await;
+        for text in ["two", "one", "three"] {
+            node.receive(account, following(account, "bob", "one", text)).await;
         }
-        node.write(account, "ann", "more").await;
-        assert_eq!(texts(&node, &format!("{cell}-1")), ["hello", "more"]);
+        node.receive(account, following(account, "ann", "hello", "more")).await;
+        assert_eq!(node.texts(&format!("{cell}-1")), ["hello", "more"]);
         wait(1).await;
         assert_eq!(health(&node, account).await, ChannelHealth::Degraded);
         let test = TestChannelRequest {
@@ -48,10 +54,10 @@ async fn full_queue_holds_new_messages_in_order_and_lets_follow_ups_through() {
         assert!(node.context.problems.list()[0].ends_with(error));
 
         *node.world.queue_refusal.lock() = None;
-        node.write(account, "bob", "four").await;
+        node.receive(account, following(account, "bob", "one", "four")).await;
         wait(30).await;
         let expected = ["one", "two", "three", "four"];
-        assert_eq!(texts(&node, &format!("{cell}-2")), expected);
+        assert_eq!(node.texts(&format!("{cell}-2")), expected);
         assert_eq!(health(&node, account).await, ChannelHealth::Up);
         assert!(node.context.problems.list().is_empty());
     }
@@ -86,14 +92,14 @@ async fn file_without_space_delays_no_message_and_follows_later() {
         *node.world.file_refusal.lock() = Some(full);
         let name = "a.png".to_owned();
         let message = InboundMessage {
-            files: vec![InboundFile { name, content }],
+            files: vec![InboundFile { name, content, content_id: String::new() }],
             files_reference: files_reference.to_owned(),
-            ..written("ann", "look")
+            ..following(account, "ann", "look", "look")
         };
         node.deliver(account, Event::Message(message)).await;
-        node.write(account, "ann", "more").await;
+        node.receive(account, following(account, "ann", "look", "more")).await;
         let delayed = "look\n[The file a.png is delayed and will follow.]";
-        assert_eq!(texts(&node, id), [delayed, "more"]);
+        assert_eq!(node.texts(id), [delayed, "more"]);
         wait(1).await;
         assert_eq!(health(&node, account).await, ChannelHealth::Degraded);
 
@@ -114,12 +120,12 @@ async fn full_store_holds_new_mail_and_still_exchanges_messages_of_open_conversa
     node.write(MAIL, "ann", "hello").await;
     testing::fill(&node.context.store, 2, Headroom::Traffic).await;
     node.write(MAIL, "bob", "new").await;
-    node.write(MAIL, "ann", "more").await;
-    assert_eq!(texts(&node, "c2-1"), ["hello", "more"]);
+    node.receive(MAIL, following(MAIL, "ann", "hello", "more")).await;
+    assert_eq!(node.texts("c2-1"), ["hello", "more"]);
     assert_eq!(node.world.conversations.lock().len(), 1);
 
     testing::fill(&node.context.store, 2, Headroom::Upkeep).await;
-    node.world.reply("c2-1", "answer");
+    node.reply("T2-1", "answer").await;
     node.write(MAIL, "eve", "new").await;
     wait(5).await;
     assert_eq!(node.sent(MAIL), ["answer"]);
@@ -140,4 +146,22 @@ async fn held_message_is_exported_and_erased_with_its_sender() {
     *node.world.queue_refusal.lock() = None;
     wait(30).await;
     assert!(node.world.conversations.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn held_mail_keeps_its_envelope_and_its_late_original_follows_in_its_thread() {
+    let node = Fixture::start().await;
+    fill_queue(&node);
+    *node.world.file_refusal.lock() = Some(refusal(ErrorReason::NodeUnreachable, "no space"));
+    let mut message = mail("ann", "Parcel", "where is it?");
+    message.mail.as_mut().unwrap().original = "original".into();
+    node.receive(MAIL, message).await;
+    wait(5).await;
+    *node.world.queue_refusal.lock() = None;
+    wait(60).await;
+    assert_eq!(node.last_envelope().mail.unwrap().subject, "Parcel");
+
+    *node.world.file_refusal.lock() = None;
+    wait(120).await;
+    assert_eq!(node.texts("c2-1")[1], "[The file mail.eml belongs to an earlier message.]");
 }

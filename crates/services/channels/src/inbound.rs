@@ -1,96 +1,30 @@
-//! Stores a provider's events: messages in their conversations, and the rest as records.
+//! Stores a provider's events: messages in their tickets' conversations, and the rest as records.
 //!
-//! A message or a file that is refused for now goes to `held`, so that it blocks nothing.
+//! A message or a file that is refused for now goes to `held`, so that it blocks nothing. One that
+//! will always be refused is suspended.
 //!
-//! Invariant: a message commits in the same log entry as the record that deduplicates it, unless
-//! its cell had no leader. Then the engine's request ID deduplicates it.
+//! Invariant: a message is one transcript item. It commits in the same log entry as its envelope and
+//! the record that deduplicates it, unless its cell had no leader. Then the engine's request ID
+//! deduplicates it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use channel_adapter::{Event, FileContent, InboundFile, InboundMessage, ProviderError, Rejected};
+use channel_adapter::{Event, InboundMessage};
 use futures::StreamExt as _;
-use prost::Message as _;
 use proto_api::rpc::Rpc;
-use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Refusal, SendRequest};
-use requests::limits::SHORT_BYTES_MAX;
+use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
 use requests::{normalize, validate};
-use service_kit::{
-    Address, Headroom, RetryPolicy, Transaction, locate_conversation, not_allowed, truncate,
-};
-use tokio::time::{Instant, sleep, timeout_at};
+use service_kit::{Envelope, Headroom, Thread, Transaction, locate_conversation, not_allowed};
 
-use crate::compose::{self, Part};
-use crate::held::LateFile;
-use crate::model::{hash, identity, identity_id};
-use crate::relay::from_refusal;
+use crate::senders::form_user;
 use crate::service::Service;
-use crate::stored::peer_request::Action;
-use crate::stored::{Contact, Download, Heard, Routing, Seen};
-use crate::tokens;
+use crate::stored::{Heard, Incoming, MailThread, RelationKind, Seen, Wake};
+use crate::threads::mail_thread_id;
 
-/// The senders of one poll or webhook whose messages are stored concurrently.
-const SENDERS_IN_FLIGHT: usize = 16;
-/// The most files of one message that are stored.
-const FILES_MAX: usize = 50;
-/// The time for downloading all files of one message.
-const DOWNLOADS_TIMEOUT: Duration = Duration::from_secs(30);
-const DOWNLOAD_RETRY: RetryPolicy = RetryPolicy::fixed(500).with_attempts(3);
-pub(crate) const THREAD_BYTES_MAX: usize = 4 * 1024;
-pub(crate) const NOT_DOWNLOADED: &str = "the provider does not return a file";
-
-/// An inbound message, and where it goes.
-pub(crate) struct Arrival<'a> {
-    /// The same value for every redelivery.
-    pub(crate) id: String,
-    pub(crate) message: &'a InboundMessage,
-    pub(crate) sender: Address,
-    /// True if it only brings a file of an earlier message, and so is no news from the sender.
-    pub(crate) is_late_file: bool,
-    /// The conversation that the message joins if it is still open.
-    joins: Option<Routing>,
-    /// True if the sender is a verified identity of the conversation's customer.
-    is_verified: bool,
-    /// True if the message continues an open conversation.
-    is_follow_up: bool,
-}
-
-/// Why a file is not part of its message.
-pub(crate) enum FileFailure {
-    /// It will never be accepted.
-    Refused(String),
-    /// It cannot be stored at the moment. The reason may be unknown.
-    NotStored(Option<String>),
-    /// The provider did not return it.
-    NotDownloaded,
-}
-
-impl From<Refusal> for FileFailure {
-    fn from(refused: Refusal) -> Self {
-        match from_refusal(refused) {
-            ProviderError::Refused(reason) => Self::Refused(reason),
-            other => Self::NotStored(Some(other.to_string())),
-        }
-    }
-}
-
-/// Returns a file's name as a remark shows it.
-pub(crate) fn shown_name(name: &str) -> String {
-    truncate(name, SHORT_BYTES_MAX).replace(char::is_control, " ")
-}
-
-/// Returns the remark about a file that will never be stored.
-pub(crate) fn refusal_remark(name: &str, reason: &str) -> String {
-    let name = shown_name(name);
-    let reason = truncate(reason, 256);
-    format!("The file {name} was not accepted: {reason}")
-}
-
-impl Arrival<'_> {
-    pub(crate) fn owner(&self) -> Address {
-        self.joins.as_ref().map_or_else(|| self.sender.clone(), Routing::owner)
-    }
-}
+/// The lanes of one poll or webhook whose events are stored concurrently.
+const LANES_IN_FLIGHT: usize = 32;
+/// The same for a mailbox. It is higher because a mail's files need no memory for a download.
+const MAIL_LANES_IN_FLIGHT: usize = 64;
 
 /// Returns true if repeating the call can never succeed.
 pub(crate) fn is_permanent(refused: &Refusal) -> bool {
@@ -122,18 +56,68 @@ fn has_ended(refused: &Refusal) -> bool {
     )
 }
 
-pub(crate) fn as_rejected(message: &InboundMessage, reason: &str) -> Rejected {
-    Rejected {
-        sender: message.sender.clone(),
-        reason: reason.to_owned(),
-        raw: truncate(&message.text, crate::rejected::RAW_BYTES_MAX).to_owned().into(),
-        size_bytes: message.text.len() as u64,
+/// Returns true if `Open` may succeed without the ticket's agent or queue.
+fn is_about_preference(refused: &Refusal) -> bool {
+    use ErrorReason as R;
+    matches!(
+        refused.reason(),
+        R::AgentAtCapacity
+            | R::AgentNotEligible
+            | R::AgentNotFound
+            | R::AgentNotLoggedIn
+            | R::AgentNotReady
+            | R::AgentUnreachable
+            | R::FieldInvalid
+            | R::NotAllowed
+            | R::QueueNotFound
+    )
+}
+
+/// Returns the keys that a message shares with those that must be stored before it: a messenger's
+/// sender, or the Message-IDs of one customer's mail thread.
+fn lane_keys(message: &InboundMessage, form_senders: &[String]) -> Vec<(String, String)> {
+    let Some(mail) = &message.mail else {
+        let addresses = [&message.sender, &message.sender_alias].into_iter();
+        let named = addresses.filter(|address| !address.is_empty());
+        return named.map(|address| (address.clone(), String::new())).collect();
+    };
+    let customer = form_user(message, form_senders).map_or(&message.sender, |user| &user.address);
+    let ids = mail.references.iter().chain([&mail.message_id]).filter(|id| !id.is_empty());
+    ids.map(|id| (customer.clone(), id.clone())).collect()
+}
+
+/// Groups the events whose order matters.
+fn into_lanes(events: Vec<Event>, form_senders: &[String]) -> Vec<Vec<Event>> {
+    let mut lanes = Vec::<Vec<Event>>::new();
+    let mut lane_of = BTreeMap::<(String, String), usize>::new();
+    for event in events {
+        let keys = match &event {
+            Event::Message(message) => lane_keys(message, form_senders),
+            Event::Report(_) | Event::Suspended(_) => Vec::new(),
+        };
+        let known = keys.iter().find_map(|key| lane_of.get(key).copied());
+        let lane = known.unwrap_or(lanes.len());
+        lane_of.extend(keys.into_iter().map(|key| (key, lane)));
+        match lanes.get_mut(lane) {
+            Some(earlier) => earlier.push(event),
+            None => lanes.push(vec![event]),
+        }
     }
+    lanes
+}
+
+/// A message whose ticket is known, on its way into a conversation.
+struct Arrival<'a> {
+    incoming: &'a Incoming,
+    thread: Option<&'a Thread>,
+    envelope: Envelope,
+    /// When the sender last wrote, in Unix milliseconds.
+    contact_ms: u64,
 }
 
 impl Service {
-    /// Stores each sender's messages in order. Senders proceed concurrently, because a message takes
-    /// several round trips between sites, and one sender's failure does not stop the others.
+    /// Stores each lane's events in order. Lanes proceed concurrently, because a message takes
+    /// several round trips between sites, and one lane's failure does not stop the others.
     ///
     /// # Errors
     /// Fails if the provider must deliver the events again.
@@ -142,349 +126,266 @@ impl Service {
         account: &str,
         events: Vec<Event>,
     ) -> Result<(), Refusal> {
-        // The events that are not messages form one more lane.
-        let mut lanes = Vec::<Vec<Event>>::new();
-        let mut lane_of = BTreeMap::new();
-        for event in events {
-            let sender = match &event {
-                Event::Message(message) => Some(message.sender.clone()),
-                Event::Report(_) | Event::Rejected(_) => None,
-            };
-            let lane = *lane_of.entry(sender).or_insert_with(|| {
-                lanes.push(Vec::new());
-                lanes.len() - 1
-            });
-            lanes[lane].push(event);
-        }
+        let lanes = into_lanes(events, &self.settings(account).form_senders);
+        let in_flight =
+            if self.is_mailbox(account) { MAIL_LANES_IN_FLIGHT } else { LANES_IN_FLIGHT };
         let results = futures::stream::iter(lanes)
             .map(|lane| self.accept_lane(account, lane))
-            .buffer_unordered(SENDERS_IN_FLIGHT);
+            .buffer_unordered(in_flight);
         let result: Result<(), Refusal> = results.collect::<Vec<_>>().await.into_iter().collect();
         self.note_inbound_result(account, &result);
         result
     }
 
-    /// Stores events in order. A message that can be neither stored nor held stops the later ones.
+    /// Stores events in order. One that can be neither stored nor held stops the later ones.
     async fn accept_lane(&self, account: &str, events: Vec<Event>) -> Result<(), Refusal> {
-        let mut result = Ok(());
-        for event in &events {
+        for event in events {
             let stored = match event {
-                Event::Message(_) if result.is_err() => break,
-                Event::Message(message) => self.accept(account, message).await,
-                Event::Report(report) => self.store_report(account, report).await,
-                Event::Rejected(rejected) => self.reject(account, "", rejected).await,
+                Event::Message(message) if self.is_own_mail(&message) => {
+                    Box::pin(self.suspend_own_mail(account, &message)).await
+                }
+                Event::Message(message) => self.accept(account, &message).await,
+                Event::Report(report) => self.store_report(account, &report).await,
+                Event::Suspended(data) => Box::pin(self.accept_doubtful(account, data)).await,
             };
             if stored.is_err() {
                 self.metrics.count_inbound(account, "deferred");
+                return stored;
             }
-            result = result.and(stored);
         }
-        result
+        Ok(())
     }
 
-    async fn accept(&self, account: &str, message: &InboundMessage) -> Result<(), Refusal> {
-        let sender = identity(account, &message.sender);
-        let id = hash(&[account, &sender.customer, &message.provider_id]);
-        match self.store_message(&id, sender, message).await {
-            Ok(result) => {
-                self.metrics.count_inbound(account, result);
-                Ok(())
-            }
+    /// Stores, holds or suspends a message.
+    pub(crate) async fn accept(
+        &self,
+        account: &str,
+        message: &InboundMessage,
+    ) -> Result<(), Refusal> {
+        match Box::pin(self.identify(account, message)).await {
+            Ok(incoming) => Box::pin(self.store_message(incoming, message)).await,
             Err(refused) if is_permanent(&refused) => {
-                self.reject(account, &id, &as_rejected(message, &refused.message)).await
+                Box::pin(self.suspend_senderless(account, message, refused.message)).await
             }
             Err(refused) => Err(refused),
         }
     }
 
-    /// Returns the result for the metric.
     async fn store_message(
         &self,
-        id: &str,
-        sender: Address,
+        mut incoming: Incoming,
         message: &InboundMessage,
-    ) -> Result<&'static str, Refusal> {
-        validate::customer_id(&sender.customer)?;
-        let (is_seen, ahead) = futures::join!(self.is_seen(id, &sender), self.first_held(&sender));
-        if is_seen? || (ahead.is_some() && self.is_held(id, &sender.account).await?) {
-            return Ok("duplicate");
+    ) -> Result<(), Refusal> {
+        let account = incoming.account.clone();
+        let (is_seen, ahead) = futures::join!(self.is_seen(&incoming), self.first_held(&incoming));
+        if is_seen? || (ahead.is_some() && self.is_held(&incoming.id, &account).await?) {
+            self.metrics.count_inbound(&account, "duplicate");
+            return Ok(());
         }
-        let arrival = self.arrival(id, sender, message).await?;
-        let (files, mut remarks) = self.store_files(&arrival).await?;
-        if !self.is_own_route(&arrival) {
-            remarks.push(format!("Sent from {}", arrival.sender.customer));
+        if incoming.mail.is_none() {
+            self.record_consent(&incoming, message.consent).await?;
         }
-        if message.text.len() > compose::TOTAL_BYTES_MAX {
-            let rest = &message.text[truncate(&message.text, compose::TOTAL_BYTES_MAX).len()..];
-            let rest = InboundMessage {
-                sender: message.sender.clone(),
-                text: rest.to_owned(),
-                ..Default::default()
-            };
-            let rejected = as_rejected(&rest, "this is the rest of a message that was shortened");
-            self.reject(&arrival.sender.account, id, &rejected).await?;
+        if incoming.is_automatic && !incoming.reply_address.is_empty() {
+            self.record_new_address(&incoming).await?;
         }
-        let parts = compose::parts(&message.text, &message.quoted, &remarks, &files);
+        // Without its ticket, the message is held with files that belong to its sender.
+        let placed = self.place(&mut incoming).await;
+        self.store_files(&mut incoming, message).await?;
         let reason = match ahead {
             Some(earlier) => earlier.reason,
-            None => match self.store_parts(&arrival, parts.clone()).await {
-                Ok(()) => return Ok("accepted"),
-                Err(refused) if is_permanent(&refused) => return Err(refused),
-                Err(refused) => refused.message,
-            },
-        };
-        self.hold_message(&arrival, &parts, &reason).await?;
-        Ok("held")
-    }
-
-    /// Returns true if the message with this ID is in a conversation.
-    pub(crate) async fn is_seen(&self, id: &str, sender: &Address) -> Result<bool, Refusal> {
-        for cell in self.cells_of(sender)? {
-            if self.get_available::<Seen>(cell, id).await?.is_some() {
-                return Ok(true);
+            None => {
+                let delivered = match placed {
+                    Ok(thread) => self.deliver(&incoming, thread.as_ref()).await,
+                    Err(refused) => Err(refused),
+                };
+                match delivered {
+                    Ok(()) => {
+                        self.metrics.count_inbound(&account, "accepted");
+                        return Ok(());
+                    }
+                    Err(refused) if is_permanent(&refused) => {
+                        return self.suspend_incoming(&incoming, &refused.message).await;
+                    }
+                    Err(refused) => refused.message,
+                }
             }
-        }
-        Ok(false)
-    }
-
-    /// Finds out where a message goes.
-    pub(crate) async fn arrival<'a>(
-        &self,
-        id: &str,
-        sender: Address,
-        message: &'a InboundMessage,
-    ) -> Result<Arrival<'a>, Refusal> {
-        let (joins, is_verified, has_own) = self.destination(&sender, message).await?;
-        let joins_open = joins.as_ref().is_some_and(|routing| !routing.is_closed);
-        if message.is_automatic && !joins_open {
-            return Err(automatic_refusal());
-        }
-        Ok(Arrival {
-            id: id.to_owned(),
-            message,
-            sender,
-            is_late_file: false,
-            joins,
-            is_verified,
-            is_follow_up: joins_open || has_own,
-        })
-    }
-
-    /// Sends a message's parts to the engine. A repeat after a failure adds only the missing ones.
-    pub(crate) async fn store_parts(
-        &self,
-        arrival: &Arrival<'_>,
-        parts: Vec<Part>,
-    ) -> Result<(), Refusal> {
-        let last = parts.len().saturating_sub(1);
-        let home = self.cell_of(&arrival.sender)?;
-        let mut cell = home;
-        for (index, part) in parts.into_iter().enumerate() {
-            cell = self.store_part(arrival, part, (index, index == last)).await?;
-        }
-        if cell != home {
-            // A redelivery is recognized in the sender's cell, even after the alias has ended.
-            let mut writes = Transaction::default();
-            writes.put(&Seen { id: arrival.id.clone(), wall_ms: self.context.now_ms() });
-            self.commit(home, writes).await?;
-        }
+        };
+        self.hold_message(&incoming, &reason).await?;
+        self.metrics.count_inbound(&account, "held");
         Ok(())
     }
 
-    /// Returns the conversation that a message belongs to, if it is not simply the sender's own,
-    /// whether the sender is a verified identity of its customer, and whether the message goes to
-    /// an open conversation of the sender's own.
-    async fn destination(
+    /// Returns true if a message has been delivered before.
+    pub(crate) async fn is_seen(&self, incoming: &Incoming) -> Result<bool, Refusal> {
+        Ok(self.get_near::<Seen>(&incoming.identity(), &incoming.id).await?.is_some())
+    }
+
+    /// Lets a redelivery be recognized in the sender's cell.
+    async fn mark_seen(&self, incoming: &Incoming) -> Result<(), Refusal> {
+        let mut writes = Transaction::default();
+        writes.put(&Seen { id: incoming.id.clone(), wall_ms: self.context.now_ms() });
+        self.commit(self.cell_of(&incoming.identity())?, writes).await.map(drop)
+    }
+
+    /// Adds a message to the ticket that [`Self::place`] has found, or starts one with it.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` for an automatic mail that has no ticket.
+    pub(crate) async fn deliver(
         &self,
-        sender: &Address,
-        message: &InboundMessage,
-    ) -> Result<(Option<Routing>, bool, bool), Refusal> {
-        let tokens = message.reply_tokens.iter().take(8);
-        let mut genuine =
-            tokens.filter_map(|token| tokens::replied_to(&self.context, &sender.account, token));
-        let answered = match genuine.next() {
-            Some(conversation_id) => self.routing(conversation_id).await?,
-            None => None,
+        incoming: &Incoming,
+        thread: Option<&Thread>,
+    ) -> Result<(), Refusal> {
+        let envelope = incoming.envelope(self.earlier_message(incoming, thread).await);
+        let contact_ms = self.last_contact_ms(incoming, thread).await;
+        let arrival = Arrival { incoming, thread, envelope, contact_ms };
+        let asks_nothing = incoming.is_automatic
+            || matches!(incoming.relation(), RelationKind::Deletion | RelationKind::Reaction);
+        let mut cell = None;
+        if let Some(open) = thread.filter(|thread| thread.is_conversation_open)
+            && !asks_nothing
+        {
+            cell = Box::pin(self.send_into(&arrival, &open.conversation_id)).await?;
+        }
+        let cell = match (cell, thread) {
+            (Some(cell), _) => cell,
+            (None, Some(thread)) if asks_nothing => {
+                let tickets = self.context.links.tickets.get()?;
+                tickets.add_quietly(&thread.ticket_id, &arrival.envelope).await?;
+                return self.mark_seen(incoming).await;
+            }
+            (None, None) if incoming.is_automatic => {
+                return match incoming.mail.is_some() || self.is_mailbox(&incoming.account) {
+                    true => Err(not_allowed("the mail is automatic, and belongs to no ticket")),
+                    // A messenger's notice, such as of a new follower, was written by no one.
+                    false => self.mark_seen(incoming).await,
+                };
+            }
+            (None, _) => Box::pin(self.open_with(&arrival)).await?,
         };
-        let is_verified =
-            |routing: &Routing| routing.aliases.iter().any(|alias| alias.identity() == *sender);
-        if let Some(open) = answered.as_ref().filter(|routing| !routing.is_closed) {
-            if self.is_unlinked(open, sender).await? {
-                return Ok((None, false, false));
-            }
-            return Ok((Some(open.clone()), is_verified(open), false));
+        if let Some(thread) = thread.filter(|thread| thread.cell != cell) {
+            let mut writes = Transaction::default();
+            self.add_news(&mut writes, &arrival, Some(thread));
+            // The message is safe. Without this, held replies still leave at their next check.
+            self.commit(thread.cell, writes).await.ok();
         }
-        let (own, aliased) =
-            futures::try_join!(self.open_routing(sender), self.aliased_routing(sender))?;
-        if let Some(own) = own {
-            return Ok((message.is_automatic.then_some(own), false, true));
+        match cell == self.cell_of(&incoming.identity())? {
+            true => Ok(()),
+            false => self.mark_seen(incoming).await,
         }
-        if let Some(found) = aliased.or(answered) {
-            // If the profile is unavailable, a new conversation is better than a delayed message.
-            if self.is_unlinked(&found, sender).await.unwrap_or(true) {
-                return Ok((None, false, false));
-            }
-            let is_verified = is_verified(&found);
-            return Ok((Some(found), is_verified, false));
-        }
-        Ok((self.interrupted_routing(sender).await, true, false))
     }
 
-    /// Returns false if the sender only holds a reply token, like the recipient of a forwarded mail.
-    /// Such a sender can write to the conversation, but does not receive its replies.
-    fn is_own_route(&self, arrival: &Arrival<'_>) -> bool {
-        let route = self.route_to(&arrival.sender);
-        arrival.is_verified || arrival.joins.as_ref().is_none_or(|routing| routing.knows(&route))
-    }
-
-    /// Returns the stored files, and a remark for each other one. Holds those that can follow.
-    async fn store_files(
-        &self,
-        arrival: &Arrival<'_>,
-    ) -> Result<(Vec<Attachment>, Vec<String>), Refusal> {
-        let mut stored = Vec::new();
-        let mut remarks = Vec::new();
-        let files = &arrival.message.files;
-        let deadline = Instant::now() + DOWNLOADS_TIMEOUT;
-        for (index, file) in files.iter().enumerate().take(FILES_MAX) {
-            let reason = match self.store_file(arrival, file, deadline).await {
-                Ok(attachment) => {
-                    stored.push(attachment);
-                    continue;
-                }
-                Err(FileFailure::Refused(reason)) => {
-                    remarks.push(refusal_remark(&file.name, &reason));
-                    continue;
-                }
-                Err(FileFailure::NotStored(reason)) => reason,
-                Err(FileFailure::NotDownloaded) => Some(NOT_DOWNLOADED.to_owned()),
-            };
-            let late = LateFile {
-                index,
-                file,
-                reason: reason.as_deref().unwrap_or("a file cannot be stored"),
-            };
-            self.hold_file(arrival, late).await?;
-            let name = shown_name(&file.name);
-            remarks.push(format!("The file {name} is delayed and will follow."));
-        }
-        if files.len() > FILES_MAX {
-            remarks.push(format!("{} more files were not accepted.", files.len() - FILES_MAX));
-        }
-        Ok((stored, remarks))
-    }
-
-    /// Stores a file for the owner of the message's conversation.
-    pub(crate) async fn store_file(
-        &self,
-        arrival: &Arrival<'_>,
-        file: &InboundFile,
-        deadline: Instant,
-    ) -> Result<Attachment, FileFailure> {
-        let owner = arrival.owner();
-        let store = self.context.links.files.get()?;
-        if store.size_bytes_max() == 0 {
-            return Err(FileFailure::Refused("attachments are disabled".to_owned()));
-        }
-        let reference = match &file.content {
-            FileContent::Remote(reference) => reference.clone(),
-            FileContent::Inline(bytes) => {
-                return Ok(store.put(&owner, &file.name, bytes.clone()).await?);
-            }
+    /// Sends a message into a conversation. Returns its cell, or `None` if it has ended.
+    async fn send_into(&self, arrival: &Arrival<'_>, id: &str) -> Result<Option<u32>, Refusal> {
+        let incoming = arrival.incoming;
+        let request = SendRequest {
+            conversation_id: id.to_owned(),
+            request_id: incoming.id.clone(),
+            text: incoming.plain_text(),
+            attachments: incoming.attachments(),
+            sent_ms: incoming.sent_ms,
+            ..SendRequest::default()
         };
-        let download = Download {
-            reference,
-            name: file.name.clone(),
-            owner_account: owner.account,
-            owner_customer: owner.customer,
-        };
-        // Some providers redeliver for only a few seconds, so the text does not wait for a file.
-        for attempt in 0..DOWNLOAD_RETRY.attempts_max {
-            let call = self.call_provider(
-                &arrival.sender.account,
-                Action::Download(download.clone()),
-                attempt,
-            );
-            match timeout_at(deadline, call).await {
-                Ok(Ok(encoded)) => {
-                    return Attachment::decode(&*encoded).map_err(|_| FileFailure::NotDownloaded);
-                }
-                Ok(Err(ProviderError::Refused(reason))) => {
-                    return Err(FileFailure::Refused(reason));
-                }
-                Ok(Err(ProviderError::RetryAfter(_))) => return Err(FileFailure::NotStored(None)),
-                Ok(Err(_)) if Instant::now() < deadline => sleep(DOWNLOAD_RETRY.delay(1)).await,
-                _ => break,
-            }
+        let (cell, _) = locate_conversation(id)?;
+        let records = self.records_of(arrival, cell, Headroom::Upkeep)?;
+        match self.submit(&request, incoming, cell, records).await {
+            Ok(()) => Ok(Some(cell)),
+            Err(refused) if has_ended(&refused) => Ok(None),
+            Err(refused) => Err(refused),
         }
-        Err(FileFailure::NotDownloaded)
     }
 
-    /// Sends one part to the engine, and returns the cell that has it.
-    async fn store_part(
-        &self,
-        arrival: &Arrival<'_>,
-        part: Part,
-        (index, is_last): (usize, bool),
-    ) -> Result<u32, Refusal> {
-        let message = arrival.message;
-        let request_id = format!("{}-{index}", arrival.id);
-        if let Some(routing) = arrival.joins.as_ref().filter(|routing| !routing.is_closed) {
-            let request = SendRequest {
-                conversation_id: routing.conversation_id.clone(),
-                request_id: request_id.clone(),
-                text: part.text.clone(),
-                attachments: part.attachments.clone(),
-                sent_ms: message.sent_ms,
-                ..SendRequest::default()
-            };
-            let cell = locate_conversation(&routing.conversation_id)?.0;
-            match self.submit(&request, arrival, cell, is_last).await {
-                Err(refused) if has_ended(&refused) => {}
-                result => return self.stored_in(cell, arrival, result).await,
-            }
-        }
-        if message.is_automatic {
-            return Err(automatic_refusal());
-        }
-        let owner = arrival.owner();
+    /// Opens a conversation in the message's thread, and returns its cell.
+    async fn open_with(&self, arrival: &Arrival<'_>) -> Result<u32, Refusal> {
+        let incoming = arrival.incoming;
+        let owner = incoming.owner();
         let cell = self.cell_of(&owner)?;
-        let mut request = normalize::open(OpenRequest {
-            request_id,
+        let mut request = OpenRequest {
+            request_id: incoming.id.clone(),
             account: owner.account,
             customer: owner.customer,
-            display_name: truncate(&message.sender_name, SHORT_BYTES_MAX).to_owned(),
-            language: truncate(&message.language, SHORT_BYTES_MAX).to_owned(),
-            text: part.text,
-            attachments: part.attachments,
-            sent_ms: message.sent_ms,
+            text: incoming.plain_text(),
+            attachments: incoming.attachments(),
+            sent_ms: incoming.sent_ms,
             asynchronous: true,
+            skip_bot: incoming.mail.is_some() || self.is_mailbox(&incoming.account),
+            thread: incoming.thread_key.clone(),
             ..OpenRequest::default()
-        });
+        };
+        if incoming.is_from_customer() {
+            request.display_name.clone_from(&incoming.sender_name);
+            request.language.clone_from(&incoming.language);
+        }
+        if let Some(thread) = arrival.thread {
+            request.thread.clone_from(&thread.key);
+            request.queue.clone_from(&thread.queue);
+            request.agent.clone_from(&thread.agent);
+            let earlier = self.inherited(thread).await;
+            request.attributes = earlier.attributes;
+            for language in [&earlier.language, &thread.language] {
+                if request.language.is_empty() {
+                    request.language.clone_from(language);
+                }
+            }
+        }
+        let mut request = normalize::open(request);
         if validate::name_or_empty("language", &request.language).is_err() {
             request.language.clear();
         }
-        let opened = self.submit(&request, arrival, cell, is_last).await;
-        self.stored_in(cell, arrival, opened).await
+        let records = self.records_of(arrival, cell, Headroom::Traffic)?;
+        loop {
+            let Err(refused) = self.submit(&request, incoming, cell, records.clone()).await else {
+                return Ok(cell);
+            };
+            let preference = match request.agent.is_empty() {
+                true => &mut request.queue,
+                false => &mut request.agent,
+            };
+            if preference.is_empty() || !is_about_preference(&refused) {
+                return Err(refused);
+            }
+            preference.clear();
+        }
     }
 
-    /// Calls the engine with a part and its records. The spool cannot hold records, so a webhook's
-    /// message is offered without them if the cell has no leader. A polled one waits at its provider.
+    /// Calls the engine with a message and its records. Some refusals mean that the message is safe.
     async fn submit<R: Rpc>(
         &self,
         request: &R,
-        arrival: &Arrival<'_>,
+        incoming: &Incoming,
         cell: u32,
-        is_last: bool,
+        records: Transaction,
+    ) -> Result<(), Refusal> {
+        let Err(refused) = self.call_engine(request, &incoming.account, cell, records).await else {
+            return Ok(());
+        };
+        let is_stored = match refused.reason() {
+            // A redelivery differs from the first one if a file could be downloaded only once.
+            ErrorReason::Spooled | ErrorReason::RequestIdReused => true,
+            ErrorReason::Conflict => {
+                self.context.store.get::<Seen>(cell, &incoming.id).await?.is_some()
+            }
+            _ => false,
+        };
+        if is_stored { Ok(()) } else { Err(refused) }
+    }
+
+    /// The spool cannot hold records, so a webhook's message is offered without them if the cell has
+    /// no leader. A polled one waits at its provider.
+    async fn call_engine<R: Rpc>(
+        &self,
+        request: &R,
+        account: &str,
+        cell: u32,
+        records: Transaction,
     ) -> Result<(), Refusal> {
         let api = &self.context.api;
         let store = &self.context.store;
-        let records = self.records_of(arrival, is_last);
         let attached = store.attachment(cell, records.clone());
         let Err(refused) = api.call_as_system_with_writes(request, attached).await else {
             return Ok(());
         };
-        if !has_no_leader(&refused) || self.connect(&arrival.sender.account).await?.limits.polls {
+        if !has_no_leader(&refused) || self.connect(account).await?.limits.polls {
             return Err(refused);
         }
         api.call_as_system(request).await?;
@@ -492,58 +393,51 @@ impl Service {
         store.commit(cell, records).await.map(drop)
     }
 
-    /// Interprets the engine's answer. Some refusals mean that the message is safe.
-    async fn stored_in(
+    /// Returns the writes that commit with a message in `cell`.
+    fn records_of(
         &self,
-        cell: u32,
         arrival: &Arrival<'_>,
-        result: Result<(), Refusal>,
-    ) -> Result<u32, Refusal> {
-        let Err(refused) = result else {
-            return Ok(cell);
-        };
-        let is_stored = match refused.reason() {
-            // A redelivery differs from the first one if a file could be downloaded only once.
-            ErrorReason::Spooled | ErrorReason::RequestIdReused => true,
-            ErrorReason::Conflict => {
-                self.context.store.get::<Seen>(cell, &arrival.id).await?.is_some()
-            }
-            _ => false,
-        };
-        if is_stored { Ok(cell) } else { Err(refused) }
-    }
-
-    /// Returns the writes that commit with a part.
-    fn records_of(&self, arrival: &Arrival<'_>, is_last: bool) -> Transaction {
-        let message = arrival.message;
+        cell: u32,
+        headroom: Headroom,
+    ) -> Result<Transaction, Refusal> {
+        let incoming = arrival.incoming;
         let wall_ms = self.context.now_ms();
         let mut writes = Transaction::default();
-        match is_last {
-            true => writes.create(&Seen { id: arrival.id.clone(), wall_ms }),
-            false => writes.require_absent::<Seen>(&arrival.id),
-        };
-        if !arrival.is_follow_up {
-            writes.use_headroom(Headroom::Traffic);
+        writes.create(&Seen { id: incoming.id.clone(), wall_ms });
+        let tickets = self.context.links.tickets.get()?;
+        tickets.attach_envelope(&mut writes, &incoming.owner(), &arrival.envelope);
+        if let Some(mail) = &incoming.mail
+            && arrival.thread.is_none()
+            && !mail.message_id.is_empty()
+            && !mail.is_form
+        {
+            let id = mail_thread_id(incoming, &mail.message_id);
+            writes.put(&MailThread { id, thread_key: incoming.thread_key.clone(), wall_ms });
         }
-        if !message.is_automatic && !arrival.is_late_file && self.is_own_route(arrival) {
-            let fits = message.thread.len() <= THREAD_BYTES_MAX;
-            writes.put(&Contact {
-                id: identity_id(&arrival.sender),
-                wall_ms,
-                thread: if fits { message.thread.clone() } else { String::new() },
-            });
-            writes.put(&Heard {
-                id: identity_id(&arrival.owner()),
-                route: Some(self.route_to(&arrival.sender)),
-                message_id: arrival.id.clone(),
-                wall_ms,
-                is_verified: arrival.is_verified,
-            });
-        }
-        writes
+        self.add_news(&mut writes, arrival, arrival.thread.filter(|thread| thread.cell == cell));
+        writes.use_headroom(headroom);
+        Ok(writes)
     }
-}
 
-fn automatic_refusal() -> Refusal {
-    not_allowed("an automatic message does not open a conversation")
+    /// Adds that the sender has written, which opens their reply window. If they are the ticket's
+    /// customer, its replies follow them, and those that were held go out.
+    fn add_news(&self, writes: &mut Transaction, arrival: &Arrival<'_>, thread: Option<&Thread>) {
+        let incoming = arrival.incoming;
+        let is_in_doubt =
+            incoming.mail.as_ref().is_some_and(|mail| mail.fails_checks || mail.is_form);
+        if is_in_doubt || incoming.is_late_file {
+            return;
+        }
+        writes.put(&self.contact_of(incoming, arrival.contact_ms));
+        if let Some(thread) = thread.filter(|_| incoming.is_from_customer()) {
+            let wall_ms = self.context.now_ms();
+            writes.put(&Heard {
+                id: thread.ticket_id.clone(),
+                route: Some(self.route_to(&incoming.identity())),
+                message_id: incoming.id.clone(),
+                wall_ms,
+            });
+            writes.put(&Wake::of_ticket(&thread.ticket_id, &incoming.account, wall_ms));
+        }
+    }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::held::{used_bytes, waiting_key};
 use crate::inbound::has_no_leader;
-use crate::model::account_key;
+use crate::model::pending_key;
 use crate::service::Service;
 use crate::stored::{Account, Held, InboundBacklog, Wake};
 
@@ -26,7 +26,7 @@ const REFUSAL_TTL: Duration = Duration::from_secs(120);
 /// What an account has waiting in one cell, or in several.
 #[derive(Default)]
 pub(crate) struct Waiting {
-    /// The number of conversations with a reply that could not be sent yet.
+    /// The number of threads with a message that waits for the provider.
     pub(crate) outbound: usize,
     /// The number of held messages and files.
     pub(crate) held: usize,
@@ -39,7 +39,7 @@ impl Waiting {
         let keys = [false, true].map(|is_file| waiting_key(account, is_file));
         let first = keys.iter().find_map(|key| records.find::<Held>(key).ok()?);
         Self {
-            outbound: records.0.count(Wake::KIND, &account_key(account)),
+            outbound: records.0.count(Wake::KIND, &pending_key(account)),
             held: keys.iter().map(|key| records.0.count(Held::KIND, key)).sum(),
             reason: first.map(|stored| stored.value.reason),
         }

@@ -9,18 +9,22 @@
 //! | `model` | The records and their retention. |
 //! | `rules`, `breaker`, `compose`, `tokens` | The decisions, without I/O. |
 //! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
-//! | `webhook`, `inbound`, `rejected`, `reports` | What providers send. |
+//! | `webhook`, `inbound`, `inbound_files` | Storing what providers send. |
+//! | `senders`, `threads` | The customer and the ticket of an inbound message. |
 //! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
-//! | `schedule`, `outbox`, `routing` | Delivery of replies, failover and failback. |
+//! | `suspended`, `release` | Messages that wait for a person's decision. |
+//! | `outbox`, `sending`, `reports` | Sending messages in order, and reporting their states. |
+//! | `routing`, `failover`, `schedule` | Where a ticket's replies go, failover and failback. |
 //! | `health`, `tasks` | Probes, polling and the other loops of each account. |
 //! | `settings`, `delivery`, `links` | The RPCs, and what other services use. |
 //!
-//! Invariant: the ACD never waits for a provider. The outbox reads transcripts through the public
-//! API, which also serves archived conversations.
+//! Invariant: neither the ACD nor another service waits for a provider. They enqueue messages in
+//! their own transactions, and the outbox sends them afterward.
 
 mod breaker;
 mod compose;
 mod delivery;
+mod failover;
 #[cfg(test)]
 mod failover_test;
 #[cfg(test)]
@@ -30,22 +34,33 @@ mod held;
 #[cfg(test)]
 mod held_test;
 mod inbound;
+mod inbound_files;
 mod inbound_health;
 mod links;
+#[cfg(test)]
+mod mail_test;
 mod metrics;
 mod model;
 mod outbox;
-mod rejected;
+#[cfg(test)]
+mod outbox_test;
 mod relay;
+mod release;
 mod reports;
 mod routing;
 mod rules;
 mod schedule;
+mod senders;
+mod sending;
 mod service;
 #[cfg(test)]
 mod service_test;
 mod settings;
+mod suspended;
 mod tasks;
+mod threads;
+#[cfg(test)]
+mod tickets_test;
 mod tokens;
 mod webhook;
 
@@ -66,7 +81,7 @@ pub fn register(
     registry: &mut Registry,
     factories: Vec<Arc<dyn AdapterFactory>>,
 ) {
-    service_kit::use_links!(registry, context.links, [customers, files, visitor_tokens]);
+    service_kit::use_links!(registry, context.links, [customers, files, tickets, visitor_tokens]);
     let metrics = metrics::Metrics::new(&registry.metrics);
     let service = Arc::new(Service::new(context.clone(), factories, metrics));
     let peer: Arc<dyn PeerHandler> = service.clone();
@@ -76,11 +91,12 @@ pub fn register(
     let data: Arc<dyn PersonalData> = service.clone();
     context.links.personal_data.lock().push(Arc::downgrade(&data));
 
-    let handlers = [settings::declare, rejected::declare, delivery::declare];
+    let handlers = [settings::declare, suspended::declare, delivery::declare];
     registry.serve(&v1::SCHEMA, &handlers, service.clone());
     registry.routes.push(webhook::router(service.clone()));
-    registry.workers.push(Arc::new(schedule::Scheduler(service.clone())));
-    registry.timers.push(Arc::new(schedule::RescanTimer(service.clone())));
+    registry.workers.push(Arc::new(schedule::Observer(service.clone())));
+    registry.timers.push(Arc::new(senders::LinkTimer(service.clone())));
+    registry.timers.push(Arc::new(release::ReleaseTimer(service.clone())));
     registry.timers.push(Arc::new(outbox::OutboxTimer(service.clone())));
     registry.timers.push(Arc::new(reports::ReportTimer(service.clone())));
     registry.timers.push(Arc::new(held::HeldTimer(service.clone())));

@@ -18,20 +18,20 @@ const SITE_STATE: MetricDesc = MetricDesc {
 const INBOUND: MetricDesc = MetricDesc {
     name: "antiphon_channel_inbound_total",
     kind: MetricKind::Counter,
-    help: "Inbound data by result: `accepted`, `duplicate`, `rejected`, `unauthentic`, `held` \
+    help: "Inbound data by result: `accepted`, `duplicate`, `suspended`, `unauthentic`, `held` \
            if it is stored later, or `deferred` if the provider must deliver it again.",
     labels: &["account", "result"],
 };
 const OUTBOUND: MetricDesc = MetricDesc {
     name: "antiphon_channel_outbound_total",
     kind: MetricKind::Counter,
-    help: "Outbound messages by result: `sent`, `retrying`, `failed` or `skipped`.",
+    help: "Outbound messages by result: `sent`, `retrying`, `held`, `failed` or `skipped`.",
     labels: &["account", "result"],
 };
 const BACKLOG: MetricDesc = MetricDesc {
-    name: "antiphon_channel_outbox_conversations",
+    name: "antiphon_channel_outbox_threads",
     kind: MetricKind::Gauge,
-    help: "Conversations with replies to send, in the cells that this node leads.",
+    help: "Tickets and other threads with a message that waits for the provider, in the cells that this node leads.",
     labels: &["account"],
 };
 const HELD: MetricDesc = MetricDesc {

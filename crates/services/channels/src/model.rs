@@ -3,17 +3,17 @@
 //! Invariant: an ID or an index key contains a hash of a customer's address, never the address.
 
 use ring::digest;
-use service_kit::{Address, DAY_MS, hex};
+use service_kit::{Address, DAY_MS, DataClass, hex};
 
 use crate::stored::{
-    Account, Alias, Contact, Health, Heard, InboundBacklog, PollCursor, Progress, Redeemed,
-    RejectedBody, Report, Rescan, Routing, Seen, Sent, SiteState, Status, Swept, Template, Usage,
-    Wake,
+    Account, Alias, Contact, Health, Heard, InboundBacklog, Incoming, MailThread, OptOut,
+    PollCursor, Queued, Redeemed, Report, Routing, Seen, Sent, SiteState, SuspendedBody, Swept,
+    Synonym, Usage, Wake,
 };
-use crate::v1::{ChannelSettings, RejectedMessage, Route};
+use crate::v1::{ChannelSettings, Route, SuspendedMessage, SuspensionCause};
 
 pub(crate) const WEEK_MS: u64 = 7 * DAY_MS;
-/// How long delivery state and rejected data are kept.
+/// How long reply windows, the IDs of sent messages and suspended automatic mail are kept.
 pub(crate) const RETENTION_MS: u64 = 30 * DAY_MS;
 
 /// Returns 32 hexadecimal digits that identify a sequence of values.
@@ -36,27 +36,45 @@ pub(crate) fn identity_id(identity: &Address) -> String {
     hash(&[&identity.account, &identity.customer])
 }
 
-/// Returns the index key of the open conversation that an identity owns.
-pub(crate) fn open_key(owner: &Address) -> String {
-    format!("open/{}", identity_id(owner))
+/// Returns the index key of the records that are erased with an identity.
+pub(crate) fn identity_key(identity: &Address) -> String {
+    format!("identity/{}", identity_id(identity))
 }
 
-/// Returns the index key of the unfinished conversations that depend on an account.
+/// Returns the index key of the records that depend on an account.
 pub(crate) fn account_key(account: &str) -> String {
     format!("account/{account}")
 }
 
-/// Returns the index key of the rejected data from an identity.
-pub(crate) fn sender_key(sender: &Address) -> String {
-    format!("sender/{}", identity_id(sender))
+/// Returns the index key of the threads with a message that waits for an account's provider.
+pub(crate) fn pending_key(account: &str) -> String {
+    format!("pending/{account}")
 }
 
-pub(crate) fn status_id(conversation_id: &str, sequence: u64) -> String {
-    format!("{conversation_id}/{sequence:020}")
+/// Returns the prefix of the index keys that sort an account's contacts by time.
+pub(crate) fn recent_prefix(account: &str) -> String {
+    format!("recent/{account}/")
 }
 
-pub(crate) fn template_id(conversation_id: &str, text: &str) -> String {
-    format!("{conversation_id}/{}", hash(&[text]))
+/// Returns the prefix of the IDs of a thread's messages in the outbox.
+pub(crate) fn queue_prefix(thread: &str) -> String {
+    format!("{}/", hash(&[thread]))
+}
+
+pub(crate) fn queued_id(thread: &str, sequence: u32) -> String {
+    format!("{}{sequence:010}", queue_prefix(thread))
+}
+
+/// Returns the prefix of the index keys of one account's suspended messages, or of all accounts' if
+/// it is empty.
+pub(crate) fn suspended_prefix(account: &str, is_automatic: bool) -> String {
+    let list = if is_automatic { "automatic" } else { "waiting" };
+    format!("{list}/{account}/")
+}
+
+/// Returns the cell that a ticket's ID names, such as 1 for `T1-1042`.
+pub(crate) fn ticket_cell(ticket_id: &str) -> Option<u32> {
+    ticket_id.strip_prefix('T')?.split_once('-')?.0.parse().ok()
 }
 
 /// Returns the name of the sealed value that holds an account's secret options.
@@ -67,6 +85,16 @@ pub(crate) fn secret_name(account: &str) -> String {
 impl Account {
     pub(crate) fn settings(&self) -> ChannelSettings {
         self.settings.clone().unwrap_or_default()
+    }
+}
+
+impl ChannelSettings {
+    /// Returns how customers reach the account. The default is a mailbox's own address.
+    pub(crate) fn public_address_or_own(&self) -> String {
+        match self.options.get("address") {
+            Some(own) if self.public_address.is_empty() => own.clone(),
+            _ => self.public_address.clone(),
+        }
     }
 }
 
@@ -90,29 +118,89 @@ impl Routing {
     }
 }
 
+impl Queued {
+    pub(crate) fn customer(&self) -> Address {
+        let owner = self.content.as_ref().map(|content| Address {
+            account: content.owner_account.clone(),
+            customer: content.owner_customer.clone(),
+        });
+        owner.unwrap_or_default()
+    }
+
+    /// Returns the only address that the message may go to, if it has one.
+    pub(crate) fn fixed_recipient(&self) -> Option<Address> {
+        let is_fixed = !self.recipient_account.is_empty();
+        is_fixed.then(|| identity(&self.recipient_account, &self.recipient))
+    }
+
+    /// Returns the first of the mail addresses that staff have chosen.
+    pub(crate) fn chosen_address(&self) -> Option<&str> {
+        self.content.as_ref()?.mail.as_ref()?.to.first().map(String::as_str)
+    }
+
+    /// Returns true if the message goes wherever its customer is reached.
+    pub(crate) fn follows_route(&self) -> bool {
+        self.recipient_account.is_empty() && self.chosen_address().is_none()
+    }
+
+    /// Returns the ticket that an answer continues: the message's own, or the one of a transcript,
+    /// whose thread is `transcript/TICKET/NUMBER`.
+    pub(crate) fn continued_ticket(&self) -> Option<&str> {
+        if self.is_ticket {
+            return Some(&self.thread);
+        }
+        let (ticket_id, _) = self.thread.strip_prefix("transcript/")?.split_once('/')?;
+        Some(ticket_id)
+    }
+
+    /// Returns true if the message is an entry of a ticket, which shows its state.
+    pub(crate) fn is_entry(&self) -> bool {
+        self.is_ticket && self.sequence > 0
+    }
+}
+
+impl Incoming {
+    pub(crate) fn identity(&self) -> Address {
+        Address { account: self.account.clone(), customer: self.sender.clone() }
+    }
+
+    pub(crate) fn owner(&self) -> Address {
+        Address { account: self.owner_account.clone(), customer: self.owner_customer.clone() }
+    }
+}
+
 impl Wake {
-    /// Creates a record that is due at `now_ms`.
-    pub(crate) fn due(conversation_id: &str, account: &str, now_ms: u64) -> Self {
+    /// Creates a record that makes the outbox look at a ticket at `now_ms`.
+    pub(crate) fn of_ticket(ticket_id: &str, account: &str, now_ms: u64) -> Self {
         Self {
-            conversation_id: conversation_id.to_owned(),
+            thread: ticket_id.to_owned(),
+            is_ticket: true,
             account: account.to_owned(),
             due_wall_ms: now_ms.max(1),
-            is_pending: true,
+            ..Self::default()
         }
     }
 }
 
-impl RejectedMessage {
+impl SuspendedMessage {
     /// Returns the value by which listings are sorted.
     pub(crate) fn position(&self) -> String {
         format!("{:013}/{}", self.received_wall_ms, self.id)
     }
+
+    fn is_automatic(&self) -> bool {
+        self.cause() == SuspensionCause::Automatic
+    }
+
+    /// Returns 0 for anything that could be a request, which only a person deletes.
+    fn expiry_ms(&self) -> u64 {
+        if self.is_automatic() { self.received_wall_ms + RETENTION_MS } else { 0 }
+    }
 }
 
-fn after_finish(finished_wall_ms: u64) -> u64 {
-    match finished_wall_ms {
-        0 => 0,
-        finished => finished + RETENTION_MS,
+impl SuspendedBody {
+    pub(crate) fn entry(&self) -> SuspendedMessage {
+        self.entry.clone().unwrap_or_default()
     }
 }
 
@@ -146,39 +234,46 @@ service_kit::entity!(|cursor| PollCursor {
 });
 
 // Their timers delete these kinds.
-service_kit::entity!(|rescan| Rescan {
-    kind: "channel_rescan",
+service_kit::entity!(|queued| Queued {
+    kind: "channel_queued",
     reserved: true,
-    id: "rescan".to_owned(),
-    due_at_ms: rescan.due_wall_ms,
+    id: queued_id(&queued.thread, queued.sequence),
+    index_keys: queued_keys(queued),
 });
 service_kit::entity!(|wake| Wake {
-    kind: "channel_outbox",
+    kind: "channel_wake",
     reserved: true,
-    id: wake.conversation_id.clone(),
-    index_keys: Vec::from_iter(wake.is_pending.then(|| account_key(&wake.account))),
+    id: wake.thread.clone(),
+    index_keys: wake_keys(wake),
     due_at_ms: wake.due_wall_ms,
 });
 service_kit::entity!(|report| Report {
-    kind: "channel_report",
+    kind: "channel_delivery",
     reserved: true,
-    id: format!("{}/{}", report.sent_id, report.state),
+    id: hash(&[
+        &report.sent_id,
+        &report.ticket_id,
+        &report.sequence.to_string(),
+        &report.reported_state.to_string(),
+        &report.recipient_hashes.concat(),
+    ]),
     due_at_ms: report.due_wall_ms,
+});
+
+// Only the customer ends this kind.
+service_kit::entity!(|opt_out| OptOut {
+    kind: "channel_opt_out",
+    reserved: true,
+    id: opt_out.id.clone(),
 });
 
 // These kinds expire.
 service_kit::entity!(|routing| Routing {
-    kind: "channel_routing",
+    kind: "channel_route",
     reserved: true,
-    id: routing.conversation_id.clone(),
-    index_keys: routing_keys(routing),
-    expires_at_ms: after_finish(routing.finished_wall_ms),
-});
-service_kit::entity!(|progress| Progress {
-    kind: "channel_progress",
-    reserved: true,
-    id: progress.conversation_id.clone(),
-    expires_at_ms: after_finish(progress.finished_wall_ms),
+    id: routing.ticket_id.clone(),
+    index_keys: vec![identity_key(&routing.owner())],
+    expires_at_ms: DataClass::Tickets.expiry(routing.used_wall_ms + RETENTION_MS),
 });
 service_kit::entity!(|seen| Seen {
     kind: "channel_seen",
@@ -186,11 +281,29 @@ service_kit::entity!(|seen| Seen {
     id: seen.id.clone(),
     expires_at_ms: seen.wall_ms + WEEK_MS,
 });
+service_kit::entity!(|thread| MailThread {
+    kind: "channel_mail_thread",
+    reserved: true,
+    id: thread.id.clone(),
+    expires_at_ms: thread.wall_ms + WEEK_MS,
+});
 service_kit::entity!(|contact| Contact {
     kind: "channel_contact",
     reserved: true,
     id: contact.id.clone(),
-    expires_at_ms: contact.wall_ms + RETENTION_MS,
+    index_keys: contact_keys(contact),
+    due_at_ms: contact.link_wall_ms,
+    expires_at_ms: match contact.is_mailbox {
+        true => DataClass::Profiles.expiry(contact.wall_ms),
+        false => contact.wall_ms + RETENTION_MS,
+    },
+});
+service_kit::entity!(|synonym| Synonym {
+    kind: "channel_synonym",
+    reserved: true,
+    id: synonym.id.clone(),
+    index_keys: vec![identity_key(&identity(&synonym.account, &synonym.customer))],
+    expires_at_ms: DataClass::Profiles.expiry(synonym.wall_ms + RETENTION_MS),
 });
 service_kit::entity!(|usage| Usage {
     kind: "channel_usage",
@@ -202,30 +315,20 @@ service_kit::entity!(|heard| Heard {
     kind: "channel_heard",
     reserved: true,
     id: heard.id.clone(),
+    index_keys: Vec::from_iter(heard.route.iter().map(|route| identity_key(&route.identity()))),
     expires_at_ms: heard.wall_ms + WEEK_MS,
 });
 service_kit::entity!(|alias| Alias {
     kind: "channel_alias",
     reserved: true,
     id: alias.id.clone(),
-    expires_at_ms: alias.expires_wall_ms,
-});
-service_kit::entity!(|status| Status {
-    kind: "channel_status",
-    reserved: true,
-    id: status_id(&status.conversation_id, status.sequence),
-    expires_at_ms: status.wall_ms + RETENTION_MS,
+    expires_at_ms: alias.wall_ms + RETENTION_MS,
 });
 service_kit::entity!(|sent| Sent {
     kind: "channel_sent",
     reserved: true,
     id: sent.id.clone(),
-    expires_at_ms: sent.wall_ms + WEEK_MS,
-});
-service_kit::entity!(|template| Template {
-    kind: "channel_template",
-    id: template.id.clone(),
-    expires_at_ms: template.wall_ms + WEEK_MS + DAY_MS,
+    expires_at_ms: sent.wall_ms + RETENTION_MS + DAY_MS,
 });
 service_kit::entity!(|redeemed| Redeemed {
     kind: "channel_redeemed",
@@ -233,40 +336,49 @@ service_kit::entity!(|redeemed| Redeemed {
     id: redeemed.id.clone(),
     expires_at_ms: redeemed.expires_wall_ms + DAY_MS,
 });
-service_kit::entity!(|body| RejectedBody {
-    kind: "rejected_body",
+service_kit::entity!(|body| SuspendedBody {
+    kind: "suspended_body",
     reserved: true,
-    id: body.id.clone(),
-    expires_at_ms: body.wall_ms + RETENTION_MS,
+    id: body.entry().id,
+    index_keys: {
+        let entry = body.entry();
+        vec![identity_key(&identity(&entry.account, &entry.sender))]
+    },
+    due_at_ms: body.release_wall_ms,
+    expires_at_ms: if body.release_wall_ms == 0 { body.entry().expiry_ms() } else { 0 },
 });
-service_kit::entity!(|message| RejectedMessage {
-    kind: "rejected_message",
+service_kit::entity!(|entry| SuspendedMessage {
+    kind: "suspended_message",
     reserved: true,
-    id: message.id.clone(),
-    index_keys: rejected_keys(message),
-    expires_at_ms: message.received_wall_ms + RETENTION_MS,
+    id: entry.id.clone(),
+    index_keys: vec![
+        suspended_prefix("", entry.is_automatic()) + &entry.position(),
+        suspended_prefix(&entry.account, entry.is_automatic()) + &entry.position(),
+    ],
+    expires_at_ms: entry.expiry_ms(),
 });
 
-fn routing_keys(routing: &Routing) -> Vec<String> {
-    if routing.finished_wall_ms != 0 {
-        return Vec::new();
-    }
-    let routes = routing.route.iter().chain(&routing.home);
-    let mut keys = Vec::from_iter(routes.map(|route| account_key(&route.account)));
+fn queued_keys(queued: &Queued) -> Vec<String> {
+    let mut keys = vec![identity_key(&queued.customer())];
+    keys.extend(queued.fixed_recipient().as_ref().map(identity_key));
     keys.dedup();
-    keys.extend((!routing.is_closed).then(|| open_key(&routing.owner())));
     keys
 }
 
-/// Returns the prefix of the index keys of one account's rejected data, or of all if it is empty.
-pub(crate) fn rejected_prefix(account: &str) -> String {
-    format!("time/{account}/")
+/// The first key names the account on which the thread sends.
+fn wake_keys(wake: &Wake) -> Vec<String> {
+    let accounts = [&wake.account, &wake.home_account].into_iter();
+    let named = accounts.filter(|account| !account.is_empty());
+    let mut keys = Vec::from_iter(named.map(|account| account_key(account)));
+    keys.dedup();
+    keys.extend(wake.is_pending.then(|| pending_key(&wake.account)));
+    keys
 }
 
-fn rejected_keys(entry: &RejectedMessage) -> Vec<String> {
-    vec![
-        rejected_prefix("") + &entry.position(),
-        rejected_prefix(&entry.account) + &entry.position(),
-        sender_key(&identity(&entry.account, &entry.sender)),
-    ]
+/// The sender of a new mail does not wait at their screen, so an outage is not announced to them.
+fn contact_keys(contact: &Contact) -> Vec<String> {
+    match contact.is_mailbox && contact.ticket_id.is_empty() {
+        true => Vec::new(),
+        false => vec![format!("{}{:013}", recent_prefix(&contact.account), contact.wall_ms)],
+    }
 }

@@ -1,45 +1,190 @@
-//! Delivers a conversation's replies in order, and moves it between channels.
+//! The outbox: the messages that other services have enqueued, sent in order for each thread.
 //!
-//! One run of the timer reads the transcript after the cursor, updates the route, sends, and
-//! schedules the next run.
+//! One run of the timer updates a ticket's route, handles the thread's messages, and schedules the
+//! next run. A message that waits keeps the later ones for the same account waiting. Only a template
+//! overtakes a reply that waits for the customer, because that is what templates are for.
 //!
-//! Invariant: one message is in flight, and the cursor commits before the next one is sent. Only
-//! this timer writes the cursor, so no other write can make it repeat a message.
+//! Invariant: a thread that has a message has a `Wake`. Every transaction that adds a message also
+//! makes the `Wake` due, and a run deletes it only if it has not changed.
 
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use channel_adapter::ProviderError;
-use proto_api::v1::{
-    CloseRequest, ConversationState, CustomerConversationSummary, CustomerTranscriptItem,
-    ErrorReason, GetTranscriptRequest, Refusal,
-};
+use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::disk_room::headroom_step_bytes;
 use requests::errors::refusal;
-use service_kit::{Entity, HOUR_MS, Headroom, Stored, Timer, Transaction, contended, locales};
+use service_kit::{
+    Address, Channels as _, DAY_MS, Delivery, Entity, HOUR_MS, Headroom, MINUTE_MS, Order,
+    OutboxMail, OutboxMessage, Scan, Stored, Timer, Transaction, contended, not_allowed, truncate,
+};
 
-use crate::model::{WEEK_MS, hash, identity, identity_id, template_id};
-use crate::reports::put_status;
-use crate::routing::{Move, value_or_default};
-use crate::rules::{self, Allowance, Purpose, RETRY, millis};
+use crate::failover::Course;
+use crate::model::{WEEK_MS, identity, queue_prefix, queued_id};
+use crate::sending::{Outcome, Sending, Wait};
 use crate::service::Service;
-use crate::stored::peer_request::Action;
-use crate::stored::{Account, Heard, Outgoing, Progress, Routing, Sent, Status, Template, Wake};
-use crate::tokens::{self, Resume};
-use crate::v1::{DeliveryState, Route, RouteChangeCause};
+use crate::stored::{FileReference, Outgoing, OutgoingMail, Purpose, Queued, Wake};
+use crate::v1::Route;
 
 /// The timers that one account may occupy, of the 64 that a cell runs.
 const CONCURRENT_MAX: usize = 40;
-/// The transcript items of one run.
+/// The messages that a run reads at a time.
 const PAGE_SIZE: u32 = 50;
-/// How long a reply waits for its channel.
+/// How long a message waits for its channel, unless its sender has chosen a time.
 const GIVE_UP_MS: u64 = WEEK_MS;
-/// How often a conversation on a channel that is down looks for a new fallback identity.
-const RECHECK_MS: u64 = 60_000;
-/// The longest time for which a conversation is not looked at.
-const WAKE_MS_MAX: u64 = 24 * HOUR_MS;
-/// The most by which two nodes' times for the same message are assumed to differ.
-const SKEW_MS: u64 = 15_000;
+/// The longest time for which a thread with a message is not looked at.
+const WAKE_MS_MAX: u64 = DAY_MS;
+/// The most text and quoted text of a message, which leaves room for the rest of its record.
+const TEXTS_BYTES_MAX: usize = 192 * 1024;
+
+impl Queued {
+    /// Returns true if the message's delay has passed, or the clock has stepped back since.
+    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
+        self.not_before_wall_ms <= now_ms || now_ms + HOUR_MS < self.queued_wall_ms
+    }
+
+    /// Returns the state of the message if it is never sent, for this reason.
+    pub(crate) fn unsent(&self, reason: impl Into<String>) -> Delivery {
+        match self.purpose().is_automatic() {
+            true => Delivery::Skipped(reason.into()),
+            false => Delivery::Failed(reason.into()),
+        }
+    }
+}
+
+fn to_outgoing_mail(mail: &OutboxMail, quoted_bytes_max: usize) -> OutgoingMail {
+    OutgoingMail {
+        subject: mail.subject.clone(),
+        to: mail.to.clone(),
+        cc: mail.cc.clone(),
+        bcc: mail.bcc.clone(),
+        references: mail.references.clone(),
+        html_file_id: mail.html_file_id.clone(),
+        quote_heading: mail.quote_heading.clone(),
+        quoted_html_file_id: mail.quoted_html_file_id.clone(),
+        quoted_text: truncate(&mail.quoted_text, quoted_bytes_max).to_owned(),
+    }
+}
+
+impl Service {
+    /// Returns the record of a message that is enqueued now.
+    pub(crate) fn to_queued(&self, message: &OutboxMessage) -> Queued {
+        let now_ms = self.context.now_ms();
+        let purpose = match message.purpose {
+            service_kit::Purpose::Reply => Purpose::Reply,
+            service_kit::Purpose::Announcement => Purpose::Announcement,
+            service_kit::Purpose::Notice => Purpose::Notice,
+        };
+        let text = truncate(&message.text, TEXTS_BYTES_MAX);
+        let files = message.files.iter().map(|file| FileReference {
+            id: file.attachment.id.clone(),
+            name: file.attachment.name.clone(),
+            content_id: file.content_id.clone(),
+            ..FileReference::default()
+        });
+        let content = Outgoing {
+            author_name: message.author_name.clone(),
+            text: text.to_owned(),
+            files: files.collect(),
+            owner_account: message.customer.account.clone(),
+            owner_customer: message.customer.customer.clone(),
+            is_automatic: purpose.is_automatic(),
+            mail: Some(to_outgoing_mail(&message.mail, TEXTS_BYTES_MAX - text.len())),
+            ..Outgoing::default()
+        };
+        let recipient = message.recipient.clone().unwrap_or_default();
+        let not_before_wall_ms = message.not_before_ms;
+        Queued {
+            thread: message.thread.clone(),
+            sequence: message.sequence,
+            is_ticket: message.is_ticket,
+            content: Some(content),
+            recipient_account: recipient.account,
+            recipient: recipient.customer,
+            purpose: purpose.into(),
+            language: message.language.clone(),
+            is_external: !self.route_to(&message.customer).is_widget,
+            queued_wall_ms: now_ms,
+            not_before_wall_ms,
+            give_up_wall_ms: match message.give_up_ms {
+                0 => not_before_wall_ms.max(now_ms).saturating_add(GIVE_UP_MS),
+                chosen => chosen,
+            },
+            ..Queued::default()
+        }
+    }
+
+    /// Returns the record that makes the outbox look at a message's thread now.
+    fn wake_for(&self, message: &Queued) -> Wake {
+        let now_ms = self.context.now_ms();
+        let account = message.fixed_recipient().unwrap_or_else(|| message.customer()).account;
+        Wake {
+            is_ticket: message.is_ticket,
+            is_pending: message.is_due(now_ms),
+            ..Wake::of_ticket(&message.thread, &account, now_ms)
+        }
+    }
+
+    pub(crate) fn add_to_outbox(&self, writes: &mut Transaction, message: &Queued) {
+        writes.overwrite(message).overwrite(&self.wake_for(message));
+    }
+
+    /// Adds the removal of a message that no provider has seen. The outbox changes a message's record
+    /// before it calls a provider, so only one of the two transactions commits.
+    pub(crate) async fn remove_from_outbox(
+        &self,
+        writes: &mut Transaction,
+        cell: u32,
+        thread: &str,
+        sequence: u32,
+    ) -> Result<(), Refusal> {
+        let id = queued_id(thread, sequence);
+        let stored = self.context.store.get::<Queued>(cell, &id).await?;
+        let stored = stored.filter(|stored| !stored.value.is_started);
+        let stored = stored.ok_or_else(|| not_allowed("the message may already have been sent"))?;
+        writes.require_unchanged(&stored).delete::<Queued>(&id);
+        writes.overwrite(&self.wake_for(&stored.value));
+        Ok(())
+    }
+
+    /// Refuses to send if the store might not take the record of it, because the customer would then
+    /// receive the same message on every retry.
+    fn check_room_for_progress(&self, cell: u32) -> Result<(), Refusal> {
+        let quota_bytes = self.context.store.quota_bytes(cell);
+        let used_bytes = self.led(cell).ok_or_else(contended)?.0.usage().bytes;
+        let margin_bytes = headroom_step_bytes(quota_bytes) / 4;
+        if used_bytes + margin_bytes > Headroom::Reserve.limit_bytes(quota_bytes) {
+            let advice = self.context.store.quota_advice(cell);
+            let message = format!("the record store has used up its reserve; {advice}");
+            return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
+        }
+        Ok(())
+    }
+
+    /// Returns the first of a customer's external identities that takes a message now. If none does,
+    /// returns one that is down, or else any.
+    async fn reachable_route(
+        &self,
+        cell: u32,
+        customer: &Address,
+        purpose: Purpose,
+    ) -> Result<Option<Route>, Refusal> {
+        let own = self.route_to(customer);
+        if self.can_send(cell, &own, purpose).await? {
+            return Ok(Some(own));
+        }
+        let mut routes = self.verified_routes(customer).await?;
+        routes.retain(|route| !route.is_widget);
+        for route in &routes {
+            if *route != own && self.can_send(cell, route, purpose).await? {
+                return Ok(Some(route.clone()));
+            }
+        }
+        routes.sort_by_key(|route| self.is_usable(&route.account));
+        Ok(routes.into_iter().next())
+    }
+}
 
 pub(crate) struct OutboxTimer(pub(crate) Arc<Service>);
 
@@ -58,556 +203,160 @@ impl Timer for OutboxTimer {
     }
 
     fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
-        // The index key names the account.
-        running.filter(|other| other.index_keys == due.index_keys).count() < CONCURRENT_MAX
+        // The first index key names the account.
+        let account = due.index_keys.first();
+        running.filter(|other| other.index_keys.first() == account).count() < CONCURRENT_MAX
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let service = &*self.0;
         let due = Stored::<Wake>::decode(due)?;
         service.check_room_for_progress(cell)?;
-        let next = match Run::load(service, cell, &due.value.conversation_id).await? {
-            Some(run) => run.execute().await?,
-            None => None,
+        // A node that has just started may not know the accounts yet.
+        service.context.routing_config()?;
+        let next = Wake {
+            thread: due.value.thread.clone(),
+            is_ticket: due.value.is_ticket,
+            ..Wake::default()
         };
+        let mut run =
+            Run { service, cell, course: Course::default(), waits: BTreeMap::new(), next };
+        run.execute().await?;
         // If the record has changed, there is new work and the timer fires again.
         let mut writes = Transaction::default();
-        match next {
-            Some(next) => writes.update(&due, &next),
-            None => writes.require_unchanged(&due).delete::<Wake>(&due.value.id()),
+        match run.next.due_wall_ms {
+            0 => writes.require_unchanged(&due).delete::<Wake>(&due.value.thread),
+            _ => writes.update(&due, &run.next),
         };
         writes.use_reserve();
         service.context.store.commit(cell, writes).await.map(drop)
     }
 }
 
-impl Service {
-    /// Refuses to send if the store might not take the record of it, because the customer would then
-    /// receive the same message on every retry.
-    fn check_room_for_progress(&self, cell: u32) -> Result<(), Refusal> {
-        let quota_bytes = self.context.store.quota_bytes(cell);
-        let used_bytes = self.led(cell).ok_or_else(contended)?.0.usage().bytes;
-        let margin_bytes = headroom_step_bytes(quota_bytes) / 4;
-        if used_bytes + margin_bytes > Headroom::Reserve.limit_bytes(quota_bytes) {
-            let advice = self.context.store.quota_advice(cell);
-            let message = format!("the record store has used up its reserve; {advice}");
-            return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
-        }
-        Ok(())
-    }
-}
-
-/// What became of a message.
-enum Outcome {
-    Sent,
-    /// It will never be sent, for this reason.
-    Refused(String),
-    /// It is tried again at this time.
-    Waits(u64),
-}
-
-/// One run of the timer for one conversation.
+/// One run of the timer for one thread.
 struct Run<'a> {
     service: &'a Service,
     cell: u32,
-    summary: CustomerConversationSummary,
-    items: Vec<CustomerTranscriptItem>,
-    has_more: bool,
-    routing: Routing,
-    stored_routing: Option<Stored<Routing>>,
-    progress: Progress,
-    stored_progress: Option<Stored<Progress>>,
-    /// The writes that commit with the next change of `progress`.
-    writes: Transaction,
-    /// The allowance of the current route, once it is needed.
-    allowance: Option<Allowance>,
+    /// Empty unless the thread is a ticket.
+    course: Course,
+    /// Why an earlier message has not been sent, by account.
+    waits: BTreeMap<String, Wait>,
+    /// The next run. It is due at 0 while none is needed.
+    next: Wake,
 }
 
-impl<'a> Run<'a> {
-    /// Returns `None` if the conversation has nothing to deliver, now or later.
-    async fn load(service: &'a Service, cell: u32, id: &str) -> Result<Option<Self>, Refusal> {
+impl Run<'_> {
+    async fn execute(&mut self) -> Result<(), Refusal> {
+        let service = self.service;
         let store = &service.context.store;
-        let (stored_routing, stored_progress) =
-            futures::try_join!(store.get::<Routing>(cell, id), store.get::<Progress>(cell, id))?;
-        let mut routing = value_or_default(stored_routing.as_ref());
-        let mut progress = value_or_default(stored_progress.as_ref());
-        if progress.finished_wall_ms != 0 && stored_routing.is_none() {
-            return Ok(None);
-        }
-        id.clone_into(&mut routing.conversation_id);
-        id.clone_into(&mut progress.conversation_id);
-        progress.sequence = progress.sequence.max(routing.start_sequence);
-        let request = GetTranscriptRequest {
-            conversation_id: id.to_owned(),
-            after_sequence: progress.sequence,
-            page_size: PAGE_SIZE,
-        };
-        let page = match service.context.api.call_as_system(&request).await {
-            Ok(page) => page,
-            Err(refused) if is_gone(&refused) => {
-                let mut writes = Transaction::default();
-                writes.delete::<Routing>(id).delete::<Progress>(id);
-                return service.commit(cell, writes).await.map(|_| None);
+        let thread = self.next.thread.clone();
+        let prefix = queue_prefix(&thread);
+        let scan = Scan { limit: PAGE_SIZE, ..Scan::prefix(Queued::KIND, Order::Id, &prefix) };
+        let mut page = store.scan::<Queued>(self.cell, scan.clone()).await?;
+        if self.next.is_ticket {
+            self.course = Box::pin(service.update_route(self.cell, &thread, &page.items)).await?;
+            if let Some(again_ms) = self.course.again_ms {
+                self.next.home_account =
+                    self.course.routing.home.clone().unwrap_or_default().account;
+                self.wake_by(again_ms);
             }
-            Err(refused) => return Err(refused),
-        };
-        let summary = page.conversation.unwrap_or_default();
-        if stored_routing.is_none() {
-            let own = service.route_to(&identity(&summary.account, &summary.customer));
-            (routing.account, routing.customer) = (own.account.clone(), own.address.clone());
-            routing.route = Some(own).filter(|own| !own.is_widget);
-        }
-        routing.is_closed = service_kit::has_ended(summary.state());
-        Ok(Some(Self {
-            service,
-            cell,
-            summary,
-            items: page.items,
-            has_more: page.has_more,
-            routing,
-            stored_routing,
-            progress,
-            stored_progress,
-            writes: Transaction::default(),
-            allowance: None,
-        }))
-    }
-
-    /// Returns the next run's schedule, or `None` if the conversation is finished.
-    async fn execute(mut self) -> Result<Option<Wake>, Refusal> {
-        let mut events = Transaction::default();
-        self.follow_customer(&mut events).await?;
-        if self.routing.route.is_none() {
-            return Ok(None);
-        }
-        self.leave_unlinked_route(&mut events).await?;
-        let reroute_ms = self.reroute(&mut events).await?;
-        self.save_routing(events).await?;
-        if self.progress.version != self.routing.version {
-            let progress = &mut self.progress;
-            progress.version = self.routing.version;
-            (progress.parts_sent, progress.attempts, progress.retry_wall_ms) = (0, 0, 0);
-        }
-        let retry_ms = match self.announce().await? {
-            None => self.drain().await?,
-            waits => waits,
-        };
-        if self.routing.is_closed && retry_ms.is_none() {
-            return self.finish().await.map(|()| None);
-        }
-        let idle_ms = self.close_if_idle().await?;
-        self.save_progress().await?;
-        Ok(Some(Wake {
-            conversation_id: self.routing.conversation_id.clone(),
-            account: self.routing.route().account,
-            due_wall_ms: [retry_ms, reroute_ms]
-                .into_iter()
-                .flatten()
-                .fold(idle_ms.min(self.now_ms() + WAKE_MS_MAX), u64::min),
-            is_pending: retry_ms.is_some(),
-        }))
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.service.context.now_ms()
-    }
-
-    fn is_down(&self, route: &Route) -> bool {
-        !route.is_widget && !self.service.is_usable(&route.account)
-    }
-
-    /// Reads a record from this leader's replica, which has applied everything that `load` saw.
-    async fn local<E: Entity>(&self, id: String) -> Result<Option<Stored<E>>, Refusal> {
-        let records = self.service.led(self.cell).ok_or_else(contended)?.0;
-        self.service.context.store.read(records, move |records| records.get(&id)).await
-    }
-
-    async fn move_to(
-        &mut self,
-        to: Route,
-        cause: RouteChangeCause,
-        events: &mut Transaction,
-    ) -> Result<(), Refusal> {
-        let api = &self.service.context.api;
-        let queue = api.conversation_as_system(&self.routing.conversation_id).await?.queue;
-        let how = Move { cause, by: "", queue: &queue, last_sequence: self.summary.last_sequence };
-        self.service.change_route(&mut self.routing, to, &how, events);
-        Ok(())
-    }
-
-    /// Moves to the route on which the customer last wrote.
-    async fn follow_customer(&mut self, events: &mut Transaction) -> Result<(), Refusal> {
-        let heard = self.local::<Heard>(identity_id(&self.routing.owner())).await?;
-        let Some(Heard { route: Some(route), message_id, wall_ms, is_verified, .. }) =
-            heard.map(|stored| stored.value)
-        else {
-            return Ok(());
-        };
-        let is_earlier = wall_ms + SKEW_MS < self.summary.opened_wall_ms;
-        let is_later = self.routing.is_closed && self.routing.route.is_some();
-        if message_id == self.routing.heard_id || is_earlier || is_later {
-            return Ok(());
-        }
-        self.routing.heard_id = message_id;
-        if is_verified {
-            self.service.claim(&mut self.routing, &route).await?;
-        }
-        match self.routing.route.clone() {
-            // A customer who writes on a fallback expects the replies there.
-            Some(current) if current.is_same(&route) && !current.is_widget => {
-                (self.routing.home, self.routing.announces) = (None, false);
+            if self.course.has_moved {
+                page = store.scan(self.cell, scan.clone()).await?;
             }
-            // Webhooks can still arrive while nothing can be sent.
-            Some(current) if self.is_down(&route) && !self.is_down(&current) => {
-                self.routing.home = Some(route);
-            }
-            None if route.identity() == self.routing.owner() => self.routing.route = Some(route),
-            current => {
-                if current.is_none() && self.summary.opened_wall_ms + SKEW_MS < wall_ms {
-                    // The conversation began in a widget, which has shown the earlier replies.
-                    self.routing.start_sequence = self.summary.last_sequence;
-                    self.progress.sequence = self.summary.last_sequence;
-                    (self.items, self.has_more) = (Vec::new(), false);
+        }
+        loop {
+            for stored in page.items {
+                if Box::pin(self.handle(stored)).await?.is_break() {
+                    return Ok(());
                 }
-                self.move_to(route, RouteChangeCause::Customer, events).await?
             }
-        }
-        Ok(())
-    }
-
-    /// Returns to the conversation's own route before anything is sent to an identity that staff
-    /// have removed from the customer's profile.
-    async fn leave_unlinked_route(&mut self, events: &mut Transaction) -> Result<(), Refusal> {
-        let service = self.service;
-        let routing = &self.routing;
-        let own = service.route_to(&routing.owner());
-        if let Some(home) = &routing.home
-            && service.is_unlinked(routing, &home.identity()).await?
-        {
-            self.routing.home = Some(own.clone());
-        }
-        let routing = &self.routing;
-        let is_announcing = routing.announces && self.progress.announced_version != routing.version;
-        let may_send =
-            is_announcing || self.items.iter().any(|item| rules::outgoing(item).is_some());
-        let current = routing.route().identity();
-        if may_send && service.is_unlinked(routing, &current).await? {
-            self.move_to(own, RouteChangeCause::Failback, events).await?;
-        }
-        Ok(())
-    }
-
-    /// Fails back or over. Returns when to decide again, if time alone can change the decision.
-    async fn reroute(&mut self, events: &mut Transaction) -> Result<Option<u64>, Refusal> {
-        let service = self.service;
-        let is_down = self.is_down(&self.routing.route());
-        let mut again_ms = None;
-        if let Some(home) = self.routing.home.clone()
-            && let Some(failback_ms) = service.failback_wall_ms(&home.account)
-        {
-            if failback_ms > self.now_ms() && !is_down {
-                again_ms = Some(failback_ms);
-            } else if service.can_reply(self.cell, &home).await? {
-                self.move_to(home, RouteChangeCause::Failback, events).await?;
-                return Ok(None);
+            if page.next_cursor.is_empty() {
+                return Ok(());
             }
-        }
-        if !is_down || self.routing.is_closed {
-            return Ok(again_ms);
-        }
-        match service.claim_fallback(self.cell, &mut self.routing).await? {
-            Some(to) => self.move_to(to, RouteChangeCause::Failover, events).await.map(|()| None),
-            None => Ok(Some(self.now_ms() + RECHECK_MS)),
+            page = store.scan(self.cell, Scan { cursor: page.next_cursor, ..scan.clone() }).await?;
         }
     }
 
-    async fn save_routing(&mut self, mut writes: Transaction) -> Result<(), Refusal> {
-        if self.stored_routing.as_ref().is_none_or(|stored| stored.value != self.routing) {
-            writes.create_or_update(self.stored_routing.as_ref(), &self.routing);
-            writes.use_reserve();
-            let revision = self.service.commit(self.cell, writes).await?;
-            self.stored_routing = Some(Stored { value: self.routing.clone(), revision });
-        }
-        Ok(())
-    }
-
-    async fn save_progress(&mut self) -> Result<(), Refusal> {
-        let is_changed =
-            self.stored_progress.as_ref().is_none_or(|stored| stored.value != self.progress);
-        if is_changed || !self.writes.is_empty() {
-            let mut writes = std::mem::take(&mut self.writes);
-            writes.create_or_update(self.stored_progress.as_ref(), &self.progress);
-            writes.use_reserve();
-            let revision = self.service.commit(self.cell, writes).await?;
-            self.stored_progress = Some(Stored { value: self.progress.clone(), revision });
-        }
-        Ok(())
-    }
-
-    /// Tells the customer on a new route why it has changed. Returns when to retry, if necessary.
-    async fn announce(&mut self) -> Result<Option<u64>, Refusal> {
-        let service = self.service;
-        let routing = &self.routing;
-        let is_due = routing.announces && self.progress.announced_version != routing.version;
-        let Some(change) = routing.changes.last().filter(|_| is_due) else {
-            return Ok(None);
+    fn wake_by(&mut self, wall_ms: u64) {
+        let latest_ms = match self.next.due_wall_ms {
+            0 => self.service.context.now_ms() + WAKE_MS_MAX,
+            due_ms => due_ms,
         };
-        let is_stale = routing.is_closed || change.wall_ms + GIVE_UP_MS <= self.now_ms();
-        if !is_stale {
-            let mut language = self.summary.language.clone();
-            if language.is_empty() {
-                language = service.profile(&routing.owner()).await.unwrap_or_default().language;
-            }
-            let home = routing.home.clone().unwrap_or_default();
-            let hotline =
-                service.control::<Account>(&home.account).unwrap_or_default().settings().hotline;
-            // The name becomes an idempotency key and a nonce, which must not repeat after a restore.
-            let era = service.context.store.era();
-            let name = format!("route {}", era.number() + u64::from(routing.version));
-            let nonce = hash(&[&routing.conversation_id, &name]);
-            let link =
-                service.resume_url(&Resume::new(&routing.conversation_id, &nonce, self.now_ms()));
-            let text = announcement(&language, &home.display_name, &link, &hotline);
-            let message = Outgoing { text, ..Outgoing::default() };
-            if let Outcome::Waits(until_ms) =
-                self.send(Purpose::Announcement, message, (&name, 0)).await?
-            {
-                return Ok(Some(until_ms));
-            }
-        }
-        let progress = &mut self.progress;
-        progress.announced_version = self.routing.version;
-        (progress.parts_sent, progress.attempts, progress.retry_wall_ms) = (0, 0, 0);
-        self.save_progress().await.map(|()| None)
+        self.next.due_wall_ms = wall_ms.clamp(1, latest_ms);
     }
 
-    /// Handles the transcript after the cursor. Returns when to continue, if anything is left.
-    async fn drain(&mut self) -> Result<Option<u64>, Refusal> {
-        let route = self.routing.route();
-        let id = self.routing.conversation_id.clone();
-        // After a failover to a widget, replies stay pending until the customer appears there.
-        let is_streamed = route.is_widget && self.routing.home.is_none();
-        for item in std::mem::take(&mut self.items) {
-            let Some((mut purpose, mut message)) = rules::outgoing(&item).filter(|_| !is_streamed)
-            else {
-                self.progress.pass(&item);
-                continue;
+    /// Sends, holds or ends one message. Breaks at a message that is delayed.
+    async fn handle(&mut self, stored: Stored<Queued>) -> Result<ControlFlow<()>, Refusal> {
+        let service = self.service;
+        let now_ms = service.context.now_ms();
+        let mut sending = Sending::new(service, self.cell, stored);
+        let give_up_ms = sending.message.give_up_wall_ms;
+        if give_up_ms <= now_ms && service.context.env.clock.may_delete() {
+            sending.give_up().await?;
+            return Ok(ControlFlow::Continue(()));
+        }
+        if !sending.message.is_due(now_ms) {
+            self.wake_by(sending.message.not_before_wall_ms);
+            return Ok(ControlFlow::Break(()));
+        }
+        let Some(route) = self.destination(&sending.message).await? else {
+            let message = &sending.message;
+            let delivery = match message.is_ticket && message.follows_route() {
+                true => Delivery::InWidget,
+                false => message.unsent("the customer has no address that a channel reaches"),
             };
-            if purpose == Purpose::Notice
-                && let Some(template) =
-                    self.local::<Template>(template_id(&id, &message.text)).await?
-            {
-                message.template =
-                    Some(template.value).filter(|template| template.account == route.account);
-                purpose =
-                    if message.template.is_some() { Purpose::Template } else { Purpose::Reply };
-            }
-            let name = item.sequence.to_string();
-            let reason = match self.send(purpose, message, (&name, item.sequence)).await? {
-                Outcome::Sent => None,
-                Outcome::Refused(reason) => Some(reason),
-                Outcome::Waits(until_ms) if self.now_ms() < item.wall_ms + GIVE_UP_MS => {
-                    return Ok(Some(until_ms));
+            sending.finish(&delivery, "").await?;
+            return Ok(ControlFlow::Continue(()));
+        };
+        let earlier = self.waits.get(&route.account);
+        let outcome = match earlier.and_then(|wait| wait.outcome_behind(&sending.message)) {
+            Some(outcome) => outcome,
+            None => sending.attempt(&route, &self.course.guard).await?,
+        };
+        match outcome {
+            Outcome::Ended(delivery) => sending.finish(&delivery, &route.account).await?,
+            Outcome::Waits(wait) => {
+                sending.hold(&wait, &route.account).await?;
+                self.wake_by(wait.until_ms);
+                // The date is in doubt if the time has passed.
+                self.wake_by(if now_ms < give_up_ms { give_up_ms } else { now_ms + MINUTE_MS });
+                if self.waits.is_empty() {
+                    self.next.account.clone_from(&route.account);
+                    self.next.is_pending = !wait.is_for_customer();
                 }
-                Outcome::Waits(_) => Some("the channel was unavailable for 7 days".to_owned()),
-            };
-            if let Some(reason) = reason {
-                self.record_refusal(item.sequence, purpose, reason);
+                self.waits.entry(route.account).or_insert(wait);
             }
-            self.progress.pass(&item);
-            self.save_progress().await?;
         }
-        Ok(self.has_more.then(|| self.now_ms()))
+        Ok(ControlFlow::Continue(()))
     }
 
-    fn record_refusal(&mut self, sequence: u64, purpose: Purpose, reason: String) {
-        let (state, result) = match purpose.is_automatic() {
-            true => (DeliveryState::Skipped, "skipped"),
-            false => (DeliveryState::Failed, "failed"),
-        };
-        let account = self.routing.route().account;
-        self.service.metrics.count_outbound(&account, result);
-        let status = Status {
-            conversation_id: self.routing.conversation_id.clone(),
-            sequence,
-            state: state.into(),
-            reason,
-            wall_ms: self.now_ms(),
-        };
-        put_status(&mut self.writes, &account, status);
-    }
-
-    async fn load_allowance(&mut self, route: &Route) -> Result<Allowance, Refusal> {
-        let mut allowance = match self.allowance.clone() {
-            Some(known) => known,
-            None => self.service.allowance(self.cell, &route.identity()).await?,
-        };
-        // A spooled message reaches the transcript without its records.
-        if self.routing.version == 0
-            && self.progress.customer_wall_ms > allowance.contact.wall_ms + SKEW_MS
-        {
-            allowance.contact.wall_ms = self.progress.customer_wall_ms;
-        }
-        self.allowance = Some(allowance.clone());
-        Ok(allowance)
-    }
-
-    /// Sends the parts of a message that are left. The caller commits the progress of the last one.
-    /// `name` identifies the message in its conversation, and `sequence` is 0 if it has no item.
-    async fn send(
-        &mut self,
-        purpose: Purpose,
-        message: Outgoing,
-        (name, sequence): (&str, u64),
-    ) -> Result<Outcome, Refusal> {
+    /// Returns where a message goes, or `None` if no channel carries it.
+    async fn destination(&self, message: &Queued) -> Result<Option<Route>, Refusal> {
         let service = self.service;
-        let route = self.routing.route();
-        if route.is_widget || self.is_down(&route) {
-            return Ok(Outcome::Waits(self.now_ms() + RECHECK_MS));
+        let routing = &self.course.routing;
+        let customer = message.customer();
+        // A message waits for an account that was disconnected, as for one that is down.
+        let external = |to: &Address| Route { is_widget: false, ..service.route_to(to) };
+        if let Some(recipient) = message.fixed_recipient() {
+            return Ok(Some(external(&recipient)));
         }
-        // No wait is longer than an hour, unless the clock has stepped back.
-        let wait_ms = self.progress.retry_wall_ms.saturating_sub(self.now_ms());
-        if (1..=HOUR_MS).contains(&wait_ms) {
-            return Ok(Outcome::Waits(self.progress.retry_wall_ms));
-        }
-        let id = self.routing.conversation_id.clone();
-        let mut allowance = self.load_allowance(&route).await?;
-        let message = Outgoing {
-            recipient: route.address.clone(),
-            owner_account: self.routing.account.clone(),
-            owner_customer: self.routing.customer.clone(),
-            is_automatic: purpose.is_automatic(),
-            thread: allowance.contact.thread.clone(),
-            reply_token: tokens::reply_token(&service.context, &route.account, &id),
-            ..message
-        };
-        let parts = rules::split(message, &allowance.limits);
-        let first = self.progress.parts_sent as usize;
-        if let Err(reason) =
-            allowance.check(purpose, parts.len().saturating_sub(first), self.now_ms())
-        {
-            return Ok(Outcome::Refused(reason.to_owned()));
-        }
-        for (index, mut part) in parts.into_iter().enumerate().skip(first) {
-            if index > first {
-                self.save_progress().await?;
-            }
-            if self
-                .local::<Routing>(id.clone())
-                .await?
-                .is_none_or(|now| now.value.version != self.routing.version)
-            {
-                return Ok(Outcome::Waits(self.now_ms()));
-            }
-            let place = format!("{id}/{name}/{index}/{}", self.summary.opened_wall_ms);
-            part.key = hash(&[&service.context.cluster_id, &place, &route.account, &route.address]);
-            let sent =
-                service.call_provider(&route.account, Action::Send(part), self.progress.attempts);
-            let provider_id = match sent.await {
-                Ok(provider_id) => String::from_utf8_lossy(&provider_id).into_owned(),
-                Err(error) => return Ok(self.handle_failure(&route, error)),
+        if let Some(address) = message.chosen_address() {
+            let current = Some(routing.route().account).filter(|name| service.is_mailbox(name));
+            let mailbox = match current {
+                _ if service.is_mailbox(&customer.account) => Some(customer.account),
+                Some(current) => Some(current),
+                None => service.mailbox_for(&customer.account),
             };
-            allowance.spend(purpose, self.now_ms());
-            self.writes.put(&allowance.usage);
-            self.allowance = Some(allowance.clone());
-            self.record_sent(&route.account, &provider_id, sequence);
-            (self.progress.parts_sent, self.progress.attempts) = (index as u32 + 1, 0);
+            return Ok(mailbox.map(|account| external(&identity(&account, address))));
         }
-        Ok(Outcome::Sent)
+        if !message.is_ticket {
+            return service.reachable_route(self.cell, &customer, message.purpose()).await;
+        }
+        if customer != routing.owner() {
+            // The ticket was merged into another customer's, whose route this message never takes.
+            return Ok(message.is_external.then(|| external(&customer)));
+        }
+        // After a failover to a widget, replies wait until the customer appears there.
+        Ok(routing.route.clone().filter(|route| !route.is_widget || routing.home.is_some()))
     }
-
-    /// Counts a part that the provider accepted, and remembers its ID for delivery reports.
-    fn record_sent(&mut self, account: &str, provider_id: &str, sequence: u64) {
-        self.service.metrics.count_outbound(account, "sent");
-        if sequence != 0 && !provider_id.is_empty() {
-            let sent = Sent {
-                id: hash(&[account, provider_id]),
-                conversation_id: self.routing.conversation_id.clone(),
-                sequence,
-                wall_ms: self.now_ms(),
-            };
-            self.writes.put(&sent);
-        }
-    }
-
-    fn handle_failure(&mut self, route: &Route, error: ProviderError) -> Outcome {
-        let delay_ms = match error {
-            ProviderError::Refused(reason) => return Outcome::Refused(reason),
-            ProviderError::RetryAfter(delay) => millis(delay).clamp(100, HOUR_MS),
-            ProviderError::Unavailable(_) => {
-                self.progress.attempts = self.progress.attempts.saturating_add(1);
-                millis(RETRY.delay(self.progress.attempts))
-            }
-        };
-        self.service.metrics.count_outbound(&route.account, "retrying");
-        self.progress.retry_wall_ms = self.now_ms() + delay_ms;
-        Outcome::Waits(self.progress.retry_wall_ms)
-    }
-
-    /// Closes a waiting conversation whose reply window has passed. Returns when to check again.
-    async fn close_if_idle(&mut self) -> Result<u64, Refusal> {
-        let route = self.routing.route();
-        let now_ms = self.now_ms();
-        let is_down = self.is_down(&route) || (route.is_widget && self.routing.home.is_some());
-        self.progress.pause(is_down, now_ms);
-        if is_down || self.routing.is_closed {
-            return Ok(now_ms + HOUR_MS);
-        }
-        let window = match route.is_widget {
-            true => None,
-            false => self.service.connect(&route.account).await?.limits.reply_window,
-        };
-        // The cursor can be behind the customer's last message.
-        let heard = self.local::<Heard>(identity_id(&self.routing.owner())).await?;
-        let active_ms =
-            [heard.map_or(0, |stored| stored.value.wall_ms), self.summary.opened_wall_ms];
-        let active_ms = active_ms.into_iter().fold(self.progress.customer_wall_ms, u64::max);
-        let idle_ms =
-            (active_ms + self.progress.paused_ms).saturating_add(window.map_or(WEEK_MS, millis));
-        if now_ms < idle_ms {
-            return Ok(idle_ms);
-        }
-        let may_close = self.service.context.env.clock.may_delete();
-        if may_close && self.summary.state() == ConversationState::Queued {
-            let request = CloseRequest {
-                conversation_id: self.routing.conversation_id.clone(),
-                request_id: hash(&[&self.routing.conversation_id, "idle"]),
-                reason: "The reply window has ended.".to_owned(),
-            };
-            self.service.context.api.call_as_system(&request).await?;
-        }
-        Ok(now_ms + HOUR_MS)
-    }
-
-    /// Starts the retention of an ended conversation's records.
-    async fn finish(&mut self) -> Result<(), Refusal> {
-        let now_ms = self.now_ms();
-        self.progress.finished_wall_ms = now_ms;
-        self.save_progress().await?;
-        if self.routing.finished_wall_ms == 0 {
-            self.service.release_aliases(&self.routing).await?;
-            self.routing.finished_wall_ms = now_ms;
-        }
-        self.save_routing(Transaction::default()).await
-    }
-}
-
-/// Returns true if a transcript can never be read again.
-fn is_gone(refused: &Refusal) -> bool {
-    let reason = refused.reason();
-    matches!(reason, ErrorReason::ConversationNotFound | ErrorReason::ConversationLost)
-}
-
-/// Returns the first message on a new route. A sentence whose value is empty is left out.
-fn announcement(language: &str, unavailable: &str, link: &str, hotline: &str) -> String {
-    let fill = |key, name: &str, value: &str| {
-        (!value.is_empty()).then(|| locales::format(language, key, &[(name, value)]))
-    };
-    let lines = [
-        fill("server.channels.unavailable", "channel", unavailable),
-        Some(locales::text(language, "server.channels.moved").to_owned()),
-        fill("server.channels.link", "link", link),
-        fill("server.channels.hotline", "hotline", hotline),
-    ];
-    Vec::from_iter(lines.into_iter().flatten()).join("\n")
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use channel_adapter::{OutboundFile, OutboundMessage, ProviderError};
+use channel_adapter::{OutboundFile, OutboundMail, OutboundMessage, ProviderError, html};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::message_malformed;
@@ -20,7 +20,7 @@ use crate::rules::millis;
 use crate::service::{Connection, Service};
 use crate::stored::peer_request::Action;
 use crate::stored::peer_response::Outcome;
-use crate::stored::{Download, Outgoing, PeerRequest, PeerResponse};
+use crate::stored::{Download, Outgoing, OutgoingMail, PeerRequest, PeerResponse, RefusedCopies};
 use crate::v1::ChannelHealth;
 
 pub(crate) const METHOD: &str = "channels.relay";
@@ -30,6 +30,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time that a relayed call gets for its work in the cluster.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The largest mail that `Files::put_mail` stores.
+const MAIL_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Converts a failure inside the cluster. It does not count against the provider.
 pub(crate) fn from_refusal(refused: Refusal) -> ProviderError {
@@ -140,6 +142,9 @@ impl Service {
                 Err(ProviderError::RetryAfter(Duration::from_millis(ms)))
             }
             Some(Outcome::Refused(reason)) => Err(ProviderError::Refused(reason)),
+            Some(Outcome::CopiesRefused(RefusedCopies { provider_id, recipients, reason })) => {
+                Err(ProviderError::CopiesRefused { provider_id, recipients, reason })
+            }
             None => Err(unavailable("the relaying node's response is malformed")),
         }
     }
@@ -190,6 +195,43 @@ impl Service {
         result
     }
 
+    /// Returns the text of an HTML file, or an empty string if there is none or it has expired.
+    async fn load_html(&self, owner: &Address, file_id: &str) -> Result<String, Refusal> {
+        if file_id.is_empty() {
+            return Ok(String::new());
+        }
+        let files = self.context.links.files.get()?;
+        match files.get(owner, file_id).await {
+            Ok((_, bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+            Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(String::new()),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    async fn load_mail(
+        &self,
+        owner: &Address,
+        mail: OutgoingMail,
+    ) -> Result<OutboundMail, Refusal> {
+        let body = self.load_html(owner, &mail.html_file_id).await?;
+        let mut quoted_html = self.load_html(owner, &mail.quoted_html_file_id).await?;
+        let quoted_text = mail.quoted_text;
+        if quoted_html.is_empty() && !quoted_text.is_empty() {
+            let convert = move || html::from_mail_text(&quoted_text, usize::MAX);
+            quoted_html = self.context.env.compute.run(convert).await;
+        }
+        Ok(OutboundMail {
+            subject: mail.subject,
+            to: mail.to,
+            cc: mail.cc,
+            bcc: mail.bcc,
+            references: mail.references,
+            html: body,
+            quote_heading: mail.quote_heading,
+            quoted_html,
+        })
+    }
+
     async fn send_here(
         &self,
         account: &str,
@@ -198,22 +240,26 @@ impl Service {
     ) -> Result<Vec<u8>, ProviderError> {
         let owner = Address { account: outgoing.owner_account, customer: outgoing.owner_customer };
         let mut files = Vec::new();
-        for id in &outgoing.file_ids {
+        for attached in outgoing.files {
+            let id = &attached.id;
             let store = self.context.links.files.get().map_err(from_refusal)?;
             let (file, bytes) = store.get(&owner, id).await.map_err(from_refusal)?;
             let url = store.url(&owner, id, WEEK_MS).map_err(from_refusal)?;
             files.push(OutboundFile {
-                name: file.name,
+                name: if attached.name.is_empty() { file.name } else { attached.name },
                 content_type: file.content_type,
                 bytes,
                 url,
+                content_id: attached.content_id,
             });
         }
+        let mail = self.load_mail(&owner, outgoing.mail.unwrap_or_default()).await;
         let message = OutboundMessage {
             idempotency_key: outgoing.key,
             recipient: outgoing.recipient,
             author_name: outgoing.author_name,
             text: outgoing.text,
+            mail: mail.map_err(from_refusal)?,
             files,
             template: outgoing.template.map(|template| channel_adapter::Template {
                 name: template.name,
@@ -259,11 +305,17 @@ impl Service {
         file: Download,
     ) -> Result<Vec<u8>, ProviderError> {
         let store = self.context.links.files.get().map_err(from_refusal)?;
-        let bytes_max = usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX);
+        let bytes_max = match file.is_mail {
+            true => MAIL_BYTES_MAX,
+            false => usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX),
+        };
         let download = connection.adapter.download(&file.reference, bytes_max);
         let bytes = self.observe(account, CALL_TIMEOUT, download).await?;
         let owner = Address { account: file.owner_account, customer: file.owner_customer };
-        let stored = store.put(&owner, &file.name, bytes).await;
+        let stored = match file.is_mail {
+            true => store.put_mail(&owner, &file.name, bytes).await,
+            false => store.put(&owner, &file.name, bytes).await,
+        };
         match stored.map_err(from_refusal) {
             Ok(attachment) => Ok(attachment.encode_to_vec()),
             // The provider has done its part, and the file needs space.
@@ -283,6 +335,9 @@ impl PeerHandler for Service {
             Err(ProviderError::Unavailable(reason)) => Outcome::Unavailable(reason),
             Err(ProviderError::RetryAfter(delay)) => Outcome::RetryAfterMs(millis(delay)),
             Err(ProviderError::Refused(reason)) => Outcome::Refused(reason),
+            Err(ProviderError::CopiesRefused { provider_id, recipients, reason }) => {
+                Outcome::CopiesRefused(RefusedCopies { provider_id, recipients, reason })
+            }
         };
         Ok(PeerResponse { outcome: Some(outcome) }.encode_to_vec().into())
     }

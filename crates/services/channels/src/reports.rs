@@ -1,83 +1,141 @@
-//! Applies a provider's delivery reports to the replies that they refer to.
+//! Tells tickets what became of their messages.
 //!
-//! A report names no customer, so its reply can be in any cell. It is stored first, and a timer
-//! looks for the reply.
+//! Each state is stored first, and a timer passes it on. The outbox stores its report in the
+//! transaction that removes the message, so no state is lost. A provider's report names no customer,
+//! so the timer looks for its message in every cell.
 
 use std::sync::Arc;
 
 use channel_adapter::{DeliveryReport, DeliveryStatus};
 use futures::future::join_all;
 use proto_api::v1::Refusal;
-use service_kit::{Entity, RetryPolicy, Stored, Timer, Transaction, truncate};
+use service_kit::{Delivery, Entity, Event, RetryPolicy, Stored, Timer, Transaction, truncate};
 
 use crate::health::event;
-use crate::model::{hash, status_id};
-use crate::rules::{RETRY, advances};
+use crate::model::hash;
+use crate::rules::RETRY;
 use crate::service::Service;
-use crate::stored::{Report, Sent, Status};
-use crate::v1::DeliveryState;
+use crate::stored::{Report, ReportedState, Sent};
 
+pub(crate) const REASON_BYTES_MAX: usize = 512;
+/// A bounce that names more addresses than this counts for the whole mail.
+const BOUNCED_RECIPIENTS_MAX: usize = 300;
 /// The searches, over about a minute, after which a report about an unknown message is dropped.
 const UNKNOWN_RETRY: RetryPolicy = RETRY.with_attempts(7);
-/// The searches, over about a day, after which a report stops waiting for an unreachable cell.
-const UNREACHABLE_RETRY: RetryPolicy = RETRY.with_attempts(1_400);
+/// The attempts, over about 30 days, after which a report stops waiting for an unreachable cell.
+const UNREACHABLE_RETRY: RetryPolicy = RETRY.with_attempts(40_000);
 
-/// Adds a status to a transaction, with the event for a failure.
-pub(crate) fn put_status(writes: &mut Transaction, account: &str, mut status: Status) {
-    status.reason = truncate(&status.reason, 512).to_owned();
-    if status.state() == DeliveryState::Failed {
-        let data = [("account", account), ("sequence", &status.sequence.to_string())];
-        writes.event(event("message.failed", &status.conversation_id, &data));
+impl Report {
+    /// Creates a report that is due at `now_ms`, and names no message yet.
+    pub(crate) fn new(delivery: &Delivery, now_ms: u64) -> Self {
+        let (state, reason) = match delivery {
+            Delivery::Held(reason) => (ReportedState::Held, reason.as_str()),
+            Delivery::InWidget => (ReportedState::InWidget, ""),
+            Delivery::Sent | Delivery::CopiesFailed(_) => (ReportedState::Sent, ""),
+            Delivery::Delivered => (ReportedState::Delivered, ""),
+            Delivery::Read => (ReportedState::Read, ""),
+            Delivery::Failed(reason) => (ReportedState::Failed, reason.as_str()),
+            Delivery::Skipped(reason) => (ReportedState::Skipped, reason.as_str()),
+        };
+        Self {
+            reported_state: state.into(),
+            reason: truncate(reason, REASON_BYTES_MAX).to_owned(),
+            due_wall_ms: now_ms,
+            ..Self::default()
+        }
     }
-    writes.put(&status);
+
+    /// Returns true for a bounce whose mail has still reached its first recipient and the customer.
+    fn concerns_only_copies(&self, sent: &Sent) -> bool {
+        let hashes = &self.recipient_hashes;
+        !hashes.is_empty() && hashes.iter().all(|bounced| sent.copy_hashes.contains(bounced))
+    }
+
+    fn delivery(&self) -> Delivery {
+        let reason = self.reason.clone();
+        match self.reported_state() {
+            ReportedState::Held => Delivery::Held(reason),
+            ReportedState::InWidget => Delivery::InWidget,
+            ReportedState::Sent | ReportedState::Unspecified => Delivery::Sent,
+            ReportedState::Delivered => Delivery::Delivered,
+            ReportedState::Read => Delivery::Read,
+            ReportedState::Failed => Delivery::Failed(reason),
+            ReportedState::Skipped => Delivery::Skipped(reason),
+        }
+    }
+}
+
+/// Returns the event for a ticket's message that will never arrive.
+pub(crate) fn failure_event(ticket_id: &str, sequence: u32, account: &str) -> Event {
+    let sequence = sequence.to_string();
+    event("message.failed", ticket_id, &[("account", account), ("sequence", sequence.as_str())])
+}
+
+/// Returns what stands for a mail's recipient in its `Sent` and in its reports.
+pub(crate) fn recipient_hash(sent_id: &str, address: &str) -> String {
+    hash(&[sent_id, &address.to_lowercase()])
 }
 
 impl Service {
+    /// Returns the record of a provider's report, which is due now.
+    pub(crate) fn to_report(&self, account: &str, report: &DeliveryReport) -> Report {
+        let sent_id = hash(&[account, &report.provider_id]);
+        let mut recipient_hashes = Vec::new();
+        let delivery = match &report.status {
+            DeliveryStatus::Delivered => Delivery::Delivered,
+            DeliveryStatus::Read => Delivery::Read,
+            DeliveryStatus::Failed(reason) => Delivery::Failed(reason.clone()),
+            DeliveryStatus::Bounced { recipients, reason } => {
+                if recipients.len() <= BOUNCED_RECIPIENTS_MAX {
+                    let hashes = recipients.iter().map(|address| recipient_hash(&sent_id, address));
+                    recipient_hashes.extend(hashes);
+                }
+                Delivery::Failed(reason.clone())
+            }
+        };
+        Report {
+            sent_id,
+            account: account.to_owned(),
+            recipient_hashes,
+            ..Report::new(&delivery, self.context.now_ms())
+        }
+    }
+
     pub(crate) async fn store_report(
         &self,
         account: &str,
         report: &DeliveryReport,
     ) -> Result<(), Refusal> {
-        let (state, reason) = match &report.status {
-            DeliveryStatus::Delivered => (DeliveryState::Delivered, ""),
-            DeliveryStatus::Read => (DeliveryState::Read, ""),
-            DeliveryStatus::Failed(reason) => (DeliveryState::Failed, truncate(reason, 512)),
-        };
         let mut writes = Transaction::default();
-        writes.put(&Report {
-            sent_id: hash(&[account, &report.provider_id]),
-            account: account.to_owned(),
-            state: state.into(),
-            reason: reason.to_owned(),
-            attempts: 0,
-            due_wall_ms: self.context.now_ms(),
-        });
+        writes.put(&self.to_report(account, report));
         self.commit(self.account_cell(account)?, writes).await.map(drop)
     }
 
-    /// Returns true if `cell` has the reported message.
+    /// Passes a report to its ticket. Returns false if `cell` does not have the reported message.
     async fn apply_report(&self, cell: u32, report: &Report) -> Result<bool, Refusal> {
-        let store = &self.context.store;
-        let Some(Stored { value: sent, .. }) = store.get::<Sent>(cell, &report.sent_id).await?
-        else {
+        let tickets = self.context.links.tickets.get()?;
+        let delivery = report.delivery();
+        if report.sent_id.is_empty() {
+            tickets.report_delivery(&report.ticket_id, report.sequence, &delivery).await?;
+            return Ok(true);
+        }
+        let Some(stored) = self.context.store.get::<Sent>(cell, &report.sent_id).await? else {
             return Ok(false);
         };
-        let id = status_id(&sent.conversation_id, sent.sequence);
-        let mut writes = Transaction::default();
-        match store.get::<Status>(cell, &id).await? {
-            Some(before) if !advances(before.value.state(), report.state()) => return Ok(true),
-            Some(before) => writes.require_unchanged(&before),
-            None => writes.require_absent::<Status>(&id),
-        };
-        let status = Status {
-            conversation_id: sent.conversation_id,
-            sequence: sent.sequence,
-            state: report.state,
-            reason: report.reason.clone(),
-            wall_ms: self.context.now_ms(),
-        };
-        put_status(&mut writes, &report.account, status);
-        self.commit(cell, writes).await.map(|_| true)
+        let sent = &stored.value;
+        if report.concerns_only_copies(sent) {
+            let remark = Delivery::CopiesFailed(report.reason.clone());
+            tickets.report_delivery(&sent.ticket_id, sent.entry_sequence, &remark).await?;
+            return Ok(true);
+        }
+        tickets.report_delivery(&sent.ticket_id, sent.entry_sequence, &delivery).await?;
+        if report.reported_state() == ReportedState::Failed && !sent.has_failed {
+            let mut writes = Transaction::default();
+            writes.update(&stored, &Sent { has_failed: true, ..sent.clone() });
+            writes.event(failure_event(&sent.ticket_id, sent.entry_sequence, &report.account));
+            self.commit(cell, writes).await?;
+        }
+        Ok(true)
     }
 }
 
@@ -113,6 +171,7 @@ impl Timer for ReportTimer {
             true => writes.require_unchanged(&due).delete::<Report>(&report.id()),
             false => writes.update(&due, &report),
         };
-        service.commit(cell, writes).await.map(drop)
+        writes.use_reserve();
+        service.context.store.commit(cell, writes).await.map(drop)
     }
 }

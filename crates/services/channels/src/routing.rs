@@ -1,91 +1,66 @@
-//! Finds a customer's conversation from any of their identities, and changes its route.
+//! A ticket's route, and the aliases with which its customer's other identities find it.
 //!
 //! Invariant: an alias commits before the route that needs it, so a customer's answer always finds
-//! the conversation. An identity that has its own open conversation never gets an alias.
-
-use std::time::Duration;
+//! the ticket. On a messenger, an identity that has its own open conversation never gets an alias.
 
 use proto_api::v1::Refusal;
-use service_kit::{Address, CustomerProfile, DAY_MS, Stored, Transaction, locate_conversation};
+use service_kit::{
+    Address, ChannelChange, CustomerProfile, OutboxMessage, Stored, Thread, Transaction, locales,
+};
 
 use crate::health::event;
-use crate::model::{RETENTION_MS, identity_id, open_key};
-use crate::rules::Purpose;
+use crate::model::{WEEK_MS, hash, identity_id, queued_id};
 use crate::service::Service;
-use crate::stored::{Account, Alias, Health, Routing};
+use crate::stored::{Alias, Health, Purpose, Queued, Routing};
+use crate::tokens::{RESUME_TTL_MS, Resume};
 use crate::v1::{Route, RouteChange, RouteChangeCause};
 
-/// How long a channel must be up before conversations return to it.
-pub(crate) const HOLD_DOWN_MS: u64 = 10_000;
-/// How long an inbound message waits for a profile.
-const PROFILE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a channel must be up before tickets return to it.
+const HOLD_DOWN_MS: u64 = 10_000;
 const ALIASES_MAX: usize = 16;
 
-/// The circumstances of a route change.
-pub(crate) struct Move<'a> {
-    pub(crate) cause: RouteChangeCause,
-    /// The display name of the user who moves the conversation.
-    pub(crate) by: &'a str,
-    pub(crate) queue: &'a str,
-    pub(crate) last_sequence: u64,
-}
-
 impl Service {
-    pub(crate) async fn routing(&self, conversation_id: &str) -> Result<Option<Routing>, Refusal> {
-        let (cell, id) = locate_conversation(conversation_id)?;
-        match self.context.store.cells().contains(&cell) {
-            true => self.get_available(cell, &id).await,
-            false => Ok(None),
+    /// Returns the routing of a ticket whose route has never changed.
+    pub(crate) fn first_routing(&self, thread: &Thread) -> Routing {
+        Routing {
+            ticket_id: thread.ticket_id.clone(),
+            account: thread.customer.account.clone(),
+            customer: thread.customer.customer.clone(),
+            route: Some(self.route_to(&thread.customer)).filter(|own| !own.is_widget),
+            ..Routing::default()
         }
     }
 
-    /// Returns the open conversation that was opened with an identity.
-    pub(crate) async fn open_routing(&self, owner: &Address) -> Result<Option<Routing>, Refusal> {
-        for cell in self.cells_of(owner)? {
-            if let Some(found) = self.find_available(cell, &open_key(owner)).await? {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
+    pub(crate) async fn routing(&self, thread: &Thread) -> Result<Routing, Refusal> {
+        let stored = self.context.store.get::<Routing>(thread.cell, &thread.ticket_id).await?;
+        Ok(stored.map_or_else(|| self.first_routing(thread), |stored| stored.value))
     }
 
-    /// Returns the conversation that an identity's alias names. It may have ended.
-    pub(crate) async fn aliased_routing(
-        &self,
-        identity: &Address,
-    ) -> Result<Option<Routing>, Refusal> {
-        for cell in self.cells_of(identity)? {
-            let alias = self.get_available::<Alias>(cell, &identity_id(identity)).await?;
-            if let Some(alias) = alias.filter(|alias| alias.expires_wall_ms > self.context.now_ms())
-            {
-                return self.routing(&alias.conversation_id).await;
-            }
-        }
-        Ok(None)
+    pub(crate) async fn alias(&self, identity: &Address) -> Result<Option<Alias>, Refusal> {
+        let alias = self.get_near::<Alias>(identity, &identity_id(identity)).await?;
+        Ok(alias.filter(|alias| !alias.ticket_id.is_empty()))
     }
 
-    /// Returns an open conversation of the same person whose channel is down or has changed. A
-    /// failed lookup finds none, because a second conversation is better than a delayed message.
-    pub(crate) async fn interrupted_routing(&self, sender: &Address) -> Option<Routing> {
-        let search = async {
-            for other in self.profile(sender).await.ok()?.verified {
-                if self.shares_residency(&sender.account, &other.account)
-                    && let Ok(Some(found)) = self.open_routing(&other).await
-                    && (found.version > 0 || !self.is_usable(&found.route().account))
-                {
-                    return Some(found);
-                }
-            }
-            None
+    /// Returns the ticket that an identity's alias names, unless that is resolved and has not used
+    /// the identity for a week.
+    pub(crate) async fn aliased_thread(&self, alias: &Alias) -> Result<Option<Thread>, Refusal> {
+        let tickets = self.context.links.tickets.get()?;
+        let thread = tickets.thread(&alias.ticket_id).await?;
+        let is_recent = self.context.now_ms() < alias.wall_ms + WEEK_MS;
+        Ok(thread.filter(|thread| thread.is_active || is_recent))
+    }
+
+    /// Returns the ticket that an identity's alias names, if it has an open conversation.
+    pub(crate) async fn moved_thread(&self, identity: &Address) -> Result<Option<Thread>, Refusal> {
+        let Some(alias) = self.alias(identity).await? else {
+            return Ok(None);
         };
-        tokio::time::timeout(PROFILE_TIMEOUT, search).await.ok()?
+        Ok(self.aliased_thread(&alias).await?.filter(|thread| thread.is_conversation_open))
     }
 
     /// Returns a customer's profile, which is empty if there is none.
     pub(crate) async fn profile(&self, identity: &Address) -> Result<CustomerProfile, Refusal> {
-        let Ok(customers) = self.context.links.customers.get() else {
-            return Ok(CustomerProfile::default());
-        };
+        let customers = self.context.links.customers.get()?;
         Ok(customers.find(identity).await?.unwrap_or_default())
     }
 
@@ -93,57 +68,64 @@ impl Service {
     pub(crate) async fn verified_routes(&self, owner: &Address) -> Result<Vec<Route>, Refusal> {
         let mut others = self.profile(owner).await?.verified;
         others.retain(|other| {
-            other != owner && self.shares_residency(&owner.account, &other.account)
+            other != owner
+                && self.shares_residency(&owner.account, &other.account)
+                && (self.may_use_widget(owner) || !self.route_to(other).is_widget)
         });
         Ok(std::iter::once(owner).chain(&others).map(|identity| self.route_to(identity)).collect())
     }
 
-    /// Returns true if an identity joined a conversation as a verified one, and staff have since
-    /// separated it from the conversation's customer.
-    pub(crate) async fn is_unlinked(
-        &self,
-        routing: &Routing,
-        identity: &Address,
-    ) -> Result<bool, Refusal> {
-        let is_same = |route: &Route| route.identity() == *identity;
-        if !routing.aliases.iter().any(is_same) {
-            return Ok(false);
-        }
-        let verified = self.verified_routes(&routing.owner()).await?;
-        Ok(!verified.iter().any(is_same))
+    /// Returns true if an owner's conversations may continue in the widget. It shows the whole
+    /// transcript, which for a mail thread has the private answers of third parties.
+    pub(crate) fn may_use_widget(&self, owner: &Address) -> bool {
+        !self.is_mailbox(&owner.account)
     }
 
-    /// Directs a verified identity's messages to a conversation, and notes that in `routing`.
-    /// Returns false if the identity is in another open conversation.
+    /// Returns true if an identity is the owner, or is still a verified identity of the owner.
+    pub(crate) async fn is_linked(
+        &self,
+        owner: &Address,
+        identity: &Address,
+    ) -> Result<bool, Refusal> {
+        if owner == identity {
+            return Ok(true);
+        }
+        let routes = self.verified_routes(owner).await?;
+        Ok(routes.iter().any(|route| route.identity() == *identity))
+    }
+
+    /// Returns true if an identity is in an open conversation of another ticket.
+    async fn is_busy(&self, identity: &Address, ticket_id: &str) -> Result<bool, Refusal> {
+        let tickets = self.context.links.tickets.get()?;
+        let (own, moved) =
+            futures::try_join!(tickets.latest_thread(identity), self.moved_thread(identity))?;
+        let mut threads = own.into_iter().chain(moved);
+        Ok(threads.any(|thread| thread.is_conversation_open && thread.ticket_id != ticket_id))
+    }
+
+    /// Directs a verified identity's messages to a ticket, and notes that in `routing`. Returns false
+    /// if the identity is busy. A mail address never is, because each mail names its own thread.
     pub(crate) async fn claim(
         &self,
         routing: &mut Routing,
         route: &Route,
     ) -> Result<bool, Refusal> {
         let identity = route.identity();
-        let store = &self.context.store;
         if identity == routing.owner() {
             return Ok(true);
         }
         let cell = self.cell_of(&identity)?;
         let id = identity_id(&identity);
-        let (own, alias) =
-            futures::try_join!(self.open_routing(&identity), store.get::<Alias>(cell, &id))?;
-        let other = alias.as_ref().map(|alias| &alias.value.conversation_id);
-        let other = match other.filter(|other| **other != routing.conversation_id) {
-            Some(other) => self.routing(other).await?,
-            None => None,
-        };
-        if own.is_some() || other.is_some_and(|other| !other.is_closed) {
+        let stored = self.context.store.get::<Alias>(cell, &id).await?;
+        if !self.is_mailbox(&identity.account)
+            && self.is_busy(&identity, &routing.ticket_id).await?
+        {
             return Ok(false);
         }
-        let claimed = Alias {
-            id,
-            conversation_id: routing.conversation_id.clone(),
-            expires_wall_ms: self.context.now_ms() + RETENTION_MS,
-        };
+        let claimed =
+            Alias { id, ticket_id: routing.ticket_id.clone(), wall_ms: self.context.now_ms() };
         let mut writes = Transaction::default();
-        writes.create_or_update(alias.as_ref(), &claimed);
+        writes.create_or_update(stored.as_ref(), &claimed).use_reserve();
         self.commit(cell, writes).await?;
         routing.aliases.retain(|known| !known.is_same(route));
         routing.aliases.insert(0, route.clone());
@@ -151,70 +133,119 @@ impl Service {
         Ok(true)
     }
 
-    /// Ends the aliases of a finished conversation after a day, which leaves time for a last answer.
-    pub(crate) async fn release_aliases(&self, routing: &Routing) -> Result<(), Refusal> {
-        for identity in routing.aliases.iter().map(Route::identity) {
-            let Ok(cell) = self.cell_of(&identity) else {
-                continue;
-            };
-            let alias = self.context.store.get::<Alias>(cell, &identity_id(&identity)).await?;
-            if let Some(alias) =
-                alias.filter(|alias| alias.value.conversation_id == routing.conversation_id)
-            {
-                let ending = Alias {
-                    expires_wall_ms: self.context.now_ms() + DAY_MS,
-                    ..alias.value.clone()
-                };
-                let mut writes = Transaction::default();
-                writes.update(&alias, &ending);
-                self.commit(cell, writes).await?;
+    /// Returns a change of route that happens now.
+    pub(crate) fn change_to(&self, to: Route, cause: RouteChangeCause) -> RouteChange {
+        RouteChange {
+            to: Some(to),
+            cause: cause.into(),
+            wall_ms: self.context.now_ms(),
+            ..RouteChange::default()
+        }
+    }
+
+    /// Returns the writes that store a routing, with the events and the announcement of its changes.
+    pub(crate) async fn routing_writes(
+        &self,
+        thread: &Thread,
+        stored: Option<&Stored<Routing>>,
+        routing: &mut Routing,
+    ) -> Transaction {
+        let mut writes = Transaction::default();
+        let stored_version = stored.map_or(0, |stored| stored.value.version);
+        if !thread.conversation_id.is_empty() {
+            for (_, change) in routing.changes_after(stored_version) {
+                let from = change.from.as_ref().map_or(&routing.account, |from| &from.account);
+                let to = change.to.clone().unwrap_or_default();
+                let data = [
+                    ("account", from.as_str()),
+                    ("queue", thread.queue.as_str()),
+                    ("toAccount", to.account.as_str()),
+                    ("cause", change.cause_name()),
+                ];
+                writes.event(event("conversation.channel_changed", &thread.conversation_id, &data));
             }
+        }
+        if routing.version != stored_version {
+            routing.moved_conversation_id.clone_from(&thread.conversation_id);
+            if routing.changes.last().is_some_and(RouteChange::is_announced) {
+                let announcement = self.announcement(thread, routing).await;
+                writes.put(&self.to_queued(&announcement));
+            } else {
+                writes.delete::<Queued>(&queued_id(&routing.ticket_id, 0));
+            }
+        }
+        routing.used_wall_ms = self.context.now_ms();
+        writes.create_or_update(stored, &*routing);
+        writes
+    }
+
+    /// Returns the first message on a new route. A sentence whose value is empty is left out.
+    async fn announcement(&self, thread: &Thread, routing: &Routing) -> OutboxMessage {
+        let now_ms = self.context.now_ms();
+        let mut language = thread.language.clone();
+        if language.is_empty() {
+            language = self.profile(&routing.owner()).await.unwrap_or_default().language;
+        }
+        let down = routing.home.clone().filter(|home| !self.is_usable(&home.account));
+        let down = down.unwrap_or_default();
+        let hotline = self.settings(&down.account).hotline;
+        let mut link = String::new();
+        if thread.is_conversation_open && self.may_use_widget(&thread.customer) {
+            let nonce = hash(&[&routing.ticket_id, &now_ms.to_string()]);
+            link = self.resume_url(&Resume::new(&thread.conversation_id, &nonce, now_ms));
+        }
+        let fill = |key, name: &str, value: &str| {
+            (!value.is_empty()).then(|| locales::format(&language, key, &[(name, value)]))
+        };
+        let lines = [
+            fill("server.channels.unavailable", "channel", &down.display_name),
+            Some(locales::text(&language, "server.channels.moved").to_owned()),
+            fill("server.channels.link", "link", &link),
+            fill("server.channels.hotline", "hotline", &hotline),
+        ];
+        OutboxMessage {
+            thread: routing.ticket_id.clone(),
+            is_ticket: true,
+            customer: routing.owner(),
+            recipient: Some(routing.route().identity()),
+            purpose: service_kit::Purpose::Announcement,
+            text: Vec::from_iter(lines.into_iter().flatten()).join("\n"),
+            give_up_ms: now_ms + RESUME_TTL_MS,
+            ..OutboxMessage::default()
+        }
+    }
+
+    /// Adds the changes of a route to the ticket's timeline. This is idempotent.
+    pub(crate) async fn report_changes(&self, routing: &Routing) -> Result<(), Refusal> {
+        let tickets = self.context.links.tickets.get()?;
+        for (version, change) in routing.changes_after(routing.reported_version) {
+            let from = change.from.clone().unwrap_or_else(|| self.route_to(&routing.owner()));
+            let to = change.to.clone().unwrap_or_default();
+            let change = ChannelChange {
+                version,
+                from: from.display_name,
+                to: to.display_name,
+                to_account: if to.is_widget { String::new() } else { to.account },
+                cause: change.cause_name(),
+                by: change.by.clone(),
+            };
+            tickets.change_channel(&routing.ticket_id, &change).await?;
         }
         Ok(())
     }
 
-    /// Changes a route in memory, and adds the event to `writes`.
-    pub(crate) fn change_route(
+    /// Returns true if an external route would take a message now.
+    pub(crate) async fn can_send(
         &self,
-        routing: &mut Routing,
-        to: Route,
-        how: &Move<'_>,
-        writes: &mut Transaction,
-    ) {
-        let from = routing.route.as_ref().map_or(&routing.account, |route| &route.account).clone();
-        let cause = match how.cause {
-            RouteChangeCause::Failover => "failover",
-            RouteChangeCause::Failback => "failback",
-            RouteChangeCause::Staff => "staff",
-            RouteChangeCause::Customer | RouteChangeCause::Unspecified => "customer",
-        };
-        let data = [
-            ("account", &*from),
-            ("queue", how.queue),
-            ("toAccount", &to.account),
-            ("cause", cause),
-        ];
-        let changed = event("conversation.channel_changed", &routing.conversation_id, &data);
-        let change = RouteChange {
-            from: None,
-            to: Some(to),
-            cause: how.cause.into(),
-            by: how.by.to_owned(),
-            after_sequence: how.last_sequence,
-            wall_ms: self.context.now_ms(),
-        };
-        if routing.apply(change) {
-            writes.event(changed);
-        }
-    }
-
-    /// Returns true if a reply on this route would be sent now.
-    pub(crate) async fn can_reply(&self, cell: u32, route: &Route) -> Result<bool, Refusal> {
+        cell: u32,
+        route: &Route,
+        purpose: Purpose,
+    ) -> Result<bool, Refusal> {
         if route.is_widget || !self.is_usable(&route.account) {
-            return Ok(route.is_widget);
+            return Ok(false);
         }
         let allowance = self.allowance(cell, &route.identity()).await?;
-        Ok(allowance.check(Purpose::Reply, 1, self.context.now_ms()).is_ok())
+        Ok(allowance.check(purpose, 1, self.context.now_ms()).is_ok())
     }
 
     /// Claims the first verified identity in the fallback order that can receive replies.
@@ -222,11 +253,11 @@ impl Service {
         &self,
         cell: u32,
         routing: &mut Routing,
+        allows_widget: bool,
     ) -> Result<Option<Route>, Refusal> {
         let home = routing.home.clone().unwrap_or_else(|| routing.route());
-        let account = self.control::<Account>(&home.account).unwrap_or_default();
-        let mut order = account.settings().fallback_accounts;
-        // A conversation that has stayed on another account can still return to its own.
+        let mut order = self.settings(&home.account).fallback_accounts;
+        // A ticket that has stayed on another account can still return to its own.
         if home.account != routing.account && self.is_usable(&routing.account) {
             order.push(routing.account.clone());
         }
@@ -236,7 +267,11 @@ impl Service {
         let routes = self.verified_routes(&routing.owner()).await?;
         for account in &order {
             for route in routes.iter().filter(|route| route.account == *account) {
-                if self.can_reply(cell, route).await? && self.claim(routing, route).await? {
+                let takes_replies = match route.is_widget {
+                    true => allows_widget,
+                    false => self.can_send(cell, route, Purpose::Reply).await?,
+                };
+                if takes_replies && self.claim(routing, route).await? {
                     return Ok(Some(route.clone()));
                 }
             }
@@ -244,15 +279,10 @@ impl Service {
         Ok(None)
     }
 
-    /// Returns when conversations may return to an account, or `None` while it is down.
+    /// Returns when tickets may return to an account, or `None` while it is down.
     pub(crate) fn failback_wall_ms(&self, account: &str) -> Option<u64> {
         let health = self.control::<Health>(account)?;
         let is_up = self.is_usable(account) && !health.health().is_outage();
         is_up.then_some(health.recovered_wall_ms + HOLD_DOWN_MS)
     }
-}
-
-/// Returns a stored value, or the default if there is none.
-pub(crate) fn value_or_default<E: Clone + Default>(stored: Option<&Stored<E>>) -> E {
-    stored.map(|stored| stored.value.clone()).unwrap_or_default()
 }

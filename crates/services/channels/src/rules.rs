@@ -1,16 +1,14 @@
-//! What may be sent, in how many messages, and how routes and statuses change.
+//! What may be sent, in how many messages, and how routes change.
 
 use std::time::Duration;
 
 use channel_adapter::Capabilities;
-use proto_api::v1::author::Kind as AuthorKind;
-use proto_api::v1::customer_transcript_item::Content;
-use proto_api::v1::{CustomerTranscriptItem, conversation_change};
-use service_kit::{DAY_MS, RetryPolicy};
+use service_kit::{DAY_MS, RetryPolicy, Stored};
 
 use crate::compose::split_text;
-use crate::stored::{Contact, Outgoing, Progress, Routing, Usage};
-use crate::v1::{ChannelSettings, DeliveryState, Route, RouteChange, RouteChangeCause};
+use crate::model::WEEK_MS;
+use crate::stored::{Contact, Outgoing, Purpose, Routing, Usage};
+use crate::v1::{ChannelSettings, RouteChange, RouteChangeCause};
 
 /// The delays after failed calls to a provider or to another cell.
 pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 64_000);
@@ -35,22 +33,41 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Why a message is sent, which decides the limits that apply to it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// A person wrote it.
-    Reply,
-    /// An approved template, which needs no reply window.
-    Template,
-    /// An automatic notice in a transcript.
-    Notice,
-    /// An automatic message that the customer needs, such as the announcement of a failover.
-    Announcement,
+/// Returns when a messenger's customer wrote, which starts their reply window: the provider's
+/// `sent_ms`, limited to the week before the message was received. A `sent_ms` of 0 is unknown.
+pub(crate) fn written_ms(sent_ms: u64, received_ms: u64) -> u64 {
+    match sent_ms {
+        0 => received_ms,
+        _ => sent_ms.clamp(received_ms.saturating_sub(WEEK_MS), received_ms),
+    }
 }
 
 impl Purpose {
     pub(crate) fn is_automatic(self) -> bool {
         matches!(self, Self::Notice | Self::Announcement)
+    }
+}
+
+/// Why a message may not be sent to an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    OptedOut,
+    WindowClosed,
+    QuotaUsed,
+    QuotaReserved,
+    DailyLimit,
+}
+
+impl Obstacle {
+    /// Returns the reason that staff see.
+    pub(crate) fn reason(self) -> &'static str {
+        match self {
+            Self::OptedOut => "the customer has asked for no more messages at this address",
+            Self::WindowClosed => "the reply window is closed until the customer writes again",
+            Self::QuotaUsed => "the reply quota is used up until the customer writes again",
+            Self::QuotaReserved => "the rest of the reply quota is reserved for the agent",
+            Self::DailyLimit => "the address has received too many automatic messages today",
+        }
     }
 }
 
@@ -60,6 +77,9 @@ pub(crate) struct Allowance {
     pub(crate) limits: Capabilities,
     pub(crate) contact: Contact,
     pub(crate) usage: Usage,
+    /// The record that `usage` replaces.
+    pub(crate) stored_usage: Option<Stored<Usage>>,
+    pub(crate) is_opted_out: bool,
 }
 
 impl Allowance {
@@ -79,165 +99,157 @@ impl Allowance {
         if is_current { self.usage.replies } else { 0 }
     }
 
-    fn automatic(&self, now_ms: u64) -> u32 {
-        let is_today = self.usage.wall_ms / DAY_MS == now_ms / DAY_MS;
-        if is_today { self.usage.automatic } else { 0 }
+    /// Drops the counts of an earlier reply window and of an earlier day.
+    fn advance(&mut self, now_ms: u64) {
+        self.usage.replies = self.replies();
+        self.usage.window_wall_ms = self.contact.wall_ms;
+        if self.usage.wall_ms / DAY_MS != now_ms / DAY_MS {
+            self.usage.automatic = 0;
+        }
+        self.usage.wall_ms = now_ms;
     }
 
-    /// Checks that `count` messages may be sent, and otherwise returns the reason for the agent.
+    /// Checks that `count` messages may be sent. A reply with more parts than the whole quota may
+    /// begin, because it could otherwise never be sent.
     pub(crate) fn check(
         &self,
         purpose: Purpose,
         count: usize,
         now_ms: u64,
-    ) -> Result<(), &'static str> {
-        let reserve = match purpose {
+    ) -> Result<(), Obstacle> {
+        if self.is_opted_out {
+            return Err(Obstacle::OptedOut);
+        }
+        let quota = self.limits.reply_quota.unwrap_or(u32::MAX) as usize;
+        let (needed, obstacle) = match purpose {
             Purpose::Template => return Ok(()),
-            Purpose::Reply => 0,
-            Purpose::Announcement => 1,
-            Purpose::Notice => AGENT_RESERVE as usize,
+            Purpose::Reply | Purpose::Unspecified => (count.min(quota), Obstacle::QuotaUsed),
+            Purpose::Announcement => (count + 1, Obstacle::QuotaReserved),
+            Purpose::Notice => (count + AGENT_RESERVE as usize, Obstacle::QuotaReserved),
         };
         if self.window_end_ms().is_some_and(|end| end <= now_ms) {
-            return Err("the reply window is closed until the customer writes again");
+            return Err(Obstacle::WindowClosed);
         }
-        if self.replies_left().is_some_and(|left| (left as usize) < count + reserve) {
-            return Err(match purpose {
-                Purpose::Reply => "the reply quota is used up until the customer writes again",
-                _ => "the rest of the reply quota is reserved for the agent",
-            });
+        match self.replies_left().is_some_and(|left| (left as usize) < needed) {
+            true => Err(obstacle),
+            false => Ok(()),
         }
-        let is_limited = purpose.is_automatic() && self.limits.sender_is_forgeable;
-        if is_limited && self.automatic(now_ms) >= AUTOMATIC_PER_DAY_MAX {
-            return Err("the address has received too many automatic messages today");
-        }
-        Ok(())
     }
 
-    /// Counts one message that the provider has accepted.
-    pub(crate) fn spend(&mut self, purpose: Purpose, now_ms: u64) {
-        self.usage = Usage {
-            id: self.usage.id.clone(),
-            window_wall_ms: self.contact.wall_ms,
-            replies: self.replies().saturating_add(u32::from(purpose != Purpose::Template)),
-            automatic: self.automatic(now_ms).saturating_add(u32::from(purpose.is_automatic())),
-            wall_ms: now_ms,
-        };
+    /// Counts a message against the daily limit of automatic mail. Returns false if that limit does
+    /// not apply to it.
+    pub(crate) fn spend_daily(&mut self, purpose: Purpose, now_ms: u64) -> Result<bool, Obstacle> {
+        if !purpose.is_automatic() || !self.limits.sender_is_forgeable {
+            return Ok(false);
+        }
+        self.advance(now_ms);
+        if self.usage.automatic >= AUTOMATIC_PER_DAY_MAX {
+            return Err(Obstacle::DailyLimit);
+        }
+        self.usage.automatic += 1;
+        Ok(true)
+    }
+
+    /// Counts a message that the provider has accepted against the reply quota. Returns false if no
+    /// quota applies to it.
+    pub(crate) fn spend_quota(&mut self, purpose: Purpose, now_ms: u64) -> bool {
+        let is_counted = self.limits.reply_quota.is_some() && purpose != Purpose::Template;
+        if is_counted {
+            self.advance(now_ms);
+            self.usage.replies = self.usage.replies.saturating_add(1);
+        }
+        is_counted
+    }
+
+    /// Returns true if a reply from `queued_ms` needs the reopening template. One template serves
+    /// all replies until the customer writes, or for a week.
+    pub(crate) fn needs_reopening(&self, queued_ms: u64) -> bool {
+        let reopened_ms = self.usage.reopened_wall_ms;
+        reopened_ms <= self.contact.wall_ms || reopened_ms + WEEK_MS <= queued_ms
+    }
+
+    /// Notes that the reopening template was sent, or refused with `error`.
+    pub(crate) fn note_reopening(&mut self, error: String, now_ms: u64) {
+        self.advance(now_ms);
+        self.usage.reopened_wall_ms = now_ms;
+        self.usage.reopening_error = error;
+    }
+
+    /// Returns the address that the provider expects for the customer who is known as `address`.
+    pub(crate) fn recipient(&self, address: &str) -> String {
+        match self.contact.reply_address.as_str() {
+            "" => address.to_owned(),
+            latest => latest.to_owned(),
+        }
     }
 }
 
-/// Returns what a transcript item sends to the customer, if anything.
-pub(crate) fn outgoing(item: &CustomerTranscriptItem) -> Option<(Purpose, Outgoing)> {
-    match item.content.as_ref()? {
-        Content::Message(message) => {
-            let author = message.author.as_ref()?;
-            let purpose = match author.kind() {
-                AuthorKind::Agent | AuthorKind::Supervisor => Purpose::Reply,
-                AuthorKind::Bot | AuthorKind::System => Purpose::Notice,
-                AuthorKind::Customer | AuthorKind::Unspecified => return None,
-            };
-            let outgoing = Outgoing {
-                author_name: author.display_name.clone(),
-                text: message.text.clone(),
-                file_ids: message.attachments.iter().map(|file| file.id.clone()).collect(),
-                ..Outgoing::default()
-            };
-            Some((purpose, outgoing))
-        }
-        Content::Change(change) => {
-            let is_notice = change.kind() == conversation_change::Kind::Notice;
-            let outgoing = Outgoing { text: change.text.clone(), ..Outgoing::default() };
-            (is_notice && !change.text.is_empty()).then_some((Purpose::Notice, outgoing))
-        }
-    }
-}
-
-/// Splits a message into those that the provider accepts.
+/// Splits a message into those that a messenger accepts.
 pub(crate) fn split(mut whole: Outgoing, limits: &Capabilities) -> Vec<Outgoing> {
+    whole.mail = None;
     if whole.template.is_some() {
         return vec![whole];
     }
     let text = std::mem::take(&mut whole.text);
-    let file_ids = std::mem::take(&mut whole.file_ids);
+    let files = std::mem::take(&mut whole.files);
     let texts = split_text(&text, limits.text_bytes_max).into_iter();
     let with_text = |text: &str| Outgoing { text: text.to_owned(), ..whole.clone() };
     let mut parts = Vec::from_iter(texts.map(with_text));
-    for id in file_ids {
+    for file in files {
         match parts.last_mut().filter(|_| limits.combines_files) {
-            Some(last) => last.file_ids.push(id),
-            None => parts.push(Outgoing { file_ids: vec![id], ..whole.clone() }),
+            Some(last) => last.files.push(file),
+            None => parts.push(Outgoing { files: vec![file], ..whole.clone() }),
         }
     }
     parts
 }
 
-/// Returns true if a report may replace a status. A failure is final, because it can concern one
-/// part of a reply whose other parts were read.
-pub(crate) fn advances(from: DeliveryState, to: DeliveryState) -> bool {
-    let rank = |state| match state {
-        DeliveryState::Unspecified => 0,
-        DeliveryState::Delivered => 1,
-        DeliveryState::Read => 2,
-        DeliveryState::Failed | DeliveryState::Skipped => 3,
-    };
-    rank(to) > rank(from)
-}
-
 impl Routing {
-    /// Moves to `change.to`, and returns true if that is a different route. Every cause except a
-    /// failover cancels the failback.
-    pub(crate) fn apply(&mut self, mut change: RouteChange) -> bool {
+    /// Moves to `change.to`, unless that is the current route. Every cause except a failover cancels
+    /// the failback.
+    pub(crate) fn apply(&mut self, mut change: RouteChange) {
         let to = change.to.clone().unwrap_or_default();
         let is_failover = change.cause() == RouteChangeCause::Failover;
         let home = self.home.take().or_else(|| self.route.clone());
         self.home = home.filter(|home| is_failover && !home.is_same(&to));
-        if self
-            .route
-            .as_ref()
-            .is_some_and(|route| route.is_same(&to) && route.is_widget == to.is_widget)
-        {
-            return false;
+        let is_current = match &self.route {
+            Some(route) => route.is_same(&to) && route.is_widget == to.is_widget,
+            None => to.is_widget && to.identity() == self.owner(),
+        };
+        if is_current {
+            return;
         }
-        self.announces =
-            !to.is_widget && (is_failover || change.cause() == RouteChangeCause::Staff);
         self.version += 1;
         change.from = self.route.replace(to);
         self.changes.push(change);
         if self.changes.len() > CHANGES_MAX {
             self.changes.remove(0);
         }
-        true
     }
 
-    /// Returns true if replies have gone to this route, or if it is the conversation's own.
-    pub(crate) fn knows(&self, route: &Route) -> bool {
-        let earlier = self.changes.iter().flat_map(|change| &change.to);
-        let mut known = self.route.iter().chain(&self.home).chain(earlier);
-        route.identity() == self.owner() || known.any(|known| known.is_same(route))
+    /// Returns the changes after a version, oldest first, each with its own version.
+    pub(crate) fn changes_after(&self, version: u32) -> Vec<(u32, &RouteChange)> {
+        let versions = (version + 1..=self.version).rev();
+        let mut changes = Vec::from_iter(versions.zip(self.changes.iter().rev()));
+        changes.reverse();
+        changes
     }
 }
 
-impl Progress {
-    /// Moves the cursor past a transcript item.
-    pub(crate) fn pass(&mut self, item: &CustomerTranscriptItem) {
-        self.sequence = item.sequence;
-        (self.parts_sent, self.attempts, self.retry_wall_ms) = (0, 0, 0);
-        if let Some(Content::Message(message)) = &item.content
-            && message.author.as_ref().is_some_and(|author| author.kind() == AuthorKind::Customer)
-        {
-            self.customer_wall_ms = item.wall_ms;
-            self.paused_ms = 0;
+impl RouteChange {
+    /// Returns the cause as events and timelines name it.
+    pub(crate) fn cause_name(&self) -> &'static str {
+        match self.cause() {
+            RouteChangeCause::Failover => "failover",
+            RouteChangeCause::Failback => "failback",
+            RouteChangeCause::Staff => "staff",
+            RouteChangeCause::Customer | RouteChangeCause::Unspecified => "customer",
         }
     }
 
-    /// Stops the idle timer while the channel is down, and restarts it afterwards.
-    pub(crate) fn pause(&mut self, is_down: bool, now_ms: u64) {
-        match (is_down, self.paused_wall_ms) {
-            (true, 0) => self.paused_wall_ms = now_ms,
-            (false, since @ 1..) => {
-                self.paused_ms += now_ms.saturating_sub(since);
-                self.paused_wall_ms = 0;
-            }
-            _ => {}
-        }
+    /// Returns true if the customer receives a message about the change.
+    pub(crate) fn is_announced(&self) -> bool {
+        matches!(self.cause(), RouteChangeCause::Failover | RouteChangeCause::Staff)
+            && self.to.as_ref().is_some_and(|to| !to.is_widget)
     }
 }

@@ -1,34 +1,33 @@
-//! Wakes the outbox for a conversation: after its events, after a change of its channel's health,
-//! and after events were missed.
+//! Wakes the outbox after a change of a channel's health.
+//!
+//! Invariant: a sweep reads only the threads that wait for the account, and a bounded number of its
+//! latest customers. Its cost does not depend on the number of open tickets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto_api::v1::{ListConversationsRequest, Refusal};
+use futures::StreamExt as _;
+use proto_api::v1::Refusal;
 use requests::CONTROL_GROUP;
-use service_kit::{
-    Entity, FeedEvent, Order, Scan, Snapshot, Stored, Timer, Transaction, Worker,
-    locate_conversation,
-};
+use service_kit::{Entity, FeedEvent, Order, Scan, Snapshot, Stored, Transaction, Worker};
 use tokio::time::sleep;
 
+use crate::failover::RECENT_MS;
 use crate::health::TICK;
-use crate::model::account_key;
+use crate::model::{account_key, identity, recent_prefix, ticket_cell};
 use crate::service::Service;
-use crate::stored::{Account, Health, Rescan, Routing, Swept, Wake};
+use crate::stored::{Account, Contact, Health, Swept, Wake};
 
-/// The events after which a conversation can have something to send, or can have ended.
-const WAKING_EVENTS: &[&str] = &[
-    "conversation.abandoned",
-    "conversation.closed",
-    "conversation.opened",
-    "message.created",
-    "notice.created",
-];
 const PAGE_SIZE: u32 = 500;
+/// The most customers of one account and cell to which an outage is announced, although no reply
+/// waits for them.
+const RECENT_MAX: u32 = 1_000;
+const LOOKUPS_IN_FLIGHT: usize = 32;
 
-pub(crate) struct Scheduler(pub(crate) Arc<Service>);
+/// Counts what waits in each cell. It needs no events.
+pub(crate) struct Observer(pub(crate) Arc<Service>);
 
-impl Worker for Scheduler {
+impl Worker for Observer {
     fn name(&self) -> &'static str {
         "channels"
     }
@@ -41,85 +40,18 @@ impl Worker for Scheduler {
 
     fn handle(
         &self,
-        group: u32,
-        records: &Snapshot,
-        entry: &FeedEvent,
-        writes: &mut Transaction,
+        _group: u32,
+        _records: &Snapshot,
+        _entry: &FeedEvent,
+        _writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        if group == CONTROL_GROUP {
-            return Ok(());
-        }
-        let event = &entry.event;
-        let now_ms = self.0.context.now_ms();
-        // The feed retains events that were handled, so its oldest one is new only after a gap.
-        if entry.sequence > 1 && entry.sequence == *records.0.feed_range().start() {
-            let control = self.0.context.store.local_control();
-            if control.0.of_kind(Account::KIND).next().is_some() {
-                writes.overwrite(&Rescan { due_wall_ms: now_ms, page_token: String::new() });
-            }
-        }
-        let fact = |name: &str| service_kit::event_fact(event, name);
-        if fact("asynchronous") == "true" && WAKING_EVENTS.contains(&event.kind.as_str()) {
-            let route =
-                records.get::<Routing>(&event.subject)?.and_then(|routing| routing.value.route);
-            let account = route.as_ref().map_or(fact("account"), |route| &route.account);
-            writes.overwrite(&Wake::due(&event.subject, account, now_ms));
-            // Replies must leave a full store.
-            writes.use_reserve();
-        }
         Ok(())
     }
 }
 
-/// Wakes every conversation that has a route or is open and asynchronous.
-pub(crate) struct RescanTimer(pub(crate) Arc<Service>);
-
-#[async_trait::async_trait]
-impl Timer for RescanTimer {
-    fn kind(&self) -> &'static str {
-        Rescan::KIND
-    }
-
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(0)
-    }
-
-    async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
-        let service = &self.0;
-        let due = Stored::<Rescan>::decode(due)?;
-        if due.value.page_token.is_empty() {
-            let unfinished = Scan::prefix(Routing::KIND, Order::IndexKey, &account_key(""));
-            service.wake_all(cell, unfinished).await?;
-        }
-        let request = ListConversationsRequest {
-            page_size: PAGE_SIZE,
-            page_token: due.value.page_token.clone(),
-            include_synthetic: true,
-            ..ListConversationsRequest::default()
-        };
-        let page = service.context.api.call_as_system(&request).await?;
-        if page.missing_cells.contains(&service_kit::group_name(cell)) {
-            return Err(requests::errors::read_timed_out());
-        }
-        let mut writes = Transaction::default();
-        let now_ms = service.context.now_ms();
-        for found in page.conversations.iter().filter(|found| found.asynchronous) {
-            if locate_conversation(&found.conversation_id)?.0 == cell {
-                writes.overwrite(&Wake::due(&found.conversation_id, &found.account, now_ms));
-            }
-        }
-        writes.require_unchanged(&due);
-        match page.next_page_token.is_empty() {
-            true => writes.delete::<Rescan>(&due.value.id()),
-            false => writes.put(&Rescan { due_wall_ms: now_ms, page_token: page.next_page_token }),
-        };
-        service.commit(cell, writes).await.map(drop)
-    }
-}
-
 impl Service {
-    /// Wakes an account's conversations in the cells that this node leads, whenever the account or
-    /// one of its fallbacks goes down or up.
+    /// Wakes an account's threads in the cells that this node leads, whenever the account or one of
+    /// its fallbacks goes down or up.
     pub(crate) async fn run_sweeps(&self, account: &Stored<Account>) {
         let name = &account.value.name;
         let fallbacks = account.value.settings().fallback_accounts;
@@ -150,28 +82,66 @@ impl Service {
         if last.await?.is_some_and(|stored| stored.value == *swept) {
             return Ok(());
         }
-        self.wake_all(cell, Scan::index_key(Routing::KIND, &account_key(&swept.account))).await?;
+        self.wake_waiting(cell, &swept.account).await?;
+        if !self.is_usable(&swept.account) {
+            self.wake_recent(cell, &swept.account).await?;
+        }
         let mut writes = Transaction::default();
         writes.put(swept);
         self.commit(cell, writes).await.map(drop)
     }
 
-    async fn wake_all(&self, cell: u32, mut scan: Scan) -> Result<(), Refusal> {
-        scan.limit = PAGE_SIZE;
+    /// Wakes the threads that have a message for an account, or that will return to it.
+    async fn wake_waiting(&self, cell: u32, account: &str) -> Result<(), Refusal> {
+        let scan = Scan { limit: PAGE_SIZE, ..Scan::index_key(Wake::KIND, &account_key(account)) };
         let mut pages = self.context.store.pages(cell, scan);
-        while let Some(page) = pages.next_page::<Routing>().await? {
+        while let Some(page) = pages.next_page::<Wake>().await? {
             let mut writes = Transaction::default();
-            for Stored { value, .. } in &page {
-                writes.overwrite(&Wake::due(
-                    &value.conversation_id,
-                    &value.route().account,
-                    self.context.now_ms(),
-                ));
+            for stored in page {
+                writes.put(&Wake { due_wall_ms: self.context.now_ms(), ..stored.value });
             }
             if !writes.is_empty() {
+                writes.use_reserve();
                 self.commit(cell, writes).await?;
             }
         }
         Ok(())
+    }
+
+    /// Wakes the tickets of the customers who have just written. A ticket that cannot be found or
+    /// woken now fails over with its next reply.
+    async fn wake_recent(&self, cell: u32, account: &str) -> Result<(), Refusal> {
+        let prefix = recent_prefix(account);
+        let since_ms = self.context.now_ms().saturating_sub(RECENT_MS);
+        let latest = Scan {
+            start: format!("{prefix}{since_ms:013}"),
+            reverse: true,
+            limit: RECENT_MAX,
+            ..Scan::prefix(Contact::KIND, Order::IndexKey, &prefix)
+        };
+        let contacts = self.context.store.scan::<Contact>(cell, latest).await?.items;
+        let lookups = futures::stream::iter(contacts).map(|stored| self.ticket_of(stored.value));
+        let found: Vec<Option<String>> = lookups.buffered(LOOKUPS_IN_FLIGHT).collect().await;
+        let mut by_cell = BTreeMap::<u32, Transaction>::new();
+        for id in found.into_iter().flatten() {
+            if let Some(cell) = ticket_cell(&id) {
+                let wake = Wake::of_ticket(&id, account, self.context.now_ms());
+                by_cell.entry(cell).or_default().overwrite(&wake);
+            }
+        }
+        for (cell, writes) in by_cell {
+            self.commit(cell, writes).await.ok();
+        }
+        Ok(())
+    }
+
+    /// Returns the ticket that an address last wrote to.
+    async fn ticket_of(&self, contact: Contact) -> Option<String> {
+        if !contact.ticket_id.is_empty() {
+            return Some(contact.ticket_id);
+        }
+        let tickets = self.context.links.tickets.get().ok()?;
+        let customer = identity(&contact.account, &contact.address);
+        Some(tickets.latest_thread(&customer).await.ok()??.ticket_id)
     }
 }

@@ -19,8 +19,8 @@ use crate::inbound_health::Waiting;
 use crate::metrics::Metrics;
 use crate::model::{identity_id, secret_name};
 use crate::rules::{self, Allowance};
-use crate::stored::{Account, Contact, Usage};
-use crate::v1::Route;
+use crate::stored::{Account, Contact, OptOut, Usage};
+use crate::v1::{ChannelSettings, Route};
 
 /// The webhook requests of one account that a node handles at the same time.
 const WEBHOOKS_MAX: usize = 128;
@@ -89,6 +89,46 @@ impl Service {
     pub(crate) fn control<E: Entity>(&self, id: &str) -> Option<E> {
         let found = self.context.store.local_control().get::<E>(id);
         Some(found.ok()??.value)
+    }
+
+    /// Returns an account's settings, which are empty if it has no adapter.
+    pub(crate) fn settings(&self, account: &str) -> ChannelSettings {
+        self.control::<Account>(account).and_then(|account| account.settings).unwrap_or_default()
+    }
+
+    fn exchanges_mail(&self, settings: ChannelSettings) -> bool {
+        let factory = self.factories.get(settings.adapter.as_str());
+        let options = settings.options.into_iter().collect();
+        factory.is_some_and(|factory| factory.is_email(&options))
+    }
+
+    /// Returns true if an account's customers are email addresses.
+    pub(crate) fn is_mailbox(&self, account: &str) -> bool {
+        self.exchanges_mail(self.settings(account))
+    }
+
+    /// Returns true if an address is that of one of the cluster's mailboxes.
+    pub(crate) fn is_own_address(&self, address: &str) -> bool {
+        let all = self.context.store.local_control().all::<Account>().unwrap_or_default();
+        all.iter().any(|stored| {
+            let settings = stored.value.settings();
+            settings.options.get("address").is_some_and(|own| own.eq_ignore_ascii_case(address))
+        })
+    }
+
+    /// Returns the other mailboxes that have an account's residency, sorted by name.
+    pub(crate) fn other_mailboxes(&self, account: &str) -> Vec<String> {
+        let all = self.context.store.local_control().all::<Account>().unwrap_or_default();
+        let mut names = Vec::new();
+        for Stored { value: other, .. } in all {
+            if other.name != account
+                && self.exchanges_mail(other.settings())
+                && self.shares_residency(account, &other.name)
+            {
+                names.push(other.name);
+            }
+        }
+        names
     }
 
     /// Returns true if both accounts exist, and their data may be at the same sites.
@@ -242,25 +282,47 @@ impl Service {
         self.read_available(cell, remote, move |records| records.find(&key)).await
     }
 
+    /// Returns a record from the first of an identity's cells that has it.
+    pub(crate) async fn get_near<E: Entity>(
+        &self,
+        identity: &Address,
+        id: &str,
+    ) -> Result<Option<E>, Refusal> {
+        for cell in self.cells_of(identity)? {
+            if let Some(found) = self.get_available(cell, id).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
     /// Commits a transaction, and returns the new revision or `CONFLICT`.
     pub(crate) async fn commit(&self, group: u32, writes: Transaction) -> Result<u64, Refusal> {
         self.context.store.commit(group, writes).await?.ok_or_else(contended)
     }
 
-    /// Returns what may still be sent to an identity from a conversation in `cell`.
+    /// Returns what may still be sent to an identity from a thread in `cell`.
     pub(crate) async fn allowance(&self, cell: u32, to: &Address) -> Result<Allowance, Refusal> {
         let limits = self.connect(&to.account).await?.limits;
         let store = &self.context.store;
         let id = identity_id(to);
-        let (contact, usage) =
-            futures::try_join!(store.get::<Contact>(cell, &id), store.get::<Usage>(cell, &id))?;
-        let mut contact = contact.map(|stored| stored.value).unwrap_or_default();
-        let mut usage = usage.map(|stored| stored.value).unwrap_or_default();
+        let opt_out = async {
+            match limits.sender_is_forgeable {
+                true => Ok(None),
+                false => self.get_near::<OptOut>(to, &id).await,
+            }
+        };
+        let (contact, stored_usage, opt_out) = futures::try_join!(
+            store.get::<Contact>(cell, &id),
+            store.get::<Usage>(cell, &id),
+            opt_out
+        )?;
+        let mut contact = value_or_default(contact.as_ref());
+        let mut usage = value_or_default(stored_usage.as_ref());
         let home = self.cell_of(to)?;
-        let is_limited = limits.reply_window.is_some() || limits.reply_quota.is_some();
-        // The identity may have written more recently in a conversation of its own.
+        // The identity may have written more recently in a ticket of its own.
         if home != cell
-            && is_limited
+            && !limits.sender_is_forgeable
             && let Some(own) = self.get_available::<Contact>(home, &id).await?
             && own.wall_ms > contact.wall_ms
         {
@@ -270,6 +332,11 @@ impl Service {
             }
         }
         usage.id = id;
-        Ok(Allowance { limits, contact, usage })
+        Ok(Allowance { limits, contact, usage, stored_usage, is_opted_out: opt_out.is_some() })
     }
+}
+
+/// Returns a stored value, or the default if there is none.
+pub(crate) fn value_or_default<E: Clone + Default>(stored: Option<&Stored<E>>) -> E {
+    stored.map(|stored| stored.value.clone()).unwrap_or_default()
 }

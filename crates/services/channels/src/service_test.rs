@@ -1,26 +1,21 @@
-//! Tests for settings, inbound messages and the outbox.
+//! Tests for settings, messengers' inbound messages and erasure.
 
 use std::time::Duration;
 
-use channel_adapter::{
-    DeliveryReport, DeliveryStatus, Event, FileContent, InboundFile, InboundMessage, ProviderError,
-    Rejected,
-};
-use proto_api::v1::{ConversationState, ErrorReason, OpenRequest, Principal, Role};
+use channel_adapter::{Event, FileContent, InboundFile, InboundMessage, Relation, RelationKind};
+use proto_api::v1::{ErrorReason, OpenRequest};
 use requests::errors::{RefusalExt as _, quorum_lost, refusal};
-use service_kit::{CONTROL_GROUP, DataSubject, HOUR_MS, OutboundPause, Transaction};
+use service_kit::{
+    CONTROL_GROUP, DataSubject, HOUR_MS, MessageRelation, OutboundPause, Transaction,
+};
 
-use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
+use crate::fixture_test::{CHAT, Fixture, MAIL, RESIDENT, wait, written};
 use crate::model::identity;
 use crate::v1::*;
 
-async fn rejected(node: &Fixture) -> ListRejectedMessagesResponse {
-    node.call(ListRejectedMessagesRequest::default()).await.unwrap()
-}
-
-async fn states(node: &Fixture, id: &str) -> Vec<(u64, DeliveryState)> {
-    let statuses = node.delivery(id).await.statuses;
-    statuses.iter().map(|status| (status.sequence, status.state())).collect()
+fn related(kind: RelationKind, earlier: &str, text: &str) -> InboundMessage {
+    let relation = Relation { kind, provider_id: earlier.to_owned(), excerpt: String::new() };
+    InboundMessage { relation: Some(relation), ..written("ann", text) }
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,6 +87,7 @@ async fn senders_of_one_batch_are_stored_concurrently_and_each_in_order() {
         let file = InboundFile {
             name: "slow.png".to_owned(),
             content: FileContent::Remote(String::new()),
+            content_id: String::new(),
         };
         let slow = InboundMessage { files: vec![file], ..written(sender, "first") };
         [slow, written(sender, "second")].map(Event::Message)
@@ -104,192 +100,6 @@ async fn senders_of_one_batch_are_stored_concurrently_and_each_in_order() {
         let expected = [("first".to_owned(), 1), ("second".to_owned(), 0)];
         assert_eq!(node.world.messages(id), expected);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn large_message_is_split_and_a_refused_file_becomes_a_line() {
-    let node = Fixture::start().await;
-    let file = |name: String| InboundFile { name, content: FileContent::Remote(String::new()) };
-    let names = (0..11).map(|number| format!("{number}.png")).chain(["a.exe".to_owned()]);
-    let message = InboundMessage {
-        files: names.map(file).collect(),
-        quoted: "one\ntwo".to_owned(),
-        ..written("ann", &"x".repeat(64 * 1024 + 1))
-    };
-    node.deliver(CHAT, Event::Message(message)).await;
-    let rest = "x\n[The file a.exe was not accepted: the type is not allowed]\n> one\n> two";
-    assert_eq!(node.world.messages("c1-1"), [("x".repeat(64 * 1024), 10), (rest.to_owned(), 1)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn unacceptable_mail_is_kept_within_a_bound_and_blocks_nothing() {
-    let node = Fixture::start().await;
-    let junk = |index: usize| {
-        Event::Rejected(Rejected { raw: index.to_string().into(), ..Rejected::default() })
-    };
-    node.world.provider(MAIL, |provider| {
-        provider.inbox.extend((0..crate::rejected::ENTRIES_MAX).map(junk))
-    });
-    wait(1).await;
-    node.write(MAIL, "bad\u{1}sender", "lost?").await;
-    node.write(MAIL, "ann@example.com", "hello").await;
-    assert_eq!(node.world.messages("c2-1").len(), 1);
-    let first = rejected(&node).await;
-    let id = first.messages[0].id.clone();
-    assert_eq!(node.call(GetRejectedMessageRequest { id }).await.unwrap().raw, "lost?");
-    let next =
-        ListRejectedMessagesRequest { account: MAIL.into(), page_token: first.next_page_token };
-    let second = node.call(next).await.unwrap();
-    assert_eq!((second.messages.len(), &*second.next_page_token), (100, ""));
-    let forged = ListRejectedMessagesRequest { account: MAIL.into(), page_token: "zzz".into() };
-    assert!(node.call(forged).await.is_err());
-}
-
-#[tokio::test(start_paused = true)]
-async fn automatic_mail_opens_nothing_and_notices_are_limited_per_day() {
-    let node = Fixture::start().await;
-    let away = |text| {
-        Event::Message(InboundMessage { is_automatic: true, ..written("ann@example.com", text) })
-    };
-    node.deliver(MAIL, away("away 1")).await;
-    assert!(node.world.conversations.lock().is_empty());
-    assert_eq!(rejected(&node).await.messages.len(), 1);
-    node.write(MAIL, "ann@example.com", "hello").await;
-    node.deliver(MAIL, away("away 2")).await;
-    assert_eq!(node.world.messages("c2-1").len(), 2);
-    (0..7).for_each(|_| node.world.notice("c2-1", "notice"));
-    wait(1).await;
-    assert_eq!(node.sent(MAIL).len(), 5);
-}
-
-#[tokio::test(start_paused = true)]
-async fn replies_keep_their_order_through_errors_and_stop_at_the_quota() {
-    let node = Fixture::start().await;
-    node.write(CHAT, "ann", "hello").await;
-    let errors = [
-        ProviderError::Unavailable("500".into()),
-        ProviderError::RetryAfter(Duration::from_secs(1)),
-    ];
-    node.world.provider(CHAT, |provider| provider.errors.extend(errors));
-    node.world.notice("c1-1", "welcome");
-    node.world.notice("c1-1", "still waiting");
-    for text in ["a reply that needs two messages", "3", "4", "5"] {
-        node.world.reply("c1-1", text);
-    }
-    wait(4).await;
-    assert_eq!(node.sent(CHAT), ["welcome", "a reply that needs ", "two messages", "3", "4"]);
-    assert_eq!(
-        states(&node, "c1-1").await,
-        [(3, DeliveryState::Skipped), (7, DeliveryState::Failed)]
-    );
-    assert_eq!(node.events(1), ["message.failed"]);
-    assert_eq!(node.delivery("c1-1").await.replies_left, Some(0));
-    node.write(CHAT, "ann", "more").await;
-    assert_eq!(node.delivery("c1-1").await.replies_left, Some(5));
-}
-
-#[tokio::test(start_paused = true)]
-async fn outside_the_window_only_a_template_is_sent() {
-    let node = Fixture::start().await;
-    let start = StartConversationRequest {
-        request_id: node.id(),
-        account: CHAT.into(),
-        address: "ann".into(),
-        agent: "grace".into(),
-        ..Default::default()
-    };
-    let stranger =
-        Principal { role: Role::Agent.into(), agent: "eve".into(), ..Default::default() };
-    let denied = node.call_as(stranger.clone(), start.clone()).await.unwrap_err();
-    assert_eq!(denied.reason(), ErrorReason::PermissionDenied);
-    let conversation_id = node.call(start).await.unwrap().conversation_id;
-    node.world.reply(&conversation_id, "hello");
-    let template = SendTemplateRequest {
-        request_id: node.id(),
-        conversation_id,
-        name: "order".into(),
-        language: "en".into(),
-        parameters: vec!["42".into()],
-    };
-    let denied = node.call_as(stranger, template.clone()).await.unwrap_err();
-    assert_eq!(denied.reason(), ErrorReason::PermissionDenied);
-    node.call(template).await.unwrap();
-    wait(1).await;
-    assert_eq!(node.sent(CHAT), ["Order 42"]);
-    assert!(node.world.provider(CHAT, |provider| provider.sent[0].1.template.is_some()));
-    assert!(node.delivery("c1-1").await.statuses[0].reason.contains("window"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn early_and_reordered_reports_never_move_a_status_backward() {
-    let node = Fixture::start().await;
-    let report = |status| Event::Report(DeliveryReport { provider_id: "hi".into(), status });
-    node.write(CHAT, "ann", "hello").await;
-    node.deliver(CHAT, report(DeliveryStatus::Read)).await;
-    node.world.reply("c1-1", "hi");
-    wait(4).await;
-    node.deliver(CHAT, report(DeliveryStatus::Delivered)).await;
-    assert_eq!(states(&node, "c1-1").await, [(2, DeliveryState::Read)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn left_message_is_answered_by_mail_and_only_a_genuine_token_returns() {
-    let node = Fixture::start().await;
-    let open = OpenRequest {
-        account: WEB.into(),
-        customer: "visitor".into(),
-        text: "hi".into(),
-        ..Default::default()
-    };
-    node.world.open(&open, &Default::default()).await.unwrap();
-    node.world.reply("c1-1", "seen in the widget");
-    let channels = node.context.links.channels.get().unwrap();
-    channels.reply_at("c1-1", &identity(MAIL, "ann@example.com")).await.unwrap();
-    node.world.reply("c1-1", "later");
-    node.world.close("c1-1");
-    wait(1).await;
-    assert_eq!(node.sent(MAIL), ["later"]);
-
-    let token = node.world.provider(MAIL, |provider| provider.sent[0].1.reply_token.clone());
-    let answer = |sender, token: String| {
-        Event::Message(InboundMessage { reply_tokens: vec![token], ..written(sender, "thanks") })
-    };
-    node.deliver(MAIL, answer("ann@example.com", token.clone())).await;
-    assert_eq!(node.world.summary("c1-2").customer, "visitor");
-    node.deliver(MAIL, answer("eve@example.com", token.replacen("c1-1", "c1-2", 1))).await;
-    assert_eq!(node.world.summary("c2-3").customer, "eve@example.com");
-    node.deliver(MAIL, answer("colleague@example.com", token)).await;
-    assert_eq!(node.world.messages("c1-2")[1].0, "thanks\n[Sent from colleague@example.com]");
-    assert_eq!(node.delivery("c1-2").await.route.unwrap().address, "ann@example.com");
-}
-
-#[tokio::test(start_paused = true)]
-async fn waiting_conversation_closes_after_the_window_without_the_time_of_an_outage() {
-    let node = Fixture::start().await;
-    node.write(CHAT, "ann", "hello").await;
-    node.set_down(CHAT, true);
-    wait(5).await;
-    node.skip(2 * HOUR_MS).await;
-    node.set_down(CHAT, false);
-    wait(4).await;
-    assert_eq!(node.world.summary("c1-1").state(), ConversationState::Queued);
-    node.skip(HOUR_MS).await;
-    assert_eq!(node.world.summary("c1-1").state(), ConversationState::Closed);
-}
-
-#[tokio::test(start_paused = true)]
-async fn reply_whose_event_left_the_feed_is_still_sent() {
-    let node = Fixture::start().await;
-    node.write(CHAT, "ann", "hello").await;
-    node.world.reply("c1-1", "hi");
-    let cell = node.world.group(1);
-    let last = *ports::RecordReplica::records(cell).feed_range().end();
-    cell.append_event(service_kit::Event::default(), 0);
-    let trim = records::Txn { trim_feed_through: last, ..Default::default() };
-    let memory = node.world.memory.get().unwrap();
-    ports::RecordStore::commit(&**memory, 1, trim).await.unwrap().unwrap();
-    wait(1).await;
-    assert_eq!(node.sent(CHAT), ["hi"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -306,7 +116,7 @@ async fn message_outside_a_conversation_is_sent_once_and_erasure_leaves_no_addre
     wait(1).await;
     let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: ann, conversation_ids: vec!["c2-1".into()] };
-    assert_eq!(data.export(&subject).await.unwrap().len(), 2);
+    assert_eq!(data.export(&subject).await.unwrap().len(), 1);
     data.erase(&subject).await.unwrap();
     assert_eq!(data.export(&subject).await.unwrap(), []);
 }
@@ -356,32 +166,12 @@ async fn mail_for_a_quarantined_conversation_is_kept_and_does_not_block_the_mail
 }
 
 #[tokio::test(start_paused = true)]
-async fn mail_that_joins_a_widget_conversation_does_not_receive_its_earlier_replies() {
-    let node = Fixture::start().await;
-    let open =
-        OpenRequest { account: WEB.into(), customer: "visitor".into(), ..Default::default() };
-    node.world.open(&open, &Default::default()).await.unwrap();
-    let channels = node.context.links.channels.get().unwrap();
-    channels.reply_at("c1-1", &identity(MAIL, "ann@example.com")).await.unwrap();
-    node.world.close("c1-1");
-    node.world.open(&open, &Default::default()).await.unwrap();
-    node.world.reply("c1-2", "seen in the widget");
-    node.skip(60_000).await;
-    let answer = InboundMessage {
-        reply_tokens: vec![crate::tokens::reply_token(&node.context, MAIL, "c1-1")],
-        ..written("ann@example.com", "thanks")
-    };
-    node.deliver(MAIL, Event::Message(answer)).await;
-    node.world.reply("c1-2", "later");
-    wait(1).await;
-    assert_eq!(node.sent(MAIL), ["later"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn erasure_drops_pending_replies_and_the_route_does_not_come_back() {
+async fn erasure_drops_held_replies() {
     let node = Fixture::start().await;
     node.write(CHAT, "ann", "hello").await;
-    node.world.reply("c1-1", "pending");
+    node.skip(2 * HOUR_MS).await;
+    node.reply("T1-1", "pending").await;
+    wait(1).await;
     node.world.close("c1-1");
     let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
     let subject =
@@ -390,4 +180,117 @@ async fn erasure_drops_pending_replies_and_the_route_does_not_come_back() {
     wait(2).await;
     assert_eq!(data.export(&subject).await.unwrap(), []);
     assert!(node.sent(CHAT).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_text_and_many_files_are_one_message_and_a_refused_file_is_named() {
+    let node = Fixture::start().await;
+    let content = FileContent::Remote(String::new());
+    let file = |name| InboundFile { name, content: content.clone(), content_id: String::new() };
+    let names = (0..11).map(|number| format!("{number}.png")).chain(["a.exe".to_owned()]);
+    let text = "x".repeat(200_000);
+    let message = InboundMessage { files: names.map(file).collect(), ..written("ann", &text) };
+    node.receive(CHAT, message).await;
+    let [(plain, 10)] = &node.world.messages("c1-1")[..] else {
+        panic!("the transcript has one message with ten files");
+    };
+    assert!(plain.ends_with("[The file a.exe was not accepted: the type is not allowed]"));
+    assert_eq!(node.last_envelope().files.len(), 12);
+    assert_eq!(node.world.mail_files.lock()["0"], text);
+}
+
+#[tokio::test(start_paused = true)]
+async fn edits_and_quotes_name_the_earlier_message() {
+    let node = Fixture::start().await;
+    let first = written("ann", "number 12");
+    node.receive(CHAT, first.clone()).await;
+    let first_id = node.last_envelope().message_id;
+    node.receive(CHAT, related(RelationKind::Edit, &first.provider_id, "number 21")).await;
+    let relation = node.last_envelope().relation;
+    assert!(matches!(relation, Some(MessageRelation::Edit(of)) if of.message_id == first_id));
+    assert_eq!(node.texts("c1-1"), ["number 12", "[Edited] number 21"]);
+
+    node.reply("T1-1", "noted").await;
+    wait(1).await;
+    node.receive(CHAT, related(RelationKind::Quote, "noted", "thanks")).await;
+    let entry = Some(("T1-1".to_owned(), 1));
+    let relation = node.last_envelope().relation;
+    assert!(matches!(relation, Some(MessageRelation::Quote(of)) if of.entry == entry));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reaction_stays_out_of_an_open_conversation() {
+    let node = Fixture::start().await;
+    node.write(CHAT, "ann", "hello").await;
+    node.receive(CHAT, related(RelationKind::Reaction, "", "👍")).await;
+    assert_eq!(node.world.ticket("T1-1", |ticket| ticket.quiet.clone()), ["👍"]);
+    assert_eq!(node.texts("c1-1"), ["hello"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reaction_reopens_nothing_but_a_message_does_even_if_the_assignee_is_gone() {
+    let node = Fixture::start().await;
+    node.write(CHAT, "ann", "hello").await;
+    node.world.close("c1-1");
+    node.receive(CHAT, related(RelationKind::Reaction, "", "👍")).await;
+    assert_eq!(node.world.ticket("T1-1", |ticket| ticket.quiet.clone()), ["👍"]);
+    assert_eq!(node.world.conversations.lock().len(), 1);
+
+    node.world.ticket("T1-1", |ticket| ticket.agent = "gone".to_owned());
+    node.write(CHAT, "ann", "again").await;
+    let reopened = node.world.summary("c1-2");
+    assert_eq!((&*reopened.agent, &*reopened.queue), ("", "city-zh"));
+    assert_eq!(node.world.tickets.lock().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn phone_number_and_user_id_are_one_customer_in_either_order() {
+    for (first, last) in [("+4930123456", "DE.1"), ("DE.1", "+4930123456")] {
+        let node = Fixture::start().await;
+        node.write(CHAT, first, "one").await;
+        let both = InboundMessage { sender_alias: "DE.1".into(), ..written("+4930123456", "two") };
+        node.receive(CHAT, both).await;
+        node.skip(2 * HOUR_MS).await;
+        node.write(CHAT, last, "three").await;
+        assert_eq!(node.texts("c1-1"), ["one", "two", "three"]);
+        node.reply("T1-1", "hi").await;
+        wait(1).await;
+        assert_eq!(node.last_sent(CHAT).recipient, last);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn spooled_message_opens_the_reply_window() {
+    let node = Fixture::start().await;
+    node.write(CHAT, "ann", "hello").await;
+    node.skip(2 * HOUR_MS).await;
+    let spooled = OpenRequest {
+        account: CHAT.into(),
+        customer: "ann".into(),
+        text: "still there?".into(),
+        ..Default::default()
+    };
+    node.world.open(&spooled, &Default::default()).await.unwrap();
+    node.reply("T1-1", "yes").await;
+    wait(1).await;
+    assert_eq!(node.sent(CHAT), ["yes"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn open_conversation_is_not_revealed_outside_its_residency() {
+    let node = Fixture::start().await;
+    let mut messenger = node.setting(RESIDENT, &[]);
+    messenger.settings.as_mut().unwrap().options.remove("mailbox");
+    node.call(messenger).await.unwrap();
+    let start = |agent: &str| StartConversationRequest {
+        request_id: node.id(),
+        account: RESIDENT.into(),
+        address: "ann".into(),
+        agent: agent.into(),
+        ..Default::default()
+    };
+    node.call(start("grace-miller")).await.unwrap();
+    assert!(node.call(start("james-carter")).await.unwrap().existing);
+    let refused = node.call(start("li-wei")).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::AgentNotEligible);
 }

@@ -8,17 +8,19 @@ use futures::future::join_all;
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
-use requests::{CONTROL_GROUP, validate};
-use service_kit::{Entity as _, Scan, SealedValue, Stored, Transaction, check_revision, principal};
+use requests::{CONTROL_GROUP, normalize, validate};
+use service_kit::{
+    Entity as _, Scan, SealedValue, Stored, Transaction, check_revision, not_allowed, principal,
+    require,
+};
 use tokio::time::{Instant, timeout};
 use types::routing_config::ChannelAccountConfig;
 
 use crate::breaker::PROBE_TIMEOUT_MAX;
 use crate::health::health_event;
 use crate::model::{account_key, hash, identity, secret_name};
-use crate::routing::value_or_default;
 use crate::rules::millis;
-use crate::service::{Service, no_adapter};
+use crate::service::{Service, no_adapter, value_or_default};
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, Health, InboundBacklog, Outgoing, SiteState};
 use crate::v1::{self, ChannelHealth, ChannelSettings};
@@ -26,6 +28,10 @@ use crate::v1::{self, ChannelHealth, ChannelSettings};
 /// How the names end of the options that decide who receives an account's secrets.
 const ENDPOINT_OPTIONS: &[&str] =
     &["_host", "_port", "_url", "_security", "ca_file", "allow_plaintext"];
+/// The limit of `ChannelSettings.form_senders` in the schema.
+const FORM_SENDERS_MAX: usize = 100;
+/// The limit of `ChannelSettings.allowed_senders` in the schema.
+const ALLOWED_SENDERS_MAX: usize = 500;
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ListAdaptersRequest => {
@@ -39,7 +45,63 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::DeleteChannelRequest => delete(service, request, call).await,
     v1::SetChannelEnabledRequest => set_enabled(service, request, call).await,
     v1::TestChannelRequest => test(service, request).await,
+    v1::AddFormSenderRequest => add_form_sender(service, request, call).await,
 });
+
+/// Returns true if a list of senders has an address, in any spelling.
+pub(crate) fn is_listed(senders: &[String], address: &str) -> bool {
+    let address = normalize::customer(address);
+    senders.iter().any(|listed| normalize::customer(listed) == address)
+}
+
+fn add_listed(senders: &mut Vec<String>, address: &str, count_max: usize) -> Result<(), Refusal> {
+    if is_listed(senders, address) {
+        return Ok(());
+    }
+    if senders.len() >= count_max {
+        return Err(not_allowed(format!(
+            "the channel account already lists {count_max} senders; remove one in its settings"
+        )));
+    }
+    senders.push(normalize::customer(address));
+    Ok(())
+}
+
+impl Service {
+    /// Adds an address to an account's `allowed_senders`. This is idempotent.
+    pub(crate) async fn allow_sender(&self, name: &str, address: &str) -> Result<(), Refusal> {
+        let stored = existing(self, name).await?;
+        let mut account = stored.value.clone();
+        let settings = account.settings.get_or_insert_default();
+        add_listed(&mut settings.allowed_senders, address, ALLOWED_SENDERS_MAX)?;
+        if account == stored.value {
+            return Ok(());
+        }
+        let mut writes = Transaction::default();
+        writes.update(&stored, &account);
+        self.commit(CONTROL_GROUP, writes).await.map(drop)
+    }
+}
+
+async fn add_form_sender(
+    service: &Service,
+    request: &v1::AddFormSenderRequest,
+    call: &ForwardCall,
+) -> Result<v1::AddFormSenderResponse, Refusal> {
+    require(request.address.contains('@'), "address", "must be an email address")?;
+    let rule = || async {
+        let stored = existing(service, &request.account).await?;
+        let mut account = stored.value.clone();
+        let settings = account.settings.get_or_insert_default();
+        add_listed(&mut settings.form_senders, &request.address, FORM_SENDERS_MAX)?;
+        let mut writes = Transaction::default();
+        if account != stored.value {
+            writes.update(&stored, &account);
+        }
+        Ok((writes, v1::AddFormSenderResponse {}))
+    };
+    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+}
 
 fn adapter_info(spec: &AdapterSpec) -> v1::AdapterInfo {
     let option = |option: &OptionSpec| v1::AdapterOption {
@@ -78,7 +140,9 @@ fn describe(
         error: site.state.error,
         since_wall_ms: site.state.since_wall_ms,
     };
+    channel.public_address = settings.public_address_or_own();
     channel.adapter = settings.adapter;
+    channel.email = service.is_mailbox(name);
     channel.display_name = service.display_name(name);
     // The local replica can be behind the record that the caller has read.
     channel.set_health(match service.health(name) {
@@ -143,6 +207,12 @@ fn check_settings(
 ) -> Result<(), Refusal> {
     for name in BTreeSet::from_iter(settings.options.keys()) {
         validate::name("options", name)?;
+    }
+    if !settings.reopening_template.is_empty() {
+        let is_usable = settings.templates.iter().any(|template| {
+            template.name == settings.reopening_template && !template.text.contains("{{")
+        });
+        require(is_usable, "reopening_template", "must name a template without placeholders")?;
     }
     let mut seen = BTreeSet::from([account]);
     for fallback in &settings.fallback_accounts {

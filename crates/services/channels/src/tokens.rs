@@ -1,13 +1,17 @@
-//! Reply tokens and resume tokens, which name a conversation and are signed with the cluster key.
+//! Reply tokens and resume tokens, which are signed with the cluster key.
 //!
-//! A token is `PAYLOAD-KEY-MAC`. Issuing one writes nothing.
+//! A reply token names a ticket, and a resume token names a conversation. A token is
+//! `PAYLOAD-KEY-MAC`. Issuing one writes nothing.
 
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
 use ring::hmac;
 use service_kit::{HOUR_MS, ServiceContext, hex};
 
+use crate::model::hash;
+
 const MAC_BYTES: usize = 12;
+const REPLY: &str = "channel reply token";
 const RESUME: &str = "channel resume link";
 pub(crate) const RESUME_TTL_MS: u64 = HOUR_MS;
 
@@ -31,27 +35,16 @@ fn verify<'a>(context: &ServiceContext, purpose: &str, token: &'a str) -> Option
     (mac(&key, given) == mac(&key, &mac(&key, payload))).then_some((payload, id))
 }
 
-fn reply_purpose(account: &str) -> String {
-    format!("channel reply token {account}")
+/// Returns the token with which answers find a ticket. It has only lowercase letters, digits and
+/// hyphens, because mail programs may change the case of a Message-ID.
+pub(crate) fn reply_token(context: &ServiceContext, ticket_id: &str) -> String {
+    sign(context, REPLY, &ticket_id.to_ascii_lowercase())
 }
 
-/// Returns the token with which answers on `account` find a conversation.
-pub(crate) fn reply_token(
-    context: &ServiceContext,
-    account: &str,
-    conversation_id: &str,
-) -> String {
-    sign(context, &reply_purpose(account), conversation_id)
-}
-
-/// Returns the conversation of a genuine reply token. Tokens outlive key rotations, because a
-/// customer can answer an old mail.
-pub(crate) fn replied_to<'a>(
-    context: &ServiceContext,
-    account: &str,
-    token: &'a str,
-) -> Option<&'a str> {
-    verify(context, &reply_purpose(account), token).map(|(payload, _)| payload)
+/// Returns the ticket of a genuine reply token. Tokens outlive key rotations, because a customer can
+/// answer an old mail.
+pub(crate) fn replied_to(context: &ServiceContext, token: &str) -> Option<String> {
+    verify(context, REPLY, token).map(|(payload, _)| payload.to_ascii_uppercase())
 }
 
 /// The content of a resume token.
@@ -101,4 +94,9 @@ impl Resume {
 
 pub(crate) fn invalid_link() -> Refusal {
     unauthenticated("the link is invalid or has been used; ask for a new one")
+}
+
+/// Returns the ID of the `Seen` record whose time ends a ticket's earlier resume links.
+pub(crate) fn revocation_id(ticket_id: &str) -> String {
+    hash(&[RESUME, ticket_id])
 }

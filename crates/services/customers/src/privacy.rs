@@ -6,14 +6,16 @@
 //! A profile is optional: tickets and transcripts can outlive it, and a ticket does not create one.
 //!
 //! Until the tombstones are written, a service can still read a conversation and store something
-//! about it, such as a translation. The services therefore erase once more after that.
+//! about it, such as a translation. The services therefore erase once more after that. A ticket can also
+//! open a conversation until it is deleted, so the erasure repeats while one is open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use futures::future::try_join_all;
 use proto_api::v1::{
-    ConversationState, ConversationSummary, EndConversationRequest, ErrorReason, Refusal,
+    ConversationState, ConversationSummary, EndConversationRequest, ErrorReason,
+    ListConversationsRequest, ListConversationsResponse, Refusal,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
@@ -24,11 +26,17 @@ use service_kit::{
     not_allowed, principal,
 };
 
-use crate::directory::within_lease;
+use crate::directory::{busy, within_lease};
 use crate::history::{ended_request, open_request};
 use crate::model::{address_of, cell_of, hash_of};
 use crate::stored::{Erasure, Profile};
 use crate::{Service, v1};
+
+/// Starts the token of a further page of open conversations. A customer has one for each mail thread.
+const OPEN_PAGE: &str = "open/";
+const CONCURRENT_ENDS: usize = 32;
+/// How often an erasure runs before it gives up on a customer who keeps opening conversations.
+const ROUNDS_MAX: usize = 3;
 
 // A tombstone never expires, because a backup or a longer retention can outlast any fixed time.
 service_kit::entity!(|erasure| Erasure {
@@ -82,26 +90,52 @@ impl Service {
         services.iter().filter_map(Weak::upgrade).collect()
     }
 
-    async fn list_open(&self, identity: &Address) -> Result<Vec<ConversationSummary>, Refusal> {
-        let request = open_request(identity);
+    async fn list_open(
+        &self,
+        identity: &Address,
+        token: &str,
+    ) -> Result<ListConversationsResponse, Refusal> {
+        let request =
+            ListConversationsRequest { page_token: token.to_owned(), ..open_request(identity) };
         let found = self.context.api.call_as_system(&request).await?;
         require_complete(&found.missing_cells, 0)?;
-        Ok(found.conversations)
+        Ok(found)
     }
 
-    /// Returns a page of an identity's conversations, and the next page's token. The first page
-    /// also has the open ones.
+    /// Returns all of an identity's conversations that have not ended for the customer.
+    async fn unended(&self, identity: &Address) -> Result<Vec<ConversationSummary>, Refusal> {
+        let mut found = Vec::new();
+        let mut token = String::new();
+        loop {
+            let page = self.list_open(identity, &token).await?;
+            found.extend(page.conversations);
+            token = page.next_page_token;
+            if token.is_empty() {
+                found.retain(|open| open.state() != ConversationState::WrapUp);
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Returns a page of an identity's conversations, and the next page's token. The open ones come
+    /// first.
     async fn list_page(
         &self,
         identity: &Address,
         token: &str,
     ) -> Result<(Vec<ConversationSummary>, String), Refusal> {
-        let mut found = match token {
-            "" => self.list_open(identity).await?,
-            _ => Vec::new(),
-        };
+        let mut found = Vec::new();
         let mut request = ended_request(identity);
-        token.clone_into(&mut request.page_token);
+        if token.is_empty() || token.starts_with(OPEN_PAGE) {
+            let open_token = token.strip_prefix(OPEN_PAGE).unwrap_or_default();
+            let open = self.list_open(identity, open_token).await?;
+            if !open.next_page_token.is_empty() {
+                return Ok((open.conversations, format!("{OPEN_PAGE}{}", open.next_page_token)));
+            }
+            found = open.conversations;
+        } else {
+            token.clone_into(&mut request.page_token);
+        }
         let ended = self.context.api.call_as_system(&request).await?;
         require_complete(&ended.missing_cells, ended.damaged)?;
         let has_ended = |id: &str| {
@@ -177,25 +211,44 @@ impl Service {
         Ok(())
     }
 
+    async fn end(&self, open: &ConversationSummary) -> Result<(), Refusal> {
+        let request = EndConversationRequest {
+            conversation_id: open.conversation_id.clone(),
+            request_id: self.context.env.random.uuid(),
+            supervisor: "system".to_owned(),
+            reason: "The customer's data was erased.".to_owned(),
+        };
+        match self.context.api.call_as_system(&request).await {
+            Err(refused) if refused.reason() != ErrorReason::ConversationClosed => Err(refused),
+            _ => Ok(()),
+        }
+    }
+
     async fn erase_identity(&self, identity: Address) -> Result<(), Refusal> {
+        let mut open = self.unended(&identity).await?;
+        for _ in 0..ROUNDS_MAX {
+            self.erase_once(identity.clone(), &open).await?;
+            open = self.unended(&identity).await?;
+            if open.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(busy())
+    }
+
+    async fn erase_once(
+        &self,
+        identity: Address,
+        open: &[ConversationSummary],
+    ) -> Result<(), Refusal> {
         let mut latest_ms = self.context.now_ms();
-        for open in self.list_open(&identity).await? {
-            latest_ms = latest_ms.max(open.opened_wall_ms);
-            if open.state() == ConversationState::WrapUp {
-                continue;
+        for batch in open.chunks(CONCURRENT_ENDS) {
+            let mut ends = Vec::new();
+            for conversation in batch {
+                latest_ms = latest_ms.max(conversation.opened_wall_ms);
+                ends.push(self.end(conversation));
             }
-            let end = EndConversationRequest {
-                conversation_id: open.conversation_id,
-                request_id: self.context.env.random.uuid(),
-                supervisor: "system".to_owned(),
-                reason: "The customer's data was erased.".to_owned(),
-            };
-            match self.context.api.call_as_system(&end).await {
-                Err(refused) if refused.reason() != ErrorReason::ConversationClosed => {
-                    return Err(refused);
-                }
-                _ => {}
-            }
+            try_join_all(ends).await?;
         }
         let mut cells = BTreeSet::from_iter(self.cells(&identity)?);
         let (subject, opened_ms) = self.subject(identity).await?;

@@ -20,6 +20,18 @@ pub(crate) struct Plan {
     absorbed: Vec<Stored<Profile>>,
 }
 
+impl Plan {
+    /// Leaves only those identities marked as verified that already were.
+    fn verify_none(&mut self) {
+        let earlier = Vec::from_iter(self.before.iter().chain(&self.absorbed));
+        for member in &mut self.after.members {
+            let identity = member.identity();
+            let mut known = earlier.iter().filter_map(|profile| profile.value.member(&identity));
+            member.verified = known.any(|known| known.verified);
+        }
+    }
+}
+
 impl Service {
     /// Decides how to link identities, without writing. `details` replace those that they set.
     pub(crate) async fn plan(
@@ -90,8 +102,17 @@ impl Service {
         identities: &[Address],
         details: &Details,
     ) -> Result<bool, Refusal> {
+        self.link_identities(identities, details, true).await
+    }
+
+    async fn link_identities(
+        &self,
+        identities: &[Address],
+        details: &Details,
+        verifies: bool,
+    ) -> Result<bool, Refusal> {
         for _ in 0..ATTEMPTS_MAX {
-            match within_lease(self.try_link(identities, details)).await {
+            match within_lease(self.try_link(identities, details, verifies)).await {
                 Err(refused) if is_race(&refused) => {}
                 done => return done,
             }
@@ -99,8 +120,16 @@ impl Service {
         Err(busy())
     }
 
-    async fn try_link(&self, identities: &[Address], details: &Details) -> Result<bool, Refusal> {
-        let plan = self.plan(identities, details).await?;
+    async fn try_link(
+        &self,
+        identities: &[Address],
+        details: &Details,
+        verifies: bool,
+    ) -> Result<bool, Refusal> {
+        let mut plan = self.plan(identities, details).await?;
+        if !verifies {
+            plan.verify_none();
+        }
         let before = plan.before.as_ref();
         let id = plan.after.id.as_str();
         if before.is_some_and(|before| before.value == plan.after) {
@@ -159,5 +188,10 @@ impl Customers for Service {
         }
         let details = Details::default();
         self.link_proven(&normal, &details).await.map(drop)
+    }
+
+    async fn link_mailboxes(&self, identities: &[Address]) -> Result<(), Refusal> {
+        let details = Details::default();
+        self.link_identities(identities, &details, false).await.map(drop)
     }
 }

@@ -60,7 +60,11 @@ impl Channels for Others {
         self.0.lock().push(text.to_owned());
         Ok(())
     }
-    async fn reply_at(&self, _: &str, _: &Address) -> Result<(), Refusal> {
+    fn mailbox_for(&self, _: &str) -> Option<String> {
+        None
+    }
+    fn enqueue(&self, _: &mut Transaction, _: &OutboxMessage) {}
+    async fn cancel(&self, _: &mut Transaction, _: u32, _: &str, _: u32) -> Result<(), Refusal> {
         Ok(())
     }
 }
@@ -106,8 +110,15 @@ fn conversations() -> impl Iterator<Item = engine::ConversationSummary> {
 
 /// The items of every transcript.
 type Items = Arc<Mutex<Vec<engine::TranscriptItem>>>;
+/// The IDs of the open conversations. Ending `c1-11` opens `c1-12`, as a ticket can.
+type Open = Arc<Mutex<Vec<String>>>;
 
-fn declare_engine(handlers: &mut Handlers<Items>) {
+struct EngineState {
+    items: Items,
+    open: Open,
+}
+
+fn declare_engine(handlers: &mut Handlers<EngineState>) {
     fn ready<T: Send + 'static>(
         value: T,
     ) -> futures::future::BoxFuture<'static, Result<T, Refusal>> {
@@ -120,15 +131,33 @@ fn declare_engine(handlers: &mut Handlers<Items>) {
             ..Default::default()
         })
     });
-    handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|items, request, _| {
+    handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|state, request, _| {
         ready(engine::SupervisorServiceGetTranscriptResponse {
-            items: items.lock().clone(),
+            items: state.items.lock().clone(),
             conversation: conversations()
                 .find(|conversation| conversation.conversation_id == request.conversation_id),
             ..Default::default()
         })
     });
-    handlers.add::<engine::ListConversationsRequest>(|_, _, _| ready(Default::default()));
+    handlers.add::<engine::ListConversationsRequest>(|state, request, _| {
+        let open = state.open.lock();
+        let at: usize = request.page_token.parse().unwrap_or(0);
+        let found = open.get(at).cloned().map(|conversation_id| engine::ConversationSummary {
+            conversation_id,
+            ..Default::default()
+        });
+        ready(engine::ListConversationsResponse {
+            conversations: Vec::from_iter(found),
+            next_page_token: if at + 1 < open.len() { (at + 1).to_string() } else { String::new() },
+            ..Default::default()
+        })
+    });
+    handlers.add::<engine::EndConversationRequest>(|state, request, _| {
+        let mut open = state.open.lock();
+        open.retain(|id| *id != request.conversation_id);
+        open.extend((request.conversation_id == "c1-11").then(|| "c1-12".to_owned()));
+        ready(Default::default())
+    });
     handlers.add::<engine::SearchArchiveRequest>(|_, request, _| {
         let found =
             conversations().filter(|conversation| conversation.customer == request.customer);
@@ -146,6 +175,7 @@ struct Fixture {
     methods: MethodTable,
     others: Arc<Others>,
     items: Items,
+    open: Open,
     _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
 
@@ -169,7 +199,9 @@ impl Fixture {
         let mut registry = Registry::default();
         crate::register(&context, &mut registry);
         let items = Items::default();
-        let engine = serve_api(&context, Handlers::new(&[declare_engine]), items.clone());
+        let open = Open::default();
+        let state = EngineState { items: items.clone(), open: open.clone() };
+        let engine = serve_api(&context, Handlers::new(&[declare_engine]), state);
         let runner = Runner::start(&context, registry.workers, registry.timers);
         Self {
             context,
@@ -178,6 +210,7 @@ impl Fixture {
             methods: registry.methods,
             others,
             items,
+            open,
             _running: (engine, runner),
         }
     }
@@ -282,6 +315,19 @@ async fn first_contact_on_an_asynchronous_channel_creates_one_profile() {
     }
     assert_eq!(fixture.id_of("c1-2").await, fixture.id_of(MAIL).await);
     assert_eq!(cell_of(&fixture.id_of(MAIL).await), Ok(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_address_on_two_mailboxes_is_one_profile_and_stays_unverified() {
+    let fixture = Fixture::new();
+    let id = fixture.id_of("c1-2").await;
+    let other = "mail-us:ann@example.com";
+    let customers = fixture.context.links.customers.get().unwrap();
+    customers.link_mailboxes(&[at(MAIL), at(other)]).await.unwrap();
+    let profile = fixture.get(other).await.unwrap();
+    assert_eq!(profile.customer_id, id);
+    assert_eq!(profile.identities, [identity(MAIL, false), identity(other, false)]);
+    assert!(customers.link_mailboxes(&[at(MAIL), at("web-cn:ann@example.com")]).await.is_err());
 }
 
 #[test]
@@ -728,4 +774,21 @@ async fn change_of_a_profile_replaces_a_pointer_that_a_restore_has_lost() {
     let other = identity("web-us:ann", false);
     node.add(Role::Admin, &id, other).await.unwrap();
     assert_eq!(node.id_of(MAIL).await, id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_open_thread_is_exported_and_ended_even_one_that_opens_during_the_erasure() {
+    let fixture = Fixture::new();
+    *fixture.open.lock() = vec!["c1-10".to_owned(), "c1-11".to_owned()];
+    let identity = key("web-us:bob");
+    let export = ExportCustomerRequest { identity: identity.clone(), ..Default::default() };
+    assert!(fixture.call(export).await.unwrap().records_json.contains("c1-10,c1-11"));
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id: String::new(),
+        reason: "request 11".to_owned(),
+        identity,
+    };
+    fixture.call(erase).await.unwrap();
+    assert!(fixture.open.lock().is_empty());
 }

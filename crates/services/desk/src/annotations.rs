@@ -1,4 +1,5 @@
-//! A conversation's tags, disposition and late notes, which last as long as the archive keeps it.
+//! A conversation's disposition and late notes, which last as long as the archive keeps it, and its
+//! tags, which are those of its ticket.
 //!
 //! Invariant: events contain no text that staff typed, so they name neither tags nor summaries.
 
@@ -6,15 +7,11 @@ use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::validate;
-use service_kit::{
-    ConversationTags, Event, Store, Stored, Transaction, locate_conversation, not_allowed,
-    principal,
-};
+use service_kit::{Event, Stored, Transaction, locate_conversation, not_allowed, principal};
 
 use crate::stored::{Annotations, LateNote};
 use crate::{Desk, inbox, settings, v1};
 
-const TAGS_MAX: usize = 20;
 const TAG_BYTES_MAX: usize = 64;
 /// With notes of 4 KiB, this keeps the annotations within the 256 KiB of a record.
 const NOTES_MAX: usize = 50;
@@ -24,18 +21,6 @@ service_kit::entity!(|annotations| Annotations {
     id: annotations.conversation_id.clone(),
     expires_at_ms: annotations.expires_wall_ms,
 });
-
-/// Gives other services the tags of conversations.
-pub(crate) struct Tags(pub(crate) Store);
-
-#[async_trait::async_trait]
-impl ConversationTags for Tags {
-    async fn get(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
-        let (cell, id) = locate_conversation(conversation_id)?;
-        let found = self.0.get::<Annotations>(cell, &id).await?;
-        Ok(found.map(|found| found.value.tags).unwrap_or_default())
-    }
-}
 
 service_kit::declare_handlers!(|desk: &Desk, request, call| {
     v1::GetAnnotationsRequest => get(desk, request, call).await,
@@ -69,8 +54,13 @@ async fn get(
     let conversation = desk.context.api.conversation_as_caller(&id, call).await?;
     let found = desk.context.store.get::<Annotations>(cell, &id);
     let consultations = inbox::consultations(desk, cell, &id);
-    let (found, mut consultations) = futures::future::try_join(found, consultations).await?;
+    let tickets = desk.context.links.conversation_tags.get()?;
+    let (found, mut consultations, tags) =
+        futures::future::try_join3(found, consultations, tickets.get(&id)).await?;
     let mut annotations = found.map(|found| found.value).unwrap_or_default();
+    annotations.tags.extend(tags);
+    annotations.tags.sort();
+    annotations.tags.dedup();
     let has_text = !annotations.summary.is_empty()
         || !annotations.late_notes.is_empty()
         || !consultations.is_empty();
@@ -107,23 +97,16 @@ async fn tag(
     }
     let store = &desk.context.store;
     let rule = || async {
-        let conversation = desk.context.managed_conversation(&id, call).await?;
+        desk.context.managed_conversation(&id, call).await?;
         let found = store.get::<Annotations>(cell, &id).await?;
-        let mut annotations = renewed(desk, &conversation, found.as_ref());
-        let mut tags = [annotations.tags.as_slice(), add.as_slice()].concat();
-        tags.retain(|tag| !remove.contains(tag));
-        tags.sort();
-        tags.dedup();
-        if tags.len() > TAGS_MAX {
-            let problem = format!("would give the conversation more than {TAGS_MAX} tags");
-            return Err(field_invalid("add", problem));
-        }
         let mut writes = Transaction::default();
-        if tags != annotations.tags {
-            annotations.tags.clone_from(&tags);
-            writes.create_or_update(found.as_ref(), &annotations);
-            writes.event(event("conversation.tagged", conversation, call)?);
+        let mut added = add.clone();
+        if let Some(found) = found.filter(|found| !found.value.tags.is_empty()) {
+            added.extend(found.value.tags.iter().filter(|tag| !remove.contains(tag)).cloned());
+            writes.update(&found, &Annotations { tags: Vec::new(), ..found.value.clone() });
         }
+        let tickets = desk.context.links.conversation_tags.get()?;
+        let tags = tickets.change(&id, &added, &remove, principal(call)?).await?;
         Ok((writes, v1::TagConversationResponse { tags }))
     };
     store.write(call, (cell, &request.request_id), rule).await

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `settings` | Dispositions, not-ready reasons and suggested tags. | the control group |
 //! | `replies` | Shared and personal canned replies. | the control group |
-//! | `annotations` | A conversation's tags, disposition and late notes. | its cell |
+//! | `annotations` | A conversation's disposition and late notes. Its tags are its ticket's. | its cell |
 //! | `inbox` | Mentions and consultations. | the conversation's cell |
 //! | `directory` | Colleagues, queues and sites. | a short-lived cache |
 //!
@@ -24,9 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
-use service_kit::{
-    ConversationTags, PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory,
-};
+use service_kit::{PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory};
 
 service_kit::include_messages!("antiphon.desk", stored);
 
@@ -40,20 +38,16 @@ struct Desk {
     directory: directory::Cache,
     /// Keeps the weak reference in `links.personal_data` alive.
     _personal_data: Arc<dyn PersonalData>,
-    /// Keeps the weak reference in `links.conversation_tags` alive.
-    _tags: Arc<dyn ConversationTags>,
 }
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    service_kit::use_links!(registry, context.links, [conversation_tags]);
     let personal_data: Arc<dyn PersonalData> =
         Arc::new(personal_data::DeskData(context.store.clone()));
     let link = Arc::downgrade(&personal_data);
     context.links.personal_data.lock().push(link);
-    let tags: Arc<dyn ConversationTags> = Arc::new(annotations::Tags(context.store.clone()));
-    context.links.conversation_tags.set(&tags);
     let desk = Desk {
-        _tags: tags,
         _personal_data: personal_data,
         context: context.clone(),
         staff,

@@ -1,5 +1,6 @@
 //! Tests of `DeskService`, on in-memory stores and a fake engine.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{quorum_lost, refusal};
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
-use service_kit::{DAY_MS, Dispatcher, Registry, Snapshot, Store};
+use service_kit::{ConversationTags, DAY_MS, Dispatcher, Registry, Snapshot, Store};
 
 use crate::stored::Grant;
 use crate::v1::*;
@@ -94,11 +95,36 @@ fn declare_engine(handlers: &mut Handlers<Store>) {
     handlers.add::<engine::ListQueuesRequest>(|_, _, _| Box::pin(async { Err(quorum_lost()) }));
 }
 
+/// The tags of the conversation's ticket.
+#[derive(Default)]
+struct TicketTags(tokio::sync::Mutex<BTreeSet<String>>);
+
+#[async_trait::async_trait]
+impl ConversationTags for TicketTags {
+    async fn get(&self, _: &str) -> Result<Vec<String>, Refusal> {
+        Ok(self.0.lock().await.iter().cloned().collect())
+    }
+
+    async fn change(
+        &self,
+        _: &str,
+        add: &[String],
+        remove: &[String],
+        _: &Principal,
+    ) -> Result<Vec<String>, Refusal> {
+        let mut tags = self.0.lock().await;
+        tags.extend(add.iter().cloned());
+        tags.retain(|tag| !remove.contains(tag));
+        Ok(tags.iter().cloned().collect())
+    }
+}
+
 struct Fixture {
     memory: Arc<MemoryStore>,
     clock: ManualClock,
     methods: MethodTable,
     _engine: Arc<dyn Dispatcher>,
+    _tags: Arc<dyn ConversationTags>,
 }
 
 impl Fixture {
@@ -109,6 +135,8 @@ impl Fixture {
         let (mut context, memory) = context(env, Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let tags: Arc<dyn ConversationTags> = Arc::new(TicketTags::default());
+        context.links.conversation_tags.set(&tags);
         let mut registry = Registry::default();
         crate::register(&context, &mut registry, Arc::new(STAFF));
         Self {
@@ -116,6 +144,7 @@ impl Fixture {
             clock,
             methods: registry.methods,
             _engine: serve_api(&context, Handlers::new(&[declare_engine]), context.store.clone()),
+            _tags: tags,
         }
     }
 
@@ -278,9 +307,7 @@ async fn annotations_are_normalized_and_announced_without_free_text() {
     let tagged = desk.ok(OWNER, tag("a", &[" Private ", "billing", "private"], &[])).await;
     assert_eq!(tagged.tags, ["billing", "private"]);
     desk.ok(OWNER, tag("unchanged", &["billing"], &[])).await;
-    let many: Vec<_> = (0..19).map(|number| number.to_string()).collect();
-    let many: Vec<_> = many.iter().map(String::as_str).collect();
-    for bad in [tag("b", &[" "], &[]), tag("b", &["x"], &["X"]), tag("b", &many, &[])] {
+    for bad in [tag("b", &[" "], &[]), tag("b", &["x"], &["X"])] {
         assert_eq!(desk.refused(OWNER, bad).await, ErrorReason::FieldInvalid);
     }
     desk.ok(OWNER, disposition("resolved")).await;
@@ -289,7 +316,7 @@ async fn annotations_are_normalized_and_announced_without_free_text() {
     let records = desk.memory.groups[1].records();
     let events: Vec<_> = records.events_after(0).map(|entry| entry.event.clone()).collect();
     let kinds: Vec<_> = events.iter().map(|event| event.kind.as_str()).collect();
-    assert_eq!(kinds, ["conversation.tagged", "conversation.disposition_set"]);
+    assert_eq!(kinds, ["conversation.disposition_set"]);
     assert!(!format!("{events:?}").contains("private"));
 }
 

@@ -18,8 +18,8 @@ use requests::errors::outcome_unknown;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, MINUTE_MS, PersonalData,
-    Scan, Snapshot, Stored, Timer, Transaction, is_transient, locales,
+    Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, HOUR_MS, MINUTE_MS,
+    PersonalData, Scan, Snapshot, Stored, Timer, Transaction, is_transient, locales,
 };
 
 use crate::notices::{self, Shown};
@@ -37,6 +37,9 @@ const SWEEP_CONCURRENCY: usize = 16;
 const MOVE_DELAY_MS: u64 = 3_000;
 /// How long before an incident opens a move still counts for it, in milliseconds.
 const MOVE_LEAD_MS: u64 = MINUTE_MS;
+/// How long before an incident opens a waiting message on a messenger still counts for it, in
+/// milliseconds.
+const MESSENGER_LEAD_MS: u64 = HOUR_MS;
 
 /// Returns the index key of an identity. The length keeps account and customer apart.
 pub(crate) fn identity_key(account: &str, customer: &str) -> String {
@@ -208,6 +211,17 @@ pub(crate) async fn sweep(
     Ok(must_repeat.then_some(sweep))
 }
 
+/// Returns true for a mail or a message that was already waiting before the incident. Its customer is
+/// not watching for an answer, and there can be 100,000 of them.
+fn is_backlog(service: &Service, incident: &IncidentRecord, found: &ConversationSummary) -> bool {
+    if !found.asynchronous || found.state() == ConversationState::Active {
+        return false;
+    }
+    let is_mail = notices::channel_info(service, &found.account).is_some_and(|info| info.is_email);
+    let lead_ms = if is_mail { 0 } else { MESSENGER_LEAD_MS };
+    found.opened_wall_ms + lead_ms < incident.opened_wall_ms
+}
+
 /// Records a conversation's customer if it is in scope, and posts the notice once.
 async fn record(
     service: &Service,
@@ -219,7 +233,8 @@ async fn record(
     let covers = |queue: &str| shown.record.covers(config.as_deref(), &found.account, queue);
     let is_in_scope = covers(&found.queue);
     let was_in_scope = if seen.queue.is_empty() { is_in_scope } else { covers(&seen.queue) };
-    if found.synthetic || !was_in_scope {
+    let is_unaffected = !seen.moved && is_backlog(service, &shown.record, found);
+    if found.synthetic || !was_in_scope || is_unaffected {
         return Ok(());
     }
     let store = &service.context.store;
@@ -285,7 +300,10 @@ async fn post_notice(
 
 impl Service {
     /// Returns an identity's records in every cell.
-    async fn records_of(&self, identity: &Address) -> Result<Vec<(u32, Affected)>, Refusal> {
+    pub(crate) async fn records_of(
+        &self,
+        identity: &Address,
+    ) -> Result<Vec<(u32, Affected)>, Refusal> {
         let key = identity_key(&identity.account, &identity.customer);
         self.context.store.scan_cells(Scan::index_key(Affected::KIND, &key)).await
     }

@@ -1,15 +1,16 @@
 //! Sends one message to each affected customer after an incident.
 //!
 //! The incident's timer copies the follow-up to every cell as a [`Mailing`]. That record's timer
-//! schedules the cell's customers a page at a time, and each customer's own timer sends the message.
-//! A failover between a send and its record repeats that send with the same key.
+//! schedules the cell's customers a page at a time, and each customer's own timer adds the
+//! message to the outbox, in the transaction that marks it as queued.
 
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{
-    Address, DAY_MS, Entity as _, RetryPolicy, Scan, Stored, Timer, Transaction, is_transient,
+    Address, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Scan, Stored, Timer,
+    Transaction, locales,
 };
 
 use crate::affected::{RETENTION_MS, identity_key};
@@ -22,9 +23,6 @@ const SPACING_MS: u64 = 100;
 /// The time over which the messages of one page are sent.
 const PAGE_SPAN_MS: u64 = PAGE_ITEMS as u64 * SPACING_MS;
 const PAGE_ITEMS: u32 = 50;
-const CONCURRENT_SENDS_MAX: usize = 8;
-/// The attempts of a message, which span about 34 hours.
-const RETRY: RetryPolicy = RetryPolicy::growing(30_000, DAY_MS).with_attempts(13);
 
 service_kit::entity!(|mailing| Mailing {
     kind: "incident_mailing",
@@ -116,69 +114,75 @@ pub(crate) struct SendTimer(pub(crate) Arc<Service>);
 
 impl SendTimer {
     /// Returns the customer's own address, then their verified ones, and their language.
-    async fn addresses(&self, found: &Affected) -> Result<(Vec<Address>, String), Refusal> {
-        let own = Address { account: found.account.clone(), customer: found.customer.clone() };
-        let profile = self.0.context.links.customers.get()?.find(&own).await?;
-        let profile = profile.unwrap_or_default();
-        let language = match found.language.is_empty() {
-            true => profile.language,
-            false => found.language.clone(),
-        };
-        Ok(([own].into_iter().chain(profile.verified).collect(), language))
+    async fn addresses(
+        &self,
+        own: &Address,
+        language: &str,
+    ) -> Result<(Vec<Address>, String), Refusal> {
+        let profile = self.0.context.links.customers.get()?.find(own).await?.unwrap_or_default();
+        let language = if language.is_empty() { profile.language } else { language.to_owned() };
+        Ok(([own.clone()].into_iter().chain(profile.verified).collect(), language))
     }
 
-    /// Sends to the first address that can accept the message. Returns false if none can.
-    ///
-    /// After a transient failure no other address is tried, because the message may have arrived.
-    async fn send(&self, to: &[Address], key: &str, text: &str) -> Result<bool, Refusal> {
-        let channels = self.0.context.links.channels.get()?;
-        for address in to {
-            match channels.send(address, key, text).await {
-                Ok(()) => return Ok(true),
-                Err(refused) if is_transient(&refused) => return Err(refused),
-                Err(_) => {}
+    /// Returns true if one of these addresses has its own record in an incident, in any cell.
+    async fn is_any_affected(&self, incident: u64, others: &[Address]) -> Result<bool, Refusal> {
+        for other in others {
+            let records = self.0.records_of(other).await?;
+            if records.iter().any(|(_, record)| record.incident == incident) {
+                return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Makes one attempt, and returns the customer's next record. Returns `None` if another record
+    /// Takes one step, and returns the customer's next record. Returns `None` if another record
     /// already stands for the same person.
-    async fn attempt(&self, cell: u32, found: &Affected) -> Result<Option<Affected>, Refusal> {
+    async fn advance(
+        &self,
+        cell: u32,
+        found: &Affected,
+        writes: &mut Transaction,
+    ) -> Result<Option<Affected>, Refusal> {
         let store = &self.0.context.store;
+        let channels = self.0.context.links.channels.get()?;
+        let own = Address { account: found.account.clone(), customer: found.customer.clone() };
+        let (addresses, language) = self.addresses(&own, &found.language).await?;
+        let mut reachable = addresses.clone();
+        reachable.retain(|address| channels.info(&address.account).is_some());
         let mut next = found.clone();
-        let (addresses, language) = self.addresses(found).await?;
         if let [_, _, ..] = &*addresses
             && let Some(first) = addresses.iter().min().filter(|_| found.person.is_empty())
         {
+            if !reachable.contains(&own) && self.is_any_affected(found.incident, &reachable).await?
+            {
+                return Ok(None);
+            }
             next.person = identity_key(&first.account, &first.customer);
             let holder = store.find::<Affected>(cell, &next.unique_keys()[0]).await?;
             return Ok(holder.is_none().then_some(next));
         }
-        let id = model::record_id(found.incident);
-        let mailing = store.get::<Mailing>(cell, &id).await?;
+        let mailing = store.get::<Mailing>(cell, &model::record_id(found.incident)).await?;
         let follow_up = mailing.and_then(|stored| stored.value.follow_up).unwrap_or_default();
         let text = texts::pick(&follow_up.texts, &language);
-        // An address receives a key once, even if records in several cells lead to it.
-        let key = format!("follow-up-{}", found.incident);
-        let is_sent = !text.is_empty() && self.send(&addresses, &key, &text).await?;
-        next.set_follow_up(match is_sent {
-            true => FollowUpState::Sent,
-            false => FollowUpState::Unreachable,
-        });
         next.send_wall_ms = 0;
-        Ok(Some(next))
-    }
-
-    /// Returns the record of a customer whose attempt has failed.
-    fn postponed(&self, mut next: Affected) -> Affected {
-        next.attempts += 1;
-        next.send_wall_ms = RETRY.due_ms(next.attempts, self.0.context.now_ms());
-        if RETRY.is_exhausted(next.attempts) {
+        if text.is_empty() || reachable.is_empty() {
             next.set_follow_up(FollowUpState::Unreachable);
-            next.send_wall_ms = 0;
+            return Ok(Some(next));
         }
-        next
+        let subject = locales::text(&language, "server.incidents.followUpSubject").to_owned();
+        let message = OutboxMessage {
+            thread: format!("incident/{}/{}", found.incident, found.conversation_id),
+            sequence: 1,
+            customer: own,
+            purpose: Purpose::Announcement,
+            language,
+            text,
+            mail: OutboxMail { subject, ..OutboxMail::default() },
+            ..OutboxMessage::default()
+        };
+        channels.enqueue(writes, &message);
+        next.set_follow_up(FollowUpState::Queued);
+        Ok(Some(next))
     }
 }
 
@@ -189,34 +193,17 @@ impl Timer for SendTimer {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(PAGE_SPAN_MS.max(RETRY.delay_ms_max))
-    }
-
-    fn is_outbound(&self) -> bool {
-        true
-    }
-
-    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
-        running.count() < CONCURRENT_SENDS_MAX
+        Some(PAGE_SPAN_MS)
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let store = &self.0.context.store;
         let due = Stored::<Affected>::decode(due)?;
-        // A former leader's replica may not show that the message was sent.
-        let current = store.get::<Affected>(group, &due.value.id()).await?;
-        if current.is_none_or(|current| current.revision != due.revision) {
-            return Ok(());
-        }
         let mut writes = Transaction::default();
         writes.require_unchanged(&due);
-        match self.attempt(group, &due.value).await {
-            Ok(Some(next)) => writes.put(&next),
-            Ok(None) => writes.delete::<Affected>(&due.value.id()),
-            Err(_) => writes.put(&self.postponed(due.value)),
+        match self.advance(group, &due.value, &mut writes).await? {
+            Some(next) => writes.put(&next),
+            None => writes.delete::<Affected>(&due.value.id()),
         };
-        // If a full store refused the result, the message would be sent again.
-        writes.use_reserve();
-        store.commit(group, writes).await.map(drop)
+        self.0.context.store.commit(group, writes).await.map(drop)
     }
 }

@@ -92,7 +92,7 @@ async fn count(service: &Service, cell: u32, incident: u64) -> Result<Impact, Re
             impact.customers += 1;
             impact.abandoned += u64::from(affected.abandoned);
             impact.moved += u64::from(affected.moved);
-            impact.follow_ups_sent += u64::from(affected.follow_up() == FollowUpState::Sent);
+            impact.follow_ups_queued += u64::from(affected.follow_up() == FollowUpState::Queued);
         }
     }
     Ok(impact)
@@ -118,7 +118,7 @@ async fn review(
         impact.customers += counted.customers;
         impact.abandoned += counted.abandoned;
         impact.moved += counted.moved;
-        impact.follow_ups_sent += counted.follow_ups_sent;
+        impact.follow_ups_queued += counted.follow_ups_queued;
     }
     Ok(v1::GetIncidentReviewResponse {
         markdown: markdown(&incident, (&impact, &missing_cells), entries),
@@ -167,7 +167,7 @@ fn markdown(
         ("Affected customers", impact.customers.to_string()),
         ("Left while waiting", impact.abandoned.to_string()),
         ("Moved to another channel", impact.moved.to_string()),
-        ("Follow-ups sent", impact.follow_ups_sent.to_string()),
+        ("Follow-ups queued", impact.follow_ups_queued.to_string()),
         ("Compensation", follow_up.compensation),
         ("Cells that were not counted", missing_cells.join(", ")),
     ];

@@ -1,6 +1,6 @@
 //! Tests of `IncidentService`, on in-memory stores with a fake engine and fake channels.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1 as engine;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{quorum_lost, refusal};
+use requests::errors::refusal;
 use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{FixedStaff, MemoryStore, context, serve_api};
+use service_kit::testing::{FixedStaff, MemoryChannels, MemoryStore, context, serve_api};
 use service_kit::{
     Address, ChannelInfo, Channels, ClusterNode, ClusterView, CustomerProfile, Customers, DAY_MS,
     DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext, Snapshot,
@@ -33,15 +33,12 @@ const STAFF: FixedStaff = FixedStaff(&[
 ]);
 const QUEUE: &str = "travel-en";
 
-/// The engine, the channels and the nodes, as a test arranges and observes them.
+/// The engine and the nodes, as a test arranges and observes them.
 #[derive(Default)]
 struct World {
     conversations: Vec<engine::ConversationSummary>,
     pauses: BTreeMap<String, engine::QueueOverride>,
     notices: Vec<(String, String)>,
-    down: BTreeSet<&'static str>,
-    sent: Vec<(String, String)>,
-    keys: BTreeSet<(Address, String)>,
     nodes: Vec<ClusterNode>,
 }
 
@@ -49,37 +46,6 @@ struct Fake(Mutex<World>, Arc<RoutingConfig>);
 
 fn address(account: &str, customer: &str) -> Address {
     Address { account: account.to_owned(), customer: customer.to_owned() }
-}
-
-#[async_trait::async_trait]
-impl Channels for Fake {
-    fn info(&self, account: &str) -> Option<ChannelInfo> {
-        account.starts_with("mail").then(|| ChannelInfo {
-            display_name: account.to_uppercase(),
-            public_address: String::new(),
-            hotline: "555".to_owned(),
-            is_email: true,
-            fallback_accounts: vec!["mail-de".to_owned(), "web-de".to_owned()],
-            is_down: self.0.lock().down.contains(account),
-        })
-    }
-
-    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
-        let info = self.info(&to.account);
-        if (info.ok_or_else(|| refusal(ErrorReason::NotAllowed, "no adapter"))?).is_down {
-            return Err(quorum_lost());
-        }
-        let sent = (to.customer.clone(), text.to_owned());
-        let mut world = self.0.lock();
-        if world.keys.insert((to.clone(), key.to_owned())) {
-            world.sent.push(sent);
-        }
-        Ok(())
-    }
-
-    async fn reply_at(&self, _conversation_id: &str, _to: &Address) -> Result<(), Refusal> {
-        Ok(())
-    }
 }
 
 /// Knows one person, who is `zoe` on the web and `zoe@` by email.
@@ -178,6 +144,7 @@ struct Fixture {
     clock: ManualClock,
     methods: MethodTable,
     fake: Arc<Fake>,
+    channels: Arc<MemoryChannels>,
     _engine: Arc<dyn Dispatcher>,
 }
 
@@ -194,9 +161,19 @@ impl Fixture {
             vec![Requirement::Pools([Pool::Frontline, Pool::Reserve].into())];
         let fake = Arc::new(Fake(Mutex::default(), Arc::new(routing)));
         context.cluster = fake.clone();
-        let channels: Arc<dyn Channels> = fake.clone();
+        let channels = Arc::<MemoryChannels>::default();
+        for account in ["mail-us", "mail-de"] {
+            let mailbox = ChannelInfo {
+                display_name: account.to_uppercase(),
+                hotline: "555".to_owned(),
+                is_email: true,
+                fallback_accounts: vec!["mail-de".to_owned(), "web-de".to_owned()],
+                ..ChannelInfo::default()
+            };
+            channels.accounts.lock().insert(account.to_owned(), mailbox);
+        }
         let customers: Arc<dyn Customers> = fake.clone();
-        context.links.channels.set(&channels);
+        context.links.channels.set(&(channels.clone() as Arc<dyn Channels>));
         context.links.customers.set(&customers);
         let mut registry = Registry::default();
         crate::register(&context, &mut registry, Arc::new(STAFF));
@@ -209,7 +186,20 @@ impl Fixture {
             clock,
             methods: registry.methods,
             fake,
+            channels,
         }
+    }
+
+    fn take_down(&self, account: &str) {
+        self.channels.accounts.lock().get_mut(account).unwrap().is_down = true;
+    }
+
+    /// Returns the customers who have a message in the outbox, sorted.
+    fn recipients(&self) -> Vec<String> {
+        let outbox = self.memory.outbox();
+        let mut recipients = Vec::from_iter(outbox.into_iter().map(|message| message.to));
+        recipients.sort();
+        recipients
     }
 
     fn now_ms(&self) -> u64 {
@@ -325,6 +315,7 @@ impl Fixture {
             customer: customer.to_owned(),
             asynchronous: account.starts_with("mail"),
             synthetic: customer == "probe",
+            opened_wall_ms: self.now_ms(),
             ..Default::default()
         };
         self.fake.0.lock().conversations.push(conversation);
@@ -497,7 +488,8 @@ async fn invalid_input_and_exceeded_limits_change_nothing() {
 async fn flapping_channel_has_one_incident_that_keeps_its_edits() {
     let fixture = Fixture::start();
     fixture.add_playbook().await;
-    fixture.fake.0.lock().down = ["mail-us", "mail-de"].into();
+    fixture.take_down("mail-us");
+    fixture.take_down("mail-de");
     fixture.event(0, "channel.down", "mail-us").await;
     let notice = fixture.notices("web-de").await.remove(0);
     assert_eq!((&*notice.down_channel, &*notice.hotline), ("MAIL-US", "555"));
@@ -586,7 +578,7 @@ async fn scheduled_incident_opens_resolves_and_expires_by_itself() {
 #[tokio::test(start_paused = true)]
 async fn each_affected_customer_has_one_notice_and_one_follow_up() {
     let fixture = Fixture::start();
-    fixture.fake.0.lock().down.insert("mail-de");
+    fixture.take_down("mail-de");
     fixture.wait("c1-1", "mail-us", "zoe@");
     fixture.wait("c1-2", "web-us", "zoe");
     fixture.wait("c1-3", "mail-us", "probe");
@@ -612,17 +604,16 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
     fixture.resolve("INC-1").await;
     fixture.ok(follow_up.clone()).await;
     assert_eq!(fixture.refused(follow_up).await, ErrorReason::AlreadyExists);
-    fixture.run_for(4).await;
-    fixture.fake.0.lock().down.clear();
-    fixture.run_for(31).await;
-    let sent = ["zoe@", "max@"].map(|to| (to.to_owned(), "Sorry".to_owned()));
-    assert_eq!(fixture.fake.0.lock().sent, sent);
+    fixture.run_for(15).await;
+    assert_eq!(fixture.recipients(), ["max@", "zoe@"]);
+    let message = fixture.memory.outbox().remove(0);
+    assert_eq!((&*message.subject, &*message.text), ("About your recent request", "Sorry"));
     let ann = ("ann".to_owned(), FollowUpState::Unreachable);
     assert!(fixture.affected().await.contains(&ann));
     let incident_id = "INC-1".to_owned();
     let review = fixture.ok(GetIncidentReviewRequest { incident_id }).await;
     let impact = review.impact.unwrap();
-    assert_eq!((impact.customers, impact.abandoned, impact.follow_ups_sent), (3, 1, 2));
+    assert_eq!((impact.customers, impact.abandoned, impact.follow_ups_queued), (3, 1, 2));
     assert!(review.markdown.starts_with("# INC-1: Secret \\| title\n"));
 }
 
@@ -648,8 +639,18 @@ async fn customer_whose_event_is_handled_days_late_is_affected_and_receives_the_
     fixture.fake.0.lock().conversations[1].queue = "city-zh".to_owned();
     fixture.event_at(1, "conversation.opened", "c1-2", during_ms).await;
     fixture.run_for(10).await;
-    let sent = ["max@", "ann@"].map(|to| (to.to_owned(), "Sorry".to_owned()));
-    assert_eq!(fixture.fake.0.lock().sent, sent);
+    assert_eq!(fixture.recipients(), ["ann@", "max@"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_from_before_an_incident_is_neither_notified_nor_affected() {
+    let fixture = Fixture::start();
+    fixture.wait("c1-1", "mail-us", "max@");
+    fixture.clock.advance_ms(2 * DAY_MS);
+    fixture.open(details(QUEUE)).await;
+    fixture.run_for(6).await;
+    assert_eq!(fixture.affected().await, []);
+    assert!(fixture.fake.0.lock().notices.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -690,9 +691,8 @@ async fn records_in_two_cells_send_one_follow_up_to_an_address() {
     };
     fixture.ok(follow_up).await;
     fixture.run_for(15).await;
-    let affected = fixture.affected().await;
-    assert!(affected.iter().map(|customer| customer.1).eq([FollowUpState::Sent; 2]));
-    assert_eq!(fixture.fake.0.lock().sent.len(), 1);
+    assert_eq!(fixture.affected().await, [("zoe@".to_owned(), FollowUpState::Queued)]);
+    assert_eq!(fixture.recipients(), ["zoe@"]);
 }
 
 #[tokio::test(start_paused = true)]

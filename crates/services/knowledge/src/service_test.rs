@@ -46,6 +46,10 @@ impl KeptFiles for World {
         Err(internal("unused"))
     }
 
+    async fn release(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
+        Err(internal("unused"))
+    }
+
     async fn put_image(&self, _: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
         let hash = ring::digest::digest(&ring::digest::SHA256, &bytes);
         let id = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();

@@ -54,6 +54,14 @@ fn select(
     }
 }
 
+/// Returns true for an asynchronous conversation in which its agent wrote nothing, such as one that
+/// ended because its ticket was snoozed or merged.
+fn has_nothing_to_review(event: &Event) -> bool {
+    event.kind == COMPLETED
+        && !event_fact(event, "asynchronous").is_empty()
+        && event_fact(event, "firstReplyMs").is_empty()
+}
+
 impl Worker for Reviews {
     fn name(&self) -> &'static str {
         "quality"
@@ -67,10 +75,15 @@ impl Worker for Reviews {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let event = &entry.event;
-        let id = &entry.event.subject;
+        // The survey of a ticket names the conversation to review.
+        let id = match event_fact(event, "conversation") {
+            "" => event.subject.as_str(),
+            conversation_id => conversation_id,
+        };
         let facts @ [agent, ..] = ["agent", "queue", "site"].map(|name| event_fact(event, name));
         if ![COMPLETED, SCORED].contains(&event.kind.as_str())
             || agent.is_empty()
+            || has_nothing_to_review(event)
             || !event_fact(event, "synthetic").is_empty()
             || !validate::conversation(id).is_ok_and(|id| id.cell.0 == group)
         {

@@ -405,6 +405,20 @@ async fn rules_sample_each_conversation_once_and_untouched_samples_expire() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn mail_is_sampled_if_its_agent_wrote_or_its_ticket_has_a_low_score() {
+    let fixture = Fixture::start();
+    fixture.configure(|settings| settings.random_percent = 100).await;
+    let asynchronous = ("asynchronous", "true");
+    fixture.emit("conversation.completed", (1, 1), &[asynchronous]);
+    fixture.emit("conversation.completed", (1, 2), &[asynchronous, ("firstReplyMs", "9000")]);
+    fixture.emit("survey.scored", (1, 9), &[("score", "1"), ("conversation", "c1-3")]);
+    fixture.pass(0).await;
+    let reviews = fixture.list("sue").await;
+    let ids = Vec::from_iter(reviews.iter().map(|review| review.review_id.as_str()));
+    assert_eq!(ids, ["c1-3", "c1-2"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn random_sample_takes_its_share_and_leaves_half_of_the_backlog() {
     let fixture = Fixture::start();
     fixture.configure(|settings| (settings.random_percent, settings.backlog_max) = (20, 240)).await;

@@ -52,9 +52,10 @@ impl Gathered {
         }
     }
 
-    /// Converts the rows of sums in which `counted` is not 0.
-    fn convert<T>(&self, counted: Sum, row: impl Fn(u64, &str, &Sums) -> T) -> HistoryRows<T> {
-        let rows = self.sums().into_iter().filter(|summed| summed.1[counted] != 0);
+    /// Converts the rows of sums in which one of `counted` is not 0.
+    fn convert<T>(&self, counted: &[Sum], row: impl Fn(u64, &str, &Sums) -> T) -> HistoryRows<T> {
+        let is_counted = |sums: &Sums| counted.iter().any(|sum| sums[*sum] != 0);
+        let rows = self.sums().into_iter().filter(|summed| is_counted(&summed.1));
         self.with(rows.map(|((slot, key), sums)| row(slot, key, &sums)))
     }
 }
@@ -79,25 +80,24 @@ impl History for Reporting {
         let scan =
             CellScan { edges, slots, filters: vec![only(Queue, queue)], ..CellScan::default() };
         let found = promptly(self.gather(&scan)).await?;
-        Ok(found.convert(Sum::Offered, |slot, _, sums| QueueDemand {
+        Ok(found.convert(&[Sum::Offered, Sum::Messaging], |slot, _, sums| QueueDemand {
             queue: queue.to_owned(),
             start_wall_ms: (first + slot) * HALF_HOUR_MS,
-            offered: sums[Sum::Offered] as u32,
-            answered: sums[Sum::Answered] as u32,
+            offered: (sums[Sum::Offered] + sums[Sum::Messaging]) as u32,
+            answered: sums[Sum::Timed] as u32,
             handle_ms: sums[Sum::HandleMs],
         }))
     }
 
     async fn waits(&self, wall_ms: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
-        let scan = CellScan { omit_asynchronous: true, ..scan(&wall_ms, &[Region, Queue]) };
-        let found = self.gather(&scan).await?;
-        Ok(found.convert(Sum::Offered, |_, key, sums| {
+        let found = self.gather(&scan(&wall_ms, &[Region, Queue])).await?;
+        Ok(found.convert(&[Sum::Offered], |_, key, sums| {
             let (region, queue) = key.split_once(SEPARATOR).unwrap_or_default();
             RegionWaits {
                 region: region.to_owned(),
                 queue: queue.to_owned(),
                 offered: sums[Sum::Offered],
-                abandoned: sums[Sum::Abandoned],
+                abandoned: sums[Sum::Abandoned] + sums[Sum::LeftMessages],
                 wait_ms: sums[Sum::WaitMs],
             }
         }))
@@ -106,11 +106,11 @@ impl History for Reporting {
     async fn agent_totals(&self, wall_ms: Range<u64>) -> Result<HistoryRows<AgentTotals>, Refusal> {
         let mut found = self.gather(&scan(&wall_ms, &[Agent])).await?;
         found.require_complete(&wall_ms);
-        let mut totals = found.convert(Sum::Answered, |_, agent, sums| {
+        let mut totals = found.convert(&[Sum::Handled], |_, agent, sums| {
             let value = |id: &str| Measure::find(id)?.value(sums);
             AgentTotals {
                 agent: agent.to_owned(),
-                handled: sums[Sum::Answered],
+                handled: sums[Sum::Handled],
                 handle_s: value("aht"),
                 first_reply_s: (sums.quotient(Sum::ReplyMs, Sum::Replied)).map(|ms| ms / 1_000.0),
                 resolution: value("fcr"),

@@ -9,7 +9,7 @@ use service_kit::{
     agent_profile,
 };
 use types::ids::ChannelId;
-use types::routing_config::{RoutingConfig, ServiceLevelDefinition};
+use types::routing_config::{ChannelConfig, RoutingConfig, ServiceLevelDefinition};
 use types::service_level::{Totals, service_level_bp};
 
 use crate::Reporting;
@@ -48,6 +48,9 @@ impl Fact {
         (threshold_ms, definition): (u64, ServiceLevelDefinition),
         is_short_abandon: bool,
     ) -> Option<bool> {
+        if self.is_left_message {
+            return Some(false);
+        }
         let is_in_time = u64::from(self.wait_ms) <= threshold_ms;
         let totals = Totals {
             answered: self.is_answered.into(),
@@ -69,14 +72,50 @@ pub(crate) fn load_permille(config: &RoutingConfig, agent: &str, channel: &str) 
     Some(if channel.exclusive { 1_000 } else { share.min(1_000) })
 }
 
+/// Returns true if agents put a channel's conversations aside for other work.
+pub(crate) fn is_interruptible(config: &RoutingConfig, channel: &str) -> bool {
+    let configured = ChannelId::new(channel).ok().and_then(|id| config.channels.get(&id));
+    match configured {
+        Some(configured) => configured.interruptible,
+        None => ChannelConfig::defaults_for(channel).interruptible,
+    }
+}
+
+/// Sets what one of a ticket's events says about it.
+fn update_ticket(fact: &mut Fact, data: Data<'_>, wall_ms: u64) {
+    let status = data.text("status");
+    fact.opened_wall_ms = data.number("createdWallMs").unwrap_or(wall_ms);
+    fact.is_request = status != "merged" && !data.flag("internal");
+    fact.is_resolved = fact.is_request && status == "resolved";
+    // Chats and spam would hide how long the other tickets take.
+    let is_unanswered = !data.text("conversation").is_empty() && !data.flag("staffReplied");
+    let is_counted = data.0.kind == "ticket.resolved" && !data.flag("attended") && !is_unanswered;
+    let elapsed_s = (wall_ms.saturating_sub(fact.opened_wall_ms) / 1_000) as u32;
+    fact.resolution_s = (is_counted && fact.is_resolved).then_some(elapsed_s);
+    fact.met_sla = match data.text("sla") {
+        "breached" => Some(false),
+        "met" if is_counted => Some(true),
+        _ => None,
+    };
+}
+
+/// Returns true if `ticket.updated` reports a change to a status that is neither resolved nor merged.
+fn may_be_reopened(data: Data<'_>) -> bool {
+    let is_active = !matches!(data.text("status"), "resolved" | "merged");
+    is_active && data.text("changed").split(',').any(|field| field == "status")
+}
+
 /// Returns what `conversation.completed` says about a conversation.
 fn completed(data: Data<'_>, ended_wall_ms: u64) -> Fact {
     let opened_wall_ms = data.number("openedWallMs").unwrap_or(ended_wall_ms);
+    let is_left_message = data.text("outcome") == "left_message";
+    let is_accepted_later = is_left_message && !data.text("agent").is_empty();
     let mut fact = Fact {
         opened_wall_ms,
         duration_s: (ended_wall_ms.saturating_sub(opened_wall_ms) / 1_000) as u32,
         is_offered: data.flag("queued"),
-        is_answered: data.text("outcome") == "answered",
+        is_answered: data.text("outcome") == "answered" || is_accepted_later,
+        is_left_message,
         is_abandoned: data.text("outcome") == "abandoned",
         is_asynchronous: data.flag("asynchronous"),
         is_transferred: data.number("transfers").is_some(),
@@ -120,11 +159,16 @@ impl Reporting {
             (Topic, data.text("topic")),
             (Region, region),
         ];
+        new.is_interruptible =
+            config.as_deref().is_some_and(|config| is_interruptible(config, channel));
         let load = config.and_then(|config| load_permille(&config, agent, channel));
         new.load_permille = load.unwrap_or_default();
         let replace = |fact: &mut Fact| {
             new.score = fact.score;
             new.is_repeated = fact.is_repeated;
+            if fact.is_left_message {
+                new.wait_ms = fact.wait_ms;
+            }
             // The end of the wrap-up is not the end for the customer.
             if fact.opened_wall_ms != 0 {
                 new.duration_s = fact.duration_s;
@@ -145,7 +189,7 @@ impl Reporting {
         })
     }
 
-    /// Records a ticket under its assignee, and the queue, channel and region of its account.
+    /// Records a ticket under its assignee and its queue, and the channel and region of its account.
     fn record_ticket(
         &self,
         target: (&Snapshot, &mut Transaction),
@@ -161,8 +205,12 @@ impl Reporting {
         let agent = agent.unwrap_or(data.text("assignee"));
         let profile = config.as_deref().and_then(|config| agent_profile(config, agent));
         let region = account.map_or("", |account| account.site.as_str());
+        let queue = match data.text("queue") {
+            "" => account.map_or("", |account| account.queue.as_str()),
+            queue => queue,
+        };
         let names = [
-            (Queue, account.map_or("", |account| account.queue.as_str())),
+            (Queue, queue),
             (Site, profile.map_or(region, |profile| profile.site.as_str())),
             (Agent, agent),
             (Team, profile.map_or("", |profile| profile.team.as_str())),
@@ -170,11 +218,9 @@ impl Reporting {
             (Region, region),
         ];
         facts::update(target, (Series::Tickets, number), (&names, entry.wall_ms), |fact| {
-            fact.opened_wall_ms = data.number("createdWallMs").unwrap_or(entry.wall_ms);
-            fact.met_sla = Some(data.text("sla"))
-                .filter(|outcome| !outcome.is_empty())
-                .map(|outcome| outcome == "met");
-            true
+            let before = *fact;
+            update_ticket(fact, data, entry.wall_ms);
+            *fact != before
         })
     }
 
@@ -230,7 +276,19 @@ impl Worker for Reporting {
             ("conversation.completed", Some((_, _, number))) => {
                 self.record_conversation(target, (cell, number), entry)?;
             }
-            ("ticket.resolved" | "ticket.sla_breached", Some((_, _, number))) => {
+            // The end of the conversation no longer shows how long its customer waited.
+            ("conversation.made_asynchronous", Some((series, _, number))) => {
+                facts::update(target, (series, number), (&[], entry.wall_ms), |fact| {
+                    fact.is_left_message = data.flag("leftMessage");
+                    fact.wait_ms = data.ms("waitMs").unwrap_or_default();
+                    fact.is_left_message
+                })?;
+            }
+            (
+                "ticket.created" | "ticket.merged" | "ticket.resolved" | "ticket.sla_breached",
+                Some((_, _, number)),
+            ) => self.record_ticket(target, number, entry)?,
+            ("ticket.updated", Some((_, _, number))) if may_be_reopened(data) => {
                 self.record_ticket(target, number, entry)?;
             }
             ("conversation.disposition_set", Some((series, _, number))) => {

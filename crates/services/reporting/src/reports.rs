@@ -233,14 +233,14 @@ async fn rising_topics(
     let report = promptly(service.report(&plan, true)).await?;
     let rows = report.rows.into_iter().filter(|row| !row.key.is_empty());
     let rising = rows.filter_map(|row| {
-        let now = *row.values.get("offered")?;
-        let before = *row.previous.get("offered")?;
+        let now = *row.values.get("handled")?;
+        let before = *row.previous.get("handled")?;
         // The z-score of the difference between two Poisson counts (Przyborowski and Wilenski, 1940).
         let z = (now - before) / (now + before).max(1.0).sqrt();
         let topic = v1::RisingTopic {
             topic: row.key,
-            offered: now as u32,
-            previous_offered: before as u32,
+            handled: now as u32,
+            previous_handled: before as u32,
         };
         (z >= RISING_Z_MIN).then_some((z, topic))
     });

@@ -22,7 +22,7 @@ use types::routing_config::{AgentProfile, ChannelAccountConfig, Pool, QueueConfi
 
 use crate::calendar::Calendar;
 use crate::facts::{BLOCK_FACTS_MAX, Entry, Names, SAMPLE_PREFIX, Series};
-use crate::recorder::load_permille;
+use crate::recorder::{is_interruptible, load_permille};
 use crate::stored::{Fact, FactBlock, Presence, StatusDay};
 use crate::{Reporting, v1};
 
@@ -213,6 +213,7 @@ impl<'a> Stream<'a> {
         let mut fact = Fact {
             opened_wall_ms: wall_ms,
             is_asynchronous,
+            is_interruptible: is_interruptible(self.config, channel),
             is_contained: (!is_asynchronous && dice.chance(0.3)).then(|| dice.chance(0.42)),
             ..Fact::default()
         };
@@ -258,7 +259,7 @@ impl<'a> Stream<'a> {
     }
 }
 
-/// Returns the conversations of all queues and regions, and the tickets that followed them.
+/// Returns the conversations of all queues and regions, and their tickets.
 fn traffic<'a>(
     config: &'a RoutingConfig,
     period: &Range<u64>,
@@ -318,15 +319,21 @@ fn traffic<'a>(
     Ok([conversations, tickets])
 }
 
-/// Returns the ticket that follows one in 20 answered conversations.
+/// Returns the ticket of a conversation that was not abandoned. One in 20 answered conversations does
+/// not resolve its ticket, which then takes hours.
 fn ticket<'a>(dice: &Dice, conversation: &Entry<'a>) -> Option<Entry<'a>> {
+    let meets_sla = dice.chance(0.91);
+    let is_lengthy = conversation.fact.is_answered && dice.chance(0.05);
     let fact = Fact {
         opened_wall_ms: conversation.fact.opened_wall_ms,
-        met_sla: Some(dice.chance(0.91)),
+        is_request: true,
+        is_resolved: true,
+        met_sla: is_lengthy.then_some(meets_sla),
+        resolution_s: is_lengthy.then_some(conversation.fact.handle_ms / 20),
         ..Fact::default()
     };
     let names = conversation.names;
-    (conversation.fact.is_answered && dice.chance(0.05)).then_some(Entry { fact, names })
+    (!conversation.fact.is_abandoned).then_some(Entry { fact, names })
 }
 
 /// Adds a record to the last transaction, or to a new one if that is half full.

@@ -113,7 +113,6 @@ impl CellScan {
                 if let Some((slot, _)) = self.interval(fact.opened_wall_ms)
                     && slot != SKIPPED
                     && fact.opened_wall_ms != 0
-                    && !(self.omit_asynchronous && fact.is_asynchronous)
                     && self.selects(&entry.names)
                 {
                     visit(series, slot, &entry);

@@ -1,23 +1,18 @@
 //! Tests of `ReportService` and of the `History` link, with events in place of the engine.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use platform::WallClock as _;
 use platform::memory::ManualClock;
 use ports::RecordReplica as _;
 use prost::Message as _;
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use requests::errors::quorum_lost;
+use proto_api::v1::{ErrorReason, Principal, Role};
 use requests::methods::{Dispatch, MethodTable};
-use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryStore};
+use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryChannels, MemoryStore};
 use service_kit::{
-    Address, ChannelInfo, Channels, DAY_MS, Entity as _, Event, HOUR_MS, MINUTE_MS, Registry,
-    Runner, ServiceContext,
+    ChannelInfo, DAY_MS, Entity as _, Event, HOUR_MS, MINUTE_MS, Registry, Runner, ServiceContext,
 };
 
 use crate::stored::{CellRows, CellScan, FactBlock, Subscription};
@@ -29,34 +24,9 @@ const ANSWERED: &str = "queue=travel-en region=fra channel=web queued=true thres
     definition=4 outcome=answered agent=grace-miller agentSite=iad team=americas";
 const ABANDONED: &str = "queue=city-zh region=sha channel=app queued=true thresholdMs=20000 definition=4 outcome=abandoned";
 
-#[derive(Default)]
-struct World {
-    /// The emails by recipient and idempotency key.
-    sent: Mutex<BTreeMap<(String, String), String>>,
-    is_down: AtomicBool,
-}
+struct TwoSites;
 
-#[async_trait::async_trait]
-impl Channels for World {
-    fn info(&self, account: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo { is_email: account == "mail-de", ..ChannelInfo::default() })
-    }
-
-    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
-        if self.is_down.load(Ordering::Relaxed) && to.customer.starts_with("bob") {
-            return Err(quorum_lost());
-        }
-        let key = (to.customer.clone(), key.to_owned());
-        self.sent.lock().insert(key, text.to_owned());
-        Ok(())
-    }
-
-    async fn reply_at(&self, _: &str, _: &Address) -> Result<(), Refusal> {
-        Ok(())
-    }
-}
-
-impl crate::Placement for World {
+impl crate::Placement for TwoSites {
     fn hosts(&self, _: u32) -> Vec<String> {
         Vec::new()
     }
@@ -69,7 +39,7 @@ impl crate::Placement for World {
 struct Fixture {
     context: ServiceContext,
     service: Arc<crate::Reporting>,
-    world: Arc<World>,
+    channels: Arc<MemoryChannels>,
     memory: Arc<MemoryStore>,
     clock: ManualClock,
     methods: MethodTable,
@@ -91,20 +61,22 @@ impl Fixture {
         let (mut context, memory) = testing::context(env, config);
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let world = Arc::<World>::default();
+        let channels = Arc::<MemoryChannels>::default();
+        let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
+        channels.accounts.lock().insert("mail-de".to_owned(), mailbox);
         let mut registry = Registry::default();
-        context.links.channels.set(&(world.clone() as _));
+        context.links.channels.set(&(channels.clone() as _));
         let service = crate::install(
             &context,
             &mut registry,
             Arc::new(FixedStaff(&[("sue", Role::Supervisor)])),
-            world.clone(),
+            Arc::new(TwoSites),
         );
         Runner::start(&context, registry.workers, registry.timers);
         Self {
             context,
             service,
-            world,
+            channels,
             memory,
             clock,
             methods: registry.methods,
@@ -127,7 +99,8 @@ impl Fixture {
         fixture.complete("c2-11", HOUR_MS, &format!("{ABANDONED} waitMs=4000"));
         fixture.complete("c2-12", HOUR_MS, "queue=city-zh region=sha outcome=bot bot=true");
         fixture.complete("c2-13", HOUR_MS, &format!("{ABANDONED} synthetic=true"));
-        let ticket = format!("account=web-de sla=met createdWallMs={}", NOW_MS - HOUR_MS);
+        let created_ms = NOW_MS - HOUR_MS;
+        let ticket = format!("account=web-de status=resolved sla=met createdWallMs={created_ms}");
         fixture.emit(1, "ticket.resolved", "T1-7", &ticket);
         fixture.emit(1, "survey.scored", "T1-7", "score=2");
         fixture.emit(2, "agent.status_changed", "grace-miller", "status=ready");
@@ -202,9 +175,72 @@ async fn every_measure_matches_a_calculation_by_hand() {
         ("csat", 0.5),
         ("bot_containment", 0.5),
         ("ticket_sla", 1.0),
+        ("left_messages", 0.0),
+        ("handled", 2.0),
+        ("tickets", 1.0),
+        ("tickets_resolved", 1.0),
+        ("resolution_time", 3_600.0),
     ];
     let total = fixture.report(ReportQuery::default()).await.total.unwrap();
     assert_eq!(total.values, expected.map(|pair| (pair.0.to_owned(), pair.1)).into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn asynchronous_work_affects_no_wait_and_mail_no_handle_time() {
+    let fixture = Fixture::start(64);
+    let waited = "asynchronous=true waitMs=9000000";
+    let replied = format!("{waited} firstResponseMs=9100000");
+    fixture.complete("c1-1", HOUR_MS, &format!("{ANSWERED} waitMs=10000 handleMs=100000"));
+    let mail = format!("channel=email {replied} handleMs=8000000 {ANSWERED}");
+    fixture.complete("c1-2", HOUR_MS, &mail);
+    fixture.complete("c1-3", HOUR_MS, &format!("{replied} handleMs=300000 {ANSWERED}"));
+    // The ticket was snoozed without a reply.
+    fixture.complete("c1-4", HOUR_MS, &format!("{waited} handleMs=1000 {ANSWERED}"));
+    fixture.pass(0).await;
+    for (measure, value) in
+        [("offered", 1.0), ("service_level", 1.0), ("asa", 10.0), ("handled", 3.0), ("aht", 200.0)]
+    {
+        assert_eq!(fixture.total(measure).await, Some(value), "{measure}");
+    }
+    let history = fixture.context.links.history.get().unwrap();
+    let demand = history.demand("travel-en", NOW_MS - DAY_MS..NOW_MS).await.unwrap().rows;
+    assert_eq!((demand[0].offered, demand[0].handle_ms), (2, 400_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn left_message_misses_the_service_level_and_keeps_its_wait_for_days() {
+    let fixture = Fixture::start(64);
+    fixture.emit(1, "conversation.made_asynchronous", "c1-1", "leftMessage=true waitMs=5000");
+    fixture.pass(2 * DAY_MS).await;
+    let later = "outcome=left_message asynchronous=true waitMs=9000000 firstResponseMs=9100000";
+    fixture.complete("c1-1", 2 * DAY_MS, &format!("{later} {ANSWERED}"));
+    fixture.pass(0).await;
+    let values = fixture.report(ReportQuery::default()).await.total.unwrap().values;
+    let ids = ["offered", "left_messages", "handled", "answered", "abandoned", "service_level"];
+    assert_eq!(ids.map(|id| values[id]), [1.0, 1.0, 1.0, 0.0, 0.0, 0.0]);
+    let history = fixture.context.links.history.get().unwrap();
+    let waits = history.waits(NOW_MS - DAY_MS..NOW_MS + DAY_MS).await.unwrap().rows;
+    assert_eq!((waits[0].abandoned, waits[0].wait_ms), (1, 5_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn ticket_counts_once_and_a_chat_does_not_flatter_the_sla() {
+    let fixture = Fixture::start(64);
+    let emit = |kind: &str, id: &str, facts: &str| {
+        fixture.emit(1, kind, id, &format!("account=web-de createdWallMs={NOW_MS} {facts}"));
+    };
+    for id in ["T1-1", "T1-2", "T1-3"] {
+        emit("ticket.created", id, "status=new sla=running");
+    }
+    emit("ticket.created", "T1-4", "status=new internal=true");
+    emit("ticket.resolved", "T1-1", "status=resolved sla=met staffReplied=true attended=true");
+    emit("ticket.resolved", "T1-2", "status=resolved sla=met staffReplied=true");
+    emit("ticket.updated", "T1-2", "status=open sla=running changed=status");
+    emit("ticket.merged", "T1-3", "status=merged sla=met");
+    fixture.pass(MINUTE_MS).await;
+    let values = fixture.report(ReportQuery::default()).await.total.unwrap().values;
+    assert_eq!((values["tickets"], values["tickets_resolved"]), (2.0, 1.0));
+    assert!(!values.contains_key("ticket_sla") && !values.contains_key("resolution_time"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -383,7 +419,8 @@ async fn csv_has_a_byte_order_mark_and_no_formula() {
     let query = Some(query(By::Topic, ReportInterval::Day));
     let csv = fixture.call(v1::ExportReportRequest { query }).await.unwrap().csv;
     assert!(csv.starts_with("\u{feff}interval,topic,offered,"), "{csv}");
-    let row = "\r\n2026-12-21,'=x,1,1,0,0.0000,1.0000,10.0,15.0,120.0,20.0,0,1.0000,,1.0000,,\r\n";
+    let row = "\r\n2026-12-21,'=x,1,1,0,0.0000,0,1.0000,10.0,15.0,1,120.0,20.0,0,1.0000,,1.0000,,\
+        0,0,,\r\n";
     assert!(csv.ends_with(row), "{csv}");
 }
 
@@ -424,7 +461,7 @@ async fn sample_history_is_flagged_plausible_and_removable() {
     assert_eq!(fixture.call(create).await.unwrap(), created);
     assert_eq!(fixture.report(ReportQuery::default()).await, report);
     let values = report.total.unwrap().values;
-    assert!(report.has_sample && values.len() == 15, "{values:?}");
+    assert!(report.has_sample && values.len() == 20, "{values:?}");
     assert!((0.7..0.9).contains(&values["service_level"]), "{values:?}");
     let rising = fixture.call(v1::ListRisingTopicsRequest::default()).await.unwrap();
     assert_eq!(rising.topics[0].topic, "payment-failed");
@@ -468,24 +505,26 @@ fn subscribe(change: impl FnOnce(&mut v1::ReportSubscription)) -> v1::SetReportS
 }
 
 #[tokio::test(start_paused = true)]
-async fn subscription_sends_each_period_under_one_key_within_its_owners_limits() {
+async fn subscription_queues_each_period_once_within_its_owners_limits() {
     let mut fixture = Fixture::with_history().await;
     fixture.caller.queues = vec!["travel-en".to_owned()];
     let stored = fixture.call(subscribe(|_| ())).await.unwrap().subscription.unwrap();
     assert_eq!(stored.next_wall_ms, NOW_MS + 18 * HOUR_MS);
-    fixture.world.is_down.store(true, Ordering::Relaxed);
+    fixture.memory.groups[1].set_quorum(false);
     fixture.pass(18 * HOUR_MS).await;
     let list = async |fixture: &Fixture| {
         let listed = fixture.call(v1::ListReportSubscriptionsRequest {}).await;
         listed.unwrap().subscriptions.pop()
     };
     assert_ne!(list(&fixture).await.unwrap().last_error, "");
-    fixture.world.is_down.store(false, Ordering::Relaxed);
+    fixture.memory.groups[1].set_quorum(true);
     fixture.pass(10 * MINUTE_MS).await;
-    let sent = Vec::from_iter(fixture.world.sent.lock().values().cloned());
+    let sent = fixture.memory.outbox();
     assert_eq!(sent.len(), 2);
+    assert_eq!(sent[0].subject, "Daily: 2026-12-21 to 2026-12-21 (Europe/Berlin)");
+    let text = &sent[0].text;
     let start = "Daily\n2026-12-21 to 2026-12-21 (Europe/Berlin)\n\nOffered 2 (previously 0)\n";
-    assert!(sent[0].starts_with(start) && !sent[0].contains("city-zh"), "{}", sent[0]);
+    assert!(text.starts_with(start) && !text.contains("city-zh"), "{text}");
     let after = list(&fixture).await.unwrap();
     assert_eq!((after.next_wall_ms, &*after.last_error), (stored.next_wall_ms + DAY_MS, ""));
 
@@ -533,7 +572,17 @@ async fn subscription_keeps_its_limits_and_stops_without_its_owner() {
     store.commit(group, writes).await.unwrap();
     fixture.pass(18 * HOUR_MS).await;
     assert!(read().await.last_error.contains("tom is disabled"));
-    assert!(fixture.world.sent.lock().is_empty());
+    assert!(fixture.memory.outbox().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn subscription_shows_that_its_mailbox_is_gone() {
+    let fixture = Fixture::start(64);
+    fixture.call(subscribe(|_| ())).await.unwrap();
+    fixture.channels.accounts.lock().clear();
+    fixture.pass(18 * HOUR_MS).await;
+    let listed = fixture.call(v1::ListReportSubscriptionsRequest {}).await.unwrap();
+    assert!(listed.subscriptions[0].last_error.contains("no longer sends email"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
 //! Sends reports by email after each day, week or month.
 //!
-//! Invariant: an email's idempotency key names the subscription and the period, so the channel
-//! service sends it to each recipient once, even if the timer fires again after a failover.
+//! Invariant: the emails about one period enter the outbox together with a `QueuedReport`, so they
+//! do so once, even if the timer fires again after a failover.
 
 use std::sync::Arc;
 
@@ -11,20 +11,20 @@ use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use requests::errors::{field_invalid, internal, not_found, permission_denied};
 use service_kit::{
-    Address, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, RetryPolicy, Scan, Stored,
-    Timer, Transaction, is_unlimited, not_allowed, principal,
+    Address, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage,
+    Purpose, RetryPolicy, Scan, Stored, Timer, Transaction, is_unlimited, not_allowed, principal,
 };
 
 use crate::calendar::Calendar;
 use crate::reports::Plan;
-use crate::stored::Subscription;
+use crate::stored::{QueuedReport, Subscription};
 use crate::v1::{self, ReportInterval, ReportQuery, ReportSubscription};
 use crate::{Reporting, export};
 
 const SUBSCRIPTIONS_MAX: usize = 100;
 /// The most bytes of a subscription's settings, so that all subscriptions fit into one page.
 const SETTINGS_BYTES_MAX: usize = 8 * 1024;
-/// The attempts after a failure that may pass. The window starts at the end of the period.
+/// The attempts to compute a report and queue it. The window starts at the end of the period.
 const RETRY: RetryPolicy = RetryPolicy::fixed(10 * MINUTE_MS).with_window_ms(2 * DAY_MS);
 /// How often a subscription is checked, in case the clock has stepped back since it was scheduled.
 const CHECK_INTERVAL_MS: u64 = DAY_MS;
@@ -39,6 +39,12 @@ service_kit::entity!(|subscription| Subscription {
     kind: "report_subscription",
     id: subscription.name.clone(),
     due_at_ms: subscription.due_wall_ms.min(subscription.check_wall_ms.max(1)),
+});
+
+service_kit::entity!(|queued| QueuedReport {
+    kind: "report_queued",
+    id: format!("{}/{}", queued.period_end_wall_ms, queued.name),
+    expires_at_ms: queued.wall_ms + 7 * DAY_MS,
 });
 
 impl Subscription {
@@ -121,16 +127,21 @@ impl Reporting {
         Err(field_invalid(&format!("subscription.{field}"), problem))
     }
 
-    /// Sends the report that is due to every recipient, and returns the failure to act on.
+    /// Adds the report that is due to the outbox, for every recipient.
     async fn send(&self, due: &Subscription) -> Result<(), Refusal> {
         let settings = due.view()?;
         let context = &self.context;
+        // A node that has just started may not know the accounts yet.
+        context.routing_config()?;
         if !due.owner.is_empty() && self.staff.get(&due.owner)?.is_none() {
             let message = format!(
                 "its owner {} is disabled or deleted; delete the subscription and create it again",
                 due.owner
             );
             return Err(not_allowed(message));
+        }
+        if !self.email_accounts()?.contains(&settings.account) {
+            return Err(not_allowed(format!("{} no longer sends email", settings.account)));
         }
         let owner = Principal {
             sites: due.sites.clone(),
@@ -144,15 +155,33 @@ impl Reporting {
         let here = nodes.find(|node| node.name == context.node_name);
         let url = format!("{}/reports", here.unwrap_or_default().public_url);
         let text = export::text(&due.name, &plan, &report, &url);
-        let key = format!("report/{}/{}", due.name, due.period_end_wall_ms);
+        let subject = format!("{}: {}", due.name, plan.calendar.describe(&plan.period));
+        let mut writes = Transaction::default();
+        writes.create(&QueuedReport {
+            name: due.name.clone(),
+            period_end_wall_ms: due.period_end_wall_ms,
+            wall_ms: context.now_ms(),
+        });
         let channels = context.links.channels.get()?;
-        let mut failures = Vec::new();
         for recipient in &settings.recipients {
             let to =
                 Address { account: settings.account.clone(), customer: recipient.to_lowercase() };
-            failures.extend(channels.send(&to, &key, &text).await.err());
+            let message = OutboxMessage {
+                thread: format!("report/{}", context.env.random.uuid()),
+                sequence: 1,
+                recipient: Some(to.clone()),
+                customer: to,
+                // The daily limit on automatic mail must not hold back a report that staff want.
+                purpose: Purpose::Reply,
+                text: text.clone(),
+                mail: OutboxMail { subject: subject.clone(), ..OutboxMail::default() },
+                ..OutboxMessage::default()
+            };
+            channels.enqueue(&mut writes, &message);
         }
-        failures.into_iter().min_by_key(is_final).map_or(Ok(()), Err)
+        let cell = context.cluster.cell_for_customer(&settings.account, &due.name)?;
+        // A conflict means that an earlier attempt has queued the report.
+        context.store.commit(cell, writes).await.map(drop)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where the indexes are stored: `search/CELL` for transcripts, and `search/CELL.INDEX` for records.
+//! Where the indexes are stored: in `search/CELL.INDEX`.
 //!
 //! A node without a real disk keeps them in memory. The index library bypasses `env.disk`.
 
@@ -29,7 +29,7 @@ pub(crate) async fn names(context: &ServiceContext) -> Vec<String> {
     }
 }
 
-/// Deletes the indexes of all cells but the named ones.
+/// Deletes everything but the indexes of the named cells.
 pub(crate) async fn sweep(context: &ServiceContext, root: &Path, cells: &[String]) {
     for name in names(context).await {
         if !cells.iter().any(|cell| belongs_to(&name, cell)) {
@@ -40,7 +40,7 @@ pub(crate) async fn sweep(context: &ServiceContext, root: &Path, cells: &[String
 }
 
 fn belongs_to(name: &str, cell: &str) -> bool {
-    name.split('.').next() == Some(cell)
+    name.split_once('.').is_some_and(|(prefix, _)| prefix == cell)
 }
 
 /// Deletes the directory of an index.
@@ -101,7 +101,7 @@ pub(crate) fn open(
 }
 
 /// Creates an empty index in memory.
-pub(crate) fn in_memory() -> Result<Opened, Failure> {
+fn in_memory() -> Result<Opened, Failure> {
     let index = Index::in_memory()?;
     let writer = index.writer()?;
     Ok(Opened { index, writer, checkpoint: String::new() })
@@ -112,8 +112,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_of_index_belong_to_exactly_their_cell() {
-        assert!(belongs_to("c1", "c1") && belongs_to("c1.tickets", "c1"));
-        assert!(!belongs_to("c10", "c1") && !belongs_to("c10.tickets", "c1"));
+    fn index_belongs_to_exactly_its_cell() {
+        assert!(belongs_to("c1.tickets", "c1"));
+        assert!(!belongs_to("c1", "c1") && !belongs_to("c10.tickets", "c1"));
     }
 }

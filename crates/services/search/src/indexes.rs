@@ -18,11 +18,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::directory;
 use crate::model::View;
 use crate::record_index::{RecordIndex, directory_name};
 use crate::stored::{IndexHits, IndexQuery};
-use crate::transcript_index::{TRANSCRIPTS, TranscriptIndex};
-use crate::{Cells, directory};
 
 /// How often the node looks for indexes to start.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,13 +31,17 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 const EAGER_RECORDS_MIN: u64 = 1_000;
 /// Searches wait for a new index during this time. If it takes longer, they ask another node.
 const BUILD_WAIT: Duration = Duration::from_secs(2);
+/// The time between updates while there are no searches.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a search waits for an update before it uses the previous view.
+const PATIENCE: Duration = Duration::from_millis(20);
 /// After an update, an index rests for as long as the update took, up to this limit.
 const REST_MAX: Duration = Duration::from_secs(1);
 
 /// Why an index cannot be updated or searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// Something else is missing for now, such as readable records or a part of the archive.
+    /// Something else is missing for now, such as readable records.
     Unavailable,
     /// The update has made progress, but the index is incomplete until a later one.
     Behind,
@@ -58,20 +61,8 @@ impl From<fulltext::Error> for Failure {
 /// Keeps one index up to date.
 #[async_trait::async_trait]
 pub(crate) trait Indexer: Send + 'static {
-    /// The time between updates while there are no searches.
-    const INTERVAL: Duration;
-    /// How long a search waits for an update before it uses the previous view.
-    const PATIENCE: Duration;
-    /// True if the previous view only lacks recent changes while the index is [`Failure::Behind`].
-    const IS_SEARCHABLE_WHEN_BEHIND: bool;
-
-    /// Applies the changes since the last call. Returns `None` if there is nothing to search.
-    async fn update(
-        &mut self,
-        pool: &Compute,
-        records: Records,
-        is_searched: bool,
-    ) -> Result<Option<View>, Failure>;
+    /// Applies the changes since the last call.
+    async fn update(&mut self, pool: &Compute, records: Records) -> Result<View, Failure>;
 
     /// Deletes whatever the index has stored.
     fn discard(self);
@@ -92,7 +83,6 @@ struct Running {
     searches: watch::Sender<u64>,
     /// The number of searches that preceded the last update, and its result.
     view: watch::Receiver<(u64, Option<View>)>,
-    patience: Duration,
     started: Instant,
     damaged: CancellationToken,
 }
@@ -106,7 +96,7 @@ impl Running {
             number = *searches;
         });
         let mut view = self.view.clone();
-        let deadline = (Instant::now() + self.patience).max(self.started + BUILD_WAIT);
+        let deadline = (Instant::now() + PATIENCE).max(self.started + BUILD_WAIT);
         drop(timeout_at(deadline, view.wait_for(|view| view.0 >= number)).await);
         view.borrow().1.clone()
     }
@@ -115,17 +105,15 @@ impl Running {
 /// The indexes of this node.
 pub(crate) struct Indexes {
     context: ServiceContext,
-    cells: Arc<dyn Cells>,
     running: Mutex<BTreeMap<(u32, &'static str), Arc<Running>>>,
     /// Runs searches, so that they wait for neither updates nor snapshots.
     readers: Mutex<Option<Compute>>,
 }
 
 impl Indexes {
-    pub(crate) fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Self> {
+    pub(crate) fn start(context: &ServiceContext) -> Arc<Self> {
         let indexes = Arc::new(Self {
             context: context.clone(),
-            cells,
             running: Mutex::default(),
             readers: Mutex::default(),
         });
@@ -136,7 +124,7 @@ impl Indexes {
     }
 
     /// Returns the pool for searches.
-    pub(crate) fn readers(&self) -> Result<Compute, Failure> {
+    fn readers(&self) -> Result<Compute, Failure> {
         let mut readers = self.readers.lock();
         if readers.is_none() {
             *readers = self.context.env.indexes.compute().ok();
@@ -148,17 +136,12 @@ impl Indexes {
     pub(crate) async fn search(&self, query: IndexQuery) -> Result<IndexHits, Failure> {
         let replica = self.context.store.replica(query.cell);
         let replica = replica.ok_or(Failure::Unavailable)?;
-        let running = if query.index == TRANSCRIPTS {
-            self.transcripts(query.cell)
-        } else {
-            let mut sources = self.sources().into_iter();
-            let source = sources.find(|source| source.index() == query.index);
-            let source = source.ok_or(Failure::Unavailable)?;
-            if count(&replica.records(), &*source) == 0 {
-                return Ok(IndexHits::default());
-            }
-            self.records(query.cell, &source)
-        };
+        let source = self.sources().into_iter().find(|source| source.index() == query.index);
+        let source = source.ok_or(Failure::Unavailable)?;
+        if count(&replica.records(), &*source) == 0 {
+            return Ok(IndexHits::default());
+        }
+        let running = self.records(query.cell, &source);
         let view = running.view().await.ok_or(Failure::Unavailable)?;
         let hits = blocking(&self.readers()?, move || Ok(view.search(&query)?)).await;
         hits.inspect_err(|_| running.damaged.cancel())
@@ -174,11 +157,6 @@ impl Indexes {
         self.get_or_start((cell, source.index()), create)
     }
 
-    fn transcripts(&self, cell: u32) -> Arc<Running> {
-        let create = || TranscriptIndex::new(&self.context, self.cells.clone(), cell);
-        self.get_or_start((cell, TRANSCRIPTS), create)
-    }
-
     fn get_or_start<I: Indexer>(
         &self,
         key: (u32, &'static str),
@@ -192,7 +170,6 @@ impl Indexes {
         let running = Arc::new(Running {
             searches: watch::Sender::new(0),
             view,
-            patience: I::PATIENCE,
             started: Instant::now(),
             damaged: CancellationToken::new(),
         });
@@ -222,9 +199,6 @@ impl Indexes {
                     if is_stored || count(&replica.records(), &*source) >= EAGER_RECORDS_MIN {
                         self.records(cell, &source);
                     }
-                }
-                if root.is_some() && self.cells.retained(cell) != crate::Retained::default() {
-                    self.transcripts(cell);
                 }
             }
             if let Some(root) = &root
@@ -271,13 +245,12 @@ async fn run<I: Indexer>(
             // The replica may return, so its directory is left to the sweep.
             break false;
         };
-        let is_searched = number > views.borrow().0;
         let result = match running.damaged.is_cancelled() {
             true => Err(Failure::Damaged),
-            false => indexer.update(&pool, records, is_searched).await,
+            false => indexer.update(&pool, records).await,
         };
         let is_full = match &result {
-            Ok(view) => view.as_ref().is_some_and(|view| view.is_outdated),
+            Ok(view) => view.is_outdated,
             Err(failure) => *failure == Failure::DiskFull,
         };
         context.problems.set(&topic, is_full.then(|| disk_full(cell, index)));
@@ -288,19 +261,16 @@ async fn run<I: Indexer>(
         }
         if matches!(result, Err(Failure::Behind)) {
             // Searches keep waiting for as long as they may. A new index has no previous view.
-            if !I::IS_SEARCHABLE_WHEN_BEHIND {
-                views.send_modify(|view| view.1 = None);
-            }
             tokio::task::yield_now().await;
             continue;
         }
-        views.send_replace((number, result.ok().flatten()));
+        views.send_replace((number, result.ok()));
         sleep(started.elapsed().min(REST_MAX)).await;
         tokio::select! {
             biased;
             () = running.damaged.cancelled() => {}
             _ = searches.changed() => {}
-            () = sleep(I::INTERVAL) => {}
+            () = sleep(UPDATE_INTERVAL) => {}
         }
     };
     context.problems.set(&topic, None);
@@ -324,18 +294,9 @@ mod tests {
 
     #[async_trait::async_trait]
     impl Indexer for Overloaded {
-        const INTERVAL: Duration = RecordIndex::INTERVAL;
-        const PATIENCE: Duration = RecordIndex::PATIENCE;
-        const IS_SEARCHABLE_WHEN_BEHIND: bool = RecordIndex::IS_SEARCHABLE_WHEN_BEHIND;
-
-        async fn update(
-            &mut self,
-            _: &Compute,
-            _: Records,
-            _: bool,
-        ) -> Result<Option<View>, Failure> {
+        async fn update(&mut self, _: &Compute, _: Records) -> Result<View, Failure> {
             sleep(Duration::from_secs(1)).await;
-            self.0.take().map(Some).ok_or(Failure::Behind)
+            self.0.take().ok_or(Failure::Behind)
         }
 
         fn discard(self) {}
@@ -345,7 +306,7 @@ mod tests {
     async fn record_index_that_cannot_keep_up_with_writes_is_still_searched() {
         let env = platform::memory::env(1);
         let (context, _memory) = service_kit::testing::context(env, config::Config::default());
-        let indexes = Indexes::start(&context, Arc::<crate::service_test::FakeCells>::default());
+        let indexes = Indexes::start(&context);
         let view = View::of(fulltext::Index::in_memory().unwrap());
         let running = indexes.get_or_start((1, "notes"), || Overloaded(Some(view)));
         sleep(Duration::from_secs(86_400)).await;

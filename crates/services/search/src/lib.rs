@@ -1,31 +1,35 @@
-//! Full-text search of records and transcripts.
+//! Full-text search of records, such as tickets, for the services that own them.
 //!
 //! Indexes are local and derived. A node has them only for the cells of which it has a replica, so
 //! they follow residency, and it asks another node about the other cells. A hit is only an ID. The
 //! caller reads the object and checks access, so a stale index never reveals anything.
 //!
-//! `record_index` indexes the records of each [`service_kit::SearchSource`], `transcript_index`
-//! indexes conversations, and `directory` stores both. `indexes` runs them and replaces a damaged
-//! index, `lookup` finds a node that can answer, and `handlers` serves `SearchTranscripts`.
+//! `record_index` indexes the records of each [`service_kit::SearchSource`], and `directory` stores
+//! the indexes. `indexes` runs them and replaces a damaged one, `model` searches one, and `lookup`
+//! finds a node that can answer.
 
-mod cells;
 mod directory;
-mod handlers;
 mod indexes;
 mod lookup;
 mod model;
 mod record_index;
 #[cfg(test)]
 mod service_test;
-mod transcript_index;
 
 use std::sync::Arc;
 
-use service_kit::{PeerHandler, Registry, Search, ServiceContext};
+use service_kit::{PeerHandler, Search, ServiceContext};
 
-pub use cells::{ArchivePage, Cells, Conversation, Conversations, Heading, Position, Retained};
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+mod stored {
+    include!(concat!(env!("OUT_DIR"), "/antiphon.search.store.v1.rs"));
+}
 
-service_kit::include_messages!("antiphon.search", stored);
+/// The cells of the cluster.
+pub trait Cells: Send + Sync {
+    /// Returns the names of the nodes that have a replica of a cell.
+    fn hosts(&self, cell: u32) -> Vec<String>;
+}
 
 struct Service {
     context: ServiceContext,
@@ -33,15 +37,20 @@ struct Service {
     indexes: Arc<indexes::Indexes>,
 }
 
-/// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, cells: Arc<dyn Cells>) {
+/// Adds the service to a node. It has no RPCs, and runs until the node stops.
+pub fn register(context: &ServiceContext, cells: Arc<dyn Cells>) {
     let service = start(context, cells);
-    registry.serve(&v1::SCHEMA, &[handlers::declare], service);
+    // The link and the peer method are weak references.
+    let keep = async move {
+        service.context.stop.cancelled().await;
+        drop(service);
+    };
+    context.env.edge.spawn("search", keep).detach();
 }
 
 fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Service> {
     let service = Arc::new(Service {
-        indexes: indexes::Indexes::start(context, cells.clone()),
+        indexes: indexes::Indexes::start(context),
         context: context.clone(),
         cells,
     });

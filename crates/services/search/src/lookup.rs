@@ -33,7 +33,7 @@ fn not_ready(cell: u32) -> Refusal {
 
 impl Service {
     /// Returns the hits of the first index that is up to date, or else of the first outdated one.
-    pub(crate) async fn lookup(&self, query: IndexQuery) -> Result<IndexHits, Refusal> {
+    async fn lookup(&self, query: IndexQuery) -> Result<IndexHits, Refusal> {
         let found = timeout(LOOKUP_TIMEOUT, self.ask_hosts(&query)).await;
         found.ok().flatten().ok_or_else(|| not_ready(query.cell))
     }
@@ -86,10 +86,9 @@ impl Search for Service {
             text: query.text.clone(),
             filters: filters.map(|terms| Filter { terms }).collect(),
             limit: query.limit.min(HITS_MAX) as u32,
-            agent: String::new(),
         };
         let hits = self.lookup(query).await?.hits.into_iter();
-        let hit = |IndexHit { id, score, .. }| SearchHit { id, score };
+        let hit = |IndexHit { id, score }| SearchHit { id, score };
         Ok(hits.map(hit).collect())
     }
 }

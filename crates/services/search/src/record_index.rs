@@ -11,7 +11,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use fulltext::{Document, Index, Writer};
 use parking_lot::Mutex;
@@ -25,7 +24,7 @@ use crate::indexes::{Failure, Indexer, blocking};
 use crate::model::View;
 
 /// Changing this rebuilds every directory. It must change with the terms of any source's documents.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// The number of records after which an update commits and ends. They take about a second.
 const BATCH_RECORDS: usize = 4_096;
 /// The number of IDs that one update checks against the store.
@@ -119,7 +118,7 @@ impl State {
         self.index.maintain()?;
         if !self.has_room {
             let is_built = self.checkpoint.after_id.is_none();
-            let view = View::of(self.index.clone()).outdated(true);
+            let view = View::of(self.index.clone()).outdated();
             return is_built.then_some(view).ok_or(Failure::DiskFull);
         }
         let updated = records.read(|records| self.catch_up(&Snapshot(records)));
@@ -281,22 +280,13 @@ impl RecordIndex {
 
 #[async_trait::async_trait]
 impl Indexer for RecordIndex {
-    const INTERVAL: Duration = Duration::from_secs(1);
-    const PATIENCE: Duration = Duration::from_millis(20);
-    const IS_SEARCHABLE_WHEN_BEHIND: bool = true;
-
-    async fn update(
-        &mut self,
-        pool: &Compute,
-        records: Records,
-        _is_searched: bool,
-    ) -> Result<Option<View>, Failure> {
+    async fn update(&mut self, pool: &Compute, records: Records) -> Result<View, Failure> {
         let state = self.open(pool, records.clone()).await?;
         let has_room = directory::has_room(&self.env, self.directory.as_deref()).await;
         let update = move || {
             let mut state = state.lock();
             state.has_room = has_room;
-            state.update(records).map(Some)
+            state.update(records)
         };
         blocking(pool, update).await
     }

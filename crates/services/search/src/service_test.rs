@@ -1,4 +1,4 @@
-//! Tests the indexes and `SearchTranscripts` with in-memory stores and fake cells.
+//! Tests of the indexes, with in-memory stores.
 
 use std::io;
 use std::path::Path;
@@ -6,71 +6,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use platform::index::{Index, IndexError, IndexFactory};
 use platform::memory::{MemoryDisk, MemoryIndexes};
 use platform::{Compute, CreateMode, DiskQueue, OpenFileOptions};
-use prost::Message as _;
-use proto_api::rpc::decode_response;
-use proto_api::v1::transcript_item::Content;
-use proto_api::v1::*;
-use proto_internal::raft::v1::ForwardCall;
+use proto_api::v1::Refusal;
 use records::{Key, REVISION_INDEX, Record, Txn};
-use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
-use requests::errors::refusal;
-use requests::methods::Handlers;
 use service_kit::testing::{self, MemoryStore};
 use service_kit::{Search as _, SearchDocument, SearchQuery, SearchSource, ServiceContext};
 
-use crate::stored::IndexQuery;
-use crate::{ArchivePage, Cells, Conversation, Conversations, Heading, Position, Retained};
-use crate::{Service, handlers, model, v1};
+use crate::{Cells, Service};
 
-/// Cell 1's conversations. The archive's conversation at offset n is all of day n, which is log
-/// index n + 1.
-#[derive(Default)]
-pub(crate) struct FakeCells {
-    recent: Mutex<Vec<(Heading, &'static str)>>,
-    archive: Mutex<Vec<(Heading, &'static str)>>,
-    expired: AtomicUsize,
-    is_incomplete: AtomicBool,
-    pages_read: AtomicUsize,
-}
+/// Every cell is on the node `fra-n1`.
+struct OneHost;
 
-fn conversations(all: Vec<(Heading, &'static str)>) -> Conversations {
-    Box::new(all.into_iter().map(|(heading, text)| Conversation {
-        heading,
-        texts: Box::new(move || vec![text.to_owned()]),
-    }))
-}
-
-#[async_trait::async_trait]
-impl Cells for FakeCells {
+impl Cells for OneHost {
     fn hosts(&self, _cell: u32) -> Vec<String> {
         vec!["fra-n1".to_owned()]
-    }
-
-    fn recent(&self, cell: u32) -> Conversations {
-        let all = self.recent.lock().clone();
-        conversations(if cell == 1 { all } else { Vec::new() })
-    }
-
-    fn retained(&self, cell: u32) -> Retained {
-        let (expired, count) = match cell {
-            1 => (self.expired.load(Relaxed), self.archive.lock().len()),
-            _ => (0, 0),
-        };
-        let days = expired as u64..count as u64;
-        Retained { expired_upto: expired as u64, days: days.map(|day| day + 1..day + 2).collect() }
-    }
-
-    async fn archived(&self, _cell: u32, after: Position, upto: u64) -> io::Result<ArchivePage> {
-        if self.is_incomplete.load(Relaxed) {
-            return Err(io::Error::other("incomplete"));
-        }
-        self.pages_read.fetch_add(1, Relaxed);
-        let page = self.archive.lock()[after.0 as usize..upto as usize].to_vec();
-        Ok(ArchivePage { conversations: conversations(page), next: None })
     }
 }
 
@@ -126,7 +77,6 @@ impl SearchSource for Notes {
 struct Fixture {
     context: ServiceContext,
     memory: Arc<MemoryStore>,
-    cells: Arc<FakeCells>,
     notes: Arc<Notes>,
     pools: Arc<DiskIndexes>,
     disk: MemoryDisk,
@@ -144,15 +94,13 @@ impl Fixture {
         let (mut context, memory) = testing::context(env, config::Config::default());
         let directory = tempfile::tempdir().unwrap();
         context.data_dir = directory.path().to_owned();
-        let cells = Arc::<FakeCells>::default();
         let notes = Arc::<Notes>::default();
         let source: Arc<dyn SearchSource> = notes.clone();
         (context.links.search_sources.lock()).push(Arc::downgrade(&source));
         Self {
-            service: crate::start(&context, cells.clone()),
+            service: crate::start(&context, Arc::new(OneHost)),
             context,
             memory,
-            cells,
             notes,
             pools,
             disk,
@@ -186,8 +134,8 @@ impl Fixture {
     /// Stops the service, calls `meanwhile` with the index directory, and starts it again.
     async fn restart(&mut self, meanwhile: impl FnOnce(&Path)) {
         self.stop().await;
-        meanwhile(&self.directory.path().join("search/c1"));
-        self.service = crate::start(&self.context, self.cells.clone());
+        meanwhile(&self.directory.path().join("search/c1.notes"));
+        self.service = crate::start(&self.context, Arc::new(OneHost));
     }
 
     async fn write(&self, kind: &str, puts: &[(&str, &[u8])], deletes: &[&str]) {
@@ -215,50 +163,12 @@ impl Fixture {
         let hits = self.service.query(1, &query).await?;
         Ok(sorted(hits.into_iter().map(|hit| hit.id)))
     }
-
-    /// Returns the index's hits for `bag`, before any access check.
-    async fn hits(&self, caller: &Principal) -> String {
-        let hits = self.service.lookup(IndexQuery {
-            cell: 1,
-            index: "transcripts".to_owned(),
-            text: "bag".to_owned(),
-            filters: model::filters(caller, None),
-            limit: 10,
-            agent: caller.agent.clone(),
-        });
-        sorted(hits.await.unwrap().hits.into_iter().map(|hit| hit.id))
-    }
-
-    async fn search(&self, query: &str) -> Result<v1::SearchTranscriptsResponse, Refusal> {
-        let query = query.to_owned();
-        let limit = 1;
-        let call = testing::admin_call(&v1::SearchTranscriptsRequest { query, limit });
-        let handlers = Handlers::new(&[handlers::declare]);
-        decode_response(handlers.call(&self.service, &call).await)
-    }
 }
 
 fn sorted(ids: impl Iterator<Item = String>) -> String {
     let mut ids = Vec::from_iter(ids);
     ids.sort();
     ids.concat()
-}
-
-fn ended(id: &str, customer: &str, opened_wall_ms: u64) -> (Heading, &'static str) {
-    let heading = Heading {
-        id: id.to_owned(),
-        account: "web".to_owned(),
-        customer: customer.to_owned(),
-        queue: format!("queue-{id}"),
-        opened_wall_ms,
-        is_over: true,
-        ..Heading::default()
-    };
-    (heading, "my bags are lost")
-}
-
-fn staff(role: Role, agent: &str) -> Principal {
-    Principal { role: role.into(), agent: agent.to_owned(), ..Principal::default() }
 }
 
 #[tokio::test(start_paused = true)]
@@ -331,38 +241,18 @@ async fn record_index_that_cannot_grow_is_reported_and_still_searched() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn transcript_index_that_cannot_grow_is_reported_and_still_searched() {
-    let mut fixture = Fixture::new();
-    let admin = staff(Role::Admin, "");
-    fixture.cells.archive.lock().push(ended("a", "ann", 1));
-    assert_eq!(fixture.hits(&admin).await, "a");
-    fixture.fill_disk().await;
-    fixture.cells.archive.lock().push(ended("b", "bob", 1));
-    fixture.cells.recent.lock().push(ended("c", "cy", 2));
-    assert_eq!(fixture.hits(&admin).await, "ac");
-    fixture.restart(|_| {}).await;
-    assert_eq!(fixture.hits(&admin).await, "ac");
-    assert_eq!(fixture.search("unknown").await.unwrap().missing_cells, ["c1"]);
-    tokio::time::sleep(Duration::from_secs(86_400)).await;
-    assert!(fixture.context.problems.list()[0].contains("the transcripts in c1 cannot grow"));
-
-    fixture.disk.faults(|faults| faults.capacity_bytes = None);
-    assert_eq!(fixture.hits(&admin).await, "abc");
-    assert!(fixture.context.problems.list().is_empty());
-}
-
-#[tokio::test(start_paused = true)]
 async fn node_with_a_full_disk_prefers_another_nodes_index() {
     let mut asking = Fixture::new();
     let host = Fixture::new();
-    *host.cells.archive.lock() = vec![ended("a", "ann", 1)];
-    *asking.cells.archive.lock() = vec![ended("a", "ann", 1)];
+    for node in [&asking, &host] {
+        node.write("note", &[("a", b"bag")], &[]).await;
+    }
     asking.fill_disk().await;
     asking.context.node_name = "fra-n2".to_owned();
     asking.restart(|_| {}).await;
     let handler: Arc<dyn service_kit::PeerHandler> = host.service.clone();
     asking.context.peers.serve(crate::lookup::METHOD, &handler);
-    assert_eq!(asking.hits(&staff(Role::Admin, "")).await, "a");
+    assert_eq!(asking.notes("bag", 9).await.unwrap(), "a");
 }
 
 #[tokio::test(start_paused = true)]
@@ -375,16 +265,10 @@ async fn record_index_is_built_again_after_a_panic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn archive_index_resumes_from_its_checkpoint_and_is_rebuilt_when_damaged() {
+async fn index_is_built_again_when_its_files_are_damaged() {
     let mut fixture = Fixture::new();
-    let admin = staff(Role::Admin, "");
-    fixture.cells.archive.lock().push(ended("a", "ann", 1));
-    tokio::time::sleep(Duration::from_secs(6)).await;
-    assert_eq!(fixture.cells.pages_read.load(Relaxed), 1);
-    fixture.restart(|_| {}).await;
-    assert_eq!(fixture.hits(&admin).await, "a");
-    assert_eq!(fixture.cells.pages_read.load(Relaxed), 1);
-
+    fixture.write("note", &[("a", b"bag")], &[]).await;
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
     let damages: [fn(&Path); 3] = [
         |directory| std::fs::write(directory.join("meta.json"), "{").unwrap(),
         |directory| std::fs::remove_dir_all(directory).unwrap(),
@@ -401,109 +285,7 @@ async fn archive_index_resumes_from_its_checkpoint_and_is_rebuilt_when_damaged()
     ];
     for (number, damage) in damages.into_iter().enumerate() {
         fixture.restart(damage).await;
-        assert_eq!(fixture.hits(&admin).await, "a");
-        assert_eq!(fixture.cells.pages_read.load(Relaxed), number + 2);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn retention_and_erasure_remove_entries_but_not_later_conversations() {
-    let mut fixture = Fixture::new();
-    let admin = staff(Role::Admin, "");
-    *fixture.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
-    *fixture.cells.recent.lock() = vec![ended("c", "bob", 2)];
-    assert_eq!(fixture.hits(&admin).await, "abc");
-    let tombstone = Tombstone { erased_wall_ms: 2 }.encode_to_vec();
-    let id = identity_id("web", "bob");
-    fixture.write(TOMBSTONE, &[(&id, &tombstone)], &[]).await;
-    assert_eq!(fixture.hits(&admin).await, "a");
-
-    fixture.cells.recent.lock().clear();
-    let later = [ended("c", "bob", 2), ended("d", "bob", 3)];
-    fixture.cells.archive.lock().extend(later);
-    assert_eq!(fixture.hits(&admin).await, "ad");
-    fixture.restart(|_| {}).await;
-    fixture.cells.expired.store(1, Relaxed);
-    assert_eq!(fixture.hits(&admin).await, "d");
-}
-
-#[tokio::test(start_paused = true)]
-async fn hits_are_limited_to_the_callers_conversations() {
-    let fixture = Fixture::new();
-    *fixture.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
-    let (mut open, text) = ended("c", "bob", 2);
-    (open.is_over, open.agents) = (false, vec!["mia".to_owned()]);
-    *fixture.cells.recent.lock() = vec![(open, text)];
-    let mia = staff(Role::Agent, "mia");
-    let noah = staff(Role::Agent, "noah");
-    assert_eq!(fixture.hits(&mia).await, "bc");
-    assert_eq!(fixture.hits(&noah).await, "");
-    assert_eq!(fixture.hits(&staff(Role::Agent, "")).await, "");
-    let mut supervisor = staff(Role::Supervisor, "");
-    supervisor.queues.push("queue-a".to_owned());
-    assert_eq!(fixture.hits(&supervisor).await, "a");
-
-    fixture.cells.recent.lock()[0].0.agents = vec!["noah".to_owned()];
-    assert_eq!(fixture.hits(&mia).await, "");
-    assert_eq!(fixture.hits(&noah).await, "bc");
-}
-
-#[tokio::test(start_paused = true)]
-async fn node_that_cannot_answer_asks_another() {
-    let mut asking = Fixture::new();
-    let host = Fixture::new();
-    *host.cells.archive.lock() = vec![ended("a", "ann", 1)];
-    *asking.cells.archive.lock() = vec![ended("a", "ann", 1)];
-    asking.cells.is_incomplete.store(true, Relaxed);
-    asking.context.node_name = "fra-n2".to_owned();
-    asking.restart(|_| {}).await;
-    let handler: Arc<dyn service_kit::PeerHandler> = host.service.clone();
-    asking.context.peers.serve(crate::lookup::METHOD, &handler);
-    assert_eq!(asking.hits(&staff(Role::Admin, "")).await, "a");
-}
-
-async fn transcript(
-    request: &SupervisorServiceGetTranscriptRequest,
-    call: &ForwardCall,
-) -> Result<SupervisorServiceGetTranscriptResponse, Refusal> {
-    assert_eq!(service_kit::principal(call)?.name, "root");
-    if request.conversation_id == "hidden" {
-        return Err(refusal(ErrorReason::ConversationNotFound, ""));
-    }
-    let mut response = SupervisorServiceGetTranscriptResponse::default();
-    let text = "hello".to_owned();
-    response.items.push(TranscriptItem {
-        content: Some(Content::Message(Message { text, ..Message::default() })),
-        ..TranscriptItem::default()
-    });
-    response.notes.push(InternalNote {
-        text: format!("bags of {}", request.conversation_id),
-        ..InternalNote::default()
-    });
-    Ok(response)
-}
-
-#[tokio::test(start_paused = true)]
-async fn search_skips_what_the_caller_cannot_read_and_names_incomplete_cells() {
-    let fixture = Fixture::new();
-    let api = Handlers::<()>::new(&[|api| {
-        api.add::<SupervisorServiceGetTranscriptRequest>(|(), request, call| {
-            Box::pin(transcript(request, call))
-        });
-    }]);
-    let _api = testing::serve_api(&fixture.context, api, ());
-    *fixture.cells.recent.lock() = vec![ended("hidden", "bob", 1)];
-    *fixture.cells.archive.lock() = vec![ended("a", "ann", 1)];
-    fixture.cells.is_incomplete.store(true, Relaxed);
-    assert_eq!(fixture.search("bag").await.unwrap().missing_cells, ["c1"]);
-
-    fixture.cells.is_incomplete.store(false, Relaxed);
-    let found = fixture.search("bag").await.unwrap();
-    assert_eq!((found.matches.len(), found.missing_cells.len()), (1, 0));
-    let first = &found.matches[0];
-    assert_eq!((&*first.snippet, first.from_note), ("bags of a", true));
-    for query in [" ".to_owned(), "x".repeat(513)] {
-        let refused = fixture.search(&query).await.unwrap_err();
-        assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
+        assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
+        assert_eq!(fixture.notes.reads.load(Relaxed), number + 2);
     }
 }

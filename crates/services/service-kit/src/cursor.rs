@@ -22,6 +22,26 @@ pub struct FeedGap {
     pub to_wall_ms: u64,
 }
 
+impl FeedGap {
+    /// Returns the gap that `event` is the first one after, if the worker with this name may have
+    /// missed events. A worker calls this in [`Worker::handle`].
+    ///
+    /// # Errors
+    /// Returns `INTERNAL` if the cursor is corrupt.
+    pub fn before(
+        event: &FeedEvent,
+        worker: &str,
+        records: &Snapshot,
+    ) -> Result<Option<Self>, Refusal> {
+        if event.sequence != *records.0.feed_range().start() {
+            return Ok(None);
+        }
+        let cursor = records.get::<Cursor>(worker)?.map(|stored| stored.value).unwrap_or_default();
+        let gap = Self { from_wall_ms: cursor.wall_ms, to_wall_ms: event.wall_ms };
+        Ok((cursor.sequence + 1 < event.sequence).then_some(gap))
+    }
+}
+
 /// The position of a worker in a group's feed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Cursor {

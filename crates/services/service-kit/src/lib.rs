@@ -85,20 +85,22 @@ pub use directory::{
 pub use disk_room::report_disk_room;
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
-    Address, AgentTotals, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage,
-    ChatReply, ChatRequest, ChatRole, Coaching, ConversationTags, Crm, CrmOrder, CustomerProfile,
-    Customers, DataSubject, Embeddings, Files, Forecasts, History, HistoryRows, Incidents,
-    IntervalNeed, KeptFiles, Knowledge, Link, Links, Models, NewTicket, PersonalData, Quality,
-    QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, Schedules, Search, SearchDocument,
-    SearchHit, SearchQuery, SearchSource, StatusPeriod, StoredFile, StoredFiles, TicketOrigin,
-    TicketSummary, Tickets, TrainingTask, VisitorTokens,
+    Address, AgentTotals, ArticleMatch, ArticleQuery, ChannelChange, ChannelInfo, Channels,
+    ChatMessage, ChatReply, ChatRequest, ChatRole, Coaching, ConversationTags, Crm, CrmOrder,
+    CustomerProfile, Customers, DataSubject, Delivery, Dialogue, Dialogues, EarlierMessage,
+    Embeddings, Envelope, Files, Forecasts, History, HistoryRows, Incidents, IntervalNeed,
+    KeptFiles, Knowledge, Link, Links, MailAddress, MailEnvelope, MessageFile, MessageRelation,
+    Models, NewTicket, OutboxMail, OutboxMessage, PersonalData, Purpose, Quality, QueueDemand,
+    QueueNeed, RegionFacts, RegionWaits, Regions, Schedules, Search, SearchDocument, SearchHit,
+    SearchQuery, SearchSource, SenderDoubt, StatusPeriod, StoredFile, StoredFiles, Thread,
+    TicketOrigin, TicketSummary, Tickets, TrainingTask, VisitorTokens,
 };
 pub use paging::{Pages, Run, check_time_token, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use ports::{ProblemSource, Quota};
 pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan};
-pub use registry::{Declare, Registry};
+pub use registry::{Declare, Registry, Responses};
 pub use requests::CONTROL_GROUP;
 pub use requests::retention::{DataClass, Retention};
 pub use retry::{RetryPolicy, is_transient};

@@ -6,11 +6,12 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use proto_api::v1::{Attachment, ConversationSummary, Refusal};
+use proto_api::v1::{Attachment, ConversationSummary, Principal, Refusal};
 use requests::errors::not_leader;
 
 use crate::Registry;
 
+mod channels;
 mod history;
 mod knowledge;
 mod models;
@@ -18,11 +19,16 @@ mod search;
 mod tickets;
 mod workforce;
 
+pub use channels::{ChannelInfo, Channels, MessageFile, OutboxMail, OutboxMessage, Purpose};
 pub use history::{AgentTotals, History, HistoryRows, QueueDemand, RegionWaits, StatusPeriod};
 pub use knowledge::{ArticleMatch, ArticleQuery, Knowledge};
 pub use models::{ChatMessage, ChatReply, ChatRequest, ChatRole, Embeddings, Models};
 pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
-pub use tickets::{NewTicket, TicketOrigin, TicketSummary, Tickets};
+pub use tickets::{
+    ChannelChange, Delivery, Dialogue, Dialogues, EarlierMessage, Envelope, MailAddress,
+    MailEnvelope, MessageRelation, NewTicket, SenderDoubt, Thread, TicketOrigin, TicketSummary,
+    Tickets,
+};
 pub use workforce::{
     Coaching, Forecasts, IntervalNeed, Quality, QueueNeed, RegionFacts, Regions, Schedules,
     TrainingTask,
@@ -39,8 +45,10 @@ pub struct Links {
     pub channels: Link<dyn Channels>,
     /// Provided by `customers`.
     pub customers: Link<dyn Customers>,
-    /// Provided by `desk`.
+    /// Provided by `tickets`.
     pub conversation_tags: Link<dyn ConversationTags>,
+    /// Provided by `tickets`.
+    pub dialogues: Link<dyn Dialogues>,
     /// Provided by `incidents`.
     pub incidents: Link<dyn Incidents>,
     /// Provided by `auth`.
@@ -187,6 +195,18 @@ pub trait Files: Send + Sync {
     /// with a retry hint otherwise.
     async fn put(&self, owner: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal>;
 
+    /// Stores a mail's original or its HTML durably, up to 64 MiB, regardless of the settings for
+    /// attachments. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE`, or a refusal with a retry hint.
+    async fn put_mail(
+        &self,
+        owner: &Address,
+        name: &str,
+        bytes: Bytes,
+    ) -> Result<Attachment, Refusal>;
+
     /// Returns a file with its detected type.
     ///
     /// # Errors
@@ -207,6 +227,10 @@ pub trait KeptFiles: Send + Sync {
     /// Returns `NOT_FOUND` if the owner has no such file.
     async fn keep(&self, owner: &Address, id: &str, ticket_id: &str)
     -> Result<Attachment, Refusal>;
+
+    /// Ends a ticket's hold on an owner's file, and deletes the file unless another ticket keeps
+    /// it. This is idempotent.
+    async fn release(&self, owner: &Address, id: &str, ticket_id: &str) -> Result<(), Refusal>;
 
     /// Stores an image that belongs to no customer, until it is deleted. This is idempotent.
     ///
@@ -249,45 +273,6 @@ pub trait StoredFiles: Send + Sync {
     async fn read(&self, cell: u32, id: &str) -> Result<Option<Bytes>, Refusal>;
 }
 
-/// A channel account that has an adapter, as customers know it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ChannelInfo {
-    /// The channel's name, such as `WeChat`.
-    pub display_name: String,
-    /// How customers reach the account. May be empty.
-    pub public_address: String,
-    /// The phone number to give to customers while the account is down. May be empty.
-    pub hotline: String,
-    /// The accounts to use instead, in order of preference.
-    pub fallback_accounts: Vec<String>,
-    /// True if the account's customers are email addresses.
-    pub is_email: bool,
-    /// True while no site reaches the provider, or while the account is disabled.
-    pub is_down: bool,
-}
-
-/// Reaches customers on external channels.
-#[async_trait::async_trait]
-pub trait Channels: Send + Sync {
-    /// Describes an account from the local replica, or returns `None` if it has no adapter.
-    fn info(&self, account: &str) -> Option<ChannelInfo>;
-
-    /// Makes one attempt to send an automatic message that belongs to no conversation. `key`
-    /// identifies the message across attempts.
-    ///
-    /// # Errors
-    /// Returns `NOT_ALLOWED` if the account has no adapter or the provider will never accept the
-    /// message, and a refusal with a retry hint if the provider is unavailable.
-    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal>;
-
-    /// Also sends a conversation's future replies to an address that its customer gave. The address
-    /// does not become one of the customer's identities. This is idempotent.
-    ///
-    /// # Errors
-    /// Returns `NOT_ALLOWED` if the account has no adapter or a different residency.
-    async fn reply_at(&self, conversation_id: &str, to: &Address) -> Result<(), Refusal>;
-}
-
 /// The part of a customer's profile that other services use.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CustomerProfile {
@@ -317,13 +302,32 @@ pub trait Customers: Send + Sync {
     async fn link(&self, _identities: &[Address]) -> Result<(), Refusal> {
         Err(requests::errors::internal("identities cannot be linked"))
     }
+
+    /// Like [`Self::link`], for one email address on several mailboxes. It marks no identity as
+    /// verified, because a mail proves nothing about its sender.
+    async fn link_mailboxes(&self, _identities: &[Address]) -> Result<(), Refusal> {
+        Err(requests::errors::internal("identities cannot be linked"))
+    }
 }
 
-/// Reads the tags that staff have put on conversations.
+/// Reads and changes a conversation's tags, which are those of its ticket, without an access check.
 #[async_trait::async_trait]
 pub trait ConversationTags: Send + Sync {
-    /// Returns a conversation's tags in lowercase, without an access check.
+    /// Returns the tags, sorted and in lowercase.
     async fn get(&self, conversation_id: &str) -> Result<Vec<String>, Refusal>;
+
+    /// Adds and removes tags in the caller's name, and returns all tags. This is idempotent.
+    ///
+    /// # Errors
+    /// Returns `FIELD_INVALID` for a tag with a comma or for more than 16 tags, and `NOT_ALLOWED`
+    /// for test traffic and for a ticket that was merged into another customer's.
+    async fn change(
+        &self,
+        conversation_id: &str,
+        add: &[String],
+        remove: &[String],
+        caller: &Principal,
+    ) -> Result<Vec<String>, Refusal>;
 }
 
 /// An order as the company's CRM describes it. All values are text.

@@ -5,29 +5,19 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use proto_api::v1::Refusal;
-
-use crate::{ConversationTags, Links, Registry};
-
-struct NoTags;
-
-#[async_trait::async_trait]
-impl ConversationTags for NoTags {
-    async fn get(&self, _conversation_id: &str) -> Result<Vec<String>, Refusal> {
-        Ok(Vec::new())
-    }
-}
+use crate::testing::MemoryTickets;
+use crate::{Links, Registry, Tickets};
 
 #[test]
 fn check_names_a_declared_link_unless_its_provider_is_alive() {
     let links = Links::default();
     let mut registry = Registry::default();
-    crate::use_links!(registry, links, [conversation_tags]);
+    crate::use_links!(registry, links, [tickets]);
     let error = registry.check_links().unwrap_err();
-    assert!(error.contains("`service-kit` needs the link `conversation_tags`"), "{error}");
+    assert!(error.contains("`service-kit` needs the link `tickets`"), "{error}");
 
-    let provider: Arc<dyn ConversationTags> = Arc::new(NoTags);
-    links.conversation_tags.set(&provider);
+    let provider: Arc<dyn Tickets> = Arc::new(MemoryTickets::default());
+    links.tickets.set(&provider);
     assert_eq!(registry.check_links(), Ok(()));
 
     drop(provider);

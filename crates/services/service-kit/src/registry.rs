@@ -2,7 +2,13 @@
 
 use std::sync::Arc;
 
-use proto_api::rpc::Schema;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use proto_api::rpc::{Schema, StreamRpc, encode};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::message_malformed;
+use requests::field_limits;
 use requests::methods::{Handlers, MethodTable};
 
 use crate::{Timer, Worker};
@@ -67,6 +73,9 @@ macro_rules! declare_handlers {
 /// The function that [`declare_handlers!`] defines, for a service with the state `S`.
 pub type Declare<S> = fn(&mut Handlers<S>);
 
+/// The responses of a server stream. A refusal ends it.
+pub type Responses<T> = BoxStream<'static, Result<T, Refusal>>;
+
 /// Everything that the services add to a node.
 #[derive(Default)]
 pub struct Registry {
@@ -100,10 +109,32 @@ impl Registry {
         self.publish(schema);
     }
 
+    /// Serves a server-streaming RPC on the node that receives it. Call this before [`Self::serve`].
+    ///
+    /// `open` receives a request that meets its field limits. The connection polls the responses, so
+    /// they are produced only as fast as the client reads. They are dropped when the client leaves,
+    /// its credential becomes invalid or the node drains.
+    pub fn serve_stream<R: StreamRpc>(
+        &mut self,
+        open: impl Fn(R, &ForwardCall) -> Result<Responses<R::Response>, Refusal>
+        + Send
+        + Sync
+        + 'static,
+    ) {
+        let handler = move |call: &ForwardCall| -> Result<Responses<bytes::Bytes>, Refusal> {
+            let request = R::decode(call.payload.clone()).map_err(|_| message_malformed())?;
+            request.check_limits(field_limits::check)?;
+            let responses = open(request, call)?;
+            Ok(responses.map(|result| result.map(|response| encode(&response))).boxed())
+        };
+        self.methods.add_stream(R::PATH, Arc::new(handler));
+    }
+
     fn publish(&mut self, schema: &'static Schema) {
         for rpc in schema.rpcs {
+            let is_stream = self.methods.streams().any(|(path, _)| path == rpc.path);
             assert!(
-                self.methods.get(rpc.path).is_some(),
+                is_stream || self.methods.get(rpc.path).is_some(),
                 "{} has no handler; see docs/contributing/add-a-service.md",
                 rpc.path
             );

@@ -1,7 +1,9 @@
 //! In-memory record stores and a service context, for the unit tests of services.
 
+mod links;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use config::Config;
 use keyring::Keyring;
@@ -21,11 +23,14 @@ use crate::{
     ApiClient, ClusterView, Dispatcher, ServiceContext, StaffDirectory, StaffUser, Store, Vault,
 };
 
+pub use links::{Enqueued, MemoryChannels, MemoryTickets, TicketState};
+
 /// The record store of one group, without replication.
 pub struct MemoryGroup {
     records: Mutex<Records>,
     revision: watch::Sender<u64>,
     has_quorum: AtomicBool,
+    quorum_reads: AtomicUsize,
 }
 
 impl MemoryGroup {
@@ -34,10 +39,22 @@ impl MemoryGroup {
         self.has_quorum.store(has_quorum, Ordering::Relaxed);
     }
 
+    /// Returns the number of queries that the leader has answered.
+    pub fn quorum_reads(&self) -> usize {
+        self.quorum_reads.load(Ordering::Relaxed)
+    }
+
     /// Appends an event to the feed, as the ACD does.
     pub fn append_event(&self, event: Event, wall_ms: u64) {
         let mut records = self.records.lock();
         records.append_event(event, wall_ms);
+        self.revision.send_replace(records.revision());
+    }
+
+    /// Applies a transaction, for a test that writes the records of another service.
+    pub fn apply(&self, txn: &Txn) {
+        let mut records = self.records.lock();
+        assert!(records.apply(txn, Time::default()).is_ok());
         self.revision.send_replace(records.revision());
     }
 
@@ -87,6 +104,7 @@ pub struct MemoryStore {
     /// The groups, by number.
     pub groups: [Arc<MemoryGroup>; 3],
     clock: Arc<dyn WallClock>,
+    has_cell_replicas: bool,
     /// The transactions that were attached to calls. A call carries a position in this list.
     attached: Mutex<Vec<Txn>>,
 }
@@ -111,6 +129,7 @@ impl RecordStore for MemoryStore {
         newer_than: Option<u64>,
     ) -> Result<QueryResult, Refusal> {
         let group = self.leader(group)?;
+        group.quorum_reads.fetch_add(1, Ordering::Relaxed);
         let mut revisions = group.revisions();
         let newer = revisions.wait_for(|revision| newer_than.is_none_or(|known| *revision > known));
         drop(tokio::time::timeout(std::time::Duration::from_secs(3), newer).await);
@@ -128,7 +147,11 @@ impl RecordStore for MemoryStore {
 
     fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
         let replica = self.groups.get(group as usize)?.clone();
-        Some(if group == 0 { replica } else { Arc::new(CellReplica(replica)) })
+        match group {
+            0 => Some(replica),
+            _ if self.has_cell_replicas => Some(Arc::new(CellReplica(replica))),
+            _ => None,
+        }
     }
 
     fn encode_txn(&self, txn: &Txn) -> Vec<u8> {
@@ -237,11 +260,13 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
             records: Mutex::default(),
             revision: watch::Sender::new(0),
             has_quorum: AtomicBool::new(true),
+            quorum_reads: AtomicUsize::new(0),
         })
     };
     let memory = Arc::new(MemoryStore {
         groups: std::array::from_fn(group),
         clock: env.clock.clone(),
+        has_cell_replicas: true,
         attached: Mutex::default(),
     });
     let keyring = Keyring::generate(&env.random);
@@ -265,6 +290,45 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         config,
     };
     (context, memory)
+}
+
+/// Sends peer calls to another node, and receives none.
+struct OutgoingPeers(Arc<dyn crate::Peers>);
+
+#[async_trait::async_trait]
+impl crate::Peers for OutgoingPeers {
+    fn serve(&self, _method: &'static str, _handler: &Arc<dyn crate::PeerHandler>) {}
+
+    async fn call(
+        &self,
+        node: &str,
+        method: &'static str,
+        request: bytes::Bytes,
+        timeout: std::time::Duration,
+    ) -> Result<bytes::Bytes, Refusal> {
+        self.0.call(node, method, request, timeout).await
+    }
+}
+
+/// Creates the context of the node `iad-n1`, which has no replica of any cell. Its peer calls run on
+/// the node of `first`.
+pub fn second_node(first: &ServiceContext, memory: &MemoryStore) -> ServiceContext {
+    let memory = Arc::new(MemoryStore {
+        groups: memory.groups.clone(),
+        clock: memory.clock.clone(),
+        has_cell_replicas: false,
+        attached: Mutex::default(),
+    });
+    let disk_reads = first.env.disk_reads.clone();
+    ServiceContext {
+        store: Store::new(memory, first.keyring.clone(), first.config.clone(), disk_reads),
+        links: crate::Links::default(),
+        peers: Arc::new(OutgoingPeers(first.peers.clone())),
+        node_name: "iad-n1".to_owned(),
+        site: "iad".to_owned(),
+        stop: tokio_util::sync::CancellationToken::new(),
+        ..first.clone()
+    }
 }
 
 /// A record that only takes space.

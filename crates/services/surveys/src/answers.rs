@@ -162,6 +162,10 @@ impl Surveys {
 
     async fn show(&self, claim: &Claim<'_>) -> Result<CustomerSurvey, Refusal> {
         let survey = self.claimed(claim).await?.survey;
+        let is_invited = matches!(claim.proof, Proof::Link(_));
+        if !is_invited && !survey.is_answered() && !self.is_due(&survey.id).await? {
+            return Err(not_found(Survey::KIND, &claim.id));
+        }
         Ok(survey.for_customer(self.context.now_ms()))
     }
 

@@ -4,17 +4,21 @@
 //! | --- | --- |
 //! | `model` | The records, and what an answer changes. |
 //! | `answers`, `link` | The customer's RPCs, and the signed links of invitations. |
-//! | `tasks` | The worker and the timers: invitations, thanks and follow-ups. |
+//! | `tasks` | The worker and the timer: ratings from the engine, and follow-ups. |
+//! | `invitations` | Whether a customer is asked, and the messages that they receive. |
 //! | `reports`, `settings` | The staff's RPCs. |
 //! | `personal_data` | Export and erasure. |
 //!
-//! A conversation's survey has no record until it has an invitation or an answer.
+//! A customer is asked once for each resolved ticket. A visitor who is present at the end of a live
+//! chat answers that conversation's survey, which has no record until then. Any other customer
+//! answers the ticket's.
 //!
 //! Invariant: an overall score goes to the engine before it is stored here, and every rating that
 //! the engine accepts is copied here. Storing it emits `survey.scored`, so a consumer of that event
 //! counts every overall score exactly once, however and whenever it was given.
 
 mod answers;
+mod invitations;
 mod link;
 mod model;
 mod personal_data;

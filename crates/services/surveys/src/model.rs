@@ -11,7 +11,7 @@ use service_kit::{
 };
 use text::is_blank;
 
-use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};
+use crate::stored::{QuietPeriod, Settings, Step, Survey, Task};
 use crate::v1::{CustomerSurvey, SurveyAnswers};
 
 /// The delays before a task is tried again.
@@ -81,6 +81,10 @@ impl Survey {
             attitude: self.attitude,
             comment: self.comment.clone(),
         }
+    }
+
+    pub(crate) fn is_answered(&self) -> bool {
+        self.answers() != SurveyAnswers::default()
     }
 
     /// Returns the index key that orders the answered surveys of all cells.
@@ -156,7 +160,7 @@ impl Survey {
             writes.put(&Task::new(&self.id, Step::FollowUp, now_ms));
         }
         if has_new_score && self.score >= GOOD_SCORE_MIN && settings.invitations {
-            writes.put(&Delivery::from(Task::new(&self.id, Step::Thank, now_ms)));
+            writes.put(&Task::new(&self.id, Step::Thank, now_ms));
         }
         if has_new_score {
             let mut scored = self.event("survey.scored");
@@ -181,6 +185,7 @@ impl Survey {
             ("account", &self.account),
             ("site", &self.site),
             ("agent", &self.agent),
+            ("conversation", &self.conversation_id),
             ("commented", commented),
         ];
         let facts = facts.into_iter().filter(|fact| !fact.1.is_empty());
@@ -230,20 +235,6 @@ service_kit::entity!(|task| Task {
     id: format!("{}/{}", task.survey_id, task.step),
     due_at_ms: task.due_wall_ms,
     expires_at_ms: task.created_wall_ms + OPEN_MS,
-});
-
-impl From<Task> for Delivery {
-    fn from(task: Task) -> Self {
-        Self { task: Some(task) }
-    }
-}
-
-service_kit::entity!(|delivery| Delivery {
-    kind: "survey_delivery",
-    reserved: true,
-    id: delivery.task.as_ref().map(Task::id).unwrap_or_default(),
-    due_at_ms: delivery.task.as_ref().map_or(0, Task::due_at_ms),
-    expires_at_ms: delivery.task.as_ref().map_or(0, |task| task.created_wall_ms) + DAY_MS,
 });
 
 service_kit::entity!(|period| QuietPeriod {

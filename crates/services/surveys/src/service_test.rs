@@ -14,30 +14,30 @@ use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{quorum_lost, refusal};
 use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryStore};
+use service_kit::testing::{
+    self, FixedCluster, FixedStaff, MemoryChannels, MemoryStore, MemoryTickets,
+};
 use service_kit::{
-    Address, ChannelInfo, Channels, DAY_MS, DataSubject, Dispatcher, Event, NewTicket, Registry,
-    Runner, ServiceContext, TicketSummary, Tickets, Transaction,
+    Address, ChannelInfo, DAY_MS, DataSubject, Dispatcher, Event, NewTicket, Registry, Runner,
+    ServiceContext, TicketSummary, Transaction,
 };
 
+use crate::invitations::{INVITATION_DELAY_MS, UNDO_MS};
 use crate::model::OPEN_MS;
 use crate::stored::Survey;
-use crate::tasks::INVITATION_DELAY_MS;
 use crate::v1::{self, CustomerSurvey, SurveyAnswers};
 
 const ACCOUNT: &str = "web-de";
 const TICKET: &str = "T1-40";
+/// The time from a resolution to its invitation.
+const DELAY_MS: u64 = UNDO_MS + INVITATION_DELAY_MS;
 const STAFF: FixedStaff = FixedStaff(&[("root", Role::Admin), ("sue", Role::Supervisor)]);
 
-/// The engine and the other services.
+/// The engine.
 #[derive(Default)]
 struct State {
     conversations: BTreeMap<String, api::ConversationSummary>,
     is_archived: bool,
-    is_down: bool,
-    tickets: Vec<NewTicket>,
-    comments: Vec<String>,
-    sent: Vec<String>,
 }
 
 #[derive(Default)]
@@ -71,55 +71,11 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
         .add::<api::RateRequest>(|world, request, _| Box::pin(ready(world.0.lock().rate(request))));
 }
 
-#[async_trait::async_trait]
-impl Tickets for World {
-    async fn create(&self, ticket: &NewTicket) -> Result<String, Refusal> {
-        let mut state = self.0.lock();
-        if state.is_down {
-            return Err(quorum_lost());
-        }
-        state.tickets.push(ticket.clone());
-        Ok("T1-99".to_owned())
-    }
-
-    async fn get(&self, _: &str) -> Result<Option<TicketSummary>, Refusal> {
-        let account = ACCOUNT.to_owned();
-        let customer = "ann".to_owned();
-        Ok(Some(TicketSummary {
-            customer: Address { account, customer },
-            ..TicketSummary::default()
-        }))
-    }
-
-    async fn comment(&self, _: &str, _: &str, text: &str) -> Result<(), Refusal> {
-        self.0.lock().comments.push(text.to_owned());
-        Ok(())
-    }
-}
-
-#[async_trait::async_trait]
-impl Channels for World {
-    fn info(&self, account: &str) -> Option<ChannelInfo> {
-        (account == ACCOUNT).then(ChannelInfo::default)
-    }
-
-    async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
-        let mut state = self.0.lock();
-        if state.is_down {
-            return Err(quorum_lost());
-        }
-        state.sent.push(text.to_owned());
-        Ok(())
-    }
-
-    async fn reply_at(&self, _: &str, _: &Address) -> Result<(), Refusal> {
-        Ok(())
-    }
-}
-
 struct Fixture {
     context: ServiceContext,
     world: Arc<World>,
+    tickets: Arc<MemoryTickets>,
+    _channels: Arc<MemoryChannels>,
     memory: Arc<MemoryStore>,
     clock: ManualClock,
     methods: MethodTable,
@@ -150,14 +106,20 @@ impl Fixture {
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
         let world = Arc::<World>::default();
         let mut registry = Registry::default();
-        context.links.tickets.set(&(world.clone() as _));
-        context.links.channels.set(&(world.clone() as _));
+        let tickets = Arc::<MemoryTickets>::default();
+        let channels = Arc::<MemoryChannels>::default();
+        let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
+        channels.accounts.lock().insert(ACCOUNT.to_owned(), mailbox);
+        context.links.tickets.set(&(tickets.clone() as _));
+        context.links.channels.set(&(channels.clone() as _));
         crate::register(&context, &mut registry, Arc::new(STAFF));
         let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
         let runner = Runner::start(&context, registry.workers, registry.timers);
         Self {
             context,
             world,
+            tickets,
+            _channels: channels,
             memory,
             clock,
             methods: registry.methods,
@@ -186,12 +148,13 @@ impl Fixture {
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
 
-    async fn emit(&self, kind: &str, subject: &str, fact: &str) {
-        let data = [("account", ACCOUNT), (fact, "true")];
+    async fn emit(&self, kind: &str, subject: &str, flags: &str) {
+        let flags = flags.split_whitespace().map(|flag| (flag, "true"));
+        let data = flags.chain([("account", ACCOUNT)]);
         let event = Event {
             kind: kind.to_owned(),
             subject: subject.to_owned(),
-            data: (data.map(|(name, value)| (name.to_owned(), value.to_owned()))).into(),
+            data: data.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             ..Event::default()
         };
         self.memory.groups[1].append_event(event, self.clock.now_ms());
@@ -214,6 +177,30 @@ impl Fixture {
         };
         (self.world.0.lock().conversations).insert(id.to_owned(), summary);
         self.emit("conversation.closed", id, "agent").await;
+    }
+
+    /// Stores a ticket of `ann` that staff have answered and resolved, after `change`.
+    fn put_ticket(&self, id: &str, change: impl FnOnce(&mut TicketSummary)) {
+        let mut ticket = TicketSummary {
+            customer: Address { account: ACCOUNT.to_owned(), customer: "ann".to_owned() },
+            language: "de".to_owned(),
+            is_resolved: true,
+            has_staff_reply: true,
+            ..TicketSummary::default()
+        };
+        change(&mut ticket);
+        self.tickets.0.lock().tickets.insert(id.to_owned(), ticket);
+    }
+
+    async fn resolve(&self, id: &str) {
+        self.put_ticket(id, |_| ());
+        self.emit("ticket.resolved", id, "staffReplied").await;
+    }
+
+    /// Returns true if the widget would ask `ann` for a survey.
+    async fn is_shown(&self, id: &str) -> bool {
+        let request = v1::GetSurveyRequest { survey_id: id.to_owned() };
+        self.call(visitor("ann"), request).await.is_ok()
     }
 
     async fn answer(&self, id: &str, given: SurveyAnswers) -> Result<CustomerSurvey, ErrorReason> {
@@ -276,8 +263,7 @@ async fn survey_is_completed_in_steps_for_fourteen_days_and_its_score_reaches_th
     fixture.pass(1).await;
     let late = fixture.answer("c1-1", answers([0, 5], "")).await;
     assert_eq!(late, Err(ErrorReason::NotAllowed));
-    let state = fixture.world.0.lock();
-    assert!(state.tickets.is_empty() && state.sent.is_empty());
+    assert!(fixture.tickets.0.lock().created.is_empty() && fixture.memory.outbox().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -286,7 +272,7 @@ async fn overall_score_has_one_event_however_and_whenever_it_is_given() {
     for id in ["c1-1", "c1-2"] {
         fixture.close(id).await;
     }
-    fixture.emit("ticket.resolved", TICKET, "").await;
+    fixture.resolve(TICKET).await;
     fixture.answer("c1-1", answers([0, 3], "")).await.unwrap();
     assert_eq!(fixture.scored(), [""; 0]);
     for comment in ["", "", "Danke"] {
@@ -341,18 +327,18 @@ async fn bad_rating_in_the_engine_creates_one_follow_up_that_receives_a_late_com
     let rate =
         api::RateRequest { conversation_id: "c1-1".to_owned(), score: 2, ..Default::default() };
     fixture.world.0.lock().rate(&rate).unwrap();
-    fixture.world.0.lock().is_down = true;
+    fixture.tickets.0.lock().refusal = Some(quorum_lost());
     fixture.emit("conversation.rated", "c1-1", "score").await;
-    fixture.world.0.lock().is_down = false;
+    fixture.tickets.0.lock().refusal = None;
     fixture.pass(1_000).await;
-    assert_eq!(fixture.world.0.lock().tickets[0].conversation_id, "c1-1");
+    assert_eq!(fixture.tickets.0.lock().created[0].conversation_id, "c1-1");
 
     for given in [answers([2, 1], ""), answers([0, 0], "Ask @mia")] {
         assert!(fixture.answer("c1-1", given).await.unwrap().follow_up);
         fixture.emit("conversation.rated", "c1-1", "score").await;
     }
-    let state = fixture.world.0.lock();
-    assert_eq!((state.tickets.len(), state.comments.len()), (1, 1));
+    let state = fixture.tickets.0.lock();
+    assert_eq!((state.created.len(), state.comments.len()), (1, 1));
     assert!(state.comments[0].ends_with("Ask ＠mia"));
 }
 
@@ -364,14 +350,15 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
     fixture.enable_invitations(ACCOUNT).await.unwrap();
     let stale = fixture.enable_invitations(ACCOUNT).await;
     assert_eq!(stale, Err(ErrorReason::Conflict));
-    fixture.close("c1-1").await;
-    fixture.close("c1-2").await;
-    for is_down in [true, false] {
-        fixture.world.0.lock().is_down = is_down;
-        fixture.pass(INVITATION_DELAY_MS).await;
-    }
-    let [invitation] = <[String; 1]>::try_from(fixture.world.0.lock().sent.clone()).unwrap();
-    let (text, token) = invitation.split_once("/survey#").unwrap();
+    fixture.resolve(TICKET).await;
+    fixture.pass(1).await;
+    fixture.resolve("T1-41").await;
+    fixture.pass(DELAY_MS - 1).await;
+    fixture.pass(1).await;
+    let sent = fixture.memory.outbox();
+    assert_eq!(sent.len(), 1);
+    assert_eq!(sent[0].subject, "Wie zufrieden waren Sie? (Ticket T1-40)");
+    let (text, token) = sent[0].text.split_once("/survey#").unwrap();
     assert!(text.starts_with("Wie zufrieden") && text.ends_with("https://fra.example.com"));
 
     let answer = |token: &str| v1::AnswerLinkedSurveyRequest {
@@ -379,7 +366,7 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
         answers: Some(answers([5, 0], "")),
         ..Default::default()
     };
-    for forged in ["", "c1-1....", &token.replacen("c1-1", "c1-2", 1)] {
+    for forged in ["", "T1-40....", &token.replacen(TICKET, "T1-41", 1)] {
         let refused = fixture.call(None, answer(forged)).await;
         assert_eq!(refused, Err(ErrorReason::Unauthenticated));
     }
@@ -388,32 +375,73 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
     }
     fixture.pass(0).await;
     fixture.pass(DAY_MS).await;
-    fixture.emit("conversation.abandoned", "c1-2", "").await;
-    fixture.emit("conversation.closed", "c1-2", "synthetic").await;
-    fixture.pass(INVITATION_DELAY_MS).await;
-    let sent = fixture.world.0.lock().sent.clone();
-    assert!(sent.len() == 2 && sent[1].starts_with("Vielen Dank"));
+    let sent = fixture.memory.outbox();
+    assert!(sent.len() == 2 && sent[1].text.starts_with("Vielen Dank"));
 
-    fixture.close("c1-3").await;
-    fixture.pass(INVITATION_DELAY_MS).await;
-    assert!(fixture.world.0.lock().sent[2].contains("#c1-3."));
+    fixture.resolve("T1-42").await;
+    fixture.pass(DELAY_MS).await;
+    assert!(fixture.memory.outbox()[2].text.contains("#T1-42."));
     fixture.pass(OPEN_MS).await;
     let expired = fixture.call(None, answer(token)).await;
     assert_eq!(expired, Err(ErrorReason::TokenExpired));
 }
 
 #[tokio::test(start_paused = true)]
+async fn ticket_has_one_invitation_however_often_it_is_resolved() {
+    let fixture = Fixture::start();
+    fixture.enable_invitations(ACCOUNT).await.unwrap();
+    for _ in 0..2 {
+        fixture.resolve(TICKET).await;
+        fixture.pass(3 * DAY_MS).await;
+        assert_eq!(fixture.memory.outbox().len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_invitation_follows_an_ended_conversation_doubtful_mail_or_an_undone_reply() {
+    let fixture = Fixture::start();
+    fixture.enable_invitations(ACCOUNT).await.unwrap();
+    fixture.close("c1-1").await;
+    fixture.put_ticket("T1-41", |ticket| ticket.refuses_automatic_mail = true);
+    fixture.emit("ticket.resolved", "T1-41", "staffReplied").await;
+    fixture.resolve(TICKET).await;
+    fixture.pass(UNDO_MS).await;
+    fixture.put_ticket(TICKET, |ticket| ticket.is_resolved = false);
+    fixture.pass(3 * DAY_MS).await;
+    assert!(fixture.memory.outbox().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn visitor_is_asked_once_and_only_if_the_ticket_is_resolved() {
+    let fixture = Fixture::start();
+    fixture.close("c1-1").await;
+    for is_resolved in [false, true] {
+        fixture.put_ticket(TICKET, |ticket| {
+            ticket.conversation_ids = vec!["c1-1".to_owned()];
+            ticket.is_resolved = is_resolved;
+        });
+        assert_eq!(fixture.is_shown("c1-1").await, is_resolved);
+    }
+    fixture.emit("ticket.resolved", TICKET, "staffReplied").await;
+    assert!(fixture.is_shown(TICKET).await);
+    fixture.answer("c1-1", answers([5, 0], "")).await.unwrap();
+    assert!(fixture.is_shown("c1-1").await && !fixture.is_shown(TICKET).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn resolved_ticket_has_a_survey_that_is_exported_and_erased_with_its_customer() {
     let fixture = Fixture::start();
-    fixture.emit("ticket.resolved", TICKET, "internal").await;
-    fixture.emit("ticket.resolved", TICKET, "answered").await;
+    fixture.put_ticket(TICKET, |_| ());
+    for flags in ["", "staffReplied internal", "staffReplied attended"] {
+        fixture.emit("ticket.resolved", TICKET, flags).await;
+    }
     let given = answers([1, 0], "Too slow");
     let refused = fixture.answer(TICKET, given.clone()).await;
     assert_eq!(refused, Err(ErrorReason::NotFound));
-    fixture.emit("ticket.resolved", TICKET, "").await;
+    fixture.resolve(TICKET).await;
     fixture.answer(TICKET, given).await.unwrap();
-    fixture.emit("ticket.resolved", TICKET, "").await;
-    let [ticket] = <[NewTicket; 1]>::try_from(fixture.world.0.lock().tickets.clone()).unwrap();
+    fixture.resolve(TICKET).await;
+    let [ticket] = <[NewTicket; 1]>::try_from(fixture.tickets.0.lock().created.clone()).unwrap();
     assert!(ticket.description.ends_with("Too slow") && ticket.conversation_id.is_empty());
 
     let data = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();

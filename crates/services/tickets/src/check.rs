@@ -3,10 +3,10 @@
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use requests::{normalize, validate};
-use service_kit::require;
+use service_kit::{DAY_MS, MINUTE_MS, queue_config, require};
 
 use crate::model::Policy;
-use crate::v1::{CustomField, FieldKind, TicketChanges, TicketConditions};
+use crate::v1::{CustomField, FieldKind, TicketChanges, TicketConditions, TicketStatus};
 
 pub(crate) const TAGS_MAX: usize = 16;
 pub(crate) const SUBJECT_BYTES_MAX: usize = 256;
@@ -36,7 +36,8 @@ pub(crate) fn eligible(
     require(policy.eligible(name, account).is_some(), field, problem)
 }
 
-fn tags(field: &'static str, tags: &mut [String]) -> Result<(), Refusal> {
+/// Normalizes and checks tags.
+pub(crate) fn tags(field: &'static str, tags: &mut [String]) -> Result<(), Refusal> {
     tags.iter_mut().try_for_each(|tag| {
         *tag = normalize::tag(tag);
         validate::max_bytes(field, tag, TAG_BYTES_MAX)?;
@@ -79,8 +80,26 @@ fn field_value(field: &CustomField, value: &String) -> Result<(), Refusal> {
     }
 }
 
+fn status(policy: &Policy, changes: &TicketChanges) -> Result<(), Refusal> {
+    let problem = "cannot be set to merged; use MergeTickets";
+    require(changes.status() != TicketStatus::Merged, "status", problem)?;
+    let until_ms = changes.snoozed_until_wall_ms;
+    if changes.status() != TicketStatus::Snoozed {
+        return require(until_ms == 0, "snoozed_until_wall_ms", "needs the status snoozed");
+    }
+    // The caller's clock may be behind, and a retry comes late.
+    let earliest_ms = policy.now_ms.saturating_sub(10 * MINUTE_MS).max(1);
+    let is_valid = (earliest_ms..=policy.now_ms + 366 * DAY_MS).contains(&until_ms);
+    require(is_valid, "snoozed_until_wall_ms", "must be in the future, and within a year")
+}
+
 /// Checks changes against the settings. Problems and conversations are not looked up.
 pub(crate) fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<(), Refusal> {
+    status(policy, changes)?;
+    if let Some(queue) = &changes.queue {
+        let found = policy.routing.as_deref().and_then(|config| queue_config(config, queue));
+        require(found.is_some(), "queue", "is not in the routing configuration")?;
+    }
     (changes.r#type.iter()).try_for_each(|key| type_key(policy, key))?;
     (changes.department.iter()).try_for_each(|key| department_key(policy, key))?;
     if !changes.assignee().is_empty() {

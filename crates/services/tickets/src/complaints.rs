@@ -46,7 +46,7 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
 
 fn escalate(edit: &mut Edit, request: &v1::EscalateTicketRequest) -> Result<(), Refusal> {
     if !edit.ticket.is_active() {
-        return Err(not_allowed("a resolved or closed ticket cannot be escalated"));
+        return Err(not_allowed("a resolved or merged ticket cannot be escalated"));
     }
     match request.to_supervisor {
         true if edit.ticket.with_supervisor => {
@@ -132,7 +132,7 @@ async fn request_compensation(
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         compensate(&mut edit, request, payouts.as_ref())?;
-        Ok(edit.finish())
+        service.finish(edit)
     };
     let ticket = Some(store.write(call, (cell, &request.request_id), rule).await?);
     Ok(v1::RequestCompensationResponse { ticket })

@@ -1,22 +1,27 @@
-//! Creates tickets for clients, rules and other services.
+//! Creates tickets for clients and other services. Sync creates those of conversations.
 
 use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, permission_denied, refusal};
 use requests::{limits, normalize, validate};
 use service_kit::{
-    Address, CELL_WAIT, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, contended,
-    not_allowed, principal, require, truncate,
+    Address, CELL_WAIT, Entity as _, NewTicket, TicketOrigin, contended, not_allowed, principal,
+    require, truncate,
 };
 use text::is_blank;
 use tokio::time::timeout;
 
 use crate::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX};
-use crate::edit::{Actor, Comment, Edit};
-use crate::model::{self, ID_NUMBERS, Policy, one_line};
+use crate::copy::DEFAULT_SUBJECT;
+use crate::edit::{Actor, Edit};
+use crate::entities::cause_key;
+use crate::messages::Comment;
+use crate::model::{self, Policy, one_line};
 use crate::stored::TicketRecord;
 use crate::update::{self, ATTEMPTS_MAX};
-use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketPriority, TicketSource};
+use crate::v1::{
+    self, NotificationKind, Ticket, TicketChanges, TicketChannel, TicketPriority, TicketSource,
+};
 use crate::{Service, Shared};
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
@@ -42,7 +47,7 @@ pub(crate) fn from_conversation(policy: &Policy, found: ConversationSummary) -> 
 }
 
 /// Returns the values of a ticket for a customer without a conversation.
-fn from_identity(policy: &Policy, identity: &Address) -> Ticket {
+pub(crate) fn from_identity(policy: &Policy, identity: &Address) -> Ticket {
     let site = policy.account(&identity.account).map(|account| account.site.to_string());
     Ticket {
         account: identity.account.clone(),
@@ -135,7 +140,11 @@ async fn create(
     ticket.subject.clone_from(&request.subject);
     ticket.internal |= request.internal;
     service.personalize(&mut ticket, &request.customer_name, &request.language).await;
-    if !policy.shows(caller, &service.new_record(cell, &ticket)) {
+    service.connect(&mut ticket)?;
+    service.look_up_reach(&mut ticket).await;
+    // The creator is involved, so they need not serve the queue.
+    let unqueued = Ticket { queue: String::new(), ..ticket.clone() };
+    if !policy.shows(caller, &TicketRecord { ticket: Some(unqueued), ..TicketRecord::default() }) {
         return Err(permission_denied("you cannot create tickets for this customer"));
     }
     update::check_fit(&policy, &ticket, &changes)?;
@@ -144,48 +153,46 @@ async fn create(
     let description = description
         .filter(|comment| !comment.text.is_empty() || !comment.attachment_ids.is_empty());
     let rule = || async {
-        let record = service.new_record(cell, &ticket);
-        // The description's files need the ticket's ID.
-        let description = service.checked_comment(record.ticket(), description, false).await?;
+        let record = service.new_record(cell, &ticket).await?;
+        let mut comment = None;
+        if let Some(given) = description {
+            // The description's files need the ticket's ID.
+            comment = Some(service.checked_comment(record.ticket(), given, false).await?);
+        }
         let actor = Actor::of(caller, &policy);
         let mut edit = Edit::create(&policy, record, &changes, actor);
-        description.iter().for_each(|comment| edit.describe(comment));
-        let (writes, ticket) = edit.finish();
+        comment.iter().for_each(|comment| edit.describe(comment));
+        let (writes, ticket) = service.finish(edit)?;
         Ok((writes, v1::CreateTicketResponse { ticket: Some(ticket) }))
     };
     let target = (cell, request.request_id.as_str());
     service.context.store.write(call, target, rule).await
 }
 
-/// A ticket that a rule or a service creates.
-pub(crate) struct Automatic {
-    /// Identifies the cause. A customer has one ticket for each key.
-    pub(crate) key: String,
-    pub(crate) ticket: Ticket,
-    pub(crate) changes: TicketChanges,
-    pub(crate) actor: Actor,
-    pub(crate) description: String,
-    /// True if the description is the customer's own text, which they may therefore see.
-    pub(crate) is_by_customer: bool,
-    /// When its offline message was left, in Unix milliseconds, or 0 if it has another cause.
-    pub(crate) offline_wall_ms: u64,
+/// Returns a service's description of a ticket as a note, unless it is blank.
+fn note_of(new: &NewTicket) -> Option<Comment> {
+    let text = truncate(&new.description, COMMENT_BYTES_MAX).to_owned();
+    (!is_blank(&text)).then(|| Comment { text, ..Comment::default() })
 }
 
 impl Service {
-    fn new_record(&self, cell: u32, ticket: &Ticket) -> TicketRecord {
-        let first = self.context.store.era().number() + ID_NUMBERS.start;
-        let random = &self.context.env.random;
-        let number = first + random.below(ID_NUMBERS.end - ID_NUMBERS.start);
-        let ticket_id = model::format_id(cell, number);
-        TicketRecord {
-            ticket: Some(Ticket { ticket_id, ..ticket.clone() }),
-            ..TicketRecord::default()
+    async fn new_record(&self, cell: u32, ticket: &Ticket) -> Result<TicketRecord, Refusal> {
+        let ticket = Ticket { ticket_id: self.next_id(cell).await?, ..ticket.clone() };
+        Ok(TicketRecord { ticket: Some(ticket), ..TicketRecord::default() })
+    }
+
+    /// Sets how the customer of a ticket without its own conversation is reached.
+    fn connect(&self, ticket: &mut Ticket) -> Result<(), Refusal> {
+        if !ticket.customer.is_empty() {
+            let adapter = self.context.links.channels.get()?.info(&ticket.account);
+            ticket.connect(adapter.as_ref(), TicketChannel::Unspecified);
         }
+        Ok(())
     }
 
     /// Sets the name and the language that are given. The customer's profile supplies a
     /// language and a level that the ticket lacks.
-    async fn personalize(&self, ticket: &mut Ticket, name: &str, language: &str) {
+    pub(crate) async fn personalize(&self, ticket: &mut Ticket, name: &str, language: &str) {
         for (value, given) in [(&mut ticket.customer_name, name), (&mut ticket.language, language)]
         {
             if !given.is_empty() {
@@ -206,75 +213,13 @@ impl Service {
         }
     }
 
-    /// Returns the ticket that a follow-up's key `survey/ID` names, if it exists.
-    async fn surveyed(&self, key: &str) -> Result<Option<Ticket>, Refusal> {
-        let id = key.strip_prefix("survey/");
-        match id.filter(|id| model::parse_id(id).is_ok()) {
-            Some(id) => self.find(id).await,
-            None => Ok(None),
-        }
-    }
-
-    /// Returns a ticket if it exists, without an access check.
-    async fn find(&self, id: &str) -> Result<Option<Ticket>, Refusal> {
-        match self.read(id).await {
-            Ok((_, found)) => Ok(found.value.ticket),
-            Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(None),
-            Err(refused) => Err(refused),
-        }
-    }
-
-    /// Creates a ticket unless its customer has one with the same key, and returns its ID.
-    pub(crate) async fn create_once(&self, mut new: Automatic) -> Result<String, Refusal> {
-        let store = &self.context.store;
-        let cluster = &self.context.cluster;
-        let ticket = &mut new.ticket;
-        let cell = cluster.cell_for_customer(&ticket.account, &ticket.customer)?;
-        let cause = format!("k{}", model::hash(&[&ticket.account, &ticket.customer, &new.key]));
-        ticket.subject = one_line(&ticket.subject, SUBJECT_BYTES_MAX);
-        if is_blank(&ticket.subject) {
-            "Request".clone_into(&mut ticket.subject);
-        }
-        let description = Comment {
-            text: truncate(&new.description, COMMENT_BYTES_MAX).to_owned(),
-            is_public: new.is_by_customer && !ticket.internal,
-            attachments: Vec::new(),
-        };
-        for _ in 0..ATTEMPTS_MAX {
-            for cell in [vec![cell], cluster.previous_cells(&ticket.account)].concat() {
-                if let Some(found) = store.find::<TicketRecord>(cell, &cause).await? {
-                    return Ok(found.value.id());
-                }
-            }
-            let policy = self.policy()?;
-            let mut record = self.new_record(cell, ticket);
-            record.cause.clone_from(&cause);
-            record.offline_wall_ms = new.offline_wall_ms;
-            let mut edit = Edit::create(&policy, record, &new.changes, new.actor.clone());
-            if !is_blank(&description.text) {
-                if new.is_by_customer {
-                    edit.actor = Actor::customer();
-                }
-                edit.describe(&description);
-                edit.actor = new.actor.clone();
-            }
-            if ticket.source() == TicketSource::Survey {
-                edit.notify_supervisors(NotificationKind::SurveyFollowUp);
-            }
-            let (writes, created) = edit.finish();
-            if store.commit(cell, writes).await?.is_some() {
-                return Ok(created.ticket_id);
-            }
-        }
-        Err(contended())
-    }
-}
-
-#[async_trait::async_trait]
-impl Tickets for Service {
-    async fn create(&self, new: &NewTicket) -> Result<String, Refusal> {
+    /// Creates the ticket that another service asks for, and returns its ID.
+    pub(crate) async fn create_for_service(&self, new: &NewTicket) -> Result<String, Refusal> {
         validate::name("account", &new.customer.account)?;
         validate::customer_id(&new.customer.customer)?;
+        if new.origin == TicketOrigin::Bot && !new.conversation_id.is_empty() {
+            return self.keep_for_bot(new).await;
+        }
         let policy = self.policy()?;
         let mut ticket = from_identity(&policy, &new.customer);
         if !new.conversation_id.is_empty() {
@@ -291,12 +236,19 @@ impl Tickets for Service {
             }
         }
         let mut changes = TicketChanges::default();
-        ticket.subject.clone_from(&new.subject);
+        ticket.subject = one_line(&new.subject, SUBJECT_BYTES_MAX);
+        if is_blank(&ticket.subject) {
+            DEFAULT_SUBJECT.clone_into(&mut ticket.subject);
+        }
         match new.origin {
             TicketOrigin::Bot => ticket.set_source(TicketSource::Bot),
             TicketOrigin::Survey => {
-                if let Some(surveyed) = self.surveyed(&new.key).await? {
-                    (ticket.queue, ticket.site) = (surveyed.queue, surveyed.site);
+                // The key `survey/ID` can name the ticket that the survey is about.
+                if let Some(id) = new.key.strip_prefix("survey/")
+                    && let Some((_, surveyed)) = self.find(id).await?
+                {
+                    ticket.queue.clone_from(&surveyed.value.ticket().queue);
+                    ticket.site.clone_from(&surveyed.value.ticket().site);
                 }
                 ticket.set_source(TicketSource::Survey);
                 (ticket.internal, ticket.with_supervisor) = (true, true);
@@ -306,34 +258,54 @@ impl Tickets for Service {
             }
         }
         self.personalize(&mut ticket, &new.customer_name, &new.language).await;
-        let automatic = Automatic {
-            key: format!("service/{}", new.key),
-            ticket,
-            changes,
-            actor: Actor::system(),
-            description: new.description.clone(),
-            is_by_customer: false,
-            offline_wall_ms: 0,
-        };
-        self.create_once(automatic).await
+        self.connect(&mut ticket)?;
+        self.create_once(new, &ticket, &changes).await
     }
 
-    async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal> {
-        Ok(self.find(id).await?.map(|ticket| TicketSummary {
-            customer: ticket.identity(),
-            customer_name: ticket.customer_name,
-            language: ticket.language,
-            assignee: ticket.assignee,
-        }))
+    /// Keeps the ticket of a bot's conversation open for staff, and returns its ID.
+    async fn keep_for_bot(&self, new: &NewTicket) -> Result<String, Refusal> {
+        let id = self.ticket_of(&new.conversation_id).await?;
+        let id = id.ok_or_else(|| not_allowed("the conversation cannot have a ticket"))?;
+        let cause = model::hash(&["service", &new.key]);
+        let note = note_of(new);
+        let keep = |edit: &mut Edit| {
+            let is_news = edit.keep_open(&cause, TicketSource::Bot);
+            note.iter().filter(|_| is_news).for_each(|note| edit.describe(note));
+            Ok(is_news)
+        };
+        self.change_as(Actor::system(), &id, keep).await?;
+        Ok(id)
     }
 
-    async fn comment(&self, request_id: &str, id: &str, text: &str) -> Result<(), Refusal> {
-        let request = v1::UpdateTicketRequest {
-            request_id: request_id.to_owned(),
-            ticket_id: id.to_owned(),
-            comment: Some(v1::NewComment { text: text.to_owned(), ..v1::NewComment::default() }),
-            ..v1::UpdateTicketRequest::default()
-        };
-        self.context.api.call_as_system(&request).await.map(drop)
+    /// Creates a ticket unless its customer has one with the same key, and returns its ID.
+    async fn create_once(
+        &self,
+        new: &NewTicket,
+        ticket: &Ticket,
+        changes: &TicketChanges,
+    ) -> Result<String, Refusal> {
+        let store = &self.context.store;
+        let cell = self.context.cluster.cell_for_customer(&ticket.account, &ticket.customer)?;
+        let cause = cause_key(&new.customer, &format!("service/{}", new.key));
+        for _ in 0..ATTEMPTS_MAX {
+            for cell in self.cells_of(&new.customer)? {
+                if let Some(found) = store.find::<TicketRecord>(cell, &cause).await? {
+                    return Ok(found.value.id());
+                }
+            }
+            let mut record = self.new_record(cell, ticket).await?;
+            record.cause.clone_from(&cause);
+            let policy = self.policy()?;
+            let mut edit = Edit::create(&policy, record, changes, Actor::system());
+            note_of(new).iter().for_each(|note| edit.describe(note));
+            if ticket.source() == TicketSource::Survey {
+                edit.notify_supervisors(NotificationKind::SurveyFollowUp);
+            }
+            let (writes, created) = self.finish(edit)?;
+            if store.commit(cell, writes).await?.is_some() {
+                return Ok(created.ticket_id);
+            }
+        }
+        Err(contended())
     }
 }

@@ -1,18 +1,25 @@
 //! The customer's own view of their tickets.
 //!
-//! Invariant: these handlers read only the index of public comments, and return only the customer
-//! messages, which have no field for staff data.
+//! Invariants: these handlers read only the index of public comments, and return only the customer
+//! messages, which have no field for staff data. Only a verified token reaches the tickets of other
+//! identities, and no customer learns the conversation of an email ticket.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
-use proto_api::v1::Refusal;
+use futures::future::try_join_all;
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::{Entity as _, Scan, ask_groups, principal};
+use requests::errors::not_found;
+use service_kit::{Address, Entity as _, Scan, ask_groups, principal, require};
+use text::is_blank;
 
-use crate::edit::Edit;
+use crate::edit::{Actor, Edit};
+use crate::link::Located;
 use crate::list::{ENTRIES_PER_PAGE, Selection, merge};
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::v1::{self, ActorKind, Ticket};
+use crate::sync::is_gone;
+use crate::v1::{self, ActorKind, Ticket, TicketChannel, TicketEntry, TicketStatus};
 use crate::{Service, Shared};
 
 const LISTED_MAX: usize = 50;
@@ -20,41 +27,231 @@ const LISTED_MAX: usize = 50;
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListMyTicketsRequest => list(service, call).await,
     v1::GetMyTicketRequest => get(service, request, call).await,
+    v1::MarkMyTicketReadRequest => mark_read(service, request, call).await,
     v1::ReplyToMyTicketRequest => reply(service, request, call).await,
 });
 
-fn summary(ticket: &Ticket, updated_wall_ms: u64) -> v1::CustomerTicket {
-    v1::CustomerTicket {
-        ticket_id: ticket.ticket_id.clone(),
-        subject: ticket.subject.clone(),
-        status: ticket.status,
-        created_wall_ms: ticket.created_wall_ms,
-        updated_wall_ms,
+pub(crate) fn identity_of(caller: &Principal) -> Address {
+    Address { account: caller.account.clone(), customer: caller.name.clone() }
+}
+
+/// Returns a caller who sees exactly the tickets of an identity.
+fn caller_of(identity: &Address) -> Principal {
+    Principal {
+        role: Role::Customer.into(),
+        account: identity.account.clone(),
+        name: identity.customer.clone(),
+        ..Principal::default()
     }
 }
 
-fn show(record: &TicketRecord) -> v1::CustomerTicket {
-    summary(record.ticket(), record.public_wall_ms)
+/// Selects a ticket's public entries, newest first.
+pub(crate) fn public_entries(ticket_id: &str) -> Scan {
+    Scan { reverse: true, limit: ENTRIES_PER_PAGE, ..Scan::index_key(EntryRecord::KIND, ticket_id) }
+}
+
+impl Ticket {
+    /// Returns true if the customer sees an entry. Of an email thread, they see only the mails that
+    /// they have written or received.
+    pub(crate) fn shows_customer(&self, entry: &TicketEntry, now_ms: u64) -> bool {
+        let is_between_others = self.channel() == TicketChannel::Email
+            && entry.mail.as_ref().is_some_and(|headers| !headers.includes(&self.customer));
+        let can_be_undone = entry.delivery.iter().any(|sent| now_ms < sent.undo_until_wall_ms);
+        let is_empty = is_blank(&entry.text) && entry.attachments.is_empty();
+        entry.public && !entry.is_doubtful() && !is_between_others && !can_be_undone && !is_empty
+    }
+
+    /// Converts an entry that the customer sees.
+    pub(crate) fn to_comment(&self, entry: &TicketEntry) -> v1::CustomerComment {
+        let is_inbound = entry.actor_kind() == ActorKind::Customer;
+        let sender = entry.mail.as_ref().and_then(|headers| headers.from.as_ref());
+        let participant = sender.filter(|sender| {
+            is_inbound && self.channel() == TicketChannel::Email && sender.address != self.customer
+        });
+        let author_name = match participant {
+            Some(participant) => participant.address.as_str(),
+            None => entry.public_author(),
+        };
+        v1::CustomerComment {
+            sequence: entry.sequence,
+            from_customer: is_inbound && participant.is_none(),
+            author_name: author_name.to_owned(),
+            text: entry.text.clone(),
+            attachments: entry.attachments.clone(),
+            wall_ms: entry.wall_ms,
+            message_id: entry.message_id.clone(),
+            in_conversation: false,
+        }
+    }
+}
+
+fn show(record: &TicketRecord, caller: &Principal) -> v1::CustomerTicket {
+    let ticket = record.ticket();
+    let status = match ticket.status() {
+        TicketStatus::Snoozed => TicketStatus::Open,
+        TicketStatus::Merged => TicketStatus::Resolved,
+        status => status,
+    };
+    // The transcript and the preview of an email ticket have the mails of third parties too.
+    let is_email = ticket.channel() == TicketChannel::Email;
+    let may_follow = !is_email
+        && ticket.identity() == identity_of(caller)
+        && (caller.conversation_id.is_empty() || caller.conversation_id == ticket.conversation_id);
+    v1::CustomerTicket {
+        ticket_id: ticket.ticket_id.clone(),
+        subject: ticket.subject.clone(),
+        status: status.into(),
+        created_wall_ms: ticket.created_wall_ms,
+        updated_wall_ms: record.public_wall_ms,
+        preview: if is_email { String::new() } else { ticket.preview.clone() },
+        unread: ticket.is_in_widget()
+            && record.exchange().answer_sequence > ticket.customer_read_sequence,
+        conversation_id: if may_follow { ticket.conversation_id.clone() } else { String::new() },
+        in_widget: ticket.is_in_widget(),
+    }
+}
+
+impl Service {
+    /// Returns the other identities with the same residency that are proven to be the same person.
+    pub(crate) async fn verified_identities(
+        &self,
+        identity: &Address,
+    ) -> Result<Vec<Address>, Refusal> {
+        let mut others = self.profile(identity).await?.unwrap_or_default().verified;
+        let policy = self.policy()?;
+        others.retain(|other| policy.has_same_residency(&identity.account, &other.account));
+        Ok(others)
+    }
+
+    /// Returns the other identities whose tickets a customer sees.
+    async fn other_identities(&self, caller: &Principal) -> Result<Vec<Address>, Refusal> {
+        match caller.verified && caller.conversation_id.is_empty() {
+            true => self.verified_identities(&identity_of(caller)).await,
+            false => Ok(Vec::new()),
+        }
+    }
+
+    async fn is_own(&self, record: &TicketRecord, caller: &Principal) -> Result<bool, Refusal> {
+        let policy = self.policy()?;
+        if policy.shows(caller, record) {
+            return Ok(true);
+        }
+        let others = self.other_identities(caller).await?;
+        Ok(others.iter().any(|other| policy.shows(&caller_of(other), record)))
+    }
+
+    /// Returns a ticket that a customer may see.
+    pub(crate) async fn own_ticket(
+        &self,
+        id: &str,
+        caller: &Principal,
+    ) -> Result<Located, Refusal> {
+        let (cell, found) = self.read(id).await?;
+        match self.is_own(&found.value, caller).await? {
+            true => Ok((cell, found)),
+            false => Err(not_found(TicketRecord::KIND, &found.value.id())),
+        }
+    }
+
+    /// Brings a conversation's ticket up to date, and returns it if the customer may see it.
+    async fn own_ticket_of(
+        &self,
+        conversation_id: &str,
+        caller: &Principal,
+    ) -> Result<Option<Located>, Refusal> {
+        let id = match self.sync(conversation_id).await {
+            Err(refused) if is_gone(&refused) => None,
+            synced => synced?.ticket_id,
+        };
+        let Some(id) = id else {
+            return Ok(None);
+        };
+        match self.own_ticket(&id, caller).await {
+            Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns the ticket that a customer names by one of two IDs, or the one of theirs into which
+    /// it was merged.
+    pub(crate) async fn named_own_ticket(
+        &self,
+        ticket_id: &str,
+        conversation_id: &str,
+        caller: &Principal,
+    ) -> Result<Located, Refusal> {
+        let named = if conversation_id.is_empty() {
+            self.own_ticket(ticket_id, caller).await?
+        } else {
+            require(ticket_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
+            let found = self.own_ticket_of(conversation_id, caller).await?;
+            found.ok_or_else(|| not_found(TicketRecord::KIND, conversation_id))?
+        };
+        let remaining = self.destination(named.clone()).await?;
+        let is_own = self.is_own(&remaining.1.value, caller).await?;
+        Ok(if is_own { remaining } else { named })
+    }
+
+    /// Returns the most recently updated tickets that an identity's customer sees.
+    pub(crate) async fn recent_tickets(
+        &self,
+        identity: &Address,
+    ) -> Result<Vec<TicketRecord>, Refusal> {
+        let policy = self.policy()?;
+        let caller = caller_of(identity);
+        let filter = v1::TicketFilter {
+            account: identity.account.clone(),
+            customer: identity.customer.clone(),
+            ..v1::TicketFilter::default()
+        };
+        let selection = Selection::new(self, &policy, &caller, filter);
+        let cells = Vec::from_iter(self.cells_of(identity)?);
+        if cells.is_empty() {
+            return Ok(Vec::new());
+        }
+        let answers = ask_groups(&cells, |cell| selection.scan(cell, "", LISTED_MAX)).await;
+        answers.require_all()?;
+        Ok(merge(answers.found, LISTED_MAX).0)
+    }
+
+    /// Gives a ticket's customer the files that the caller has uploaded under another identity, and
+    /// returns their IDs.
+    async fn hand_over(
+        &self,
+        ids: &[String],
+        from: &Address,
+        to: &Address,
+    ) -> Result<Vec<String>, Refusal> {
+        if from == to {
+            return Ok(ids.to_vec());
+        }
+        let files = self.context.links.files.get()?;
+        let mut copies = Vec::new();
+        for id in ids {
+            let (file, bytes) = files.get(from, id).await?;
+            copies.push(files.put(to, &file.name, bytes).await?.id);
+        }
+        Ok(copies)
+    }
 }
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListMyTicketsResponse, Refusal> {
     let caller = principal(call)?;
+    let own = identity_of(caller);
+    let others = service.other_identities(caller).await?;
+    let mut reads = Vec::new();
+    for identity in &others {
+        reads.push(service.recent_tickets(identity));
+    }
+    let mut found = service.recent_tickets(&own).await?;
     let policy = service.policy()?;
-    let cluster = &service.context.cluster;
-    let filter = v1::TicketFilter {
-        account: caller.account.clone(),
-        customer: caller.name.clone(),
-        ..v1::TicketFilter::default()
-    };
-    let selection = Selection::new(service, &policy, caller, filter);
-    let home = cluster.cell_for_customer(&caller.account, &caller.name)?;
-    let cells = [vec![home], cluster.previous_cells(&caller.account)].concat();
-    let answers = ask_groups(&cells, |cell| selection.scan(cell, "", LISTED_MAX)).await;
-    answers.require_all()?;
-    let (found, _) = merge(answers.found, LISTED_MAX);
-    let mut tickets = Vec::from_iter(found.iter().map(show));
-    tickets.sort_by_key(|ticket| Reverse(ticket.updated_wall_ms));
-    Ok(v1::ListMyTicketsResponse { tickets })
+    found.retain(|record| policy.shows(caller, record));
+    found.extend(try_join_all(reads).await?.into_iter().flatten());
+    let ids = BTreeSet::from_iter(found.iter().map(TicketRecord::id));
+    found.retain(|record| !record.redirects || !ids.contains(&record.ticket().merged_into));
+    found.sort_by_key(|record| Reverse(record.public_wall_ms));
+    let tickets = found.iter().take(LISTED_MAX).map(|record| show(record, caller));
+    Ok(v1::ListMyTicketsResponse { tickets: tickets.collect() })
 }
 
 async fn get(
@@ -62,25 +259,42 @@ async fn get(
     request: &v1::GetMyTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetMyTicketResponse, Refusal> {
-    let (cell, found) = service.visible(&request.ticket_id, principal(call)?).await?;
-    let mut scan = Scan::index_key(EntryRecord::KIND, &found.value.id());
-    scan.reverse = true;
-    scan.limit = ENTRIES_PER_PAGE;
+    let caller = principal(call)?;
+    let conversation_id = &request.conversation_id;
+    let (cell, found) =
+        service.named_own_ticket(&request.ticket_id, conversation_id, caller).await?;
+    let ticket = found.value.ticket();
+    let scan = public_entries(&ticket.ticket_id);
     let page = service.context.store.scan::<EntryRecord>(cell, scan).await?;
     let entries = page.items.into_iter().rev().filter_map(|stored| stored.value.entry);
-    let comments = entries.map(|entry| {
-        // A user without a display name, and an API key, would show their login name.
-        let is_login = entry.actor.trim_start_matches("key:") == entry.actor_name;
-        v1::CustomerComment {
-            sequence: entry.sequence,
-            from_customer: entry.actor_kind() == ActorKind::Customer,
-            author_name: if is_login { String::new() } else { entry.actor_name },
-            text: entry.text,
-            attachments: entry.attachments,
-            wall_ms: entry.wall_ms,
+    let mut entries = Vec::from_iter(entries);
+    Box::pin(service.refresh_copies(&mut entries)).await;
+    let now_ms = service.context.now_ms();
+    let mut comments = Vec::new();
+    for entry in &entries {
+        if ticket.shows_customer(entry, now_ms) {
+            let in_conversation =
+                !conversation_id.is_empty() && entry.conversation_id == *conversation_id;
+            comments.push(v1::CustomerComment { in_conversation, ..ticket.to_comment(entry) });
         }
-    });
-    Ok(v1::GetMyTicketResponse { ticket: Some(show(&found.value)), comments: comments.collect() })
+    }
+    Ok(v1::GetMyTicketResponse { ticket: Some(show(&found.value, caller)), comments })
+}
+
+async fn mark_read(
+    service: &Service,
+    request: &v1::MarkMyTicketReadRequest,
+    call: &ForwardCall,
+) -> Result<v1::MarkMyTicketReadResponse, Refusal> {
+    let (_, found) = service.own_ticket(&request.ticket_id, principal(call)?).await?;
+    let sequence = request.sequence.min(found.value.last_sequence);
+    let advance = |edit: &mut Edit| {
+        let is_news = sequence > edit.ticket.customer_read_sequence;
+        edit.ticket.customer_read_sequence = sequence;
+        Ok(is_news)
+    };
+    service.change_as(Actor::system(), &request.ticket_id, advance).await?;
+    Ok(v1::MarkMyTicketReadResponse {})
 }
 
 async fn reply(
@@ -88,14 +302,21 @@ async fn reply(
     request: &v1::ReplyToMyTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::ReplyToMyTicketResponse, Refusal> {
-    let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
+    let caller = principal(call)?;
+    let (_, found) = service.named_own_ticket(&request.ticket_id, "", caller).await?;
+    let ticket = found.value.ticket();
+    let uploader = identity_of(caller);
+    let owner = ticket.identity();
     let given = v1::NewComment {
         text: request.text.clone(),
         public: true,
-        attachment_ids: request.attachment_ids.clone(),
+        attachment_ids: service.hand_over(&request.attachment_ids, &uploader, &owner).await?,
     };
-    let comment = service.checked_comment(found.value.ticket(), Some(&given), false).await?;
-    let reply = |edit: &mut Edit| comment.iter().try_for_each(|comment| edit.comment(comment));
-    let ticket = service.change(call, (&request.request_id, &request.ticket_id), reply).await?;
-    Ok(v1::ReplyToMyTicketResponse { ticket: Some(summary(&ticket, ticket.updated_wall_ms)) })
+    let mut message = service.checked_comment(ticket, &given, false).await?;
+    message.message_id.clone_from(&request.request_id);
+    let changed = Box::pin(service.send_as_customer(&ticket.ticket_id, &message)).await?;
+    // The message can have gone on into a ticket that the caller does not see.
+    let is_same = changed.ticket().ticket_id == ticket.ticket_id;
+    let shown = if is_same { &changed } else { &found.value };
+    Ok(v1::ReplyToMyTicketResponse { ticket: Some(show(shown, caller)) })
 }

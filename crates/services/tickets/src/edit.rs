@@ -1,31 +1,37 @@
 //! One change of one ticket, with everything that follows from it.
 //!
 //! An [`Edit`] does no I/O. [`Edit::finish`] runs the automation rules, plans the SLA clock, and
-//! returns one transaction with the ticket, its new entries, its events and its notifications.
+//! returns one transaction with the ticket, its new entries, its events and its notifications,
+//! and the messages that the outbox adds to it. `messages`, `sla`, `copy` and `mailing` extend it.
 //!
 //! Invariant: an automation rule runs at most once per edit, and nothing that a rule does starts
 //! another edit of the same ticket. Rules that trigger each other therefore stop.
 
 use std::collections::BTreeSet;
 
-use proto_api::v1::{Principal, Refusal, Role};
-use service_kit::{DAY_MS, Event, Headroom, Stored, Transaction, locales, not_allowed};
+use mutants::mutant;
+use proto_api::v1::author::Kind as AuthorKind;
+use proto_api::v1::{Author, Principal, Refusal, Role};
+use service_kit::{
+    Event, Headroom, OutboxMessage, Purpose, Stored, Transaction, locales, not_allowed,
+};
 
 use crate::check;
-use crate::entities::part_id;
+use crate::copy::is_service;
+use crate::entities::{customer_key, part_id, parts_prefix};
 use crate::model::{Policy, is_supervisor, label, user_of};
-use crate::stored::{EntryRecord, Job, JobKind, Notification, Outgoing, SlaClock, TicketRecord};
+use crate::stored::{
+    Attention, EntryRecord, Exchange, Job, JobKind, LatestTicket, MailThread, Notification,
+    SlaClock, TicketRecord,
+};
 use crate::v1::{
-    ActorKind, EntryKind, FieldChange, NotificationKind, RuleTrigger, Ticket, TicketAttachment,
-    TicketChanges, TicketEntry, TicketNotification, TicketPriority, TicketSource, TicketStatus,
+    ActorKind, EntryKind, FieldChange, NotificationKind, RuleTrigger, Ticket, TicketChanges,
+    TicketChannel, TicketEntry, TicketNotification, TicketPriority, TicketSource, TicketStatus,
 };
 
 const CONVERSATIONS_MAX: usize = 20;
 const INVOLVED_MAX: usize = 50;
-/// The length of a timeline beyond which comments are refused.
-const ENTRIES_MAX: u32 = 2_000;
-/// The number of replies that a customer can write before staff answer.
-const CUSTOMER_STREAK_MAX: u32 = 50;
+const APPLIED_MAX: usize = 64;
 
 /// Who makes a change.
 #[derive(Debug, Clone, Default)]
@@ -53,6 +59,34 @@ impl Actor {
         }
     }
 
+    /// Returns the actor for the name of a staff user or an API key.
+    pub(crate) fn staff(user: &str, policy: &Policy) -> Self {
+        let login = || user.trim_start_matches("key:").to_owned();
+        Self {
+            kind: ActorKind::Staff,
+            user: user.to_owned(),
+            display_name: policy.user(user).map_or_else(login, |user| user.display_name),
+            label: user.to_owned(),
+        }
+    }
+
+    /// Returns the actor for a participant of a conversation.
+    pub(crate) fn of_author(author: &Author, policy: &Policy) -> Self {
+        match author.kind() {
+            AuthorKind::Customer => Self::customer(),
+            AuthorKind::Bot => {
+                Self { kind: ActorKind::Bot, label: "bot".to_owned(), ..Self::default() }
+            }
+            AuthorKind::Agent => {
+                let (user, display_name) = policy.names_of_agent(&author.name);
+                let label = format!("agent:{}", author.name);
+                Self { kind: ActorKind::Staff, user, display_name, label }
+            }
+            AuthorKind::Supervisor if !is_service(author) => Self::staff(&author.name, policy),
+            _ => Self::system(),
+        }
+    }
+
     pub(crate) fn customer() -> Self {
         Self { kind: ActorKind::Customer, label: "customer".to_owned(), ..Self::default() }
     }
@@ -66,12 +100,12 @@ impl Actor {
     }
 }
 
-/// A validated comment.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Comment {
-    pub(crate) text: String,
-    pub(crate) is_public: bool,
-    pub(crate) attachments: Vec<TicketAttachment>,
+/// What an edit has produced.
+pub(crate) struct Finished {
+    pub(crate) writes: Transaction,
+    pub(crate) ticket: Ticket,
+    /// The messages that must be enqueued in `writes`.
+    pub(crate) outgoing: Vec<OutboxMessage>,
 }
 
 /// A ticket that is being changed.
@@ -80,30 +114,69 @@ pub(crate) struct Edit<'a> {
     pub(crate) actor: Actor,
     pub(crate) ticket: Ticket,
     pub(crate) clock: SlaClock,
+    pub(crate) attention: Attention,
+    pub(crate) exchange: Exchange,
+    pub(crate) mail: MailThread,
     /// The rest of the record.
     pub(crate) record: TicketRecord,
+    /// The time of the next change, in Unix milliseconds. It is in the past while Sync copies.
+    pub(crate) now_ms: u64,
     /// What has happened in this edit that automation rules can wait for.
     pub(crate) triggers: Vec<RuleTrigger>,
+    /// True if staff have answered the customer in this edit.
+    pub(crate) has_responded: bool,
     pub(crate) writes: Transaction,
-    /// True if the customer has the answer from a conversation, and needs no message or survey.
-    pub(crate) is_answered_elsewhere: bool,
+    /// The new entries.
+    pub(crate) entries: Vec<EntryRecord>,
+    pub(crate) outgoing: Vec<OutboxMessage>,
+    /// The assignee and the queue that need no transfer of the conversation.
+    followed_assignee: String,
+    followed_queue: String,
     /// The record as it was read, or `None` for a new ticket.
     read: Option<Stored<TicketRecord>>,
-    entries: Vec<TicketEntry>,
     notifications: Vec<Notification>,
     events: Vec<Event>,
+}
+
+/// Checks that a ticket is not merged.
+pub(crate) fn require_editable(ticket: &Ticket) -> Result<(), Refusal> {
+    match ticket.status() {
+        TicketStatus::Merged => {
+            Err(not_allowed(format!("the ticket is merged; continue in {}", ticket.merged_into)))
+        }
+        _ => Ok(()),
+    }
 }
 
 impl<'a> Edit<'a> {
     /// Starts to change a ticket, and takes the SLA steps that are due.
     pub(crate) fn new(policy: &'a Policy, read: Stored<TicketRecord>, actor: Actor) -> Self {
-        let mut edit = Self::start(policy, read.value.clone(), actor);
-        edit.read = Some(read);
+        let mut edit = Self::resume(policy, read, actor);
+        edit.now_ms = policy.now_ms;
         edit.advance_sla();
         edit
     }
 
-    /// Starts a new ticket. The dispatch rules see the `given` values and cannot override them.
+    /// Starts to change a ticket at the time of its last change. See [`Self::advance_to`].
+    pub(crate) fn resume(policy: &'a Policy, read: Stored<TicketRecord>, actor: Actor) -> Self {
+        let mut edit = Self::start(policy, read.value.clone(), actor);
+        edit.read = Some(read);
+        edit.now_ms = match edit.clock.since_wall_ms {
+            0 => edit.ticket.created_wall_ms,
+            since_ms => since_ms,
+        };
+        edit
+    }
+
+    /// Lets time pass until an event in the past, and takes the SLA steps that were due by then.
+    pub(crate) fn advance_to(&mut self, wall_ms: u64) {
+        self.plan_sla();
+        self.now_ms = self.now_ms.max(wall_ms).min(self.policy.now_ms);
+        self.advance_sla();
+    }
+
+    /// Starts a new ticket, now unless it has a time of creation. The dispatch rules see the `given`
+    /// values and cannot override them.
     pub(crate) fn create(
         policy: &'a Policy,
         record: TicketRecord,
@@ -121,7 +194,10 @@ impl<'a> Edit<'a> {
         ticket.department =
             department.map_or_else(String::new, |department| department.key.clone());
         ticket.tier = 1;
-        ticket.created_wall_ms = policy.now_ms;
+        if !(1..=policy.now_ms).contains(&ticket.created_wall_ms) {
+            ticket.created_wall_ms = policy.now_ms;
+        }
+        edit.now_ms = ticket.created_wall_ms;
         ticket.created_by.clone_from(&edit.actor.user);
         edit.involve(&edit.actor.user.clone());
         edit.log(EntryKind::Created, "");
@@ -137,34 +213,46 @@ impl<'a> Edit<'a> {
             edit.log_changes(&before);
             edit.actor = actor;
         }
-        if edit.ticket.assignee.is_empty() && given.assignee.is_none() && !edit.ticket.problem {
+        let is_unassigned = edit.ticket.assignee.is_empty() && given.assignee.is_none();
+        // A queue chooses the agent of a ticket that has a conversation.
+        if is_unassigned && !edit.ticket.problem && !edit.attention.is_routed {
             edit.assign_within_tier();
         }
+        edit.note_moves();
         edit
     }
 
     fn start(policy: &'a Policy, mut record: TicketRecord, actor: Actor) -> Self {
+        let ticket = record.ticket.take().unwrap_or_default();
         Self {
             policy,
             actor,
-            ticket: record.ticket.take().unwrap_or_default(),
+            followed_assignee: ticket.assignee.clone(),
+            followed_queue: ticket.queue.clone(),
+            ticket,
             clock: record.clock.take().unwrap_or_default(),
+            attention: record.attention.take().unwrap_or_default(),
+            exchange: record.exchange.take().unwrap_or_default(),
+            mail: record.mail.take().unwrap_or_default(),
             record,
+            now_ms: policy.now_ms,
             triggers: Vec::new(),
+            has_responded: false,
             writes: Transaction::default(),
-            is_answered_elsewhere: false,
-            read: None,
             entries: Vec::new(),
+            outgoing: Vec::new(),
+            read: None,
             notifications: Vec::new(),
             events: Vec::new(),
         }
     }
 
+    pub(crate) fn is_new(&self) -> bool {
+        self.read.is_none()
+    }
+
     pub(crate) fn require_editable(&self) -> Result<(), Refusal> {
-        match self.ticket.status() {
-            TicketStatus::Closed => Err(not_allowed("the ticket is closed; create a new one")),
-            _ => Ok(()),
-        }
+        require_editable(&self.ticket)
     }
 
     /// Returns the number after `last` for a timeline entry, a compensation or a follow-up.
@@ -176,23 +264,46 @@ impl<'a> Edit<'a> {
         era.next_u32(last)
     }
 
-    /// Adds a timeline entry by the current actor.
-    pub(crate) fn log(&mut self, kind: EntryKind, text: &str) -> &mut TicketEntry {
+    /// Appends an entry that already has its actor and its time.
+    pub(crate) fn push(&mut self, mut content: EntryRecord) -> &mut EntryRecord {
         let sequence = self.next_number(self.record.last_sequence);
         self.record.skipped_sequences += sequence - self.record.last_sequence - 1;
         self.record.last_sequence = sequence;
+        content.ticket_id.clone_from(&self.ticket.ticket_id);
+        content.entry_mut().sequence = sequence;
         let at = self.entries.len();
-        self.entries.push(TicketEntry {
-            sequence: self.record.last_sequence,
-            kind: kind.into(),
-            wall_ms: self.policy.now_ms,
-            actor_kind: self.actor.kind.into(),
-            actor: self.actor.user.clone(),
-            actor_name: self.actor.display_name.clone(),
-            text: text.to_owned(),
-            ..TicketEntry::default()
-        });
+        self.entries.push(content);
         &mut self.entries[at]
+    }
+
+    /// Appends an entry by the current actor. A comment outside a live chat gets an event.
+    pub(crate) fn write(&mut self, mut content: EntryRecord) -> &mut EntryRecord {
+        let entry = content.entry_mut();
+        entry.set_actor_kind(self.actor.kind);
+        entry.actor.clone_from(&self.actor.user);
+        entry.actor_name.clone_from(&self.actor.display_name);
+        if entry.wall_ms == 0 {
+            entry.wall_ms = self.now_ms;
+        }
+        if entry.kind() == EntryKind::Comment && !entry.live {
+            self.announce_comment(self.next_number(self.record.last_sequence), entry.public);
+        }
+        self.push(content)
+    }
+
+    fn announce_comment(&mut self, sequence: u32, is_public: bool) {
+        if !self.is_new() {
+            let sequence = sequence.to_string();
+            let public = is_public.to_string();
+            self.emit("ticket.commented", &[("sequence", &*sequence), ("public", &*public)]);
+        }
+    }
+
+    /// Adds a timeline entry by the current actor.
+    pub(crate) fn log(&mut self, kind: EntryKind, text: &str) -> &mut TicketEntry {
+        let mut content = EntryRecord::comment(text, false);
+        content.entry_mut().set_kind(kind);
+        self.write(content).entry_mut()
     }
 
     /// Adds an event. [`Self::finish`] adds the facts that all events have.
@@ -231,7 +342,11 @@ impl<'a> Edit<'a> {
     /// whose site limit, which is unknown here, could hide the ticket.
     pub(crate) fn notify_or_supervisors(&mut self, kind: NotificationKind, users: &[String]) {
         if users.is_empty() {
-            return self.notify_supervisors(kind);
+            // Supervisors watch queues on the wallboard, and a backlog would flood them.
+            if !self.attention.is_routed || self.actor.kind == ActorKind::Staff {
+                self.notify_supervisors(kind);
+            }
+            return;
         }
         let policy = self.policy;
         let at = self.notifications.len();
@@ -291,7 +406,7 @@ impl<'a> Edit<'a> {
         users.iter().filter(is_eligible).cloned().collect()
     }
 
-    /// Assigns one of the tier's staff, if there are any. The random ID spreads the tickets evenly.
+    /// Assigns one of the tier's staff, if there are any. The serial ID spreads the tickets evenly.
     fn assign_within_tier(&mut self) {
         let staff = self.tier_staff();
         let id = &self.ticket.ticket_id;
@@ -299,6 +414,7 @@ impl<'a> Edit<'a> {
         let chosen = number.and_then(|number| staff.get(number.checked_rem(staff.len())?));
         if let Some(user) = chosen.filter(|_| !staff.contains(&self.ticket.assignee)) {
             self.assign(user);
+            self.attention.is_assigned_by_hand &= self.actor.kind == ActorKind::Staff;
         }
     }
 
@@ -353,6 +469,8 @@ impl<'a> Edit<'a> {
     fn set(&mut self, changes: &TicketChanges) {
         if let Some(assignee) = &changes.assignee {
             self.assign(assignee);
+            self.attention.is_assigned_by_hand =
+                self.actor.kind == ActorKind::Staff && !self.ticket.assignee.is_empty();
         }
         if !changes.link_conversation_id.is_empty() {
             self.link(&changes.link_conversation_id);
@@ -364,11 +482,13 @@ impl<'a> Edit<'a> {
             (&mut ticket.department, &changes.department),
             (&mut ticket.customer_level, &changes.customer_level),
             (&mut ticket.problem_id, &changes.problem_id),
+            (&mut ticket.queue, &changes.queue),
         ] {
             *value = given.clone().unwrap_or(std::mem::take(value));
         }
         if changes.status != 0 {
             ticket.status = changes.status;
+            ticket.snoozed_until_wall_ms = changes.snoozed_until_wall_ms;
         }
         if changes.priority != 0 {
             ticket.priority = changes.priority;
@@ -391,49 +511,52 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Adds a comment without an effect on the status or the SLA, as a description has none.
-    pub(crate) fn describe(&mut self, comment: &Comment) {
-        let mentions = match self.actor.kind == ActorKind::Staff && !comment.is_public {
-            true => self.policy.mentions(&comment.text, &self.ticket.account),
-            false => Vec::new(),
-        };
-        self.notify(NotificationKind::Mention, &mentions);
-        let entry = self.log(EntryKind::Comment, &comment.text);
-        entry.public = comment.is_public;
-        entry.mentions = mentions;
-        entry.attachments.clone_from(&comment.attachments);
+    /// Takes the assignee from the conversation's agent, who is empty if it waits.
+    pub(crate) fn follow_agent(&mut self, agent: &str) {
+        let before = self.ticket.clone();
+        (self.ticket.assignee, self.ticket.assignee_name) = self.policy.names_of_agent(agent);
+        self.followed_assignee.clone_from(&self.ticket.assignee);
+        self.attention.moves_assignee = false;
+        self.attention.is_assigned_by_hand &= before.assignee == self.ticket.assignee;
+        self.involve(&self.followed_assignee.clone());
+        self.log_changes(&before);
     }
 
-    /// Adds a comment. A customer's reopens the ticket, and a public one by staff is a response.
-    pub(crate) fn comment(&mut self, comment: &Comment) -> Result<(), Refusal> {
-        self.require_editable()?;
-        let is_customer = self.actor.kind == ActorKind::Customer;
-        if self.record.last_sequence - self.record.skipped_sequences >= ENTRIES_MAX {
-            return Err(not_allowed("the ticket's timeline is full; create a new ticket"));
+    /// Takes the queue from the conversation.
+    pub(crate) fn follow_queue(&mut self, queue: &str) {
+        queue.clone_into(&mut self.followed_queue);
+        self.apply(&TicketChanges { queue: Some(queue.to_owned()), ..TicketChanges::default() });
+    }
+
+    /// Notes the changes of the assignee and the queue that the conversation must follow.
+    fn note_moves(&mut self) {
+        self.attention.moves_assignee |= self.ticket.assignee != self.followed_assignee;
+        self.attention.moves_queue |= self.ticket.queue != self.followed_queue;
+    }
+
+    /// Removes a conversation from the open ones, and returns true if it was among them.
+    pub(crate) fn forget(&mut self, conversation_id: &str) -> bool {
+        let attention = &mut self.attention;
+        let count = attention.open.len();
+        attention.open.retain(|open| open.conversation_id != conversation_id);
+        attention.echoes.retain(|echo| echo.conversation_id != conversation_id);
+        attention.open.len() < count
+    }
+
+    /// Keeps the ticket active beyond the end of its conversation. Returns false if it is merged, or
+    /// has been kept for this cause before.
+    pub(crate) fn keep_open(&mut self, cause: &str, source: TicketSource) -> bool {
+        if self.require_editable().is_err() || self.record.applied.iter().any(|done| done == cause)
+        {
+            return false;
         }
-        if is_customer && self.record.customer_streak >= CUSTOMER_STREAK_MAX {
-            return Err(not_allowed("the ticket has too many replies; wait for an answer"));
+        push_recent(&mut self.record.applied, cause, APPLIED_MAX);
+        self.ticket.set_source(source);
+        self.attention.is_kept = !self.attention.open.is_empty();
+        if !self.ticket.is_active() {
+            self.reopen();
         }
-        self.describe(comment);
-        let sequence = self.record.last_sequence;
-        let public = comment.is_public;
-        let sequence = sequence.to_string();
-        let public = public.to_string();
-        let data = [("sequence", &*sequence), ("public", &*public)];
-        self.emit("ticket.commented", &data);
-        let is_new = self.ticket.status() == TicketStatus::New;
-        if is_customer {
-            self.record.customer_streak += 1;
-            self.triggers.push(RuleTrigger::CustomerReplied);
-            self.notify_responsible(NotificationKind::CustomerReplied);
-            if !is_new {
-                self.move_to(TicketStatus::Open);
-            }
-        } else if comment.is_public {
-            self.clock.responded = true;
-            self.record.customer_streak = 0;
-        }
-        Ok(())
+        true
     }
 
     /// Returns a job about this ticket that is due now.
@@ -449,28 +572,59 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Completes the edit, and returns its transaction and the changed ticket.
-    pub(crate) fn finish(mut self) -> (Transaction, Ticket) {
+    /// Completes the edit.
+    pub(crate) fn finish(mut self) -> Finished {
         let before = self.read.as_ref().map(|read| read.value.ticket().clone());
-        let is_answered = before.is_some() && self.public_comment().is_some();
-        if is_answered && self.ticket.status() == TicketStatus::New {
+        if self.has_responded && self.ticket.status() == TicketStatus::New {
             self.move_to(TicketStatus::Open);
+        }
+        // The lines of a live chat that are copied together share one event.
+        let last_live = self.entries.iter().map(EntryRecord::entry).rfind(|entry| entry.live);
+        if let Some(entry) = last_live.filter(|entry| entry.copied_from.is_empty()) {
+            self.announce_comment(entry.sequence, entry.public);
         }
         self.automate(before.as_ref());
         self.conclude(before.as_ref());
         self.inform_customer(before.as_ref());
-        let sla_due_ms = self.plan_sla();
-        let settings = &self.policy.settings;
-        let after_days = |days: u32| self.policy.now_ms + u64::from(days) * DAY_MS;
-        self.record.due_wall_ms = match self.ticket.status() {
-            _ if self.ticket.is_active() => sla_due_ms,
-            status if before.is_some_and(|before| before.status() == status) => {
-                self.record.due_wall_ms
-            }
-            TicketStatus::Resolved => after_days(settings.close_after_days),
-            _ => 0,
-        };
+        self.plan_conversations();
+        self.plan_mail();
+        let wake_ms = if mutant!(SnoozeNeverWakes) { 0 } else { self.ticket.snoozed_until_wall_ms };
+        let due = [self.plan_sla(), wake_ms].into_iter().filter(|due_ms| *due_ms != 0).min();
+        self.record.due_wall_ms = due.filter(|_| self.ticket.is_active()).unwrap_or(0);
         self.into_writes()
+    }
+
+    /// Shows the open conversation in the ticket, and adds the jobs that continue the edit elsewhere.
+    fn plan_conversations(&mut self) {
+        self.note_moves();
+        let attention = &mut self.attention;
+        if attention.open.is_empty() {
+            attention.moves_assignee = false;
+            attention.moves_queue = false;
+            attention.is_attended = false;
+        }
+        attention.is_kept &= self.ticket.is_workable();
+        let open = attention.open.first().cloned().unwrap_or_default();
+        self.ticket.conversation_id = open.conversation_id;
+        self.ticket.conversation_sequence = open.sequence;
+        self.ticket.live = open.is_live;
+        self.ticket.with_bot = open.is_with_bot;
+        let prefix = parts_prefix(&self.ticket.ticket_id);
+        if self.attention.lags(&self.ticket) {
+            let job = Job { id: format!("{prefix}follow"), ..self.job(JobKind::FollowTicket) };
+            self.writes.put(&job);
+        }
+        if self.ticket.status() == TicketStatus::Merged && !self.entries.is_empty() {
+            let job = Job { id: format!("{prefix}merge"), ..self.job(JobKind::Merge) };
+            self.writes.put(&job);
+        }
+        let is_messenger = self.ticket.channel() == TicketChannel::Messenger;
+        if is_messenger && !self.ticket.internal && (self.is_new() || self.has_responded) {
+            self.writes.put(&LatestTicket {
+                customer_key: customer_key(&self.ticket.identity()),
+                ticket_id: self.ticket.ticket_id.clone(),
+            });
+        }
     }
 
     fn automate(&mut self, before: Option<&Ticket>) {
@@ -499,7 +653,9 @@ impl<'a> Edit<'a> {
         let assignee = [self.ticket.assignee.clone()];
         if before.is_none_or(|before| before.assignee != assignee[0]) {
             self.involve(&assignee[0]);
-            self.notify(NotificationKind::Assigned, &assignee);
+            if assignee[0] != self.followed_assignee {
+                self.notify(NotificationKind::Assigned, &assignee);
+            }
         }
         let changed = before.map(|before| differences(before, &self.ticket));
         match changed.map(|all| Vec::from_iter(all.into_iter().map(|change| change.field))) {
@@ -511,7 +667,10 @@ impl<'a> Edit<'a> {
             }
             // A status that staff chose before a customer's reply must not bury it.
             Some(fields) if fields.is_empty() => {
-                if self.triggers.contains(&RuleTrigger::CustomerReplied) {
+                let is_moved = before.is_some_and(|before| {
+                    before.snoozed_until_wall_ms != self.ticket.snoozed_until_wall_ms
+                });
+                if is_moved || self.triggers.contains(&RuleTrigger::CustomerReplied) {
                     self.ticket.revision = self.policy.era.next(self.ticket.revision);
                 }
             }
@@ -522,72 +681,80 @@ impl<'a> Edit<'a> {
         }
         if self.ticket.is_active() {
             self.ticket.resolved_wall_ms = 0;
-        } else if before.is_none_or(Ticket::is_active) {
-            self.ticket.resolved_wall_ms = self.policy.now_ms;
-            self.ticket.with_supervisor = false;
-            let answered = self.is_answered_elsewhere.then_some(("answered", "true"));
-            self.emit("ticket.resolved", answered.as_slice());
-            if self.ticket.problem {
-                let mut job = self.job(JobKind::ResolveLinked);
-                job.text =
-                    self.public_comment().map_or_else(String::new, |comment| comment.text.clone());
-                self.writes.put(&job);
-            } else if !self.ticket.parent_id.is_empty() {
-                let mut job = self.job(JobKind::NotifyParent);
-                job.text = std::mem::replace(&mut job.subject, self.ticket.parent_id.clone());
-                self.writes.put(&job);
-            }
+        } else if self.ticket.resolved_wall_ms == 0 {
+            self.conclude_resolution();
         }
     }
 
-    /// Returns this edit's public comment, unless the customer wrote it.
-    fn public_comment(&self) -> Option<&TicketEntry> {
-        (self.entries.iter())
-            .find(|entry| entry.public && entry.actor_kind() != ActorKind::Customer)
+    fn conclude_resolution(&mut self) {
+        self.ticket.resolved_wall_ms = self.policy.now_ms;
+        self.ticket.with_supervisor = false;
+        self.ticket.awaits_reply = false;
+        self.attention.awaits_call = false;
+        let flag = |is_set: bool| if is_set { "true" } else { "" };
+        let conversation_id = self.attention.latest_conversation_id.clone();
+        let mut facts = vec![
+            ("conversation", conversation_id.as_str()),
+            ("staffReplied", flag(self.exchange.reply_sequence != 0)),
+            ("attended", flag(self.attention.is_attended)),
+        ];
+        facts.retain(|(_, value)| !value.is_empty());
+        self.emit("ticket.resolved", &facts);
+        if self.ticket.problem {
+            let mut job = self.job(JobKind::ResolveLinked);
+            job.text =
+                self.public_comment().map_or_else(String::new, |comment| comment.text.clone());
+            self.writes.put(&job);
+        } else if !self.ticket.parent_id.is_empty() {
+            let mut job = self.job(JobKind::NotifyParent);
+            job.text = std::mem::replace(&mut job.subject, self.ticket.parent_id.clone());
+            self.writes.put(&job);
+        }
     }
 
+    /// Returns this edit's first public comment.
+    fn public_comment(&self) -> Option<&TicketEntry> {
+        self.entries.iter().map(EntryRecord::entry).find(|entry| entry.public)
+    }
+
+    /// Sends a notice about the status of a ticket that staff have created, unless they send a message
+    /// themselves. A customer who has written gets none.
     fn inform_customer(&mut self, before: Option<&Ticket>) {
         let is_moved = before.is_none_or(|before| before.status != self.ticket.status);
-        if is_moved || self.entries.iter().any(|entry| entry.public) {
+        let has_comment = self.public_comment().is_some();
+        if is_moved || has_comment {
             self.record.public_wall_ms = self.policy.now_ms;
         }
-        if self.ticket.internal
-            || self.is_answered_elsewhere
-            || self.triggers.contains(&RuleTrigger::CustomerReplied)
-        {
+        if !is_moved || has_comment || self.attention.is_routed {
             return;
         }
-        let comment = self.public_comment();
-        if let Some(text) =
-            progress_message(before, &self.ticket, comment.map(|comment| &*comment.text))
+        let is_by_staff = self.actor.kind == ActorKind::Staff;
+        let text = progress_message(before, &self.ticket, is_by_staff);
+        let is_change = |content: &EntryRecord| {
+            matches!(content.entry().kind(), EntryKind::Created | EntryKind::Changed)
+        };
+        if let Some(text) = text
+            && let Some(position) = self.entries.iter().rposition(is_change)
+            && let Some(message) = self.send(position, Purpose::Announcement)
         {
-            let files = comment.iter().flat_map(|comment| &comment.attachments);
-            let outgoing = Outgoing {
-                ticket_id: self.ticket.ticket_id.clone(),
-                sequence: self.record.last_sequence,
-                text,
-                attachment_ids: files.map(|file| file.id.clone()).collect(),
-                due_wall_ms: self.policy.now_ms,
-                ..Outgoing::default()
-            };
-            self.writes.put(&outgoing);
+            message.text = text;
+            message.author_name.clear();
         }
     }
 
-    fn into_writes(mut self) -> (Transaction, Ticket) {
+    fn into_writes(mut self) -> Finished {
         if !self.entries.is_empty() {
             self.ticket.updated_wall_ms = self.policy.now_ms;
         }
-        let by_staff = |entry: &TicketEntry| entry.actor_kind() == ActorKind::Staff;
-        let has_replied = self.triggers.contains(&RuleTrigger::CustomerReplied);
-        if has_replied || !self.ticket.is_active() || self.entries.iter().any(by_staff) {
-            self.record.offline_wall_ms = 0;
-        }
+        self.ticket.last_sequence = self.record.last_sequence;
         let ticket = self.ticket;
         let mut record = self.record;
         let mut writes = self.writes;
         record.ticket = Some(ticket.clone());
         record.clock = Some(self.clock);
+        record.attention = Some(self.attention);
+        record.exchange = Some(self.exchange);
+        record.mail = Some(self.mail);
         writes.create_or_update(self.read.as_ref(), &record);
         if let Some(read) = &self.read {
             // A full store takes no new ticket, but lets staff work on the others and finish them.
@@ -598,8 +765,8 @@ impl<'a> Edit<'a> {
             });
         }
         let id = &ticket.ticket_id;
-        for entry in self.entries {
-            writes.put(&EntryRecord { ticket_id: id.clone(), entry: Some(entry) });
+        for content in &self.entries {
+            writes.put(content);
         }
         for (at, mut notification) in self.notifications.into_iter().enumerate() {
             let content = notification.notification.get_or_insert_default();
@@ -610,34 +777,45 @@ impl<'a> Edit<'a> {
             notification.audience = Some(record.audience());
             writes.put(&notification);
         }
-        let sla = match &ticket.sla {
-            Some(sla) if sla.breached => "breached",
-            Some(sla) if sla.first_response.is_none() && sla.resolution.is_none() => "",
-            Some(_) if ticket.is_active() => "running",
-            Some(_) => "met",
-            None => "",
-        };
-        let facts = [
-            ("account", ticket.account.clone()),
-            ("createdWallMs", ticket.created_wall_ms.to_string()),
-            ("sla", sla.to_owned()),
-            ("status", label(ticket.status().as_str_name())),
-            ("priority", label(ticket.priority().as_str_name())),
-            ("department", ticket.department.clone()),
-            ("assignee", ticket.assignee.clone()),
-            ("internal", if ticket.internal { "true" } else { "" }.to_owned()),
-        ];
+        let facts = common_facts(&ticket);
         for mut event in self.events {
             let facts = facts.iter().filter(|fact| !fact.1.is_empty());
             (event.data).extend(facts.map(|(name, value)| ((*name).to_owned(), value.clone())));
             writes.event(event);
         }
-        (writes, ticket)
+        Finished { writes, ticket, outgoing: self.outgoing }
     }
 }
 
+/// Returns the facts that all of a ticket's events have, unless they are empty.
+fn common_facts(ticket: &Ticket) -> Vec<(&'static str, String)> {
+    let sla = match &ticket.sla {
+        Some(sla) if sla.breached => "breached",
+        Some(sla) if sla.first_response.is_none() && sla.resolution.is_none() => "",
+        Some(_) if ticket.is_active() => "running",
+        Some(_) => "met",
+        None => "",
+    };
+    let channel = match ticket.channel() {
+        TicketChannel::Unspecified => String::new(),
+        channel => label(channel.as_str_name()),
+    };
+    vec![
+        ("account", ticket.account.clone()),
+        ("channel", channel),
+        ("queue", ticket.queue.clone()),
+        ("createdWallMs", ticket.created_wall_ms.to_string()),
+        ("sla", sla.to_owned()),
+        ("status", label(ticket.status().as_str_name())),
+        ("priority", label(ticket.priority().as_str_name())),
+        ("department", ticket.department.clone()),
+        ("assignee", ticket.assignee.clone()),
+        ("internal", if ticket.internal { "true" } else { "" }.to_owned()),
+    ]
+}
+
 /// Moves or adds a value to the end of a list, and drops the oldest beyond `limit`.
-fn push_recent(list: &mut Vec<String>, value: &str, limit: usize) {
+pub(crate) fn push_recent(list: &mut Vec<String>, value: &str, limit: usize) {
     list.retain(|existing| existing != value);
     list.push(value.to_owned());
     list.drain(..list.len().saturating_sub(limit));
@@ -657,7 +835,7 @@ fn differences(before: &Ticket, after: &Ticket) -> Vec<FieldChange> {
             ("tags", ticket.tags.join(",")),
             ("customer_level", ticket.customer_level.clone()),
             ("problem_id", ticket.problem_id.clone()),
-            ("conversation_ids", ticket.conversation_ids.join(",")),
+            ("queue", ticket.queue.clone()),
             ("tier", ticket.tier.to_string()),
             ("with_supervisor", ticket.with_supervisor.to_string()),
         ];
@@ -674,25 +852,17 @@ fn differences(before: &Ticket, after: &Ticket) -> Vec<FieldChange> {
         .collect()
 }
 
-/// Returns the message about a change, or `None` if the change is no news for the customer.
-fn progress_message(
-    before: Option<&Ticket>,
-    ticket: &Ticket,
-    comment: Option<&str>,
-) -> Option<String> {
-    let status = match (before.map(Ticket::status), ticket.status()) {
-        (Some(before), after) if before == after => None,
-        (None, TicketStatus::New | TicketStatus::Open) => Some("server.tickets.received"),
-        (Some(TicketStatus::Resolved), TicketStatus::Closed) => None,
-        (_, TicketStatus::Pending) => Some("server.tickets.waiting"),
-        (_, TicketStatus::Resolved) => Some("server.tickets.resolved"),
-        (_, TicketStatus::Closed) => Some("server.tickets.closed"),
-        _ => comment.is_none().then_some("server.tickets.inProgress"),
+/// Returns the notice about a new status, or `None` if that is no news for the customer.
+fn progress_message(before: Option<&Ticket>, ticket: &Ticket, is_by_staff: bool) -> Option<String> {
+    let key = match (before.map(Ticket::status), ticket.status()) {
+        (None, TicketStatus::New | TicketStatus::Open) => "server.tickets.received",
+        (_, TicketStatus::Pending) => "server.tickets.waiting",
+        (_, TicketStatus::Resolved) => "server.tickets.resolved",
+        (Some(TicketStatus::Snoozed), _) => return None,
+        (_, TicketStatus::Open) if is_by_staff => "server.tickets.inProgress",
+        _ => return None,
     };
-    let status = status.map(|key| locales::text(&ticket.language, key));
-    status.or(comment)?;
     let values = [("id", ticket.ticket_id.as_str()), ("subject", ticket.subject.as_str())];
     let heading = locales::format(&ticket.language, "server.tickets.heading", &values);
-    let parts = [Some(&*heading), comment, status].into_iter().flatten();
-    Some(Vec::from_iter(parts.filter(|part| !part.is_empty())).join("\n\n"))
+    Some(format!("{heading}\n\n{}", locales::text(&ticket.language, key)))
 }

@@ -2,48 +2,67 @@
 //!
 //! A ticket has one index key for each *dimension* that it belongs to, such as its assignee or a
 //! tag. The key continues with the status and a *position* that sorts across cells, so a view is a
-//! merge of a few short range scans.
+//! merge of a few short range scans. A dimension that can be large also has a *segment* before the
+//! position, so that a view skips the queues, accounts and departments that it does not show.
 //!
-//! Invariant: the IDs of a ticket's entries, notifications and outgoing messages start with
+//! Invariant: the IDs of a ticket's entries, notifications and merge cursors start with
 //! [`parts_prefix`], so that they can be deleted with it.
 
 use std::sync::LazyLock;
 
+use requests::customer_records;
 use service_kit::{Address, DAY_MS, DataClass};
 
 use crate::model;
 use crate::stored::{
-    Audience, EntryRecord, Job, Notification, Notified, Outgoing, Payouts, SavedViews, TicketRecord,
+    Attention, Audience, CopyCursor, EntryRecord, EnvelopeRecord, Exchange, Job, JobKind,
+    LatestTicket, MailQuota, MailThread, MergeCursor, Notification, NumberCounter, Payouts,
+    ReplyAddress, Rescan, SavedViews, Signature, TicketRecord, Tombstone, Wake,
 };
-use crate::v1::{Ticket, TicketSource, TicketStatus};
+use crate::v1::{
+    ActorKind, EntryKind, NotificationKind, Ticket, TicketEntry, TicketSource, TicketStatus,
+};
 
 /// The index prefix of the notifications for all supervisors.
 pub(crate) const SUPERVISORS_PREFIX: &str = "supervisors\t";
-/// How long a message on an external channel counts as a reply to a notification.
-pub(crate) const REPLY_WINDOW_MS: u64 = 7 * DAY_MS;
+/// The ID of a record that exists once in each cell.
+pub(crate) const SINGLETON_ID: &str = "cell";
 /// How long a compensation without approval counts toward its customer's limit.
 pub(crate) const PAYOUT_WINDOW_MS: u64 = 30 * DAY_MS;
 /// The largest time that fits a position.
 const TIME_MAX: u64 = 9_999_999_999_999;
+/// Added to the time in the position of a waiting live chat. Other times are below it.
+const PINNED_TIME: u64 = TIME_MAX / 2;
+/// The character with which a segment starts.
+pub(crate) const SEGMENT_MARK: char = '~';
+/// The length of a segment after its mark.
+pub(crate) const SEGMENT_DIGITS: usize = 12;
+/// The number of a record's 32 keys that dimensions may take. With 16 tags, they need at most 28.
+const DIMENSION_KEYS_MAX: usize = 28;
+/// The number of users other than the assignee whose lists have a ticket in a hidden segment.
+const INVOLVED_KEYS_MAX: usize = 8;
 
 /// A set of tickets that has its own index range.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dimension<'a> {
     All,
+    /// All tickets. Their positions sort by age.
+    Oldest,
     /// The tickets whose SLA clock runs. Their positions sort by deadline.
     Due,
     Problems,
     Breached,
     Escalated,
     AwaitingApproval,
+    /// Unassigned tickets do not have this one. They are in segments of their own.
     Assignee(&'a str),
+    /// One of the users other than the assignee who were most recently involved.
+    Involved(&'a str),
     Customer(&'a str),
     Parent(&'a str),
     Problem(&'a str),
     Tag(&'a str),
-    /// Only active tickets have this one, which saves memory.
-    Department(&'a str),
-    /// Only active tickets have this one.
+    /// Only active tickets have this one, which saves space.
     Type(&'a str),
 }
 
@@ -52,35 +71,98 @@ impl Dimension<'_> {
     pub(crate) fn prefix(self) -> String {
         let (letter, value) = match self {
             Self::All => ('a', ""),
+            Self::Oldest => ('l', ""),
             Self::Due => ('w', ""),
             Self::Problems => ('q', ""),
             Self::Breached => ('b', ""),
             Self::Escalated => ('e', ""),
             Self::AwaitingApproval => ('m', ""),
             Self::Assignee(user) => ('u', user),
+            Self::Involved(user) => ('i', user),
             Self::Customer(key) => ('c', key),
             Self::Parent(id) => ('s', id),
             Self::Problem(id) => ('p', id),
             Self::Tag(tag) => ('t', tag),
-            Self::Department(key) => ('d', key),
             Self::Type(key) => ('y', key),
         };
         format!("{letter}{value}\t")
     }
 
-    /// Returns the prefix of the keys of one status, which the position follows.
+    /// Returns the prefix of the keys of one status, which the segment or the position follows.
     pub(crate) fn status_prefix(self, status: TicketStatus) -> String {
         format!("{}{}", self.prefix(), status as i32)
     }
 
+    /// Returns true if the keys have a segment. A backlog can be in these dimensions as a whole.
+    pub(crate) fn has_segments(self) -> bool {
+        use Dimension::{All, Breached, Due, Escalated, Oldest, Tag, Type};
+        matches!(self, All | Oldest | Due | Breached | Escalated | Tag(_) | Type(_))
+    }
+
     /// Returns a ticket's position. Lists show the highest first.
     pub(crate) fn position(self, ticket: &Ticket) -> String {
+        let is_waiting_chat = ticket.live && ticket.assignee.is_empty() && !ticket.with_bot;
+        let pinned = if is_waiting_chat { PINNED_TIME } else { 0 };
         let time = match self {
             Self::Due => TIME_MAX.saturating_sub(ticket.deadline_ms()),
-            _ => ticket.updated_wall_ms,
+            Self::Oldest => pinned + PINNED_TIME.saturating_sub(ticket.created_wall_ms),
+            _ => pinned + ticket.updated_wall_ms.min(PINNED_TIME),
         };
         format!("{time:013}{}", ticket.ticket_id)
     }
+}
+
+impl Audience {
+    /// Returns a text that is equal for audiences that differ only in who is involved.
+    pub(crate) fn key(&self) -> String {
+        let Self { account, queue, site, department, for_supervisors, involved: _ } = self;
+        format!("{account}\0{queue}\0{site}\0{department}\0{for_supervisors}")
+    }
+}
+
+/// Returns a ticket's segment: a hash of its audience, and of the values that
+/// `Criteria::may_pass_in_segment` tests.
+fn segment(record: &TicketRecord) -> String {
+    let ticket = record.ticket();
+    let values = format!("{} {} {}", ticket.channel, ticket.assignee.is_empty(), ticket.with_bot);
+    let hash = model::hash(&[&record.audience().key(), &values]);
+    format!("{SEGMENT_MARK}{}", &hash[..SEGMENT_DIGITS])
+}
+
+/// Returns a ticket's index keys for all of its dimensions.
+fn dimension_keys(record: &TicketRecord) -> Vec<String> {
+    let ticket = record.ticket();
+    let customer = customer_key(&ticket.identity());
+    let optional = [
+        (ticket.deadline_ms() != 0, Dimension::Due),
+        (ticket.problem, Dimension::Problems),
+        (ticket.is_breached(), Dimension::Breached),
+        (ticket.is_escalated(), Dimension::Escalated),
+        (ticket.awaits_approval(), Dimension::AwaitingApproval),
+        (!ticket.assignee.is_empty(), Dimension::Assignee(&ticket.assignee)),
+        (!ticket.customer.is_empty(), Dimension::Customer(&customer)),
+        (!ticket.parent_id.is_empty(), Dimension::Parent(&ticket.parent_id)),
+        (!ticket.problem_id.is_empty(), Dimension::Problem(&ticket.problem_id)),
+        (ticket.is_active(), Dimension::Type(&ticket.r#type)),
+    ];
+    let applicable = optional.into_iter().filter(|(applies, _)| *applies);
+    let mut dimensions = vec![Dimension::All, Dimension::Oldest];
+    dimensions.extend(applicable.map(|(_, dimension)| dimension));
+    dimensions.extend(ticket.tags.iter().map(|tag| Dimension::Tag(tag)));
+    let room = DIMENSION_KEYS_MAX.saturating_sub(dimensions.len()).min(INVOLVED_KEYS_MAX);
+    let others = record.involved.iter().rev().filter(|user| {
+        // The assignee has a key already.
+        !user.is_empty() && **user != ticket.assignee
+    });
+    dimensions.extend(others.take(room).map(|user| Dimension::Involved(user)));
+    let segment = segment(record);
+    let mut keys = Vec::new();
+    for dimension in dimensions {
+        let prefix = dimension.status_prefix(ticket.status());
+        let segment = if dimension.has_segments() { segment.as_str() } else { "" };
+        keys.push(format!("{prefix}{segment}{}", dimension.position(ticket)));
+    }
+    keys
 }
 
 /// Returns the hash that stands for an identity in keys.
@@ -96,9 +178,33 @@ pub(crate) fn part_id(ticket_id: &str, sequence: u32) -> String {
     format!("{ticket_id}/{sequence:010}")
 }
 
-/// Returns the index key of the tickets that an answer in this conversation resolves.
-pub(crate) fn offline_key(conversation_id: &str) -> String {
-    format!("o{conversation_id}\t")
+/// Returns the unique key of the ticket that a customer has for a cause.
+pub(crate) fn cause_key(customer: &Address, cause: &str) -> String {
+    format!("k{}", model::hash(&[&customer.account, &customer.customer, cause]))
+}
+
+pub(crate) fn envelope_id(customer: &Address, message_id: &str) -> String {
+    format!("{}/{message_id}", customer_key(customer))
+}
+
+/// Returns the index key of a message's entry. The customer and staff choose their IDs separately.
+pub(crate) fn message_key(ticket_id: &str, author: ActorKind, message_id: &str) -> String {
+    format!("m{ticket_id}/{}/{message_id}", author as i32)
+}
+
+/// Returns the index key of the entries and the envelopes of mails with this Message-ID.
+pub(crate) fn mail_key(mail_id: &str) -> String {
+    format!("r{}", model::hash(&[mail_id]))
+}
+
+/// Returns the index key of a customer's entries in the tickets of other identities.
+pub(crate) fn owner_key(owner: &Address) -> String {
+    format!("o{}", customer_key(owner))
+}
+
+/// Returns the index key of the mails that were received from a normalized address.
+pub(crate) fn sender_key(address: &str) -> String {
+    format!("f{}", model::hash(&[address]))
 }
 
 /// Returns the index prefix of a user's notifications.
@@ -106,10 +212,43 @@ pub(crate) fn user_prefix(user: &str) -> String {
     format!("user/{user}\t")
 }
 
+/// Returns the index prefix of the notifications that mention a user.
+pub(crate) fn mention_prefix(user: &str) -> String {
+    format!("mention/{user}\t")
+}
+
+/// Returns the index key of the notifications for a ticket's mentions.
+pub(crate) fn mentions_key(ticket_id: &str) -> String {
+    format!("mentions/{ticket_id}")
+}
+
 impl TicketRecord {
     pub(crate) fn ticket(&self) -> &Ticket {
         static EMPTY: LazyLock<Ticket> = LazyLock::new(Ticket::default);
         self.ticket.as_ref().unwrap_or(&EMPTY)
+    }
+
+    pub(crate) fn attention(&self) -> &Attention {
+        static EMPTY: LazyLock<Attention> = LazyLock::new(Attention::default);
+        self.attention.as_ref().unwrap_or(&EMPTY)
+    }
+
+    pub(crate) fn exchange(&self) -> &Exchange {
+        static EMPTY: LazyLock<Exchange> = LazyLock::new(Exchange::default);
+        self.exchange.as_ref().unwrap_or(&EMPTY)
+    }
+
+    pub(crate) fn mail(&self) -> &MailThread {
+        static EMPTY: LazyLock<MailThread> = LazyLock::new(MailThread::default);
+        self.mail.as_ref().unwrap_or(&EMPTY)
+    }
+
+    /// Returns the `OpenRequest.thread` with which a new conversation joins the ticket.
+    pub(crate) fn thread_key(&self) -> String {
+        match self.attention().thread.as_str() {
+            "" => format!("{}{}", model::TICKET_THREAD, self.ticket().ticket_id),
+            thread => thread.to_owned(),
+        }
     }
 
     pub(crate) fn audience(&self) -> Audience {
@@ -128,53 +267,133 @@ impl TicketRecord {
 service_kit::entity!(|record| TicketRecord {
     kind: "ticket",
     id: record.ticket().ticket_id.clone(),
-    // With 16 tags and the unique key, a ticket has at most 31 of the 32 keys that a record may have.
     index_keys: {
-        use Dimension::*;
-        let ticket = record.ticket();
-        let customer = customer_key(&ticket.identity());
-        let optional = [
-            (ticket.deadline_ms() != 0, Due),
-            (ticket.problem, Problems),
-            (ticket.is_breached(), Breached),
-            (ticket.is_escalated(), Escalated),
-            (ticket.awaits_approval(), AwaitingApproval),
-            (!ticket.customer.is_empty(), Customer(&customer)),
-            (!ticket.parent_id.is_empty(), Parent(&ticket.parent_id)),
-            (!ticket.problem_id.is_empty(), Problem(&ticket.problem_id)),
-            (ticket.is_active(), Department(&ticket.department)),
-            (ticket.is_active(), Type(&ticket.r#type)),
-        ];
-        let optional =
-            optional.into_iter().filter(|(applies, _)| *applies).map(|(_, dimension)| dimension);
-        let tags = ticket.tags.iter().map(|tag| Tag(tag));
-        let all = [All, Assignee(&ticket.assignee)].into_iter();
-        let offline = ticket.conversation_ids.first().filter(|_| record.offline_wall_ms != 0);
-        (all.chain(optional).chain(tags))
-            .map(|dimension| dimension.status_prefix(ticket.status()) + &dimension.position(ticket))
-            .chain(offline.map(|id| offline_key(id)))
-            .chain([service_kit::REVISION_INDEX.to_owned()])
-            .collect()
+        let mut keys = dimension_keys(record);
+        keys.push(service_kit::REVISION_INDEX.to_owned());
+        keys
     },
     unique_keys: Vec::from_iter((!record.cause.is_empty()).then(|| record.cause.clone())),
     due_at_ms: record.due_wall_ms,
-    expires_at_ms: match record.ticket().status() {
-        TicketStatus::Closed => DataClass::Tickets.expiry(record.ticket().updated_wall_ms),
-        _ => 0,
+    expires_at_ms: match record.ticket().resolved_wall_ms {
+        0 => 0,
+        resolved_wall_ms => DataClass::Tickets.expiry(resolved_wall_ms),
     },
 });
 
+impl EntryRecord {
+    /// Creates a comment that has no ticket, position, actor or time yet.
+    pub(crate) fn comment(text: &str, is_public: bool) -> Self {
+        let entry = TicketEntry {
+            kind: EntryKind::Comment.into(),
+            text: text.to_owned(),
+            public: is_public,
+            ..TicketEntry::default()
+        };
+        Self { entry: Some(entry), ..Self::default() }
+    }
+
+    pub(crate) fn entry(&self) -> &TicketEntry {
+        static EMPTY: LazyLock<TicketEntry> = LazyLock::new(TicketEntry::default);
+        self.entry.as_ref().unwrap_or(&EMPTY)
+    }
+
+    pub(crate) fn entry_mut(&mut self) -> &mut TicketEntry {
+        self.entry.get_or_insert_default()
+    }
+
+    /// Returns the customer who owns the entry's files.
+    pub(crate) fn owner_in(&self, ticket: &Ticket) -> Address {
+        match self.owner.clone() {
+            Some(owner) => Address { account: owner.account, customer: owner.customer },
+            None => ticket.identity(),
+        }
+    }
+
+    /// Points the entry's relation at an earlier entry of the same ticket.
+    pub(crate) fn refer_to(&mut self, earlier: &TicketEntry) {
+        if let Some(relation) = &mut self.entry_mut().relation {
+            relation.sequence = earlier.sequence;
+            relation.excerpt = earlier.excerpt();
+        }
+    }
+
+    /// Returns the key under which an answer finds this mail. A copy leaves that to its original.
+    fn mail_key(&self) -> Option<String> {
+        let mail = self.mail.as_ref().filter(|_| self.entry().copied_from.is_empty())?;
+        (!mail.mail_id.is_empty()).then(|| mail_key(&mail.mail_id))
+    }
+}
+
 service_kit::entity!(|record| EntryRecord {
     kind: "ticket_entry",
-    id: {
-        let sequence = record.entry.as_ref().map_or(0, |entry| entry.sequence);
-        part_id(&record.ticket_id, sequence)
-    },
-    // Only public comments have an index key, which is the ticket's ID.
+    id: part_id(&record.ticket_id, record.entry().sequence),
     index_keys: {
-        let is_public = record.entry.as_ref().is_some_and(|entry| entry.public);
-        Vec::from_iter(is_public.then(|| record.ticket_id.clone()))
+        let entry = record.entry();
+        let id = &record.ticket_id;
+        let inbound = entry.mail.as_ref().filter(|_| entry.actor_kind() == ActorKind::Customer);
+        let keys = [
+            // The customer reads only this index.
+            entry.public.then(|| id.clone()),
+            (!entry.message_id.is_empty())
+                .then(|| message_key(id, entry.actor_kind(), &entry.message_id)),
+            record.mail_key(),
+            inbound.and_then(|mail| mail.from.as_ref()).map(|from| sender_key(&from.address)),
+            record.owner.is_some().then(|| owner_key(&record.owner_in(&Ticket::default()))),
+        ];
+        keys.into_iter().flatten().collect()
     },
+});
+
+service_kit::entity!(|envelope| EnvelopeRecord {
+    kind: "ticket_envelope",
+    reserved: true,
+    id: envelope.id.clone(),
+    index_keys: Vec::from_iter(envelope.content.as_ref().and_then(EntryRecord::mail_key)),
+    expires_at_ms: envelope.expires_wall_ms,
+});
+
+service_kit::entity!(|cursor| CopyCursor {
+    kind: "ticket_cursor",
+    reserved: true,
+    id: cursor.conversation_id.clone(),
+    expires_at_ms: cursor.expires_wall_ms,
+});
+
+service_kit::entity!(|wake| Wake {
+    kind: "ticket_wake",
+    reserved: true,
+    id: wake.conversation_id.clone(),
+    due_at_ms: wake.due_wall_ms,
+});
+
+service_kit::entity!(|rescan| Rescan {
+    kind: "ticket_rescan",
+    reserved: true,
+    id: SINGLETON_ID.to_owned(),
+    due_at_ms: rescan.due_wall_ms,
+});
+
+service_kit::entity!(|counter| NumberCounter {
+    kind: "ticket_numbers",
+    reserved: true,
+    id: SINGLETON_ID.to_owned(),
+});
+
+service_kit::entity!(|cursor| MergeCursor { kind: "ticket_merge", id: cursor.id.clone() });
+
+service_kit::entity!(|latest| LatestTicket {
+    kind: "ticket_latest",
+    id: latest.customer_key.clone(),
+});
+
+service_kit::entity!(|tombstone| Tombstone {
+    kind: customer_records::TOMBSTONE,
+    id: tombstone.id.clone(),
+});
+
+service_kit::entity!(|signature| Signature {
+    kind: "ticket_signature",
+    id: signature.user.clone(),
 });
 
 impl Notification {
@@ -192,26 +411,16 @@ service_kit::entity!(|notification| Notification {
     index_keys: {
         let users = notification.users.iter().map(|user| user_prefix(user));
         let supervisors = notification.to_supervisors.then(|| SUPERVISORS_PREFIX.to_owned());
-        (users.chain(supervisors))
+        // A note mentions at most 10 users, so each can have a second key.
+        let content = notification.notification.as_ref();
+        let mention = content.filter(|content| content.kind() == NotificationKind::Mention);
+        let mentioned = notification.users.iter().filter(|_| mention.is_some());
+        (users.chain(supervisors).chain(mentioned.map(|user| mention_prefix(user))))
             .map(|prefix| format!("{prefix}{:013}", notification.wall_ms()))
+            .chain(mention.map(|content| mentions_key(&content.ticket_id)))
             .collect()
     },
     expires_at_ms: notification.wall_ms() + 30 * DAY_MS,
-});
-
-service_kit::entity!(|outgoing| Outgoing {
-    kind: "ticket_outgoing",
-    reserved: true,
-    id: part_id(&outgoing.ticket_id, outgoing.sequence),
-    due_at_ms: outgoing.due_wall_ms,
-});
-
-service_kit::entity!(|notified| Notified {
-    kind: "ticket_notified",
-    reserved: true,
-    id: notified.customer_key.clone(),
-    index_keys: vec![notified.account.clone()],
-    expires_at_ms: notified.wall_ms + REPLY_WINDOW_MS,
 });
 
 service_kit::entity!(|payouts| Payouts {
@@ -220,12 +429,38 @@ service_kit::entity!(|payouts| Payouts {
     expires_at_ms: payouts.days.last().map_or(0, |payout| payout.wall_ms) + PAYOUT_WINDOW_MS,
 });
 
+impl ReplyAddress {
+    pub(crate) fn identity(&self) -> Address {
+        let owner = self.owner.clone().unwrap_or_default();
+        Address { account: owner.account, customer: owner.customer }
+    }
+}
+
+service_kit::entity!(|record| ReplyAddress {
+    kind: "ticket_reply_address",
+    id: customer_key(&record.identity()),
+    expires_at_ms: match record.link_expires_wall_ms {
+        0 => DataClass::Tickets.expiry(record.used_wall_ms),
+        link_expires_wall_ms => link_expires_wall_ms,
+    },
+});
+
+service_kit::entity!(|quota| MailQuota {
+    kind: "ticket_mail_quota",
+    id: quota.id.clone(),
+    expires_at_ms: quota.mails.last().map_or(0, |mail| mail.wall_ms) + DAY_MS,
+});
+
 service_kit::entity!(|job| Job {
     kind: "ticket_job",
     reserved: true,
     id: job.id.clone(),
     due_at_ms: job.due_wall_ms,
-    expires_at_ms: job.created_wall_ms + 30 * DAY_MS,
+    // A ticket would be left half changed without these. They end when it is deleted.
+    expires_at_ms: match job.kind() {
+        JobKind::FollowTicket | JobKind::Merge => 0,
+        _ => job.created_wall_ms + 30 * DAY_MS,
+    },
 });
 
 service_kit::entity!(|views| SavedViews { kind: "ticket_views", id: views.owner.clone() });

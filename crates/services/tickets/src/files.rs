@@ -10,6 +10,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
+use futures::future::join_all;
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
@@ -21,14 +22,15 @@ use service_kit::{Address, Entity as _, MINUTE_MS, not_allowed, principal, requi
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::entities::part_id;
-use crate::stored::{EntryRecord, UploadGrant};
+use crate::jobs::is_permanent;
+use crate::mail::Recipients;
+use crate::stored::{EntryRecord, Owner, UploadGrant};
 use crate::v1::{self, Ticket, TicketAttachment};
 use crate::{Service, Shared};
 
 const PREFIX: &str = "/ticket-files/";
 const PURPOSE: &str = "ticket upload";
-const PATH_MS: u64 = 10 * MINUTE_MS;
+pub(crate) const PATH_MS: u64 = 10 * MINUTE_MS;
 /// The number of uploads that a node holds in memory.
 const UPLOADS_MAX: usize = 8;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
@@ -50,6 +52,18 @@ fn owner(ticket: &Ticket) -> Result<Address, Refusal> {
     }
 }
 
+impl EntryRecord {
+    /// Returns the IDs of the entry's files, including a mail's HTML and its original.
+    pub(crate) fn file_ids(&self) -> BTreeSet<&String> {
+        let mut ids = BTreeSet::from_iter(self.entry().attachments.iter().map(|file| &file.id));
+        if let Some(mail) = &self.mail {
+            ids.extend([&mail.html_file_id, &mail.original_file_id]);
+        }
+        ids.retain(|id| !id.is_empty());
+        ids
+    }
+}
+
 impl Service {
     /// Keeps the customer's files with these IDs for as long as the ticket, and describes them.
     pub(crate) async fn keep_files(
@@ -65,14 +79,30 @@ impl Service {
             let files = self.context.links.kept_files.get()?;
             let owner = owner(ticket)?;
             let file = files.keep(&owner, id, &ticket.ticket_id).await?;
-            kept.push(TicketAttachment {
-                id: file.id,
-                name: file.name,
-                content_type: file.content_type,
-                size_bytes: file.size_bytes,
-            });
+            kept.push(TicketAttachment::from_file(file));
         }
         Ok(kept)
+    }
+
+    /// Keeps those of an entry's files that still exist for as long as a ticket.
+    pub(crate) async fn keep_existing(
+        &self,
+        owner: &Address,
+        content: &EntryRecord,
+        ticket_id: &str,
+    ) -> Result<(), Refusal> {
+        let ids = content.file_ids();
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let files = self.context.links.kept_files.get()?;
+        let mut keeps = Vec::new();
+        for id in ids {
+            keeps.push(files.keep(owner, id, ticket_id));
+        }
+        let results = join_all(keeps).await;
+        let mut failures = results.into_iter().filter_map(Result::err);
+        failures.find(|refused| !is_permanent(refused)).map_or(Ok(()), Err)
     }
 
     /// Returns the grant in an upload path, unless it is forged or has expired.
@@ -88,19 +118,30 @@ async fn create_upload(
     request: &v1::CreateTicketUploadRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateTicketUploadResponse, Refusal> {
-    let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
-    owner(found.value.ticket())?;
+    let caller = principal(call)?;
+    let mut grant = UploadGrant {
+        name: request.name.clone(),
+        size_bytes: request.size_bytes,
+        expires_wall_ms: service.context.now_ms() + PATH_MS,
+        ..UploadGrant::default()
+    };
+    if request.ticket_id.is_empty() && !request.account.is_empty() {
+        let mail = v1::NewMail { to: vec![request.customer.clone()], ..v1::NewMail::default() };
+        let recipients = Recipients::parse(&mail, &service.own_address(&request.account)?)?;
+        let recipient =
+            Address { account: request.account.clone(), customer: recipients.to.concat() };
+        service.new_mail_record(&service.policy()?, &recipient, caller)?;
+        grant.owner = Some(Owner { account: recipient.account, customer: recipient.customer });
+    } else {
+        let (_, found) = service.visible(&request.ticket_id, caller).await?;
+        owner(found.value.ticket())?;
+        grant.ticket_id = found.value.id();
+    }
     let limit = service.context.links.files.get()?.size_bytes_max();
     if request.size_bytes > limit {
         let message = format!("the file exceeds the limit of {limit} bytes");
         return Err(refusal(ErrorReason::MessageTooLarge, message));
     }
-    let grant = UploadGrant {
-        ticket_id: found.value.id(),
-        name: request.name.clone(),
-        size_bytes: request.size_bytes,
-        expires_wall_ms: service.context.now_ms() + PATH_MS,
-    };
     let path = format!("{PREFIX}{}", service.context.sign_token(PURPOSE, &grant.encode_to_vec()));
     Ok(v1::CreateTicketUploadResponse { path })
 }
@@ -119,7 +160,10 @@ async fn store(
     let late = |_| refusal(ErrorReason::RequestTimeout, "the file did not arrive in time");
     let bytes = bytes.map_err(late)?.ok().filter(|bytes| bytes.len() == size);
     let bytes = bytes.ok_or_else(|| field_invalid("size_bytes", "differs from the body's size"))?;
-    let owner = owner(service.read(&grant.ticket_id).await?.1.value.ticket())?;
+    let owner = match grant.owner {
+        Some(Owner { account, customer }) => Address { account, customer },
+        None => owner(service.read(&grant.ticket_id).await?.1.value.ticket())?,
+    };
     let files = service.context.links.files.get()?;
     files.put(&owner, &grant.name, bytes).await
 }
@@ -156,15 +200,20 @@ async fn get_download(
 ) -> Result<v1::GetTicketDownloadResponse, Refusal> {
     let caller = principal(call)?;
     let id = &request.attachment_id;
-    let (cell, found) = service.visible(&request.ticket_id, caller).await?;
-    let entry_id = part_id(&found.value.id(), request.sequence);
-    let entry = service.context.store.get::<EntryRecord>(cell, &entry_id).await?;
-    let entry = entry.and_then(|stored| stored.value.entry).unwrap_or_default();
-    let is_visible = entry.public || caller.role() != Role::Customer;
+    let is_customer = caller.role() == Role::Customer;
+    let (cell, found) = match is_customer {
+        true => service.own_ticket(&request.ticket_id, caller).await?,
+        false => service.visible(&request.ticket_id, caller).await?,
+    };
+    let read = service.entry(cell, &found.value.id(), request.sequence).await?;
+    let content = read.map(|read| read.value).unwrap_or_default();
+    let entry = content.entry();
+    let is_visible =
+        !is_customer || found.value.ticket().shows_customer(entry, service.context.now_ms());
     if !is_visible || entry.attachments.iter().all(|file| file.id != *id) {
         return Err(not_found("attachment", id));
     }
     let files = service.context.links.files.get()?;
-    let url = files.url(&found.value.ticket().identity(), id, PATH_MS)?;
+    let url = files.url(&content.owner_in(found.value.ticket()), id, PATH_MS)?;
     Ok(v1::GetTicketDownloadResponse { url })
 }

@@ -1,28 +1,35 @@
 //! The service on in-memory stores, with fakes of the engine and of the other services.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::memory::ManualClock;
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1 as api;
 use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{not_found, quorum_lost};
+use requests::errors::not_found;
 use requests::methods::Handlers;
 use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
 use service_kit::{
-    Address, ChannelInfo, Channels, ClusterNode, ClusterView, ConversationTags, CustomerProfile,
-    Customers, Dispatcher, Event, Files, KeptFiles, MINUTE_MS, Registry, Runner, Snapshot,
-    not_allowed,
+    Address, ChannelInfo, Channels, ClusterNode, ClusterView, CustomerProfile, Customers,
+    Dispatcher, Event, Files, KeptFiles, MINUTE_MS, OutboxMessage, Registry, Runner, Snapshot,
+    Transaction,
 };
 use types::ids::{AccountId, HoursId};
 use types::routing_config::{HoursConfig, Residency, RoutingConfig};
 
+use crate::engine_test::{Engine, declare_reads, declare_writes};
+use crate::node_test::Node;
 use crate::{Service, Shared, v1};
+
+/// The account that has the adapter of a messenger.
+pub(crate) const MESSENGER: &str = "wechat-cn";
+
+/// An address of Vera, who is `vera` on `web-us`. It is verified on `mail-us` and `mail-de`.
+pub(crate) const VERA: &str = "vera@example.com";
 
 /// An agent at the site `iad`.
 pub(crate) const GRACE: &str = "grace-miller";
@@ -57,17 +64,16 @@ impl ClusterView for TwoCells {
     }
 }
 
-/// The other services. Every conversation is Ann's on `mail-us`, which is the only account with an
-/// adapter, and which is a verified identity of Ann on `web-us`. Zoe has a merged profile.
+/// The other services. The accounts `mail-*` and [`MESSENGER`] have adapters. `mail-us` is a verified
+/// identity of Ann on `web-us`, and Zoe has a merged profile.
 #[derive(Default)]
 pub(crate) struct Others {
-    pub(crate) sent: Mutex<Vec<String>>,
-    pub(crate) opened: Mutex<Vec<api::OpenRequest>>,
-    pub(crate) is_down: AtomicBool,
-    /// True while the channel's reply window is closed.
-    pub(crate) is_blocked: AtomicBool,
-    /// True if an agent has answered and closed every conversation.
-    pub(crate) is_answered: AtomicBool,
+    /// The outbox, by thread and sequence number.
+    outbox: Mutex<BTreeMap<(String, u32), OutboxMessage>>,
+    /// The ticket and the ID of each kept file, with a slash between them.
+    pub(crate) kept: Mutex<Vec<String>>,
+    /// The HTML that was stored last.
+    html: Mutex<Bytes>,
 }
 
 pub(crate) fn address(account: &str, customer: &str) -> Address {
@@ -77,19 +83,28 @@ pub(crate) fn address(account: &str, customer: &str) -> Address {
 #[async_trait::async_trait]
 impl Channels for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
-        (account == "mail-us").then(ChannelInfo::default)
+        let is_email = account.starts_with("mail-");
+        let public_address = "help@acme.example".to_owned();
+        let info = ChannelInfo { is_email, public_address, ..ChannelInfo::default() };
+        (is_email || account == MESSENGER).then_some(info)
     }
-    async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
-        if self.is_down.load(Ordering::Relaxed) {
-            return Err(quorum_lost());
-        }
-        if self.is_blocked.load(Ordering::Relaxed) {
-            return Err(not_allowed("the reply window is closed"));
-        }
-        self.sent.lock().push(text.to_owned());
+    fn mailbox_for(&self, _: &str) -> Option<String> {
+        Some("mail-us".to_owned())
+    }
+    fn enqueue(&self, _: &mut Transaction, message: &OutboxMessage) {
+        self.outbox.lock().insert((message.thread.clone(), message.sequence), message.clone());
+    }
+    async fn cancel(
+        &self,
+        _: &mut Transaction,
+        _: u32,
+        thread: &str,
+        sequence: u32,
+    ) -> Result<(), Refusal> {
+        self.outbox.lock().remove(&(thread.to_owned(), sequence));
         Ok(())
     }
-    async fn reply_at(&self, _: &str, _: &Address) -> Result<(), Refusal> {
+    async fn send(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
         Ok(())
     }
 }
@@ -99,6 +114,10 @@ impl Customers for Others {
     async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
         if identity.customer == "silent" {
             std::future::pending::<()>().await;
+        }
+        if *identity == address("web-us", "vera") {
+            let verified = vec![address("mail-de", VERA), address("mail-us", VERA)];
+            return Ok(Some(CustomerProfile { verified, ..CustomerProfile::default() }));
         }
         let merged = ["web-us", "mail-us", "mail-de"].map(|account| address(account, "zoe"));
         if merged.contains(identity) {
@@ -117,13 +136,6 @@ impl Customers for Others {
 }
 
 #[async_trait::async_trait]
-impl ConversationTags for Others {
-    async fn get(&self, _: &str) -> Result<Vec<String>, Refusal> {
-        Ok(vec!["refund".to_owned()])
-    }
-}
-
-#[async_trait::async_trait]
 impl Files for Others {
     fn size_bytes_max(&self) -> u64 {
         1_000
@@ -131,8 +143,12 @@ impl Files for Others {
     async fn put(&self, _: &Address, name: &str, _: Bytes) -> Result<Attachment, Refusal> {
         Err(not_found("file", name))
     }
-    async fn get(&self, _: &Address, id: &str) -> Result<(Attachment, Bytes), Refusal> {
-        Err(not_found("file", id))
+    async fn put_mail(&self, _: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
+        *self.html.lock() = bytes;
+        Ok(Attachment { id: name.to_owned(), ..Attachment::default() })
+    }
+    async fn get(&self, _: &Address, _: &str) -> Result<(Attachment, Bytes), Refusal> {
+        Ok((Attachment::default(), self.html.lock().clone()))
     }
     fn url(&self, _: &Address, id: &str, _: u64) -> Result<String, Refusal> {
         Ok(format!("https://files/{id}"))
@@ -141,8 +157,13 @@ impl Files for Others {
 
 #[async_trait::async_trait]
 impl KeptFiles for Others {
-    async fn keep(&self, _: &Address, id: &str, _: &str) -> Result<Attachment, Refusal> {
+    async fn keep(&self, _: &Address, id: &str, ticket_id: &str) -> Result<Attachment, Refusal> {
+        self.kept.lock().push(format!("{ticket_id}/{id}"));
         Ok(Attachment { id: id.to_owned(), ..Attachment::default() })
+    }
+    async fn release(&self, _: &Address, id: &str, ticket_id: &str) -> Result<(), Refusal> {
+        self.kept.lock().retain(|kept| *kept != format!("{ticket_id}/{id}"));
+        Ok(())
     }
     async fn put_image(&self, name: &str, _: Bytes) -> Result<Attachment, Refusal> {
         Err(not_found("file", name))
@@ -155,55 +176,16 @@ impl KeptFiles for Others {
     }
 }
 
-fn engine(handlers: &mut Handlers<Arc<Others>>) {
-    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|others, request, _| {
-        let message = api::Message {
-            author: Some(api::Author {
-                kind: api::author::Kind::Customer.into(),
-                ..Default::default()
-            }),
-            text: "Still\nbroken".to_owned(),
-            ..Default::default()
-        };
-        let content = Some(api::transcript_item::Content::Message(message));
-        let mut response = api::SupervisorServiceGetTranscriptResponse {
-            conversation: Some(api::ConversationSummary {
-                conversation_id: request.conversation_id.clone(),
-                account: "mail-us".to_owned(),
-                customer: "ann".to_owned(),
-                queue: "account-en".to_owned(),
-                ..Default::default()
-            }),
-            items: vec![api::TranscriptItem { content, ..Default::default() }],
-            ..Default::default()
-        };
-        if others.is_answered.load(Ordering::Relaxed) {
-            let mut answer = api::Message::default();
-            answer.author.get_or_insert_default().set_kind(api::author::Kind::Agent);
-            response.items.push(api::TranscriptItem {
-                wall_ms: u64::MAX,
-                content: Some(api::transcript_item::Content::Message(answer)),
-                ..Default::default()
-            });
-            response.conversation.get_or_insert_default().set_state(api::ConversationState::Closed);
-        }
-        Box::pin(async { Ok(response) })
-    });
-    handlers.add::<api::OpenRequest>(|others, request, _| {
-        others.opened.lock().push(request.clone());
-        let conversation_id = "c1-77".to_owned();
-        Box::pin(async { Ok(api::OpenResponse { conversation_id, ..Default::default() }) })
-    });
-    handlers.add::<api::WhisperRequest>(|_, _, _| Box::pin(async { Ok(Default::default()) }));
-}
-
 pub(crate) struct Fixture {
     pub(crate) service: Shared,
     pub(crate) memory: Arc<MemoryStore>,
     pub(crate) others: Arc<Others>,
+    pub(crate) engine: Arc<Engine>,
+    /// The same node, for its inbox streams.
+    pub(crate) node: Node,
     clock: ManualClock,
     handlers: Handlers<Shared>,
-    _engine: Arc<dyn Dispatcher>,
+    _api: Arc<dyn Dispatcher>,
 }
 
 pub(crate) fn customer(account: &str, name: &str) -> Principal {
@@ -245,15 +227,22 @@ impl Fixture {
         let links = &context.links;
         links.channels.set(&(others.clone() as Arc<dyn Channels>));
         links.customers.set(&(others.clone() as Arc<dyn Customers>));
-        (links.conversation_tags).set(&(others.clone() as Arc<dyn ConversationTags>));
         links.files.set(&(others.clone() as Arc<dyn Files>));
         links.kept_files.set(&(others.clone() as Arc<dyn KeptFiles>));
         let mut registry = Registry::default();
         crate::register(&context, &mut registry, Arc::new(STAFF));
         Runner::start(&context, registry.workers, registry.timers);
+        let engine = Arc::new(Engine::new(memory.clone(), context.env.clock.clone()));
+        let engine_handlers = Handlers::new(&[declare_reads, declare_writes]);
         Self {
-            _engine: serve_api(&context, Handlers::new(&[engine]), others.clone()),
-            service: Arc::new(Service { context, staff: Arc::new(STAFF) }),
+            _api: serve_api(&context, engine_handlers, engine.clone()),
+            node: Node {
+                context: context.clone(),
+                memory: memory.clone(),
+                methods: registry.methods,
+            },
+            service: Arc::new(Service::new(context, Arc::new(STAFF))),
+            engine,
             handlers: Handlers::new(crate::HANDLERS),
             memory,
             others,
@@ -320,7 +309,27 @@ impl Fixture {
         user: &str,
         id: &str,
     ) -> Result<v1::GetTicketResponse, ErrorReason> {
-        self.call(user, v1::GetTicketRequest { ticket_id: id.to_owned(), before_sequence: 0 }).await
+        let request = v1::GetTicketRequest { ticket_id: id.to_owned(), ..Default::default() };
+        self.call(user, request).await
+    }
+
+    /// Returns the ID of a conversation's ticket.
+    pub(crate) async fn ticket_of(&self, conversation_id: &str) -> String {
+        let conversation_id = conversation_id.to_owned();
+        let request = v1::GetTicketRequest { conversation_id, ..Default::default() };
+        self.call("root", request).await.unwrap().ticket.unwrap().ticket_id
+    }
+
+    /// Returns the texts of a ticket's messages and notes.
+    pub(crate) async fn texts(&self, id: &str) -> Vec<String> {
+        let entries = self.read("root", id).await.unwrap().entries.into_iter();
+        let comments = entries.filter(|entry| entry.kind() == v1::EntryKind::Comment);
+        comments.map(|entry| entry.text).collect()
+    }
+
+    /// Returns the messages in the outbox, by ticket and sequence number.
+    pub(crate) fn sent(&self) -> Vec<OutboxMessage> {
+        self.others.outbox.lock().values().cloned().collect()
     }
 
     pub(crate) async fn ticket(&self, id: &str) -> v1::Ticket {

@@ -1,34 +1,76 @@
-//! Tickets: requests that are tracked until they are solved.
+//! Tickets: each is a customer's request, from the first word until it is solved. A conversation is
+//! one period of an agent's attention to it.
 //!
 //! A ticket is a record in its customer's cell, and each timeline entry is another. Every change,
 //! whether by a client, a timer or a rule, goes through an [`edit::Edit`]. It is pure, and produces
-//! one transaction with the ticket, its history, its events and all notifications.
+//! one transaction with the ticket, its history, its events, its notifications and its messages for
+//! the outbox.
 //!
-//! - Pure rules: `model`, `edit`, `sla`, `check` and `search_index`.
-//! - RPCs: `create`, `update`, `complaints`, `list`, `views`, `notifications`, `files`, `customer`
-//!   and `settings`.
-//! - Background work: `lifecycle` (SLA steps, closing and deletion), `jobs` (work that needs other
-//!   cells or services) and `outbox` (messages to customers).
+//! - Pure rules: `model`, `edit`, `messages`, `mail`, `copy`, `sla`, `check` and `search_index`.
+//! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
+//!   `notifications`, `files` and `settings`. Other services use `link` and `excerpts`.
+//! - Customers: `customer` is their history. `reply_address` says where they receive mail, `mailing`
+//!   sends it, and `mail_limits` keeps that from becoming a spam relay.
+//! - Views: `criteria`, `scan` and `counts` read a snapshot, on the node that `replica` chooses.
+//!   `inbox` pushes their changes to staff.
+//! - Conversations: `sync` copies them into tickets, `rescan` finds those whose events are lost, and
+//!   `follow` makes them follow their tickets.
+//! - Background work: `lifecycle` (SLA steps, snoozes and deletion) and `jobs` (work that needs other
+//!   cells or services).
 
 mod check;
 mod complaints;
+mod compose;
+mod copy;
+#[cfg(test)]
+mod copy_test;
+mod counts;
 mod create;
+mod criteria;
 mod customer;
+#[cfg(test)]
+mod customer_test;
+mod delivery;
 mod edit;
+#[cfg(test)]
+mod engine_test;
 mod entities;
+mod excerpts;
 mod files;
 #[cfg(test)]
 mod fixture_test;
+mod follow;
+mod inbox;
+#[cfg(test)]
+mod inbox_test;
 mod jobs;
 mod lifecycle;
+mod link;
 mod list;
 #[cfg(test)]
 mod list_test;
+mod mail;
+mod mail_limits;
+#[cfg(test)]
+mod mail_test;
+mod mailing;
+#[cfg(test)]
+mod mailing_test;
+mod merge;
+#[cfg(test)]
+mod merge_test;
+mod messages;
 mod model;
+#[cfg(test)]
+mod node_test;
 mod notifications;
-mod outbox;
+mod numbers;
+mod replica;
+mod reply_address;
+mod rescan;
 #[cfg(test)]
 mod safeguards_test;
+mod scan;
 mod search_index;
 #[cfg(test)]
 mod search_index_test;
@@ -36,9 +78,14 @@ mod search_index_test;
 mod service_test;
 mod settings;
 mod sla;
+mod sync;
+#[cfg(test)]
+mod sync_test;
 pub mod testing;
 mod update;
 mod views;
+#[cfg(test)]
+mod views_test;
 
 use std::sync::Arc;
 
@@ -47,11 +94,11 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, quorum_lost};
 use service_kit::{
     Address, CELL_WAIT, CustomerProfile, Entity as _, PersonalData, Registry, SearchSource,
-    ServiceContext, StaffDirectory, Stored, Tickets, principal,
+    ServiceContext, StaffDirectory, Stored, Tickets, Transaction, principal,
 };
 use tokio::time::timeout;
 
-use crate::edit::{Actor, Edit};
+use crate::edit::{Actor, Edit, Finished};
 use crate::model::Policy;
 use crate::settings::SETTINGS_ID;
 use crate::stored::{SettingsRecord, TicketRecord};
@@ -64,6 +111,7 @@ type Shared = Arc<Service>;
 struct Service {
     context: ServiceContext,
     staff: Arc<dyn StaffDirectory>,
+    blocks: numbers::Blocks,
 }
 
 /// Adds the service to a node.
@@ -71,38 +119,60 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     service_kit::use_links!(
         registry,
         context.links,
-        [channels, conversation_tags, customers, files, kept_files, search]
+        [channels, customers, files, kept_files, search]
     );
     let links = &context.links;
     let context = context.clone();
-    let service = Arc::new(Service { context, staff });
+    let service = Arc::new(Service::new(context, staff));
     links.tickets.set(&(service.clone() as Arc<dyn Tickets>));
+    links.conversation_tags.set(&(service.clone() as _));
+    links.dialogues.set(&(service.clone() as _));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     let source: Arc<dyn SearchSource> = service.clone();
     links.search_sources.lock().push(Arc::downgrade(&source));
+    inbox::register(&service, registry);
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(files::router(service.clone()));
     let jobs = Arc::new(jobs::Jobs(service.clone()));
     registry.workers.push(jobs.clone());
     registry.timers.push(jobs);
-    (registry.timers).push(Arc::new(outbox::Outbox(service.clone())));
+    registry.timers.push(Arc::new(sync::Waker(service.clone())));
+    registry.timers.push(Arc::new(rescan::Rescanner(service.clone())));
     (registry.timers).push(Arc::new(lifecycle::Lifecycle(service)));
 }
 
 const HANDLERS: &[service_kit::Declare<Shared>] = &[
     complaints::declare,
+    compose::declare,
     create::declare,
     customer::declare,
+    delivery::declare,
     files::declare,
     list::declare,
+    merge::declare,
     notifications::declare,
+    reply_address::declare,
     settings::declare,
     update::declare,
     views::declare,
 ];
 
 impl Service {
+    fn new(context: ServiceContext, staff: Arc<dyn StaffDirectory>) -> Self {
+        Self { context, staff, blocks: numbers::Blocks::default() }
+    }
+
+    /// Completes an edit, and returns the changed ticket and a transaction that includes its messages
+    /// for the outbox.
+    fn finish(&self, edit: Edit) -> Result<(Transaction, v1::Ticket), Refusal> {
+        let Finished { mut writes, ticket, outgoing } = edit.finish();
+        for message in &outgoing {
+            self.context.links.channels.get()?.enqueue(&mut writes, message);
+        }
+        Ok((writes, ticket))
+    }
+
     /// Returns the current time, and the configuration from the local replica.
     fn policy(&self) -> Result<Policy, Refusal> {
         let stored = self.context.store.local_settings::<SettingsRecord>(SETTINGS_ID)?;
@@ -125,9 +195,11 @@ impl Service {
     /// Returns a ticket's cell and its ID in the canonical form.
     fn locate(&self, id: &str) -> Result<(u32, String), Refusal> {
         let (cell, id) = model::parse_id(id)?;
-        let cells = self.context.store.cells();
-        // A node that is starting knows no cell yet, and the store tells the caller to retry.
-        match cells.is_empty() || cells.contains(&cell) {
+        let store = &self.context.store;
+        let cells = store.cells();
+        // A node that is starting knows no cell yet, and the store tells the caller to retry. A node
+        // can also lead a new cell before its replica of the control group shows that as running.
+        match cells.is_empty() || cells.contains(&cell) || store.replica(cell).is_some() {
             true => Ok((cell, id)),
             false => Err(not_found(TicketRecord::KIND, &id)),
         }
@@ -168,7 +240,7 @@ impl Service {
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
             change(&mut edit)?;
-            Ok(edit.finish())
+            self.finish(edit)
         };
         (self.context.store).write(call, (cell, request_id), rule).await
     }

@@ -1,16 +1,27 @@
-//! A ticket's timer, which takes SLA steps, closes and deletes it, and its export and erasure.
+//! A ticket's timer, which takes SLA steps, ends a snooze and deletes it, and its export and erasure.
 
+use mutants::mutant;
 use proto_api::v1::Refusal;
 use records::Record;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction};
+use service_kit::{
+    DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction, contended,
+};
 
 use crate::edit::{Actor, Edit};
-use crate::entities::{Dimension, customer_key, parts_prefix};
+use crate::entities::{Dimension, customer_key, envelope_id, owner_key, parts_prefix, sender_key};
+use crate::jobs::is_permanent;
 use crate::model::label;
-use crate::stored::{EntryRecord, Notification, Notified, Outgoing, Payouts, TicketRecord};
-use crate::v1::TicketStatus;
+use crate::stored::{
+    EntryRecord, EnvelopeRecord, LatestTicket, MergeCursor, Notification, Payouts, ReplyAddress,
+    TicketRecord,
+};
+use crate::update::ATTEMPTS_MAX;
+use crate::v1::Mailbox;
 use crate::{Service, Shared};
+
+/// The number of envelopes or copied entries that one transaction erases.
+const ERASED_PER_COMMIT: u32 = 100;
 
 pub(crate) struct Lifecycle(pub(crate) Shared);
 
@@ -20,11 +31,8 @@ impl Timer for Lifecycle {
         TicketRecord::KIND
     }
 
-    /// Closing a resolved ticket cannot be undone either.
     fn deletes(&self, due: &Record) -> bool {
-        Stored::<TicketRecord>::decode(due).is_ok_and(|due| {
-            [TicketStatus::Resolved, TicketStatus::Closed].contains(&due.value.ticket().status())
-        })
+        Stored::<TicketRecord>::decode(due).is_ok_and(|due| !due.value.ticket().is_active())
     }
 
     fn cascades(&self) -> bool {
@@ -33,27 +41,32 @@ impl Timer for Lifecycle {
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<TicketRecord>::decode(due)?;
-        let policy = self.0.policy()?;
-        let status = due.value.ticket().status();
-        if status == TicketStatus::Closed && due.value.due_wall_ms != 0 {
+        let ticket = due.value.ticket();
+        if !ticket.is_active() && due.value.due_wall_ms != 0 {
             // An earlier version fixed this date, which the retention period replaces.
             let mut writes = Transaction::default();
             writes.update(&due, &TicketRecord { due_wall_ms: 0, ..due.value.clone() });
             writes.use_reserve();
             return self.0.context.store.commit(cell, writes).await.map(drop);
         }
-        if status == TicketStatus::Closed {
+        if !ticket.is_active() {
             self.0.delete(cell, &due).await?;
             let ticket = due.value.id();
-            tracing::info!(ticket, "retention deleted a closed ticket");
+            tracing::info!(ticket, "retention deleted a ticket");
             return Ok(());
         }
-        let mut edit = Edit::new(&policy, due, Actor::system());
-        if status == TicketStatus::Resolved {
-            edit.move_to(TicketStatus::Closed);
+        if ticket.live {
+            // The agent may have answered in time. After a copy, the commit below conflicts.
+            self.0.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
         }
-        let (mut writes, _) = edit.finish();
-        // A full store must not stop escalations, or the closing that leads to deletion.
+        let policy = self.0.policy()?;
+        let mut edit = Edit::new(&policy, due, Actor::system());
+        let is_over = (1..=policy.now_ms).contains(&edit.ticket.snoozed_until_wall_ms);
+        if is_over && !mutant!(SnoozeNeverWakes) {
+            edit.reopen();
+        }
+        let (mut writes, _) = self.0.finish(edit)?;
+        // A full store must not stop escalations, or keep a ticket snoozed.
         writes.use_reserve();
         self.0.context.store.commit(cell, writes).await.map(drop)
     }
@@ -68,17 +81,31 @@ fn tickets_of(subject: &DataSubject) -> Scan {
     Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix)
 }
 
+fn envelopes_of(subject: &DataSubject) -> Scan {
+    Scan::prefix(EnvelopeRecord::KIND, Order::Id, &envelope_id(&subject.identity, ""))
+}
+
+/// Selects the entries that merges have copied into the tickets of other identities.
+fn copies_of(subject: &DataSubject) -> Scan {
+    Scan::index_key(EntryRecord::KIND, &owner_key(&subject.identity))
+}
+
 impl Service {
     async fn delete_parts<E: Entity>(
         &self,
         cell: u32,
-        id: &str,
+        ticket: &Stored<TicketRecord>,
         last: &mut Transaction,
     ) -> Result<(), Refusal> {
-        for part in self.context.store.scan_all::<E>(cell, parts::<E>(id)).await? {
-            last.delete::<E>(&part.value.id());
+        let store = &self.context.store;
+        let mut pages = store.pages(cell, parts::<E>(&ticket.value.id()));
+        while let Some(page) = pages.next_page::<E>().await? {
+            for part in page {
+                last.delete::<E>(&part.value.id());
+            }
             if last.bytes() > records::limits::TXN_BYTES_MAX / 2 {
-                self.context.store.commit(cell, std::mem::take(last)).await?;
+                last.require_unchanged(ticket);
+                store.commit(cell, std::mem::take(last)).await?;
             }
         }
         Ok(())
@@ -87,27 +114,153 @@ impl Service {
     /// Deletes a ticket with its parts, unless it has changed. The ticket goes last, so that an
     /// interrupted deletion is found again.
     async fn delete(&self, cell: u32, found: &Stored<TicketRecord>) -> Result<(), Refusal> {
+        let store = &self.context.store;
         let id = found.value.id();
         let mut writes = Transaction::default();
-        self.delete_parts::<Outgoing>(cell, &id, &mut writes).await?;
-        self.delete_parts::<Notification>(cell, &id, &mut writes).await?;
-        self.delete_parts::<EntryRecord>(cell, &id, &mut writes).await?;
+        self.delete_parts::<MergeCursor>(cell, found, &mut writes).await?;
+        self.delete_parts::<Notification>(cell, found, &mut writes).await?;
+        self.delete_parts::<EntryRecord>(cell, found, &mut writes).await?;
+        let key = customer_key(&found.value.ticket().identity());
+        let latest = store.get::<LatestTicket>(cell, &key).await?;
+        if let Some(latest) = latest.filter(|latest| latest.value.ticket_id == id) {
+            writes.require_unchanged(&latest).delete::<LatestTicket>(&key);
+        }
         writes.require_unchanged(found).delete::<TicketRecord>(&id);
-        self.context.store.commit(cell, writes).await.map(drop)
+        store.commit(cell, writes).await.map(drop)
+    }
+
+    async fn erase_envelopes(&self, cell: u32, subject: &DataSubject) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let scan = Scan { limit: ERASED_PER_COMMIT, ..envelopes_of(subject) };
+        loop {
+            let mut writes = Transaction::default();
+            for found in store.scan::<EnvelopeRecord>(cell, scan.clone()).await?.items {
+                writes.delete::<EnvelopeRecord>(&found.value.id);
+            }
+            if writes.is_empty() {
+                return Ok(());
+            }
+            store.commit(cell, writes).await?;
+        }
+    }
+
+    async fn erase_copies(&self, cell: u32, subject: &DataSubject) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let scan = Scan { limit: ERASED_PER_COMMIT, ..copies_of(subject) };
+        loop {
+            let copies = store.scan::<EntryRecord>(cell, scan.clone()).await?.items;
+            let Some(id) = copies.first().map(|first| first.value.ticket_id.clone()) else {
+                return Ok(());
+            };
+            let mut writes = Transaction::default();
+            for found in copies.iter().filter(|found| found.value.ticket_id == id) {
+                writes.delete::<EntryRecord>(&found.value.id());
+            }
+            // The search index reads a ticket's entries again only if its record changes.
+            if let Some(ticket) = store.get::<TicketRecord>(cell, &id).await? {
+                writes.update(&ticket, &ticket.value).use_reserve();
+            }
+            store.commit(cell, writes).await?;
+        }
+    }
+
+    /// Returns the mails that a person has written in a cell's tickets of other customers. Such an
+    /// answer finds its ticket through any mailbox.
+    async fn participant_mails(
+        &self,
+        cell: u32,
+        subject: &DataSubject,
+    ) -> Result<Vec<EntryRecord>, Refusal> {
+        let store = &self.context.store;
+        let sender = &subject.identity;
+        let channel = self.context.links.channels.get()?.info(&sender.account);
+        let is_mailbox = channel.is_some_and(|channel| channel.is_email);
+        let scan = Scan::index_key(EntryRecord::KIND, &sender_key(&sender.customer));
+        let mut mails = Vec::new();
+        for content in store.scan_values::<EntryRecord>(cell, scan).await? {
+            let Some(found) = store.get::<TicketRecord>(cell, &content.ticket_id).await? else {
+                continue;
+            };
+            let owner = content.owner_in(found.value.ticket());
+            let is_same_person = is_mailbox || owner.account == sender.account;
+            if is_same_person && owner.customer != sender.customer {
+                mails.push(content);
+            }
+        }
+        Ok(mails)
+    }
+
+    /// Deletes a participant's mail with its previews, and the files that no other entry has. The
+    /// files go first, so that an interrupted deletion finds them again.
+    async fn erase_mail(&self, cell: u32, mail: &EntryRecord) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let files = self.context.links.kept_files.get()?;
+        let excerpt = mail.entry().excerpt();
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(found) = store.get::<TicketRecord>(cell, &mail.ticket_id).await? else {
+                return Ok(());
+            };
+            let mut writes = Transaction::default();
+            let mut file_ids = mail.file_ids();
+            let mut pages = store.pages(cell, parts::<EntryRecord>(&mail.ticket_id));
+            while let Some(page) = pages.next_page::<EntryRecord>().await? {
+                for other in page.iter().filter(|other| other.value.id() != mail.id()) {
+                    let used = other.value.file_ids();
+                    file_ids.retain(|id| !used.contains(*id));
+                    let undo = other.value.undo.as_ref();
+                    if undo.is_some_and(|undo| !excerpt.is_empty() && undo.preview == excerpt) {
+                        let mut changed = other.value.clone();
+                        changed.undo.get_or_insert_default().preview.clear();
+                        writes.update(other, &changed);
+                    }
+                }
+            }
+            let owner = mail.owner_in(found.value.ticket());
+            for id in file_ids {
+                if let Err(refused) = files.release(&owner, id, &mail.ticket_id).await
+                    && !is_permanent(&refused)
+                {
+                    return Err(refused);
+                }
+            }
+            let mut record = found.value.clone();
+            if record.ticket().preview == excerpt {
+                record.ticket.get_or_insert_default().preview.clear();
+            }
+            writes.delete::<EntryRecord>(&mail.id());
+            writes.update(&found, &record).use_reserve();
+            if store.commit(cell, writes).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(contended())
     }
 }
 
-fn to_json(record: &TicketRecord, entries: Vec<Stored<EntryRecord>>) -> Value {
-    let ticket = record.ticket();
-    let entries = entries.into_iter().filter_map(|stored| stored.value.entry).map(|entry| {
-        let changes = entry.changes.iter().map(|change| [&change.field, &change.from, &change.to]);
+fn entry_json(content: &EntryRecord) -> Value {
+    let entry = content.entry();
+    let changes = entry.changes.iter().map(|change| [&change.field, &change.from, &change.to]);
+    let addresses = |all: &[Mailbox]| -> Vec<String> {
+        all.iter().map(|mailbox| mailbox.address.clone()).collect()
+    };
+    let mail = entry.mail.as_ref().map(|mail| {
         json!({
-            "wallMs": entry.wall_ms, "kind": entry.kind().as_str_name(), "public": entry.public,
-            "author": label(entry.actor_kind().as_str_name()), "text": entry.text,
-            "changes": Vec::from_iter(changes),
-            "attachments": Vec::from_iter(entry.attachments.iter().map(|file| &file.name)),
+            "subject": mail.subject, "from": addresses(mail.from.as_slice()),
+            "to": addresses(&mail.to), "cc": addresses(&mail.cc),
         })
     });
+    json!({
+        "wallMs": entry.wall_ms, "kind": entry.kind().as_str_name(), "public": entry.public,
+        "author": label(entry.actor_kind().as_str_name()), "text": entry.text, "mail": mail,
+        "changes": Vec::from_iter(changes),
+        "attachments": Vec::from_iter(entry.attachments.iter().map(|file| &file.name)),
+    })
+}
+
+fn to_json(record: &TicketRecord, entries: &[EntryRecord]) -> Value {
+    let ticket = record.ticket();
+    // The entries of other identities are exported with those.
+    let entries = entries.iter().filter(|content| content.owner.is_none()).map(entry_json);
     let compensations = ticket.compensations.iter().map(|compensation| {
         let state = label(compensation.state().as_str_name());
         json!({ "amountMinor": compensation.amount_minor, "currency": compensation.currency, "state": state })
@@ -117,6 +270,7 @@ fn to_json(record: &TicketRecord, entries: Vec<Stored<EntryRecord>>) -> Value {
         "customerLevel": ticket.customer_level, "language": ticket.language, "type": ticket.r#type,
         "status": label(ticket.status().as_str_name()), "tags": ticket.tags, "fields": ticket.fields,
         "conversationIds": ticket.conversation_ids, "createdWallMs": ticket.created_wall_ms,
+        "replyEmail": ticket.reply_email, "participants": record.mail().participants,
         "compensations": Vec::from_iter(compensations), "timeline": Vec::from_iter(entries),
     })
 }
@@ -127,8 +281,26 @@ impl PersonalData for Service {
         let mut exported = Vec::new();
         let store = &self.context.store;
         for (cell, record) in store.scan_cells::<TicketRecord>(tickets_of(subject)).await? {
-            let entries = store.scan_all(cell, parts::<EntryRecord>(&record.id())).await?;
-            exported.push((TicketRecord::KIND, to_json(&record, entries)));
+            let scan = parts::<EntryRecord>(&record.id());
+            let entries = store.scan_values::<EntryRecord>(cell, scan).await?;
+            exported.push((TicketRecord::KIND, to_json(&record, &entries)));
+        }
+        for (_, content) in store.scan_cells::<EntryRecord>(copies_of(subject)).await? {
+            exported.push((EntryRecord::KIND, entry_json(&content)));
+        }
+        for (_, envelope) in store.scan_cells::<EnvelopeRecord>(envelopes_of(subject)).await? {
+            exported
+                .push((EnvelopeRecord::KIND, entry_json(&envelope.content.unwrap_or_default())));
+        }
+        let key = customer_key(&subject.identity);
+        for cell in store.cells() {
+            for mail in self.participant_mails(cell, subject).await? {
+                exported.push((EntryRecord::KIND, entry_json(&mail)));
+            }
+            if let Some(Stored { value, .. }) = store.get::<ReplyAddress>(cell, &key).await? {
+                let address = json!({ "address": value.address, "confirmed": value.is_confirmed });
+                exported.push((ReplyAddress::KIND, address));
+            }
         }
         Ok(exported)
     }
@@ -138,15 +310,26 @@ impl PersonalData for Service {
         let key = customer_key(&subject.identity);
         let first = Scan { limit: 1, ..tickets_of(subject) };
         for cell in store.cells() {
+            self.erase_envelopes(cell, subject).await?;
             while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {
                 self.delete(cell, &found).await?;
             }
-            if store.get::<Notified>(cell, &key).await?.is_some()
-                || store.get::<Payouts>(cell, &key).await?.is_some()
-            {
-                let mut writes = Transaction::default();
-                writes.delete::<Notified>(&key).delete::<Payouts>(&key);
+            let mut writes = Transaction::default();
+            if store.get::<Payouts>(cell, &key).await?.is_some() {
+                writes.delete::<Payouts>(&key);
+            }
+            if store.get::<ReplyAddress>(cell, &key).await?.is_some() {
+                writes.delete::<ReplyAddress>(&key);
+            }
+            if !writes.is_empty() {
                 store.commit(cell, writes).await?;
+            }
+        }
+        // This comes last, because a merged ticket that exists can still be copied.
+        for cell in store.cells() {
+            self.erase_copies(cell, subject).await?;
+            for mail in self.participant_mails(cell, subject).await? {
+                self.erase_mail(cell, &mail).await?;
             }
         }
         Ok(())

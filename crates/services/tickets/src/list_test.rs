@@ -4,7 +4,7 @@ use proto_api::v1::ErrorReason;
 use service_kit::Transaction;
 
 use crate::fixture_test::{FELIX, Fixture, GRACE};
-use crate::model::{ID_NUMBERS, format_id};
+use crate::model::format_id;
 use crate::stored::TicketRecord;
 use crate::v1::{ListTicketsRequest, Ticket, TicketConditions, TicketFilter, TicketPriority};
 
@@ -18,12 +18,12 @@ async fn fill(fixture: &Fixture, count: u64) {
             let mut writes = Transaction::default();
             for number in numbers {
                 let ticket = Ticket {
-                    ticket_id: format_id(cell, ID_NUMBERS.start + number),
+                    ticket_id: format_id(cell, *number),
                     account: "web-us".to_owned(),
                     customer: format!("customer-{number}"),
                     subject: number.to_string(),
                     assignee: ["", GRACE, FELIX, "sam"][*number as usize % 4].to_owned(),
-                    status: 1 + (number / 7 % 5) as i32,
+                    status: [1, 2, 3, 4, 6, 7][(number / 7 % 6) as usize],
                     priority: if number % 500 == 0 {
                         TicketPriority::Urgent
                     } else {

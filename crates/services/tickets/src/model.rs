@@ -7,20 +7,21 @@ use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::field_invalid;
 use ring::digest;
 use service_kit::{
-    Address, StaffDirectory, StaffUser, account_config, agent_profile, hex, truncate,
+    Address, ChannelInfo, StaffDirectory, StaffUser, account_config, agent_profile, hex,
+    queue_config, truncate,
 };
 use types::routing_config::{ChannelAccountConfig, RoutingConfig};
 
 use crate::stored::{Audience, TicketRecord};
 use crate::v1::{
-    CompensationState, Department, Ticket, TicketConditions, TicketSettings, TicketStatus,
+    CompensationState, Department, FieldChange, Reach, Ticket, TicketChannel, TicketConditions,
+    TicketSettings, TicketStatus,
 };
 
-/// The numbers in IDs. They are random, so that concurrent creations do not contend for a counter.
-/// The era is added, so that a restored cluster cannot draw the number of a ticket that it has lost.
-pub(crate) const ID_NUMBERS: std::ops::Range<u64> = 10_000_000..100_000_000;
-pub(crate) const ACTIVE: [TicketStatus; 3] =
-    [TicketStatus::New, TicketStatus::Open, TicketStatus::Pending];
+pub(crate) const ACTIVE: [TicketStatus; 4] =
+    [TicketStatus::New, TicketStatus::Open, TicketStatus::Pending, TicketStatus::Snoozed];
+/// The start of an `OpenRequest.thread` that names a ticket.
+pub(crate) const TICKET_THREAD: &str = "ticket:";
 pub(crate) const TIER_MAX: u32 = 3;
 const MENTIONS_MAX: usize = 10;
 
@@ -28,14 +29,16 @@ pub(crate) fn format_id(cell: u32, number: u64) -> String {
     format!("T{cell}-{number}")
 }
 
-/// Returns an ID's cell and its canonical form.
+/// Returns an ID's cell and its canonical form. The ID may start with `#`, and may lack the `T`.
 pub(crate) fn parse_id(id: &str) -> Result<(u32, String), Refusal> {
     let parse = || {
-        let (cell, number) = id.trim().strip_prefix(['T', 't'])?.split_once('-')?;
+        let id = id.trim();
+        let id = id.strip_prefix('#').unwrap_or(id);
+        let (cell, number) = id.strip_prefix(['T', 't']).unwrap_or(id).split_once('-')?;
         let cell = cell.parse().ok().filter(|cell| *cell != 0)?;
         Some((cell, format_id(cell, number.parse().ok()?)))
     };
-    parse().ok_or_else(|| field_invalid("ticket_id", "must look like T1-48213307"))
+    parse().ok_or_else(|| field_invalid("ticket_id", "must look like T1-1042"))
 }
 
 /// Returns 24 hexadecimal digits that identify `parts`.
@@ -82,6 +85,29 @@ impl Ticket {
         ACTIVE.contains(&self.status())
     }
 
+    /// Returns true if it waits for staff now.
+    pub(crate) fn is_workable(&self) -> bool {
+        matches!(self.status(), TicketStatus::New | TicketStatus::Open)
+    }
+
+    /// Sets how the customer is reached: through the account's adapter, or else as `otherwise`.
+    pub(crate) fn connect(&mut self, adapter: Option<&ChannelInfo>, otherwise: TicketChannel) {
+        self.set_channel(match adapter {
+            Some(adapter) if adapter.is_email => TicketChannel::Email,
+            Some(_) => TicketChannel::Messenger,
+            None => otherwise,
+        });
+        self.set_reach(if adapter.is_some() { Reach::Channel } else { Reach::WidgetOnly });
+        self.channel_name = adapter.map(|adapter| adapter.display_name.clone()).unwrap_or_default();
+    }
+
+    /// Returns true if replies wait in the widget until the customer reads them.
+    pub(crate) fn is_in_widget(&self) -> bool {
+        let has_adapter = matches!(self.channel(), TicketChannel::Email | TicketChannel::Messenger);
+        let is_elsewhere = matches!(self.reach(), Reach::Channel | Reach::Unspecified);
+        !self.internal && !has_adapter && !is_elsewhere
+    }
+
     pub(crate) fn is_breached(&self) -> bool {
         self.sla.as_ref().is_some_and(|sla| sla.breached)
     }
@@ -109,9 +135,17 @@ impl Ticket {
                 && allows(&conditions.customer_levels, &self.customer_level)
                 && allows(&conditions.accounts, &self.account)
                 && allows(&conditions.sources, &self.source)
+                && allows(&conditions.queues, &self.queue)
+                && allows(&conditions.channels, &self.channel)
                 && (conditions.tags.is_empty()
                     || conditions.tags.iter().any(|tag| self.tags.contains(tag)))
         })
+    }
+}
+
+impl FieldChange {
+    pub(crate) fn new(field: &str, from: &str, to: &str) -> Self {
+        Self { field: field.to_owned(), from: from.to_owned(), to: to.to_owned() }
     }
 }
 
@@ -159,6 +193,41 @@ impl Policy {
         })
     }
 
+    /// Returns the user name and the name for display under which an agent appears in tickets. An
+    /// agent without a user, such as a program, appears under its own ID.
+    pub(crate) fn names_of_agent(&self, agent: &str) -> (String, String) {
+        if agent.is_empty() {
+            return (String::new(), String::new());
+        }
+        let works_as = |user: &StaffUser| user.agent == agent;
+        let among_all = || self.staff.list().ok()?.into_iter().find(works_as);
+        if let Some(user) = self.user(agent).filter(works_as).or_else(among_all) {
+            return (user.name, user.display_name);
+        }
+        let profile = self.routing.as_deref().and_then(|config| agent_profile(config, agent));
+        let display_name = profile.map(|profile| profile.display_name.to_string());
+        (agent.to_owned(), display_name.unwrap_or_else(|| agent.to_owned()))
+    }
+
+    /// Returns the agent as which an assignee works, or an empty string if there is none.
+    pub(crate) fn agent_of(&self, assignee: &str) -> String {
+        if assignee.is_empty() {
+            return String::new();
+        }
+        let profile = self.routing.as_deref().and_then(|config| agent_profile(config, assignee));
+        match self.user(assignee) {
+            Some(user) => user.agent,
+            None if profile.is_some() => assignee.to_owned(),
+            None => String::new(),
+        }
+    }
+
+    /// Returns true if the same sites may serve the customers of both accounts.
+    pub(crate) fn has_same_residency(&self, one: &str, other: &str) -> bool {
+        let residency = |name: &str| self.account(name).map(|account| &account.residency);
+        one == other || residency(one).is_some_and(|one| Some(one) == residency(other))
+    }
+
     pub(crate) fn sites_of(&self, agent: &str) -> Vec<String> {
         let profile = (self.routing.as_deref()).and_then(|config| agent_profile(config, agent));
         Vec::from_iter(profile.map(|profile| profile.site.to_string()))
@@ -172,6 +241,38 @@ impl Policy {
         })
     }
 
+    /// Returns true if a queue can offer work to the agent, at the latest after its last overflow step.
+    pub(crate) fn can_serve(&self, agent: &str, queue: &str) -> bool {
+        let Some(config) = self.routing.as_deref() else { return false };
+        let found = queue_config(config, queue).zip(agent_profile(config, agent));
+        found.is_some_and(|(queue, agent)| queue.is_eligible(agent))
+    }
+
+    /// Returns true if a queue exists, and an agent can serve an account's customers in it. Otherwise
+    /// its tickets are like those without a queue, so that they stay in the agents' views.
+    pub(crate) fn has_agents(&self, queue: &str, account: &str) -> bool {
+        let Some(config) = self.routing.as_deref() else { return false };
+        let Some(queue) = queue_config(config, queue) else { return false };
+        let account = self.account(account);
+        config.agents.values().any(|agent| {
+            account.is_none_or(|account| account.residency.allows(&agent.site))
+                && queue.is_eligible(agent)
+        })
+    }
+
+    /// Returns true if a department's agents see its tickets in every queue. The default department
+    /// does not share them unless it is private, because every ticket starts there.
+    pub(crate) fn shares_with_members(&self, department: &Department) -> bool {
+        let default = self.settings.departments.first();
+        department.private || default.is_some_and(|default| default.key != department.key)
+    }
+
+    /// Returns true if [`Self::admits`] is certain to give the same results under both policies.
+    pub(crate) fn has_same_rights(&self, other: &Self) -> bool {
+        self.routing.as_ref().map(Arc::as_ptr) == other.routing.as_ref().map(Arc::as_ptr)
+            && self.settings.departments == other.settings.departments
+    }
+
     /// Returns true if the caller may see a ticket. Staff who see a ticket may also change it.
     pub(crate) fn shows(&self, caller: &Principal, record: &TicketRecord) -> bool {
         if caller.role() != Role::Customer {
@@ -182,6 +283,7 @@ impl Policy {
         let is_reached = caller.conversation_id.is_empty()
             || ticket.conversation_ids.contains(&caller.conversation_id);
         !ticket.internal
+            && !record.is_doubtful
             && is_reached
             && (&ticket.account, &ticket.customer) == (&caller.account, &caller.name)
     }
@@ -202,10 +304,16 @@ impl Policy {
                     && (is_involved || is_member || is_within)
             }
             Role::Agent => {
-                let is_shared =
-                    is_member || department.is_none_or(|department| !department.private);
+                let is_shared = || match department {
+                    Some(department) if is_member && self.shares_with_members(department) => true,
+                    Some(department) if department.private => false,
+                    _ => {
+                        self.can_serve(&caller.agent, &audience.queue)
+                            || !self.has_agents(&audience.queue, &audience.account)
+                    }
+                };
                 self.is_resident(&audience.account, &self.sites_of(&caller.agent))
-                    && (is_involved || (is_shared && !audience.for_supervisors))
+                    && (is_involved || (!audience.for_supervisors && is_shared()))
             }
             Role::Customer | Role::Unspecified => false,
         }

@@ -1,12 +1,11 @@
 //! Tests that no message is lost or buried, and that no limit can be bypassed.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use proto_api::v1::ErrorReason::{Conflict, NotFound};
 use service_kit::{NewTicket, TicketOrigin, Tickets as _};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer};
-use crate::service_test::{DAY, changes, comment, list, reply};
+use crate::service_test::{DAY, changes, list, reply};
+use crate::sync_test::ask;
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 
 async fn follow_up(fixture: &Fixture, survey_id: &str) -> String {
@@ -21,31 +20,6 @@ async fn follow_up(fixture: &Fixture, survey_id: &str) -> String {
         description: String::new(),
     };
     fixture.service.create(&new).await.unwrap()
-}
-
-/// Leaves an offline message, and returns the ID of its ticket.
-async fn leave_message(fixture: &Fixture, conversation_id: &str) -> String {
-    fixture.happen("callback.requested", conversation_id, &[("method", "email")]).await;
-    fixture.pass(0).await;
-    let listed = fixture.call("root", ListTicketsRequest::default()).await;
-    let mut tickets = listed.unwrap().tickets.into_iter();
-    tickets.find(|ticket| ticket.conversation_ids == [conversation_id]).unwrap().ticket_id
-}
-
-#[tokio::test(start_paused = true)]
-async fn blocked_message_is_reported_once_and_sent_later() {
-    let fixture = Fixture::start();
-    fixture.others.is_blocked.store(true, Relaxed);
-    let id = fixture.create(|_| {}).await;
-    for _ in 0..3 {
-        fixture.pass(1).await;
-    }
-    assert_eq!(fixture.unread("sam").await, [Kind::Undelivered]);
-    let entry = fixture.read("root", &id).await.unwrap().entries.pop().unwrap();
-    assert_eq!(entry.kind(), EntryKind::NotificationFailed);
-    fixture.others.is_blocked.store(false, Relaxed);
-    fixture.pass(1).await;
-    assert_eq!(fixture.others.sent.lock().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -169,33 +143,11 @@ async fn status_that_was_chosen_before_a_reply_conflicts() {
 #[tokio::test(start_paused = true)]
 async fn survey_follow_up_has_the_queue_of_the_surveyed_ticket() {
     let fixture = Fixture::start();
-    let surveyed = fixture.ticket(&leave_message(&fixture, "c1-1").await).await;
+    let surveyed = fixture.ticket(&ask(&fixture, "web-us").await.1).await;
     let found = fixture.ticket(&follow_up(&fixture, &surveyed.ticket_id).await).await;
     assert_eq!((&*found.queue, found.site), ("account-en", surveyed.site));
     let orphan = fixture.ticket(&follow_up(&fixture, "T1-1").await).await;
     assert_eq!(orphan.queue, "");
-}
-
-#[tokio::test(start_paused = true)]
-async fn answered_offline_message_quietly_resolves_its_untouched_ticket() {
-    let fixture = Fixture::start();
-    let untouched = leave_message(&fixture, "c1-1").await;
-    let touched = leave_message(&fixture, "c1-2").await;
-    fixture.update(&touched, |request| request.comment = comment("Mine", false)).await.unwrap();
-    fixture.happen("conversation.closed", "c1-1", &[]).await;
-    assert_eq!(fixture.ticket(&untouched).await.status(), Status::New);
-
-    let sent = fixture.others.sent.lock().len();
-    fixture.others.is_answered.store(true, Relaxed);
-    for id in ["c1-1", "c1-2"] {
-        fixture.happen("conversation.closed", id, &[]).await;
-    }
-    assert_eq!(fixture.ticket(&untouched).await.status(), Status::Resolved);
-    assert_eq!(fixture.ticket(&touched).await.status(), Status::New);
-    assert_eq!(fixture.others.sent.lock().len(), sent);
-    let records = fixture.records(1);
-    let fact = ("answered".to_owned(), "true".to_owned());
-    assert!(records.0.events_after(0).any(|stored| stored.event.data.contains(&fact)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -217,5 +169,4 @@ async fn ticket_can_be_answered_and_resolved_in_a_full_store() {
     answered.await.unwrap();
     fill(store, cell, Headroom::Upkeep).await;
     fixture.move_to(&id, Status::Resolved).await;
-    fixture.move_to(&id, Status::Closed).await;
 }

@@ -1,7 +1,8 @@
 //! What the search index stores about a ticket, and the conditions that select tickets in it.
 //!
-//! A ticket and its comments are one document. Its terms let the index apply a filter and the
-//! caller's rights before it ranks, so tickets that are not wanted never displace those that are.
+//! A ticket with its chat messages, mails and notes is one document. Its terms let the index apply a
+//! filter and the caller's rights before it ranks, so tickets that are not wanted never displace those
+//! that are.
 //!
 //! Invariant: [`conditions`] selects the same tickets as a list does. A search still checks each hit
 //! against its record, because the index lags.
@@ -9,19 +10,22 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use proto_api::v1::{Principal, Role};
+use proto_api::v1::{Principal, Refusal, Role};
 use records::Record;
 use service_kit::{
-    Address, Entity as _, Order, Scan, SearchDocument, SearchSource, Snapshot, Stored, truncate,
+    Entity as _, Order, Scan, SearchDocument, SearchHit, SearchQuery, SearchSource, Snapshot,
+    Stored, truncate,
 };
 
 use crate::Service;
+use crate::criteria::Criteria;
 use crate::entities::{customer_key, parts_prefix};
-use crate::model::{Policy, user_of};
+use crate::model::Policy;
+use crate::scan::mentioned_in;
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::v1::{EntryKind, Ticket, TicketFilter, TicketSource};
+use crate::v1::{EntryKind, Ticket, TicketEntry, TicketSource};
 
-pub(crate) const INDEX: &str = "tickets";
+const INDEX: &str = "tickets";
 /// The text of a ticket beyond this size is not searched.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
 
@@ -45,6 +49,7 @@ fn terms(record: &TicketRecord) -> Vec<String> {
         (ticket.is_escalated(), "escalated"),
         (ticket.awaits_approval(), "awaiting_approval"),
         (ticket.deadline_ms() != 0, "due"),
+        (ticket.with_bot, "with_bot"),
     ];
     let mut terms = vec![
         term("status", ticket.status),
@@ -59,6 +64,7 @@ fn terms(record: &TicketRecord) -> Vec<String> {
         term("problem", &ticket.problem_id),
         term("queue", &ticket.queue),
         term("site", &ticket.site),
+        term("channel", ticket.channel),
     ];
     terms.extend(any_of("tag", &ticket.tags));
     terms.extend(any_of("involved", record.audience().involved));
@@ -66,32 +72,47 @@ fn terms(record: &TicketRecord) -> Vec<String> {
     terms
 }
 
-/// Returns the search filters for the tickets that pass `filter` and that the caller may see.
-pub(crate) fn conditions(
-    policy: &Policy,
-    caller: &Principal,
-    filter: &TicketFilter,
-) -> Vec<Vec<String>> {
-    let conditions = filter.conditions.clone().unwrap_or_default();
-    let mut lists = vec![
-        any_of("status", conditions.statuses),
-        any_of("priority", conditions.priorities),
-        any_of("type", conditions.types),
-        any_of("department", conditions.departments),
-        any_of("level", conditions.customer_levels),
-        any_of("account", conditions.accounts),
-        any_of("source", conditions.sources),
-        any_of("tag", conditions.tags),
-        any_of("assignee", &filter.assignee),
-    ];
+/// Returns up to `limit` of the best matches in one cell. They can be a moment out of date.
+pub(crate) async fn hits(
+    service: &Service,
+    cell: u32,
+    criteria: &Criteria<'_>,
+    limit: usize,
+) -> Result<Vec<SearchHit>, Refusal> {
+    let query = SearchQuery {
+        index: INDEX.to_owned(),
+        text: criteria.filter.query.clone(),
+        filters: conditions(criteria),
+        limit,
+    };
+    let search = service.context.links.search.get()?;
+    search.query(cell, &query).await
+}
+
+/// Returns the search filters for the tickets that pass a filter and that its caller may see.
+fn conditions(criteria: &Criteria<'_>) -> Vec<Vec<String>> {
+    let filter = &criteria.filter;
+    let mut lists = vec![any_of("assignee", &filter.assignee)];
+    for conditions in criteria.conditions() {
+        lists.extend([
+            any_of("status", &conditions.statuses),
+            any_of("priority", &conditions.priorities),
+            any_of("type", &conditions.types),
+            any_of("department", &conditions.departments),
+            any_of("level", &conditions.customer_levels),
+            any_of("account", &conditions.accounts),
+            any_of("source", &conditions.sources),
+            any_of("tag", &conditions.tags),
+            any_of("queue", &conditions.queues),
+            any_of("channel", &conditions.channels),
+        ]);
+    }
     lists.retain(|list| !list.is_empty());
-    let customer = customer_key(&Address {
-        account: filter.account.clone(),
-        customer: filter.customer.clone(),
-    });
     let single = [
-        (filter.mine, term("assignee", user_of(caller))),
-        (!filter.customer.is_empty(), term("customer", customer)),
+        (filter.mine, term("assignee", &criteria.user)),
+        (filter.mentioned, term("mentioned", &criteria.user)),
+        (filter.without_bot, not("is", "with_bot")),
+        (!filter.customer.is_empty(), term("customer", &criteria.customer)),
         (!filter.problem_id.is_empty(), term("problem", &filter.problem_id)),
         (filter.problems, term("is", "problem")),
         (filter.breached, term("is", "breached")),
@@ -102,7 +123,7 @@ pub(crate) fn conditions(
     lists.extend(
         single.into_iter().filter(|(applies, _)| *applies).map(|(_, condition)| vec![condition]),
     );
-    lists.extend(rights(policy, caller));
+    lists.extend(rights(criteria.policy, criteria.caller));
     lists
 }
 
@@ -138,6 +159,7 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
             let hidden = hidden.map(|department| not("department", &department.key));
             let hidden = hidden.chain([not("source", TicketSource::Survey as i32)]);
             lists.extend(hidden.map(|exclusion| vec![involved.clone(), exclusion]));
+            lists.extend(hidden_queues(policy, caller));
             lists.extend(outside(&policy.sites_of(&caller.agent)));
         }
         Role::Customer | Role::Unspecified => lists.push(Vec::new()),
@@ -145,9 +167,50 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
     lists
 }
 
+/// Returns one filter for each queue that an agent cannot serve. It excludes the queue's tickets,
+/// except those that the agent sees for another reason.
+fn hidden_queues(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
+    let Some(config) = policy.routing.as_deref() else { return Vec::new() };
+    let mut exceptions = vec![term("involved", &caller.name)];
+    for department in &policy.settings.departments {
+        if department.has(&caller.name) && policy.shares_with_members(department) {
+            exceptions.push(term("department", &department.key));
+        }
+    }
+    let mut lists = Vec::new();
+    for queue in config.queues.keys().map(|queue| queue.as_str()) {
+        // An empty account has no residency, and so stands for all accounts without one.
+        if policy.can_serve(&caller.agent, queue) || !policy.has_agents(queue, "") {
+            continue;
+        }
+        let mut list = exceptions.clone();
+        list.push(not("queue", queue));
+        for (name, account) in &config.channel_accounts {
+            if !account.residency.is_anywhere() && !policy.has_agents(queue, name.as_str()) {
+                list.push(term("account", name.as_str()));
+            }
+        }
+        lists.push(list);
+    }
+    lists
+}
+
+/// Returns the searchable parts of a message or a note.
+fn comment_parts(comment: &TicketEntry) -> Vec<&str> {
+    let mut parts = vec![comment.text.as_str()];
+    parts.extend(comment.attachments.iter().map(|file| file.name.as_str()));
+    if let Some(mail) = &comment.mail {
+        parts.push(&mail.subject);
+        for mailbox in mail.from.iter().chain(&mail.to).chain(&mail.cc) {
+            parts.extend([mailbox.name.as_str(), mailbox.address.as_str()]);
+        }
+    }
+    parts
+}
+
 /// Returns the start of a ticket's searchable text, apart from its subject.
 fn text(records: &Snapshot, ticket: &Ticket) -> Option<String> {
-    let names = [&ticket.ticket_id, &ticket.customer_name, &ticket.customer];
+    let names = [&ticket.ticket_id, &ticket.customer_name, &ticket.customer, &ticket.reply_email];
     let words =
         (names.into_iter().chain(&ticket.tags)).chain(BTreeSet::from_iter(ticket.fields.values()));
     let mut text = Vec::from_iter(words.map(String::as_str)).join("\n");
@@ -157,7 +220,7 @@ fn text(records: &Snapshot, ticket: &Ticket) -> Option<String> {
         let page = records.scan::<EntryRecord>(scan.clone()).ok()?;
         let entries = page.items.into_iter().filter_map(|stored| stored.value.entry);
         for comment in entries.filter(|entry| entry.kind() == EntryKind::Comment) {
-            text.extend(["\n", comment.text.as_str()]);
+            text.extend(comment_parts(&comment).into_iter().flat_map(|part| ["\n", part]));
         }
         if page.next_cursor.is_empty() {
             break;
@@ -180,9 +243,11 @@ impl SearchSource for Service {
 
     fn document(&self, records: &Snapshot, record: &Record) -> Option<SearchDocument> {
         let record = Stored::<TicketRecord>::decode(record).ok()?.value;
+        let mut filters = terms(&record);
+        filters.extend(any_of("mentioned", mentioned_in(records, &record.id()).ok()?));
         Some(SearchDocument {
             text: text(records, record.ticket())?,
-            filters: terms(&record),
+            filters,
             title: record.ticket?.subject,
         })
     }

@@ -9,9 +9,11 @@ use service_kit::{
 };
 
 use crate::Shared;
+use crate::criteria::Criteria;
 use crate::fixture_test::{FELIX, Fixture, GRACE, staff};
 use crate::list::Selection;
-use crate::model::{ID_NUMBERS, format_id};
+use crate::model::format_id;
+use crate::node_test::{self, LEISURE, Node, OLIVIA, TRAVEL};
 use crate::service_test::{comment, list};
 use crate::stored::TicketRecord;
 use crate::v1::*;
@@ -57,14 +59,16 @@ async fn fill(fixture: &Fixture) -> Vec<TicketRecord> {
     let pick = |values: &[&str]| values[random.below(values.len() as u64) as usize].to_owned();
     let record = |number| TicketRecord {
         ticket: Some(Ticket {
-            ticket_id: format_id(1, ID_NUMBERS.start + number),
+            ticket_id: format_id(1, number),
             subject: "bag".to_owned(),
             account: pick(&["web-us", "mail-de", "removed"]),
             customer: pick(&["ann", "bob"]),
             customer_level: pick(&["", "gold"]),
-            department: pick(&["support", "legal", "removed"]),
+            department: pick(&["support", "legal", "billing", "removed"]),
             r#type: pick(&["refund", "question"]),
-            queue: pick(&["", "sales", "billing"]),
+            queue: pick(&["", "sales", "city-zh", TRAVEL, LEISURE, LEISURE]),
+            channel: 1 + random.below(2) as i32,
+            with_bot: random.below(2) == 0,
             site: pick(&["", "iad", "fra"]),
             assignee: pick(&["", "", GRACE, "sam"]),
             tags: vec![pick(&["storm", "strike"])],
@@ -97,7 +101,7 @@ async fn fill(fixture: &Fixture) -> Vec<TicketRecord> {
     records
 }
 
-const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 17] = [
+const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 20] = [
     |_, conditions| conditions.statuses = vec![2],
     |_, conditions| conditions.priorities = vec![2],
     |_, conditions| conditions.types = list(&["refund"]),
@@ -107,6 +111,9 @@ const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 17] = [
     |_, conditions| conditions.sources = vec![TicketSource::Bot.into()],
     |_, conditions| conditions.tags = list(&["storm"]),
     |filter, _| filter.assignee = Some(String::new()),
+    |_, conditions| conditions.queues = list(&[TRAVEL]),
+    |_, conditions| conditions.channels = vec![TicketChannel::Email.into()],
+    |filter, _| filter.without_bot = true,
     |filter, _| filter.mine = true,
     |filter, _| (filter.account, filter.customer) = ("web-us".to_owned(), "ann".to_owned()),
     |filter, _| filter.problem_id = "T1-5".to_owned(),
@@ -128,6 +135,12 @@ async fn index_applies_every_filter_and_right_before_the_limit() {
         members: list(&[GRACE, "sue"]),
         ..Default::default()
     });
+    policy.settings.departments.push(Department {
+        key: "billing".to_owned(),
+        members: list(&[FELIX]),
+        ..Default::default()
+    });
+    policy.routing = Some(node_test::routing());
     let limited =
         |name, queues, sites| Principal { queues: list(queues), sites: list(sites), ..staff(name) };
     let callers = [
@@ -147,7 +160,8 @@ async fn index_applies_every_filter_and_right_before_the_limit() {
     for (caller, mut filter) in cases {
         filter.query = "bag".to_owned();
         let selection = Selection::new(&fixture.service, &policy, &caller, filter.clone());
-        let wanted = records.iter().filter(|record| selection.contains(record));
+        let criteria = Criteria::new(&policy, &caller, filter.clone());
+        let wanted = records.iter().filter(|record| criteria.contains(record));
         let wanted = BTreeSet::from_iter(wanted.map(TicketRecord::id));
         assert!((1..records.len()).contains(&wanted.len()), "{filter:?}");
         // Any hit that is not wanted displaces one that is.
@@ -166,4 +180,17 @@ async fn words_can_be_in_the_subject_and_in_different_comments() {
     let mut request = ListTicketsRequest::default();
     request.filter.get_or_insert_default().query = "bag blue Lisbon".to_owned();
     assert_eq!(fixture.call(GRACE, request).await.unwrap().tickets.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn number_finds_its_ticket_for_those_who_may_see_it() {
+    let node = Node::start();
+    let (_fixture, empty_index) = with_index();
+    node.context.links.search.set(&empty_index);
+    node.put(1, [node_test::ticket(1042, TRAVEL, |_| {})]).await;
+    for query in ["1042", "#1042", "t1-1042"] {
+        let filter = TicketFilter { query: query.to_owned(), ..Default::default() };
+        assert_eq!(node.list_with(GRACE, "all", filter.clone()).await, [1042], "{query}");
+        assert!(node.list_with(OLIVIA, "all", filter).await.is_empty(), "{query}");
+    }
 }

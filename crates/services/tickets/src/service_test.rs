@@ -1,7 +1,5 @@
 //! Tests of the service's behavior, through its RPCs, its worker and its timers.
 
-use std::sync::atomic::Ordering;
-
 use proto_api::v1::ErrorReason::{
     AccountNotFound, Conflict, FieldInvalid, MessageEmpty, NotAllowed, NotFound, PermissionDenied,
 };
@@ -9,6 +7,7 @@ use proto_api::v1::Principal;
 use service_kit::{DataSubject, MINUTE_MS, NewTicket, PersonalData, TicketOrigin, Tickets};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer, staff};
+use crate::sync_test::ask;
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 
 const HOUR: u64 = 60;
@@ -260,7 +259,7 @@ async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
             .map(|comment| NewComment { attachment_ids: vec![file.clone()], ..comment });
         fixture.update(&id, |request| request.comment = comment).await.unwrap();
     }
-    let get = |id: &str| GetMyTicketRequest { ticket_id: id.to_owned() };
+    let get = |id: &str| GetMyTicketRequest { ticket_id: id.to_owned(), ..Default::default() };
     let listed = fixture.call_as(ann.clone(), ListMyTicketsRequest {}).await.unwrap().tickets;
     assert_eq!(Vec::from_iter(listed.iter().map(|ticket| &ticket.ticket_id)), [&id]);
     let found = fixture.call_as(ann.clone(), get(&id)).await.unwrap();
@@ -282,7 +281,7 @@ async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
         assert_eq!(fixture.call_as(other, reply(&id)).await, Err(NotFound));
     }
     fixture.pass(1).await;
-    assert!(!fixture.others.sent.lock().concat().contains("secret"));
+    assert!(fixture.sent().iter().all(|message| !message.text.contains("secret")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -344,36 +343,22 @@ async fn staff_are_limited_by_residency_department_and_site() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn notifications_survive_an_outage_in_order_and_an_answer_reopens_the_ticket() {
+async fn customer_of_a_manual_ticket_receives_its_status_until_they_write() {
     let fixture = Fixture::start();
-    fixture.others.is_down.store(true, Ordering::Relaxed);
     let id = fixture.create(|_| {}).await;
-    fixture.pass(30).await;
-    let resolve = changes(|changes| changes.set_status(Status::Resolved));
-    fixture
-        .update(&id, |request| {
-            (request.changes, request.comment) = (resolve, comment("Gefunden", true))
-        })
-        .await
-        .unwrap();
-    fixture.others.is_down.store(false, Ordering::Relaxed);
-    for _ in 0..3 {
-        fixture.pass(1).await;
-    }
-    let sent = fixture.others.sent.lock().clone();
+    fixture.move_to(&id, Status::Resolved).await;
+    fixture.call_as(customer("web-us", "ann"), reply(&id)).await.unwrap();
+    let ticket = fixture.ticket(&id).await;
+    assert!(ticket.status() == Status::Open && !ticket.conversation_id.is_empty());
+    fixture.move_to(&id, Status::Resolved).await;
+    let sent = Vec::from_iter(fixture.sent().into_iter().map(|message| message.text));
     assert_eq!(sent.len(), 2, "{sent:?}");
     assert!(sent[0].contains(&id) && sent[0].contains("erhalten"), "{sent:?}");
-    assert!(sent[1].contains("Gefunden") && sent[1].contains("gelöst"), "{sent:?}");
-
-    fixture.happen("conversation.opened", "c1-5", &[]).await;
-    fixture.happen("conversation.opened", "c1-5", &[]).await;
-    let ticket = fixture.ticket(&id).await;
-    assert_eq!((ticket.status(), ticket.conversation_ids), (Status::Open, list(&["c1-5"])));
-    assert_eq!(fixture.unread("sam").await, [Kind::CustomerReplied]);
+    assert!(sent[1].contains("gelöst"), "{sent:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn conversation_rules_create_one_ticket_each() {
+async fn conversation_rule_reopens_and_changes_the_ticket_once() {
     let fixture = Fixture::start();
     let tagged = |tag: &str| ConversationRule {
         name: tag.to_owned(),
@@ -382,25 +367,40 @@ async fn conversation_rules_create_one_ticket_each() {
         subject: tag.to_owned(),
         ..Default::default()
     };
-    fixture
-        .configure(|settings| {
-            settings.conversation_rules.extend([tagged("refund"), tagged("other")])
-        })
-        .await
-        .unwrap();
-    for _ in 0..2 {
-        fixture.happen("conversation.tagged", "c1-1", &[]).await;
-        fixture.happen("callback.requested", "c1-2", &[("method", "email")]).await;
-        fixture.happen("callback.requested", "c1-3", &[("method", "phone")]).await;
-        fixture.happen("conversation.tagged", "c1-4", &[("synthetic", "true")]).await;
+    let rules = vec![tagged("refund"), tagged("other")];
+    fixture.configure(|settings| settings.conversation_rules = rules).await.unwrap();
+    let (conversation, id) = ask(&fixture, "web-us").await;
+    let link: &dyn service_kit::ConversationTags = &*fixture.service;
+    let caller = proto_api::v1::Principal::default();
+    for (tag, expected) in [("refund", Status::Open), ("vip", Status::Resolved)] {
+        fixture.move_to(&id, Status::Resolved).await;
+        link.change(&conversation, &[tag.to_owned()], &[], &caller).await.unwrap();
+        fixture.pass(0).await;
+        let ticket = fixture.ticket(&id).await;
+        assert_eq!((ticket.status(), &*ticket.subject), (expected, "refund"));
+        assert_eq!(link.get(&conversation).await.unwrap(), ticket.tags);
     }
-    let listed = fixture.call(GRACE, ListTicketsRequest::default()).await.unwrap().tickets;
-    let mut found = Vec::from_iter(listed.iter().map(|ticket| (ticket.source(), &*ticket.subject)));
-    found.sort();
-    assert_eq!(
-        found,
-        [(TicketSource::Rule, "refund"), (TicketSource::OfflineMessage, "Still broken")]
-    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn dialogue_has_the_messages_without_the_notes_and_needs_access() {
+    let fixture = Fixture::start();
+    let (conversation, id) = ask(&fixture, "web-us").await;
+    let note = crate::v1::UpdateTicketRequest {
+        ticket_id: id.clone(),
+        comment: Some(crate::v1::NewComment { text: "Private".to_owned(), ..Default::default() }),
+        ..Default::default()
+    };
+    fixture.call(GRACE, note).await.unwrap();
+    let link: &dyn service_kit::Dialogues = &*fixture.service;
+    let mut caller = proto_api::v1::Principal::default();
+    assert!(link.latest(&id, &caller).await.is_err());
+    caller.set_role(proto_api::v1::Role::Admin);
+    for named in [&id, &conversation] {
+        let messages = link.latest(named, &caller).await.unwrap().messages;
+        let texts = Vec::from_iter(messages.into_values().map(|message| message.text));
+        assert_eq!(texts, ["Where-is-my-bag?"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -504,7 +504,7 @@ async fn compensation_above_the_total_limit_needs_another_supervisor() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn due_follow_up_opens_a_conversation_for_its_agent_unless_canceled() {
+async fn due_follow_up_reopens_the_ticket_for_its_user_unless_canceled() {
     let fixture = Fixture::start();
     let id = fixture.create(|_| {}).await;
     let due_wall_ms = fixture.service.context.now_ms() + HOUR * MINUTE_MS;
@@ -523,16 +523,13 @@ async fn due_follow_up_opens_a_conversation_for_its_agent_unless_canceled() {
         )
         .await
         .unwrap();
+    fixture.move_to(&id, Status::Resolved).await;
     fixture.pass(HOUR - 1).await;
-    assert_eq!(fixture.others.opened.lock().len(), 0);
+    assert_eq!(fixture.ticket(&id).await.status(), Status::Resolved);
     fixture.pass(1).await;
-    let opened = fixture.others.opened.lock().clone();
-    assert_eq!(
-        Vec::from_iter(opened.iter().map(|request| (&*request.agent, request.asynchronous))),
-        [(GRACE, true)]
-    );
-    assert_eq!(fixture.ticket(&id).await.follow_ups[0].conversation_id, "c1-77");
-    assert_eq!(fixture.unread(GRACE).await, [Kind::FollowUpDue]);
+    let ticket = fixture.ticket(&id).await;
+    assert_eq!((ticket.status(), &*ticket.assignee), (Status::Open, GRACE));
+    assert_eq!(fixture.unread(GRACE).await, [Kind::Assigned, Kind::FollowUpDue]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -554,7 +551,7 @@ async fn survey_follow_up_reaches_only_the_supervisors_once() {
     assert_eq!(fixture.read(GRACE, &id).await, Err(NotFound));
     fixture.move_to(&id, Status::Resolved).await;
     fixture.pass(1).await;
-    assert_eq!(fixture.others.sent.lock().len(), 0);
+    assert_eq!(fixture.sent().len(), 0);
     let records = fixture.records(1);
     let resolved = records.0.events_after(0).find(|stored| stored.event.kind == "ticket.resolved");
     assert!(resolved.unwrap().event.data.contains(&("internal".to_owned(), "true".to_owned())));
@@ -609,17 +606,14 @@ async fn saved_views_are_private_or_shared_by_supervisors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_retention_and_erasure_leave_nothing_behind() {
+async fn retention_and_erasure_leave_nothing_behind() {
     let fixture = Fixture::start();
     let left = || {
-        ["ticket", "ticket_entry", "ticket_notification", "ticket_outgoing", "ticket_notified"]
+        ["ticket", "ticket_entry", "ticket_notification", "ticket_latest"]
             .map(|kind| fixture.records(1).0.of_kind(kind).count())
     };
     let id = fixture.create(|request| request.description = comment("@sam", false)).await;
     fixture.move_to(&id, Status::Resolved).await;
-    fixture.pass(7 * DAY).await;
-    assert_eq!(fixture.ticket(&id).await.status(), Status::Closed);
-    assert_eq!(fixture.call_as(customer("web-us", "ann"), reply(&id)).await, Err(NotAllowed));
     fixture.pass(1_000 * DAY).await;
     fixture.read("root", &id).await.unwrap();
     let periods = service_kit::Retention { ticket_days: 1_001, ..Default::default() };
@@ -627,7 +621,7 @@ async fn closing_retention_and_erasure_leave_nothing_behind() {
     fixture.pass(0).await;
     fixture.read("root", &id).await.unwrap();
     fixture.pass(DAY).await;
-    assert_eq!(left(), [0; 5]);
+    assert_eq!(left(), [0; 4]);
 
     fixture
         .create(|request| {
@@ -639,11 +633,11 @@ async fn closing_retention_and_erasure_leave_nothing_behind() {
     let subject = DataSubject { identity: address("mail-us", "ann"), conversation_ids: Vec::new() };
     assert!(fixture.service.export(&subject).await.unwrap()[0].1.to_string().contains("diary"));
     fixture.service.erase(&subject).await.unwrap();
-    assert_eq!(left(), [0; 5]);
+    assert_eq!(left(), [0; 4]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn closed_ticket_with_the_fixed_date_of_an_earlier_version_is_kept() {
+async fn resolved_ticket_with_the_fixed_date_of_an_earlier_version_is_kept() {
     let fixture = Fixture::start();
     let id = fixture.create(|_| {}).await;
     fixture.move_to(&id, Status::Resolved).await;
@@ -656,5 +650,5 @@ async fn closed_ticket_with_the_fixed_date_of_an_earlier_version_is_kept() {
     writes.put(&record);
     context.store.commit(1, writes).await.unwrap();
     fixture.pass(DAY).await;
-    assert_eq!(fixture.ticket(&id).await.status(), Status::Closed);
+    assert_eq!(fixture.ticket(&id).await.status(), Status::Resolved);
 }

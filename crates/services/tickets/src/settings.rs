@@ -60,11 +60,6 @@ pub(crate) fn defaults() -> TicketSettings {
             ..v1::Department::default()
         }],
         types: ["Question", "Request", "Fault", "Complaint"].map(kind).into(),
-        conversation_rules: vec![v1::ConversationRule {
-            name: "Offline messages".to_owned(),
-            trigger: ConversationTrigger::OfflineMessage.into(),
-            ..v1::ConversationRule::default()
-        }],
         sla_policies: vec![
             sla("Urgent", &[TicketPriority::Urgent], (1, 8)),
             sla("High", &[TicketPriority::High], (4, 24)),
@@ -73,14 +68,19 @@ pub(crate) fn defaults() -> TicketSettings {
         compensation_limit_minor: 5_000,
         currency: "USD".to_owned(),
         level_attribute: "level".to_owned(),
-        close_after_days: 7,
         ..TicketSettings::default()
     }
 }
 
 async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal> {
     let read = service.context.store.get_or_local::<SettingsRecord>(SETTINGS_ID).await?;
-    let stored = Stored::or_defaults(read);
+    let mut stored = Stored::or_defaults(read);
+    // An earlier version had a trigger for offline messages.
+    if let Some(settings) = &mut stored.value.settings {
+        settings
+            .conversation_rules
+            .retain(|rule| rule.trigger() != ConversationTrigger::Unspecified);
+    }
     let routing = service.context.cluster.routing_config();
     let staff = service.staff.list()?.into_iter().map(|user| v1::TicketStaff {
         supervisor: is_supervisor(user.role),
@@ -183,7 +183,8 @@ fn changes(policy: &Policy, given: &mut Option<TicketChanges>) -> Result<(), Ref
     let is_general = is_general && changes.link_conversation_id.is_empty();
     let problem = "of a rule cannot set the subject, a problem or a conversation";
     require(is_general, "changes", problem)?;
-    require(changes.status() != TicketStatus::New, "status", "cannot be set to new")?;
+    let is_lasting = !matches!(changes.status(), TicketStatus::New | TicketStatus::Snoozed);
+    require(is_lasting, "status", "of a rule cannot be new or snoozed")?;
     check::changes(policy, changes)
 }
 

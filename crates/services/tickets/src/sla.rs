@@ -1,4 +1,4 @@
-//! The SLA clock, which counts business time while a ticket is new or open.
+//! The SLA clock, which counts business time while a ticket is new, open or snoozed.
 //!
 //! Invariant: the ticket records each warning, breach and escalation in the transaction that
 //! announces it, so none is repeated or lost, whichever node takes the step.
@@ -92,7 +92,7 @@ impl Edit<'_> {
     /// a reply just after a deadline is a breach even if the timer has not fired yet.
     pub(crate) fn advance_sla(&mut self) {
         let clock = &mut self.clock;
-        let now_ms = self.policy.now_ms;
+        let now_ms = self.now_ms;
         if clock.since_wall_ms == 0 {
             return;
         }
@@ -149,7 +149,7 @@ impl Edit<'_> {
     pub(crate) fn plan_sla(&mut self) -> u64 {
         let ticket = &mut self.ticket;
         let clock = &mut self.clock;
-        let now_ms = self.policy.now_ms;
+        let now_ms = self.now_ms;
         let mut policies = self.policy.settings.sla_policies.iter();
         let matching = policies.find(|policy| !ticket.problem && ticket.meets(&policy.conditions));
         if ticket.is_active() && (matching.is_some() || ticket.sla.is_some()) {

@@ -10,11 +10,12 @@ use requests::errors::internal;
 use service_kit::{Entity as _, ServiceContext, Snapshot, StaffDirectory, Stored, Transaction};
 
 use crate::Service;
-use crate::edit::{Actor, Comment, Edit};
+use crate::edit::{Actor, Edit};
 use crate::entities::part_id;
+use crate::messages::Comment;
 use crate::model::Policy;
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::v1::{NewComment, Ticket, TicketChanges};
+use crate::v1::{ActorKind, NewComment, Ticket, TicketChanges};
 
 /// The record kind of a ticket.
 pub const TICKET_KIND: &str = TicketRecord::KIND;
@@ -45,7 +46,7 @@ impl TicketBuilder {
     /// # Errors
     /// Returns `INTERNAL` if the stored settings are corrupt.
     pub fn new(context: &ServiceContext, staff: Arc<dyn StaffDirectory>) -> Result<Self, Refusal> {
-        let service = Service { context: context.clone(), staff };
+        let service = Service::new(context.clone(), staff);
         Ok(Self { policy: service.policy()? })
     }
 
@@ -54,7 +55,7 @@ impl TicketBuilder {
     /// out, because they do not last.
     ///
     /// # Errors
-    /// Returns `NOT_ALLOWED` if a step comments on a closed ticket.
+    /// Returns `NOT_ALLOWED` if a step adds a note to a full timeline.
     pub fn put(
         &mut self,
         ticket: Ticket,
@@ -87,16 +88,24 @@ impl TicketBuilder {
         let comment = step.comment.map(|comment| Comment {
             text: comment.text,
             is_public: comment.public,
-            attachments: Vec::new(),
+            ..Comment::default()
         });
         if record.last_sequence == 0 {
             let mut edit = Edit::create(policy, record, &step.changes, actor);
             comment.iter().for_each(|comment| edit.describe(comment));
-            return Ok(edit.finish().0);
+            return Ok(edit.finish().writes);
         }
         let mut edit = Edit::new(policy, Stored { value: record, revision: 0 }, actor);
-        comment.iter().try_for_each(|comment| edit.comment(comment))?;
+        match comment {
+            Some(comment) if edit.actor.kind == ActorKind::Customer => {
+                edit.receive(comment.to_entry());
+            }
+            Some(comment) => {
+                edit.comment(&comment)?;
+            }
+            None => {}
+        }
         edit.apply(&step.changes);
-        Ok(edit.finish().0)
+        Ok(edit.finish().writes)
     }
 }

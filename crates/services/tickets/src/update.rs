@@ -1,28 +1,49 @@
-//! Changes tickets and comments on them, one at a time or in bulk.
+//! Changes tickets, comments on them and replies to their customers, one at a time or in bulk.
+//!
+//! A reply to a chat or a messenger enters the open conversation, whose stream the customer may be
+//! reading, and Sync copies it. Any other reply commits together with its outbox message and the
+//! changes.
+//!
+//! Invariant: no status that staff choose buries a customer's message that they have not seen.
 
 use std::collections::BTreeSet;
 
 use futures::stream::{self, StreamExt as _};
-use proto_api::v1::Refusal;
+use mutants::mutant;
+use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::reason_text;
+use requests::errors::{permission_denied, reason_text};
 use requests::validate;
-use service_kit::{check_revision, contended, not_allowed, principal, require};
+use service_kit::{
+    Entity as _, Transaction, check_revision, contended, not_allowed, principal, require,
+};
+use tokio::sync::OnceCell;
 
 use crate::check::{self, TAGS_MAX};
-use crate::edit::{Actor, Comment, Edit};
-use crate::model::{self, Policy};
-use crate::v1::{self, NewComment, Ticket, TicketChanges, TicketStatus};
+use crate::copy::owner;
+use crate::edit::{Actor, Edit, require_editable};
+use crate::follow::taken;
+use crate::messages::Comment;
+use crate::model::{self, Policy, user_of};
+use crate::stored::{Echo, TicketRecord};
+use crate::v1::{
+    self, ActorKind, NewComment, NewMail, ReplyState, Ticket, TicketChanges, TicketChannel,
+    TicketEntry, TicketStatus,
+};
 use crate::{Service, Shared};
 
 /// How often a write that no client requested is tried when other writes interfere.
 pub(crate) const ATTEMPTS_MAX: usize = 8;
 /// The number of tickets that a bulk update or a problem changes at the same time.
 pub(crate) const CONCURRENT_UPDATES: usize = 16;
+/// The number of mails that can wait to be repeated in a transcript.
+const ECHOES_MAX: usize = 8;
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::UpdateTicketRequest => update(service, request, call).await,
     v1::BulkUpdateTicketsRequest => bulk_update(service, request, call).await,
+    v1::ReplyToTicketRequest => reply(service, request, call).await,
+    v1::PickTicketRequest => pick(service, request, call).await,
 });
 
 /// Validates changes, including the problem and the conversation that they link.
@@ -64,7 +85,8 @@ pub(crate) fn check_fit(
     let kept = ticket.tags.iter().filter(|tag| !changes.remove_tags.contains(tag));
     let tags = BTreeSet::from_iter(kept.chain(&changes.add_tags));
     check::count("tags", tags.len(), TAGS_MAX)?;
-    if ends(changes) && ticket.resolved_wall_ms == 0 && !ticket.internal {
+    let resolves = changes.status() == TicketStatus::Resolved;
+    if resolves && ticket.resolved_wall_ms == 0 && !ticket.internal {
         for field in policy.settings.fields.iter().filter(|field| field.required) {
             let value = changes.fields.get(&field.key).or(ticket.fields.get(&field.key));
             let name = format!("fields.{}", field.key);
@@ -75,8 +97,68 @@ pub(crate) fn check_fit(
     Ok(())
 }
 
-fn ends(changes: &TicketChanges) -> bool {
-    matches!(changes.status(), TicketStatus::Resolved | TicketStatus::Closed)
+/// How much of a ticket the caller has seen.
+#[derive(Debug, Clone, Default)]
+struct Seen {
+    /// The last entry, or 0 for those that the ticket has when the request arrives.
+    sequence: u32,
+    /// The conversation whose stream the caller reads.
+    conversation_id: String,
+    /// The last item of that stream.
+    item: u64,
+}
+
+/// A client's change of one ticket.
+#[derive(Debug, Clone, Default)]
+struct Update {
+    request_id: String,
+    ticket_id: String,
+    /// The revision that the ticket must have.
+    revision: Option<u64>,
+    /// Validated changes.
+    changes: TicketChanges,
+    comment: Option<NewComment>,
+    mail: NewMail,
+    /// True to give an unassigned ticket to the caller.
+    assigns: bool,
+    seen: Seen,
+}
+
+/// What an update has done before its transaction. This happens once, however often that is tried.
+struct Prepared {
+    comment: Option<Comment>,
+    seen: Seen,
+    /// True if the update itself may have changed the ticket, by a sync or by a message.
+    has_synced: bool,
+}
+
+impl Edit<'_> {
+    fn has_unseen_message(&self, seen: &Seen) -> bool {
+        let exchange = &self.exchange;
+        let was_streamed = !seen.conversation_id.is_empty()
+            && exchange.customer_conversation_id == seen.conversation_id
+            && exchange.customer_item <= seen.item;
+        exchange.customer_sequence > seen.sequence && !was_streamed && !mutant!(ResolveBuriesUnseen)
+    }
+
+    /// Lets the open conversation count a mail as the response of its author, if they are the assignee.
+    fn plan_echo(&mut self, comment: &Comment, sequence: u32, agent: &str) {
+        let is_public_mail = comment.mail.as_ref().is_some_and(|mail| !mail.is_private);
+        let is_own = !agent.is_empty() && self.ticket.assignee == self.actor.user;
+        let attention = &mut self.attention;
+        if let Some(open) = attention.open.first()
+            && is_public_mail
+            && is_own
+            && attention.echoes.len() < ECHOES_MAX
+        {
+            attention.echoes.push(Echo {
+                conversation_id: open.conversation_id.clone(),
+                sequence,
+                message_id: comment.message_id.clone(),
+                agent: agent.to_owned(),
+            });
+        }
+    }
 }
 
 impl Service {
@@ -84,23 +166,21 @@ impl Service {
     pub(crate) async fn checked_comment(
         &self,
         ticket: &Ticket,
-        comment: Option<&NewComment>,
+        comment: &NewComment,
         resolves: bool,
-    ) -> Result<Option<Comment>, Refusal> {
-        let Some(comment) = comment else {
-            return Ok(None);
-        };
+    ) -> Result<Comment, Refusal> {
         if comment.attachment_ids.is_empty() {
             validate::text(&comment.text)?;
         }
         if comment.public && ticket.internal && !(ticket.problem && resolves) {
             return Err(not_allowed("an internal ticket cannot have a public comment"));
         }
-        Ok(Some(Comment {
+        Ok(Comment {
             text: comment.text.clone(),
             is_public: comment.public,
             attachments: self.keep_files(ticket, &comment.attachment_ids).await?,
-        }))
+            ..Comment::default()
+        })
     }
 
     /// Executes a change that no client requested, on the ticket's latest version. Nothing is
@@ -118,13 +198,177 @@ impl Service {
             if !change(&mut edit)? {
                 return Ok(());
             }
-            let (writes, _) = edit.finish();
+            let (writes, _) = self.finish(edit)?;
             if self.context.store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
         }
         Err(contended())
     }
+
+    /// Returns the entry that a stored response names. That has only the sequence number, because it
+    /// cannot hold the longest text.
+    pub(crate) async fn whole_entry(
+        &self,
+        ticket: Option<&Ticket>,
+        named: Option<&TicketEntry>,
+    ) -> Result<Option<TicketEntry>, Refusal> {
+        let Some((ticket, named)) = ticket.zip(named) else {
+            return Ok(None);
+        };
+        let (cell, id) = self.locate(&ticket.ticket_id)?;
+        Ok(self.entry(cell, &id, named.sequence).await?.and_then(|found| found.value.entry))
+    }
+
+    async fn checked_message(
+        &self,
+        record: &TicketRecord,
+        update: &Update,
+        caller: &Principal,
+    ) -> Result<Option<Comment>, Refusal> {
+        let Some(given) = &update.comment else {
+            return Ok(None);
+        };
+        let resolves = update.changes.status() == TicketStatus::Resolved;
+        let mut comment = match given.public && !record.ticket().internal {
+            true => self.checked_reply(record, given, &update.mail, caller).await?,
+            false => self.checked_comment(record.ticket(), given, resolves).await?,
+        };
+        if comment.is_public {
+            comment.message_id.clone_from(&update.request_id);
+        }
+        Ok(Some(comment))
+    }
+
+    /// Returns true if an earlier attempt of an update has written its reply into the conversation.
+    async fn has_reply(
+        &self,
+        cell: u32,
+        ticket: &Ticket,
+        update: &Update,
+    ) -> Result<bool, Refusal> {
+        let id = &ticket.ticket_id;
+        if !ticket.conversation_id.is_empty() {
+            self.sync_open(id, &ticket.conversation_id).await?;
+        }
+        Ok(self.message(cell, id, ActorKind::Staff, &update.request_id).await?.is_some())
+    }
+
+    /// Checks an update, copies what the caller may have seen live, and writes a reply into the
+    /// conversation if it belongs there.
+    async fn prepare_update(
+        &self,
+        update: &Update,
+        call: &ForwardCall,
+    ) -> Result<Prepared, Refusal> {
+        let caller = principal(call)?;
+        let (cell, found) = self.visible(&update.ticket_id, caller).await?;
+        let ticket = found.value.ticket();
+        let id = &ticket.ticket_id;
+        if ticket.status() != TicketStatus::Merged || !self.has_reply(cell, ticket, update).await? {
+            if let Some(revision) = update.revision {
+                check_revision("ticket", ticket.revision, revision)?;
+            }
+            require_editable(ticket)?;
+            check_fit(&self.policy()?, ticket, &update.changes)?;
+        }
+        let comment = self.checked_message(&found.value, update, caller).await?;
+        let mut seen = update.seen.clone();
+        seen.conversation_id.clone_from(&ticket.conversation_id);
+        if seen.sequence == 0 {
+            seen.sequence = found.value.last_sequence;
+        }
+        let is_mail = ticket.channel() == TicketChannel::Email;
+        let line = comment.as_ref().filter(|comment| comment.is_public && !is_mail);
+        let is_behind = ticket.live || seen.item > ticket.conversation_sequence;
+        let has_synced = !ticket.conversation_id.is_empty() && (is_behind || line.is_some());
+        if has_synced
+            && let Some(open) = self.sync_open(id, &ticket.conversation_id).await?
+            && let Some(line) = line
+            && self.message(cell, id, ActorKind::Staff, &line.message_id).await?.is_none()
+        {
+            let is_free = ticket.assignee.is_empty() && update.assigns;
+            let picks = is_free || ticket.assignee == caller.name;
+            self.write_into(&open, line, picks, call).await?;
+            self.sync_open(id, &ticket.conversation_id).await?;
+        }
+        Ok(Prepared { comment, seen, has_synced })
+    }
+
+    /// Returns an update's transaction, the changed ticket and the sequence number of its comment.
+    async fn decide_update(
+        &self,
+        update: &Update,
+        prepared: &Prepared,
+        caller: &Principal,
+    ) -> Result<(Transaction, v1::ReplyToTicketResponse), Refusal> {
+        // The caller was admitted before the conversation could change the ticket's queue.
+        let (cell, found) = self.read(&update.ticket_id).await?;
+        let reply = prepared.comment.as_ref().filter(|comment| comment.is_public);
+        let mut copied = None;
+        if let Some(reply) = reply {
+            let id = found.value.id();
+            copied = self.message(cell, &id, ActorKind::Staff, &reply.message_id).await?;
+        }
+        let policy = self.policy()?;
+        let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+        // A reply that is on its way succeeds, although a merge has made its changes pointless.
+        if let Some(copied) = &copied
+            && edit.ticket.status() == TicketStatus::Merged
+        {
+            let entry = TicketEntry { sequence: copied.entry().sequence, ..TicketEntry::default() };
+            let (writes, ticket) = self.finish(edit)?;
+            let response = v1::ReplyToTicketResponse { ticket: Some(ticket), entry: Some(entry) };
+            return Ok((writes, response));
+        }
+        if let Some(revision) = update.revision.filter(|_| !prepared.has_synced) {
+            check_revision("ticket", edit.ticket.revision, revision)?;
+        }
+        edit.require_editable()?;
+        let is_unanswered = reply.is_some() || edit.ticket.awaits_reply;
+        let has_unseen = is_unanswered && edit.has_unseen_message(&prepared.seen);
+        let mut sequence = copied.as_ref().map(|copied| copied.entry().sequence);
+        let added = prepared.comment.as_ref().filter(|_| copied.is_none());
+        if let Some(comment) = added {
+            sequence = Some(edit.comment(comment)?);
+        }
+        let mut changes = update.changes.clone();
+        if update.assigns && edit.ticket.assignee.is_empty() && !edit.ticket.live {
+            changes.assignee = Some(user_of(caller));
+        }
+        if has_unseen {
+            edit.ticket.awaits_reply = true;
+            edit.exchange.set_last_author(ActorKind::Customer);
+        }
+        // A reply that went through the conversation can fail before its status is set.
+        let has_failed = copied.iter().any(|copied| copied.reply_state() == ReplyState::Failed);
+        if (has_unseen || has_failed) && changes.status() != TicketStatus::Open {
+            changes.set_status(TicketStatus::Unspecified);
+        }
+        edit.apply(&changes);
+        if let Some((comment, sequence)) = added.zip(sequence) {
+            edit.plan_echo(comment, sequence, &caller.agent);
+        }
+        let (writes, ticket) = self.finish(edit)?;
+        let entry = sequence.map(|sequence| TicketEntry { sequence, ..TicketEntry::default() });
+        Ok((writes, v1::ReplyToTicketResponse { ticket: Some(ticket), entry }))
+    }
+}
+
+async fn execute(
+    service: &Service,
+    update: Update,
+    call: &ForwardCall,
+) -> Result<v1::ReplyToTicketResponse, Refusal> {
+    let caller = principal(call)?;
+    let (cell, _) = service.locate(&update.ticket_id)?;
+    let prepared = OnceCell::new();
+    let rule = || async {
+        let prepare = || Box::pin(service.prepare_update(&update, call));
+        let prepared = prepared.get_or_try_init(prepare).await?;
+        service.decide_update(&update, prepared, caller).await
+    };
+    service.context.store.write(call, (cell, &update.request_id), rule).await
 }
 
 /// Returns the validated changes of an update, which must change or add something.
@@ -140,43 +384,101 @@ async fn checked_update(
     }
 }
 
-/// Executes an update whose changes are validated.
-async fn execute(
-    service: &Service,
-    request: v1::UpdateTicketRequest,
-    call: &ForwardCall,
-) -> Result<Ticket, Refusal> {
-    let mut comment = None;
-    if request.comment.is_some() {
-        let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
-        let given = request.comment.as_ref();
-        let resolves = request.changes.as_ref().is_some_and(ends);
-        comment = service.checked_comment(found.value.ticket(), given, resolves).await?;
-    }
-    let change = |edit: &mut Edit| {
-        if request.changes.is_some() {
-            check_revision("ticket", edit.ticket.revision, request.revision)?;
-        }
-        edit.require_editable()?;
-        comment.iter().try_for_each(|comment| edit.comment(comment))?;
-        if let Some(changes) = &request.changes {
-            check_fit(edit.policy, &edit.ticket, changes)?;
-            edit.apply(changes);
-        }
-        Ok(())
-    };
-    service.change(call, (&request.request_id, &request.ticket_id), change).await
-}
-
 async fn update(
     service: &Service,
     request: &v1::UpdateTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateTicketResponse, Refusal> {
     let changes = checked_update(service, (&request.changes, &request.comment), call).await?;
-    let request = v1::UpdateTicketRequest { changes, ..request.clone() };
-    let ticket = Some(execute(service, request, call).await?);
-    Ok(v1::UpdateTicketResponse { ticket })
+    let update = Update {
+        request_id: request.request_id.clone(),
+        ticket_id: request.ticket_id.clone(),
+        revision: changes.is_some().then_some(request.revision),
+        changes: changes.unwrap_or_default(),
+        comment: request.comment.clone(),
+        seen: Seen { item: request.seen_conversation_sequence, ..Seen::default() },
+        ..Update::default()
+    };
+    Ok(v1::UpdateTicketResponse { ticket: execute(service, update, call).await?.ticket })
+}
+
+async fn reply(
+    service: &Service,
+    request: &v1::ReplyToTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::ReplyToTicketResponse, Refusal> {
+    require(request.status() != TicketStatus::New, "status", "cannot be set to new")?;
+    let changes = TicketChanges {
+        status: request.status,
+        snoozed_until_wall_ms: request.snoozed_until_wall_ms,
+        ..TicketChanges::default()
+    };
+    let update = Update {
+        request_id: request.request_id.clone(),
+        ticket_id: request.ticket_id.clone(),
+        revision: None,
+        changes: checked(service, changes, call).await?,
+        comment: Some(NewComment {
+            text: request.text.clone(),
+            public: true,
+            attachment_ids: request.attachment_ids.clone(),
+        }),
+        mail: request.mail.clone().unwrap_or_default(),
+        assigns: true,
+        seen: Seen {
+            sequence: request.seen_sequence,
+            item: request.seen_conversation_sequence,
+            conversation_id: String::new(),
+        },
+    };
+    let mut response = execute(service, update, call).await?;
+    response.entry = service.whole_entry(response.ticket.as_ref(), response.entry.as_ref()).await?;
+    Ok(response)
+}
+
+async fn pick(
+    service: &Service,
+    request: &v1::PickTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::PickTicketResponse, Refusal> {
+    let caller = principal(call)?;
+    let (cell, id) = service.locate(&request.ticket_id)?;
+    let user = user_of(caller);
+    let rule = || async {
+        let (_, found) = service.visible(&id, caller).await?;
+        let ticket = found.value.ticket();
+        require_editable(ticket)?;
+        if service.policy()?.eligible(&user, &ticket.account).is_none() {
+            return Err(permission_denied("only a staff user can take a ticket"));
+        }
+        let mut is_waiting = false;
+        if !ticket.conversation_id.is_empty()
+            && let Some(open) = service.sync_open(&id, &ticket.conversation_id).await?
+        {
+            is_waiting = owner(&open).is_empty();
+            if !is_waiting && owner(&open) != caller.agent {
+                return Err(taken());
+            }
+            if !caller.agent.is_empty() {
+                service.pick(&caller.agent, &open.conversation_id).await?;
+                service.sync_open(&id, &open.conversation_id).await?;
+            } else if !open.asynchronous {
+                return Err(not_allowed("only a user who works as an agent can take a live chat"));
+            }
+        }
+        let (_, found) = service.read(&id).await?;
+        let policy = service.policy()?;
+        let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+        if edit.ticket.assignee != user {
+            if !edit.ticket.assignee.is_empty() && !is_waiting {
+                return Err(taken());
+            }
+            edit.apply(&TicketChanges { assignee: Some(user.clone()), ..TicketChanges::default() });
+        }
+        let (writes, ticket) = service.finish(edit)?;
+        Ok((writes, v1::PickTicketResponse { ticket: Some(ticket) }))
+    };
+    service.context.store.write(call, (cell, &request.request_id), rule).await
 }
 
 async fn bulk_update(
@@ -191,13 +493,14 @@ async fn bulk_update(
     for target in &request.tickets {
         let (_, ticket_id) = model::parse_id(&target.ticket_id)?;
         require(ids.insert(ticket_id.clone()), "tickets", "has a ticket twice")?;
-        let update = v1::UpdateTicketRequest {
+        let update = Update {
             // Each ticket has its own receipt, so a retry repeats only what is missing.
             request_id: model::hash(&[&request.request_id, &ticket_id]),
             ticket_id,
-            revision: target.revision,
-            changes: changes.clone(),
+            revision: changes.is_some().then_some(target.revision),
+            changes: changes.clone().unwrap_or_default(),
             comment: request.comment.clone(),
+            ..Update::default()
         };
         updates.push(execute(service, update, call));
     }

@@ -1,25 +1,23 @@
 //! The standard views, and the saved views in the control group.
 
-use std::collections::BTreeSet;
-
-use futures::future::{join_all, try_join};
+use futures::future::try_join;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{CONTROL_GROUP, Transaction, check_revision, principal, require};
 
 use crate::check::count;
-use crate::list::{Selection, check_filter, merge};
+use crate::list::check_filter;
 use crate::model::{self, ACTIVE, is_supervisor, user_of};
-use crate::stored::SavedViews;
+use crate::stored::replica_query::Kind;
+use crate::stored::{CountQuery, SavedViews};
 use crate::v1::{self, TicketConditions, TicketFilter, TicketStatus, TicketView};
-use crate::{Service, Shared};
+use crate::{Service, Shared, counts, replica};
 
 const KIND: &str = "ticket_view";
 /// The owner of the shared views, and the start of their IDs.
 const SHARED: &str = "shared";
 const SAVED_MAX: usize = 20;
-const COUNT_MAX: usize = 100;
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListTicketViewsRequest => list(service, call).await,
@@ -27,7 +25,7 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::DeleteTicketViewRequest => delete(service, request, call).await,
 });
 
-fn standard() -> Vec<TicketView> {
+pub(crate) fn standard() -> Vec<TicketView> {
     let view = |id: &str, name: &str, statuses: &[TicketStatus], narrow: fn(&mut TicketFilter)| {
         let mut filter = TicketFilter::default();
         let conditions: &mut TicketConditions = filter.conditions.get_or_insert_default();
@@ -41,23 +39,46 @@ fn standard() -> Vec<TicketView> {
             ..TicketView::default()
         }
     };
+    let open = [TicketStatus::New, TicketStatus::Open];
+    let unmerged = [&ACTIVE[..], &[TicketStatus::Resolved]].concat();
     vec![
-        view("mine", "My tickets", &ACTIVE, |filter| filter.mine = true),
-        view("unassigned", "Unassigned", &ACTIVE, |filter| filter.assignee = Some(String::new())),
-        view("active", "All active", &ACTIVE, |_| {}),
-        view("due", "Due next", &ACTIVE[..2], |filter| filter.by_due_time = true),
+        view("mine", "Mine", &open, |filter| filter.mine = true),
+        view("unassigned", "Unassigned", &open, |filter| {
+            filter.assignee = Some(String::new());
+            filter.without_bot = true;
+        }),
+        view("mentions", "Mentions", &unmerged, |filter| filter.mentioned = true),
+        view("snoozed", "Snoozed", &[TicketStatus::Snoozed], |_| {}),
+        view("pending", "Waiting for customer", &[TicketStatus::Pending], |_| {}),
+        view("active", "All", &ACTIVE, |_| {}),
+        view("due", "Due next", &ACTIVE, |filter| filter.by_due_time = true),
         view("breached", "SLA missed", &ACTIVE, |filter| filter.breached = true),
         view("escalated", "Escalated", &ACTIVE, |filter| filter.escalated = true),
         view("approvals", "Awaiting approval", &[], |filter| filter.awaiting_approval = true),
         view("problems", "Problems", &ACTIVE, |filter| filter.problems = true),
-        view("pending", "Waiting for the customer", &[TicketStatus::Pending], |_| {}),
         view("resolved", "Resolved", &[TicketStatus::Resolved], |_| {}),
-        view("all", "All tickets", &[], |_| {}),
+        view("all", "Every ticket", &[], |_| {}),
     ]
 }
 
 fn own(caller: &Principal) -> String {
     format!("user/{}", user_of(caller))
+}
+
+/// Returns the IDs of the records that hold the caller's saved views.
+pub(crate) fn owners(caller: &Principal) -> [String; 2] {
+    [SHARED.to_owned(), own(caller)]
+}
+
+/// Returns all of the caller's views from the local replica, without counts.
+pub(crate) fn local(service: &Service, caller: &Principal) -> Result<Vec<TicketView>, Refusal> {
+    let records = service.context.store.local_control();
+    let mut views = standard();
+    for owner in owners(caller) {
+        let saved = records.get::<SavedViews>(&owner)?;
+        views.extend(saved.into_iter().flat_map(|stored| stored.value.views));
+    }
+    Ok(views)
 }
 
 /// Returns the shared views and then the caller's own.
@@ -82,41 +103,21 @@ pub(crate) async fn filter(
     }
 }
 
-/// Sets a view's count, and returns the cells that did not answer.
-async fn measure(
-    service: &Service,
-    selection: Selection<'_>,
-    view: &mut TicketView,
-) -> Vec<String> {
-    let store = &service.context.store;
-    if selection.is_search() {
-        let answers = store.ask_cells(|cell| selection.search(cell, COUNT_MAX)).await;
-        let found = answers.found.iter().map(Vec::len).sum::<usize>();
-        view.count = found.min(COUNT_MAX) as u32;
-        view.has_more = found >= COUNT_MAX;
-        return answers.missing_cells;
-    }
-    let answers = store.ask_cells(|cell| selection.scan(cell, "", COUNT_MAX)).await;
-    let (found, token) = merge(answers.found, COUNT_MAX);
-    view.count = found.len() as u32;
-    view.has_more = !token.is_empty();
-    answers.missing_cells
-}
-
 async fn list(
     service: &Service,
     call: &ForwardCall,
 ) -> Result<v1::ListTicketViewsResponse, Refusal> {
     let caller = principal(call)?;
-    let policy = service.policy()?;
     let mut views = [standard(), saved(service, caller).await?].concat();
-    let mut counts = Vec::new();
-    for view in &mut views {
-        let filter = view.filter.clone().unwrap_or_default();
-        counts.push(measure(service, Selection::new(service, &policy, caller, filter), view));
+    let query = CountQuery { callers: vec![counts::caller_views(caller, &views)] };
+    let count = |cell| replica::ask_current(service, cell, Kind::Counts(query.clone()));
+    let answers = service.context.store.ask_cells(count).await;
+    for in_cell in answers.found.iter().flat_map(|answer| &answer.counts) {
+        for (view, count) in views.iter_mut().zip(&in_cell.views) {
+            counts::add(view, count);
+        }
     }
-    let missing = BTreeSet::from_iter(join_all(counts).await.concat());
-    Ok(v1::ListTicketViewsResponse { views, missing_cells: Vec::from_iter(missing) })
+    Ok(v1::ListTicketViewsResponse { views, missing_cells: answers.missing_cells })
 }
 
 /// Executes a change of the shared views or of the caller's own.

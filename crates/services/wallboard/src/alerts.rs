@@ -54,17 +54,14 @@ fn queue_alerts(
     limits: &Thresholds,
 ) -> impl Iterator<Item = Alert> + use<> {
     let is_enough = |count: u64| count >= u64::from(limits.sample_size);
-    let ready = view.staffing.map_or(0, |staffing| staffing.ready);
-    let is_unstaffed = figures.waiting > 0 && ready == 0 && !view.paused;
     let level = (view.recent.as_ref()).and_then(|recent| recent.service_level.as_ref());
     let target = level.map_or(0, |level| level.target_basis_points);
     let longest = Some(figures.longest_wait_ms);
     let asa = figures.asa_ms.filter(|_| is_enough(figures.answered));
-    let abandonment = (figures.abandonment_basis_points)
-        .filter(|_| is_enough(figures.answered + figures.abandoned));
+    let abandonment = (figures.abandonment_basis_points).filter(|_| is_enough(decided(figures)));
     let csat = (figures.csat_hundredths).filter(|_| is_enough(figures.ratings));
     let found = [
-        is_unstaffed.then(|| alert(AlertKind::Unstaffed, figures.waiting.into(), 0)),
+        unstaffed(view),
         above(AlertKind::LongestWait, longest, limits.longest_wait_ms),
         above(AlertKind::Waiting, Some(figures.waiting), limits.waiting),
         service_level(figures, target, limits),
@@ -75,8 +72,25 @@ fn queue_alerts(
     found.into_iter().flatten()
 }
 
+/// Returns the number of live chats whose wait has ended.
+fn decided(figures: &Figures) -> u64 {
+    figures.answered + figures.abandoned + figures.left_message
+}
+
+fn unstaffed(view: &QueueView) -> Option<Alert> {
+    let ready = view.staffing.map_or(0, |staffing| staffing.ready);
+    if ready > 0 || view.paused {
+        return None;
+    }
+    if view.waiting > 0 {
+        return Some(alert(AlertKind::Unstaffed, view.waiting.into(), 0));
+    }
+    let backlog = alert(AlertKind::Unstaffed, view.waiting_asynchronous.into(), 0);
+    (backlog.value > 0 && !view.out_of_hours).then_some(Alert { critical: false, ..backlog })
+}
+
 fn service_level(figures: &Figures, target: u32, limits: &Thresholds) -> Option<Alert> {
-    let is_enough = figures.answered + figures.abandoned >= u64::from(limits.sample_size);
+    let is_enough = decided(figures) >= u64::from(limits.sample_size);
     let level = figures.service_level_basis_points.filter(|_| is_enough);
     below(AlertKind::ServiceLevel, level, target)
 }

@@ -75,6 +75,17 @@ fn queue_is_unstaffed_only_if_customers_wait_and_it_is_not_paused() {
 }
 
 #[test]
+fn backlog_is_shown_and_warns_only_if_no_agent_is_ready_within_opening_hours() {
+    let backlog = |ready| QueueView { waiting_asynchronous: 500, ..queue(0, 0, ready) };
+    let unstaffed = reading(vec![backlog(0)], Vec::new(), &[]);
+    assert_eq!(unstaffed.board.total.unwrap().waiting_asynchronous, 500);
+    let found = alerts(&unstaffed, &[], &defaults()).remove(0);
+    assert_eq!((found.kind(), found.value, found.critical), (AlertKind::Unstaffed, 500, false));
+    assert!(kinds(backlog(1), &defaults()).is_empty());
+    assert!(kinds(QueueView { out_of_hours: true, ..backlog(0) }, &defaults()).is_empty());
+}
+
+#[test]
 fn rates_and_averages_need_enough_conversations() {
     let found = |count| {
         let recent = RecentStats {

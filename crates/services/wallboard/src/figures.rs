@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join;
 use proto_api::v1::{
-    CellStats, GetStatusRequest, Kpis, Occupancy, QueueView, RealtimeStats, RecentStats, Refusal,
-    SiteView,
+    GetStatusRequest, Kpis, Occupancy, QueueView, RealtimeStats, RecentStats, Refusal, SiteView,
 };
 use requests::errors::quorum_lost;
 use service_kit::ServiceContext;
@@ -84,7 +83,7 @@ pub(crate) fn board(stats: &RealtimeStats, tallies: &[Tally]) -> GetWallboardRes
         conversations,
     });
     GetWallboardResponse {
-        total: Some(rated(total(&stats.cells), all)),
+        total: Some(rated(total(stats), all)),
         sites: stats.sites.iter().map(site_row).collect(),
         queues,
         overflow: overflow.collect(),
@@ -95,23 +94,29 @@ pub(crate) fn board(stats: &RealtimeStats, tallies: &[Tally]) -> GetWallboardRes
 fn site(view: &SiteView) -> Figures {
     let kpis = view.kpis.clone().unwrap_or_default();
     let recent = kpis.recent.unwrap_or_default();
-    figures(view.waiting, kpis.longest_wait_ms, kpis.occupancy, &recent)
+    Figures {
+        waiting_asynchronous: view.waiting_asynchronous,
+        ..figures(view.waiting, kpis.longest_wait_ms, kpis.occupancy, &recent)
+    }
 }
 
 fn queue(view: &QueueView) -> Figures {
     let recent = view.recent.clone().unwrap_or_default();
     let occupancy = view.staffing.and_then(|staffing| staffing.occupancy);
-    figures(view.waiting, view.longest_wait_ms, occupancy, &recent)
+    Figures {
+        waiting_asynchronous: view.waiting_asynchronous,
+        ..figures(view.waiting, view.longest_wait_ms, occupancy, &recent)
+    }
 }
 
 /// Adds up the cells. Like theirs, the service level uses definition 4.
-fn total(cells: &[CellStats]) -> Figures {
+fn total(stats: &RealtimeStats) -> Figures {
     let mut sum = RecentStats::default();
     let mut occupancy = Occupancy::default();
     let mut waiting = 0;
     let mut longest_wait_ms = 0;
     let mut wait_ms_sum = 0;
-    for cell in cells {
+    for cell in &stats.cells {
         let kpis: Kpis = cell.kpis.clone().unwrap_or_default();
         let recent = kpis.recent.unwrap_or_default();
         let units = kpis.occupancy.unwrap_or_default();
@@ -123,11 +128,14 @@ fn total(cells: &[CellStats]) -> Figures {
         sum.answered_in_threshold += recent.answered_in_threshold;
         sum.abandoned += recent.abandoned;
         sum.abandoned_in_threshold += recent.abandoned_in_threshold;
+        sum.left_message += recent.left_message;
         wait_ms_sum += recent.wait_ms_mean * recent.answered;
     }
     sum.wait_ms_mean = wait_ms_sum.checked_div(sum.answered).unwrap_or(0);
-    let measured = sum.answered + sum.abandoned.saturating_sub(sum.abandoned_in_threshold);
+    let abandoned_late = sum.abandoned.saturating_sub(sum.abandoned_in_threshold);
+    let measured = sum.answered + abandoned_late + sum.left_message;
     Figures {
+        waiting_asynchronous: stats.queues.iter().map(|view| view.waiting_asynchronous).sum(),
         service_level_basis_points: ratio(sum.answered_in_threshold, measured, 10_000),
         ..figures(waiting, longest_wait_ms, Some(occupancy), &sum)
     }
@@ -143,15 +151,17 @@ fn figures(
     let level = recent.service_level.as_ref();
     let answered = recent.answered;
     let abandoned = recent.abandoned;
+    let left_message = recent.left_message;
     Figures {
         waiting,
         longest_wait_ms,
         service_level_basis_points: level.and_then(|level| level.basis_points),
         asa_ms: (answered > 0).then_some(recent.wait_ms_mean),
-        abandonment_basis_points: ratio(abandoned, answered + abandoned, 10_000),
+        abandonment_basis_points: ratio(abandoned, answered + abandoned + left_message, 10_000),
         occupancy_basis_points: ratio(units.used_units.into(), units.total_units.into(), 10_000),
         answered,
         abandoned,
+        left_message,
         ..Figures::default()
     }
 }

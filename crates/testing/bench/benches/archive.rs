@@ -110,6 +110,7 @@ impl ConversationGenerator {
                 answered: true,
                 abandoned: false,
                 abandoned_short: false,
+                left_message: false,
                 wait_ms: self.random.below(60_000),
                 rating: None,
                 synthetic: false,

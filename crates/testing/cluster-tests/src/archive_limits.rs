@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use archive::CellArchive;
 use archive::peer_repair::RepairOutcome;
-use client::api::ErrorReason;
+use client::Client;
+use client::api::{ErrorReason, SearchArchiveRequest};
 use config::Config;
 use platform::{Env, memory};
 use retention::v1::{RetentionSettings, SetRetentionSettingsRequest};
@@ -18,7 +19,6 @@ use types::ids::ConversationId;
 
 use crate::archiving::{SEAL_WAIT, archives, evicted, message, send_and_close, until_complete};
 use crate::conversations::{client_of, open_conversation, slow_heartbeat_options, wait_ready};
-use crate::search_stories::found;
 
 /// Time to wait until the next pruning pass has run.
 pub(crate) const PRUNE_WAIT: Duration = Duration::from_secs(601);
@@ -61,6 +61,12 @@ pub(crate) async fn two_days_with(
     (env, dev, [ids[0], ids[1]])
 }
 
+/// Returns the conversations that a search of the archive finds, newest first.
+async fn found(client: &Client) -> Vec<ConversationId> {
+    let found = client.call(SearchArchiveRequest::default()).await.unwrap().conversations;
+    found.iter().map(|summary| summary.conversation_id.parse().unwrap()).collect()
+}
+
 #[tokio::test(start_paused = true)]
 async fn range_dropped_during_repair_is_not_fetched_again() {
     let (_, dev, ids) = two_days(62).await;
@@ -101,7 +107,7 @@ async fn shorter_retention_promptly_deletes_the_older_days_of_an_idle_cell() {
     let (env, dev, [old, new]) = two_days_with(63, archive_options).await;
     let archives = archives(&dev);
     let client = client_of(&env, &dev.api_addresses());
-    assert_eq!(found(&client, "old").await.len(), 1);
+    assert_eq!(found(&client).await, [new, old]);
     let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });
     client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
     sleep(EXPIRY_WAIT).await;
@@ -110,8 +116,7 @@ async fn shorter_retention_promptly_deletes_the_older_days_of_an_idle_cell() {
         assert_eq!(store.get(1, old.index.0).await.unwrap(), None);
         assert!(store.get(1, new.index.0).await.unwrap().is_some());
     }
-    assert_eq!(found(&client, "old").await, [""; 0]);
-    assert_eq!(found(&client, "new").await.len(), 1);
+    assert_eq!(found(&client).await, [new]);
     let refused = client.customer().transcript(&old.to_string()).await.err();
     assert_eq!(refused.unwrap().reason, ErrorReason::ConversationNotFound);
     dev.shutdown().await;
@@ -130,13 +135,13 @@ async fn transcript_that_is_archived_late_expires_by_the_day_of_its_end() {
     clock.advance_ms(3 * 86_400_000);
     sleep(SEAL_WAIT).await;
     let id = evicted(&dev, &id).await;
-    assert_eq!(found(&client, "late").await.len(), 1);
+    assert_eq!(found(&client).await, [id]);
     let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });
     client.call(SetRetentionSettingsRequest { settings, ..Default::default() }).await.unwrap();
     sleep(EXPIRY_WAIT).await;
     for archive in archives(&dev) {
         assert_eq!(archive.shared.node_archive.store.get(1, id.index.0).await.unwrap(), None);
     }
-    assert_eq!(found(&client, "late").await, [""; 0]);
+    assert_eq!(found(&client).await, []);
     dev.shutdown().await;
 }

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use archive::CellArchive;
 use client::api::{
-    CloseRequest, CustomerAttribute, ErrorReason, GetReportRequest,
-    ListEarlierConversationsRequest, OpenRequest, ReportDimension, SearchArchiveRequest,
-    SendRequest,
+    CustomerAttribute, ErrorReason, GetReportRequest, ListEarlierConversationsRequest, OpenRequest,
+    ReportDimension, SearchArchiveRequest, SendRequest,
 };
 use client::{Client, ConversationEvent};
 use platform::{DiskFile, Env, memory};
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use types::ids::{CellId, ConversationId};
 
 use crate::conversations::{
-    WAIT, client_of, formed_with, open_conversation, slow_heartbeat_options, texts,
+    WAIT, client_of, formed_with, open_conversation, resolve, slow_heartbeat_options, texts,
 };
 
 /// Time until a closed conversation becomes immutable (ten minutes), plus a margin for archiving
@@ -80,14 +79,10 @@ pub(crate) async fn until_complete(archive: &CellArchive) {
     timeout(WAIT, until_complete).await.expect("missing records are repaired");
 }
 
+/// Sends a last message, lets staff end the conversation, and returns the message's sequence number.
 pub(crate) async fn send_and_close(client: &Client, first: &SendRequest) -> u64 {
     let sent = client.customer().send(first.clone()).await.unwrap();
-    let close = CloseRequest {
-        conversation_id: first.conversation_id.clone(),
-        request_id: "the-end".to_owned(),
-        ..CloseRequest::default()
-    };
-    client.customer().close(close).await.unwrap();
+    resolve(client, &first.conversation_id).await;
     sent.sequence
 }
 
@@ -135,8 +130,7 @@ async fn archived_conversation_is_readable_searchable_and_repairable() {
     let sequence = send_and_close(&client, &sent).await;
     assert_searchable_during_eviction(&client, &id).await;
     let left = evicted(&dev, &id).await;
-    let found = crate::search_stories::found(&client, "orders").await;
-    assert_eq!(found, [format!("{id} where is my order?")]);
+    crate::search_stories::until_found(&client, "orders", &id).await;
     assert_counted_in_daily_report(&env, &dev).await;
     assert_readable_and_idempotent(&env, &dev, (&id, &sent, sequence)).await;
     assert_linked_and_searchable(&env, &dev, &id).await;

@@ -106,6 +106,7 @@ async fn shanghai_serves_a_german_customer_and_the_originals_survive_a_failover(
         conversation_id: id.clone(),
         sequence: question.unwrap().sequence,
         language: "zh".to_owned(),
+        ..Default::default()
     };
     client.call(message).await.unwrap();
     let typed = api::TranslateReplyRequest {
@@ -113,6 +114,7 @@ async fn shanghai_serves_a_german_customer_and_the_originals_survive_a_failover(
         conversation_id: id.clone(),
         text: TYPED.to_owned(),
         language: "de".to_owned(),
+        ticket_id: String::new(),
     };
     let translated = client.call(typed.clone()).await.unwrap();
     let reply = ReplyRequest {

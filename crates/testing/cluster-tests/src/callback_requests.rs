@@ -18,7 +18,7 @@ async fn visitors_ask_for_a_call_with_and_without_a_waiting_conversation() {
     let admin = client_of(&env, addresses);
     let settings = api::SetCallbackSettingsRequest {
         account: "web-us".to_owned(),
-        settings: Some(api::CallbackSettings { phone: true, email_account: String::new() }),
+        settings: Some(api::CallbackSettings { phone: true }),
         ..Default::default()
     };
     admin.call(settings).await.unwrap();

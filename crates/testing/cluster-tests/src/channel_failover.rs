@@ -1,20 +1,19 @@
 //! Tests in which customers write through the simulated provider, and it or a node fails.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use channel_simulator::v1 as simulator;
 use channels::v1::{self as channel, ChannelSettings};
 use client::api::{self, ConversationSummary, ErrorReason};
-use client::{AgentSession, Client};
+use client::{AgentSession, AgentSessionEvent, Client};
 use incidents::v1::{IncidentState, ListIncidentsRequest};
 use platform::{Env, memory};
 use server::dev::DevCluster;
 use tokio::time::{sleep, timeout};
 
 use crate::conversations::{
-    WAIT, accept_by_any, addresses_leader_last, anonymous_client_of, client_of, formed_with,
-    slow_heartbeat_options, start_agent_sessions, texts,
+    WAIT, accept_by_any, addresses_leader_last, anonymous_client_of, client_of,
+    env_with_running_clock, formed_with, slow_heartbeat_options, start_agent_sessions, texts,
 };
 
 const MESSENGER: &str = "app-us";
@@ -47,8 +46,7 @@ struct Center {
 
 impl Center {
     async fn start(seed: u64) -> Self {
-        let (mut env, clock) = (memory::env(seed), memory::ManualClock::default());
-        env.clock = Arc::new(clock.clone());
+        let (env, clock) = env_with_running_clock(seed);
         let dev = formed_with(&env, slow_heartbeat_options()).await;
         let (addresses, leader) = addresses_leader_last(&dev).await;
         let admin = client_of(&env, &addresses[..2]);
@@ -161,7 +159,10 @@ impl Center {
 
     async fn wait_for_route(&self, id: &str, account: &str) {
         let routed = async || {
-            let get = channel::GetDeliveryRequest { conversation_id: id.to_owned() };
+            let get = channel::GetDeliveryRequest {
+                conversation_id: id.to_owned(),
+                ..Default::default()
+            };
             let route = self.admin.call(get).await.unwrap().route;
             route.filter(|route| route.account == account)
         };
@@ -216,7 +217,7 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     let active = center.open("ann", "question").await;
     let login = client::AgentLogin { agent: AGENT.to_owned(), ready: true, ..Default::default() };
     let session = center.admin.agent().start_session(login);
-    let (agent, epoch) = accept_by_any(vec![session], &center.env, &active).await;
+    let (mut agent, epoch) = accept_by_any(vec![session], &center.env, &active).await;
     let pause = api::AgentStatus { ready: false, reason: "break".to_owned() };
     agent.set_status(pause).await.unwrap();
     let stranger = center.open("eve", "first in line").await;
@@ -224,10 +225,10 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     center.open("joe", "third in line").await;
     let places = async || {
         let both = [center.summary(&active).await, center.summary(&waiting).await];
-        both.map(|it| (it.state(), it.position, it.agent))
+        both.map(|summary| (summary.state(), summary.agent))
     };
     let before = places().await;
-    assert_eq!((before[0].2.as_str(), before[1].1), (AGENT, 2));
+    assert_eq!((before[0].1.as_str(), before[1].0), (AGENT, api::ConversationState::Queued));
 
     center.set_down(true).await;
     center.wait_for_route(&active, MAIL).await;
@@ -251,7 +252,22 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     agent.reply(&active, epoch, "back").await.unwrap();
     let received = center.received((MESSENGER, "ann"), "back").await;
     assert!(!received.iter().any(|it| it == "by mail"), "{received:?}");
+    assert_eq!(take_next(&mut agent, 3).await, ["eve", "bob", "joe"]);
     center.dev.shutdown().await;
+}
+
+/// Makes an agent ready, and returns the customers of their first offers.
+async fn take_next(agent: &mut AgentSession, count: usize) -> Vec<String> {
+    agent.set_status(api::AgentStatus { ready: true, reason: String::new() }).await.unwrap();
+    let mut customers = Vec::new();
+    while customers.len() < count {
+        let event = timeout(WAIT, agent.next()).await.expect("an offer arrives");
+        if let AgentSessionEvent::Offer(offer) = event.expect("the session is open") {
+            agent.accept(&offer).await.unwrap();
+            customers.push(offer.conversation.unwrap().customer);
+        }
+    }
+    customers
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,11 +10,14 @@ use client::{
     AgentLogin, AgentSession, AgentSessionEvent, BoxIo, Client, ClientDeps, Conversation,
     ConversationEvent, Options,
 };
-use platform::{Env, memory};
+use platform::Env;
+use platform::memory::{self, ManualClock};
 use server::dev::{DevCluster, DevOptions, dev};
 use server::{Node, TimingProfile};
+use tickets::v1::{GetTicketRequest, TicketChanges, TicketStatus, UpdateTicketRequest};
 use tokio::time::timeout;
 
+use crate::channel_failover::until;
 use crate::credentials::{current_admin_token, use_cluster_of};
 
 /// The default test timeout: one minute of virtual time, well above every internal deadline.
@@ -38,6 +41,21 @@ pub(crate) fn anonymous_client_of(env: &Env, addresses: &[String]) -> Client {
         spawn: Arc::new(move |name: &'static str, task| executor.spawn(name, task).detach()),
     };
     Client::connect_with(addresses.to_vec(), Options::default(), seams).unwrap()
+}
+
+/// Returns an environment whose wall clock follows the paused clock, and can be advanced further.
+pub(crate) fn env_with_running_clock(seed: u64) -> (Env, ManualClock) {
+    let clock = ManualClock::default();
+    let env = Env { clock: Arc::new(clock.clone()), ..memory::env(seed) };
+    let running = clock.clone();
+    let tick = async move {
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            running.advance_ms(100);
+        }
+    };
+    env.edge.spawn("wall clock", tick).detach();
+    (env, clock)
 }
 
 pub(crate) async fn formed(env: &Env, wan: bool) -> DevCluster {
@@ -169,6 +187,23 @@ pub(crate) async fn open_conversation_as(client: &Client, customer: &str) -> Str
         ..OpenRequest::default()
     };
     client.customer().open(request).await.unwrap().conversation_id
+}
+
+/// Resolves a conversation's ticket, and waits until that has ended the conversation.
+pub(crate) async fn resolve(client: &Client, conversation: &str) {
+    let get = GetTicketRequest { conversation_id: conversation.to_owned(), ..Default::default() };
+    let read = async || client.call(get.clone()).await.unwrap().ticket.unwrap();
+    let ticket = read().await;
+    let changes = TicketChanges { status: TicketStatus::Resolved.into(), ..Default::default() };
+    let update = UpdateTicketRequest {
+        ticket_id: ticket.ticket_id,
+        revision: ticket.revision,
+        changes: Some(changes),
+        ..Default::default()
+    };
+    client.call(update).await.unwrap();
+    let ended = async || read().await.conversation_id.is_empty().then_some(());
+    until("the ticket ends its conversation", ended).await;
 }
 
 pub(crate) async fn texts(client: &Client, conversation: &str) -> Vec<String> {

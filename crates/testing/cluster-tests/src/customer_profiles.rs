@@ -7,7 +7,9 @@ use platform::memory;
 use tokio::time::sleep;
 
 use crate::archiving::{SEAL_WAIT, evicted};
-use crate::conversations::{client_of, formed_with, open_conversation, slow_heartbeat_options};
+use crate::conversations::{
+    client_of, formed_with, open_conversation, resolve, slow_heartbeat_options,
+};
 
 async fn profile_of(client: &Client, conversation_id: &str) -> Customer {
     let request = GetCustomerRequest {
@@ -23,12 +25,6 @@ async fn history(client: &Client, customer_id: &str) -> Vec<ConversationSummary>
     listed.await.unwrap().conversations
 }
 
-async fn close(client: &Client, conversation_id: &str) {
-    let request =
-        CloseRequest { conversation_id: conversation_id.to_owned(), ..CloseRequest::default() };
-    client.call(request).await.unwrap();
-}
-
 #[tokio::test(start_paused = true)]
 async fn erasure_hides_open_and_archived_conversations_but_not_later_ones() {
     let (mut env, clock) = (memory::env(381), memory::ManualClock::default());
@@ -36,7 +32,7 @@ async fn erasure_hides_open_and_archived_conversations_but_not_later_ones() {
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
     let archived = open_conversation(&client).await;
-    close(&client, &archived).await;
+    resolve(&client, &archived).await;
     sleep(SEAL_WAIT).await;
     evicted(&dev, &archived).await;
     let open = open_conversation(&client).await;
@@ -57,7 +53,7 @@ async fn erasure_hides_open_and_archived_conversations_but_not_later_ones() {
     // A tombstone covers the millisecond in which it was written.
     clock.advance_ms(1_000);
     let later = open_conversation(&client).await;
-    close(&client, &later).await;
+    resolve(&client, &later).await;
     let found = client.call(SearchArchiveRequest::default()).await.unwrap();
     let ids = Vec::from_iter(found.conversations.iter().map(|it| &it.conversation_id));
     assert_eq!(ids, [&later]);

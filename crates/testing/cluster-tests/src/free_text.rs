@@ -39,6 +39,7 @@ const NOT_FREE_TEXT: &[&str] = &[
     "successor",
     "supervisor",
     "team",
+    "thread",
     "time_zone",
     "to_agent",
     "to_queue",
@@ -49,6 +50,7 @@ const NOT_FREE_TEXT: &[&str] = &[
 /// Single fields that this test does not write.
 const EXEMPT: &[&str] = &[
     // These have a fixed syntax.
+    "BargeRequest.attachments.id",
     "OpenRequest.attachments.id",
     "ReplyRequest.attachments.id",
     "SendRequest.attachments.id",
@@ -380,6 +382,8 @@ async fn supervised(client: &Client, session: &mut AgentSession, markers: &mut M
     let barge = BargeRequest {
         conversation_id: id.clone(),
         text: markers.public("BargeRequest.text"),
+        attachments: markers
+            .file("BargeRequest.attachments.name", "BargeRequest.attachments.content_type"),
         ..Default::default()
     };
     client.supervisor().barge(barge).await.unwrap();

@@ -28,11 +28,12 @@ const PASSWORD: &str = "correct horse battery staple";
 
 /// The callers that each of these RPCs admits, written independently of the schemas. `key` has only
 /// the scope `cluster:read`.
-const ADMITTED: [(&str, &str); 7] = [
+const ADMITTED: [(&str, &str); 8] = [
     ("AuthService/SignIn", "anonymous customer agent supervisor admin key"),
     ("ConversationService/Send", "customer admin"),
     ("AgentService/AgentSession", "agent supervisor admin"),
     ("SupervisorService/WatchRealtimeStats", "supervisor admin"),
+    ("InboxService/WatchInbox", "agent supervisor admin"),
     ("ClusterService/GetStatus", "supervisor admin key"),
     ("ClusterService/ApplyRoutingConfig", "admin"),
     ("ApiKeyService/CreateApiKey", "admin"),
@@ -158,16 +159,21 @@ async fn disabling_a_user_ends_their_streams_on_every_node() {
     let dev = formed(&env, false).await;
     let admin = client_of(&env, &dev.api_addresses());
     let token = sign_up(&admin, "gate-s", Role::Supervisor).await;
-    let path = "/antiphon.api.v1.SupervisorService/WatchRealtimeStats";
+    let paths = [
+        "/antiphon.api.v1.SupervisorService/WatchRealtimeStats",
+        "/antiphon.tickets.v1.InboxService/WatchInbox",
+    ];
     let mut streams = Vec::new();
     for (node, address) in dev.nodes().iter().zip(dev.api_addresses()) {
         // The SDK retries until this node knows the user.
         let user = anonymous_client_of(&env, &[address]).with_token(&token);
         user.unwrap().call(GetIdentityRequest {}).await.unwrap();
         let channel = connect_anonymously(&env, node).await;
-        let mut stream = start_call(&channel, (path, Some(&token)), &[]).await.unwrap();
-        assert!(stream.message().await.unwrap().is_some());
-        streams.push(final_error(Ok(stream)));
+        for path in paths {
+            let mut stream = start_call(&channel, (path, Some(&token)), &[]).await.unwrap();
+            assert!(stream.message().await.unwrap().is_some());
+            streams.push(final_error(Ok(stream)));
+        }
     }
     let disable = DisableUserRequest { name: "gate-s".to_owned(), ..DisableUserRequest::default() };
     admin.call(disable).await.unwrap();

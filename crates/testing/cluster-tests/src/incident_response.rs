@@ -38,6 +38,7 @@ async fn incident_notifies_widgets_collects_customers_and_undoes_its_playbook() 
         account: "web-us".to_owned(),
         customer: "zoe".to_owned(),
         queue: "travel-en".to_owned(),
+        text: "Is my flight canceled?".to_owned(),
         ..OpenRequest::default()
     };
     client.customer().open(open).await.unwrap();

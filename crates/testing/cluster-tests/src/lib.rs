@@ -39,6 +39,7 @@ mod flood;
 mod free_text;
 mod gate;
 mod hostile_clients;
+mod inbox_stories;
 mod incident_response;
 mod intake_hook;
 mod isolated_site;

@@ -88,6 +88,7 @@ async fn remote_agent_serves_whole_conversation() {
         |event| matches!(event, AgentSessionEvent::Item { conversation_id, .. } if *conversation_id == id),
     )
     .await;
+    session.reply(&id, epoch, "in Leipzig").await.unwrap();
     session.close(&id, epoch, "found").await.unwrap();
     session.finish_wrap_up(&id, epoch).await.unwrap();
     wait_for_event(
@@ -101,7 +102,8 @@ async fn remote_agent_serves_whole_conversation() {
     )
     .await;
     let readers = client_of(&env, &addresses[2..]);
-    assert_eq!(texts(&readers, &id).await, ["hello", "how can I help?", "where is my parcel?"]);
+    let expected = ["hello", "how can I help?", "where is my parcel?", "in Leipzig"];
+    assert_eq!(texts(&readers, &id).await, expected);
     dev.shutdown().await;
 }
 

@@ -5,17 +5,18 @@ use std::time::Duration;
 use client::Client;
 use client::api::{CloseRequest, GetConversationRequest};
 use desk::v1::{AddLateNoteRequest, GetAnnotationsRequest, TagConversationRequest};
-use platform::memory;
 use surveys::v1::{AnswerSurveyRequest, GetSurveyRequest, ListSurveysRequest, SurveyAnswers};
 use tickets::v1::{
-    CreateTicketRequest, GetTicketRequest, ListTicketsRequest, TicketChanges, TicketStatus,
-    UpdateTicketRequest,
+    CreateTicketRequest, GetTicketRequest, ListTicketsRequest, NewComment, TicketChanges,
+    TicketSource, TicketStatus, UpdateTicketRequest,
 };
 use tokio::time::{sleep, timeout};
 use wallboard::v1::{GetWallboardRequest, NamedFigures};
 
 use crate::channel_failover::until;
-use crate::conversations::{WAIT, addresses_leader_last, client_of, formed, open_conversation};
+use crate::conversations::{
+    WAIT, addresses_leader_last, client_of, env_with_running_clock, formed, open_conversation,
+};
 
 async fn ended_conversation(client: &Client) -> String {
     let conversation_id = open_conversation(client).await;
@@ -71,7 +72,7 @@ async fn follow_up_with(client: &Client, text: &str) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn bad_score_has_one_follow_up_with_the_late_comment_after_the_leader_stops() {
-    let env = memory::env(401);
+    let (env, _) = env_with_running_clock(401);
     let dev = formed(&env, false).await;
     let (addresses, leader) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &addresses[..2]);
@@ -83,7 +84,8 @@ async fn bad_score_has_one_follow_up_with_the_late_comment_after_the_leader_stop
     let ticket_id = found.await.expect("the comment reaches the follow-up");
 
     let tickets = client.call(ListTicketsRequest::default());
-    let tickets = tickets.await.unwrap().tickets;
+    let mut tickets = tickets.await.unwrap().tickets;
+    tickets.retain(|ticket| ticket.source() == TicketSource::Survey);
     assert_eq!((tickets.len(), &tickets[0].ticket_id), (1, &ticket_id));
     let get = GetConversationRequest { conversation_id: id };
     let found = client.call(get).await.unwrap().conversation.unwrap();
@@ -93,8 +95,8 @@ async fn bad_score_has_one_follow_up_with_the_late_comment_after_the_leader_stop
 }
 
 #[tokio::test(start_paused = true)]
-async fn resolved_ticket_has_a_survey_in_its_customers_language() {
-    let env = memory::env(403);
+async fn answered_ticket_has_a_survey_in_its_customers_language() {
+    let (env, _) = env_with_running_clock(403);
     let dev = formed(&env, false).await;
     let client = client_of(&env, &dev.api_addresses());
     let create = CreateTicketRequest {
@@ -112,6 +114,11 @@ async fn resolved_ticket_has_a_survey_in_its_customers_language() {
         changes: Some(TicketChanges {
             status: TicketStatus::Resolved.into(),
             ..TicketChanges::default()
+        }),
+        comment: Some(NewComment {
+            text: "It is paid.".to_owned(),
+            public: true,
+            ..NewComment::default()
         }),
         ..UpdateTicketRequest::default()
     };

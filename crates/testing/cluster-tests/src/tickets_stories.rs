@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use auth::v1::AddUserRequest;
 use client::Client;
-use client::api::{GetConversationRequest, OpenRequest, Role};
+use client::api::{OpenRequest, Role};
 use platform::WallClock as _;
 use platform::memory::{self, ManualClock};
 use tickets::v1::{self as api, EntryKind, NotificationKind, TicketStatus};
@@ -22,7 +22,7 @@ async fn until(
     id: &str,
     is_ready: fn(&api::Ticket) -> bool,
 ) -> api::GetTicketResponse {
-    let request = api::GetTicketRequest { ticket_id: id.to_owned(), before_sequence: 0 };
+    let request = api::GetTicketRequest { ticket_id: id.to_owned(), ..Default::default() };
     let polling = async {
         loop {
             let found = client.call(request.clone()).await.unwrap();
@@ -87,13 +87,12 @@ async fn timers_fire_once_across_a_leader_change_and_the_customer_reopens_the_ti
 
     clock.advance_ms(HOUR_MS);
     dev.nodes()[leader].kill().await;
-    let found = until(&admin, &id, |it| it.tier == 2 && it.conversation_ids.len() == 2).await;
+    let is_due = |ticket: &api::Ticket| {
+        ticket.tier == 2 && ticket.follow_ups[0].state() == api::TicketFollowUpState::Started
+    };
+    let found = until(&admin, &id, is_due).await;
 
     let ticket = found.ticket.unwrap();
-    let conversation_id = ticket.follow_ups[0].conversation_id.clone();
-    let supervisor = admin.supervisor();
-    let contact = supervisor.get_conversation(GetConversationRequest { conversation_id });
-    assert!(contact.await.unwrap().conversation.unwrap().asynchronous);
     let resolve = api::UpdateTicketRequest {
         ticket_id: id.clone(),
         revision: ticket.revision,

@@ -1,12 +1,14 @@
 //! Tests in which anonymous visitors try to reach each other's conversations.
 
 use auth::v1::CreateVisitorTokenRequest;
-use client::api::{ErrorReason, GetStatusResponse, OpenRequest, PauseQueueRequest, SiteState};
+use client::api::{
+    CloseRequest, ErrorReason, GetStatusResponse, OpenRequest, PauseQueueRequest, SiteState,
+};
 use client::{CallError, CallErrorKind, Client, ConversationEvent};
 use platform::{Env, memory};
 use tokio::time::{sleep, timeout};
 
-use crate::archiving::{SEAL_WAIT, evicted, message, send_and_close};
+use crate::archiving::{SEAL_WAIT, evicted, message};
 use crate::conversations::{
     WAIT, anonymous_client_of, client_of, formed_with, read_until, slow_heartbeat_options, texts,
 };
@@ -76,7 +78,9 @@ async fn visitor_reaches_only_their_own_conversation_and_learns_no_queue_name() 
     assert!(refused.metadata.contains_key("customerText"));
     assert!(!format!("{refused:?}").contains(&queue), "{refused:?}");
 
-    send_and_close(&ann, &message(&id, "m1", "bye")).await;
+    ann.customer().send(message(&id, "m1", "bye")).await.unwrap();
+    let close = CloseRequest { conversation_id: id.clone(), ..CloseRequest::default() };
+    ann.customer().close(close).await.unwrap();
     sleep(SEAL_WAIT).await;
     evicted(&dev, &id).await;
     assert_not_found(&eve, &id).await;

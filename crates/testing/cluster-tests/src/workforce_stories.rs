@@ -85,8 +85,8 @@ mod schedules {
 mod limits {
     use std::time::Duration;
 
+    use client::api::ExplainAgentRequest;
     use client::api::idle_cause::Kind;
-    use client::api::{CloseRequest, ExplainAgentRequest};
     use client::{AgentLogin, AgentSessionEvent, Client};
     use coaching::v1::UpdateDevelopmentPlanRequest;
     use platform::{Env, memory};
@@ -94,7 +94,7 @@ mod limits {
     use tokio::time::{sleep, timeout};
 
     use crate::conversations::{
-        WAIT, addresses_leader_last, client_of, formed, open_conversation_as,
+        WAIT, addresses_leader_last, client_of, formed, open_conversation_as, resolve,
     };
 
     const AGENT: &str = "grace-miller";
@@ -150,11 +150,6 @@ mod limits {
         explained.causes.iter().any(|cause| cause.kind() == kind)
     }
 
-    async fn close(client: &Client, conversation_id: String) {
-        let request = CloseRequest { conversation_id, ..CloseRequest::default() };
-        client.customer().close(request).await.unwrap();
-    }
-
     #[tokio::test(start_paused = true)]
     async fn cap_and_daily_limit_are_obeyed_across_a_failover() {
         let env = memory::env(412);
@@ -170,9 +165,9 @@ mod limits {
         let first = stops_at(&mut accepted, 1).await;
         assert!(is_explained_by(&client, Kind::ConcurrencyCap).await);
 
-        close(&client, first).await;
+        resolve(&client, &first).await;
         let second = stops_at(&mut accepted, 2).await;
-        close(&client, second).await;
+        resolve(&client, &second).await;
         dev.nodes()[leader].kill().await;
         set_limits(&client, 0, 2).await;
         open_conversation_as(&client, "cem").await;

@@ -53,6 +53,7 @@ fn record(number: u64) -> ArchiveRecord {
             answered: true,
             abandoned: false,
             abandoned_short: false,
+            left_message: false,
             wait_ms: number,
             rating: (number % 4 == 1).then_some(4),
             synthetic: false,

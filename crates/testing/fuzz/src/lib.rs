@@ -15,6 +15,8 @@ mod checksums;
 mod classification;
 mod fixtures;
 mod history;
+mod mails;
+mod messengers;
 mod replicas;
 mod sandbox;
 mod server_responses;
@@ -28,6 +30,8 @@ pub use api_calls::{api_request, forward_frame};
 pub use archived::{archive_files, archive_index, archive_search};
 pub use classification::first_message;
 pub use history::sim_history;
+pub use mails::{inbound_mail, mail_html};
+pub use messengers::{chat_formatting, messenger_webhook};
 pub use replicas::raft_frame;
 pub use server_responses::server_answer;
 pub use snapshots::snapshot_file;
@@ -81,6 +85,10 @@ targets! {
     archive_index from archived::index_seeds,
     archive_search from archived::search_seeds,
     first_message from classification::seeds,
+    inbound_mail from mails::mail_seeds,
+    mail_html from mails::html_seeds,
+    chat_formatting from messengers::formatting_seeds,
+    messenger_webhook from messengers::webhook_seeds,
     routing_config from texts::routing_config_seeds,
     config from texts::config_seeds,
     identity from texts::identity_seeds,

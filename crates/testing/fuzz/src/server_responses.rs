@@ -449,6 +449,7 @@ fn agent_responses() -> Vec<Vec<u8>> {
             conversation: Some(summary()),
             owner_epoch: 1,
             expires_in_ms: 20_000,
+            question: "Where is my parcel?".to_owned(),
         }),
         Response::SnapshotComplete(SnapshotComplete::default()),
         Response::Item(ConversationItem {

@@ -33,6 +33,7 @@ use types::ids::ConversationId;
 
 use crate::invariants::no_panics;
 use crate::invariants::records_consistent::RecordFacts;
+use crate::invariants::requests_answered::InboxFacts;
 use crate::trace::Trace;
 use conversation::{Completeness, HistoryReport};
 use groups::GroupChecker;
@@ -101,6 +102,7 @@ struct CheckerState {
     guarantees: Mutex<GuaranteeChecker>,
     history: Mutex<History>,
     records: Mutex<RecordFacts>,
+    inbox: Mutex<InboxFacts>,
     violations: Mutex<Vec<ViolationReport>>,
     cluster_events: Mutex<VecDeque<String>>,
     trace: Trace,
@@ -127,6 +129,7 @@ impl Checker {
                 guarantees: Mutex::default(),
                 history: Mutex::default(),
                 records: Mutex::default(),
+                inbox: Mutex::default(),
                 violations: Mutex::default(),
                 cluster_events: Mutex::default(),
                 trace,
@@ -166,6 +169,11 @@ impl Checker {
     /// Calls `f` with the observations of the record stores.
     pub fn records<T>(&self, f: impl FnOnce(&mut RecordFacts) -> T) -> T {
         f(&mut self.shared.records.lock())
+    }
+
+    /// Calls `f` with what the inbox's customers, its staff and the provider have done.
+    pub fn inbox<T>(&self, f: impl FnOnce(&mut InboxFacts) -> T) -> T {
+        f(&mut self.shared.inbox.lock())
     }
 
     /// Checks that the disk usage of every node is within bounds.

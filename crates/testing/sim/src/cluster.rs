@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use config::Config;
 use parking_lot::Mutex;
-use platform::Env;
 use platform::memory::{Faults, MemoryDisk, Unsynced};
+use platform::{Env, Random};
 use prost::Message as _;
 use proto_internal::raft::v1::RollbackGuardFile;
 use server::{InitOptions, JoinTokens, NodeError, NodeInspector, init};
@@ -25,6 +25,7 @@ use types::ids::NodeId;
 use crate::checker::{Checker, ViolationReport};
 use crate::invariants::{fatal_errors, rollback_detected};
 use crate::params::RunParams;
+use crate::provider::Provider;
 use crate::world::{HostId, Termination, World, address};
 use crate::{duplicates, stale_proposals};
 
@@ -113,6 +114,7 @@ pub struct Cluster {
     late_joiner: Option<usize>,
     join_tokens: SharedJoinTokens,
     checker: Checker,
+    provider: Provider,
     sync_latency: Duration,
 }
 
@@ -153,6 +155,7 @@ impl Cluster {
             late_joiner: params.joins_late.then(|| nodes.len() - 1),
             nodes,
             checker: checker.clone(),
+            provider: Provider::new(checker, Random::from_seed(params.seed ^ 0x3a11)),
             sync_latency: Duration::from_millis(params.sync_ms),
         }
     }
@@ -160,6 +163,11 @@ impl Cluster {
     /// Returns all nodes, running or not.
     pub fn nodes(&self) -> &[NodeHost] {
         &self.nodes
+    }
+
+    /// Returns the mail and messenger provider that every node can reach.
+    pub fn provider(&self) -> &Provider {
+        &self.provider
     }
 
     /// Returns the API addresses of all nodes, with those of `site` first.
@@ -434,6 +442,7 @@ impl Cluster {
             }),
             state: node.state.clone(),
             checker: self.checker.clone(),
+            provider: self.provider.clone(),
             disk: node.disk.clone(),
             is_rolled_back: node.is_rolled_back,
             poll_interval: Duration::from_millis(params.poll_ms),
@@ -550,6 +559,7 @@ struct Process {
     join_tokens: SharedJoinTokens,
     state: Arc<ProcessState>,
     checker: Checker,
+    provider: Provider,
     disk: MemoryDisk,
     is_rolled_back: bool,
     poll_interval: Duration,
@@ -638,7 +648,7 @@ impl Process {
         };
         let mut config = self.config.clone();
         config.cluster.join_token = tokens.issue(&config.site.name, u64::MAX, &env.random);
-        server::run(config, env.clone()).await
+        server::run_with_adapter(config, env.clone(), Arc::new(self.provider.clone())).await
     }
 
     /// Reports a startup failure to the checker. A refused or unanswered join request is expected

@@ -18,6 +18,7 @@
 //! | `no_halts` | Replicas never halt. |
 //! | `deterministic_state` | Replica state matches a replay of the log. |
 //! | `cell_time` | Cell time is independent of wall clocks. |
+//! | `due_deadlines_fire` | Due deadlines fire after faults end. |
 //! | `files_bounded` | Disk usage is bounded. |
 //! | `archive_quorum` | Evicted conversations are archived on a quorum. |
 //! | `acknowledged_present` | Acknowledged messages are never lost. |
@@ -28,11 +29,13 @@
 //! | `no_duplicates` | Retries do not duplicate messages. |
 //! | `waiting_served` | Customers who keep waiting are served. |
 //! | `spool_delivered` | Spooled messages are delivered. |
+//! | `requests_answered` | Every request is answered or visible, and every reply is delivered or shown as held or failed. |
 //! | `customer_attributes` | Customer attributes are preserved. |
 //! | `stream_contiguous` | Streams have no gaps or duplicates. |
 //! | `stats_match_state` | Reported statistics match the cell state. |
 //! | `stale_actions_fenced` | Actions of a previous owner are fenced. |
-//! | `single_cell` | Each customer and agent is in one cell. |
+//! | `single_cell` | Each customer's thread and each agent is in one cell. |
+//! | `handover_list_complete` | A handover lists every customer with an open conversation. |
 //! | `remote_requests_kept` | Remote agent requests are kept until released. |
 //! | `remote_capacity_reserved` | Remote agent capacity is reserved in the agent's cell. |
 //! | `node_ids_unique` | Node IDs are not reused after disk loss. |
@@ -52,12 +55,14 @@ pub mod credentials;
 pub mod customer_attributes;
 pub mod deterministic_state;
 pub mod disconnects_detected;
+pub mod due_deadlines_fire;
 pub mod election_safety;
 pub mod facts;
 pub mod fatal_errors;
 pub mod files_bounded;
 #[cfg(test)]
 mod fixtures;
+pub mod handover_list_complete;
 pub mod idempotent_requests;
 pub mod leader_completeness;
 pub mod log_matching;
@@ -72,6 +77,9 @@ pub mod records_consistent;
 pub mod refusal_final;
 pub mod remote_capacity_reserved;
 pub mod remote_requests_kept;
+pub mod requests_answered;
+#[cfg(test)]
+mod requests_answered_test;
 pub mod restart_durability;
 pub mod rollback_detected;
 pub mod same_transcripts;

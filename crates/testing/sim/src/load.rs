@@ -1,19 +1,23 @@
 //! The client workload: customers, agents and a supervisor at each site, all using the SDK. The
-//! `chaos` crate reuses the individual calls.
+//! `chaos` crate reuses the individual calls. `inbox` adds asynchronous customers, and `staff` the users
+//! who work on their tickets.
 //!
 //! Every call is recorded in the history, and each acknowledgment, refusal and read is checked
 //! immediately. The checks are in `checker` and fault injection is in `faults`.
 
 pub mod agents;
+mod audit;
 mod config_changes;
 mod credentials;
 pub mod customers;
+mod inbox;
 mod operators;
 mod pending_call;
 pub mod readers;
 pub mod records;
 mod routing_config;
 mod single_attempt;
+mod staff;
 mod supervisors;
 
 use std::sync::Arc;
@@ -35,8 +39,9 @@ use crate::cluster::Cluster;
 use crate::invariants::CheckResult;
 use crate::params::RunParams;
 use crate::world::{HostId, World};
-use routing_config::{AGENTS, QUEUES, routing_params};
+use routing_config::{AGENTS, QUEUES, RoutingChanges, render_with_changes, routing_params};
 
+pub use audit::audit_inbox;
 pub use operators::{SimOperator, drain, remove_nodes, resume_drained_sites};
 pub use pending_call::PendingCall;
 pub use readers::read_everything;
@@ -51,7 +56,7 @@ const WIND_DOWN_PACE_MS_MAX: u64 = 20_000;
 
 /// Returns the routing configuration that the run starts with, as TOML.
 pub fn initial_routing_config(params: &RunParams) -> String {
-    render_routing_config(&routing_params(params))
+    render_with_changes(&routing_params(params), &RoutingChanges::default())
 }
 
 /// State shared by all clients of a run.
@@ -61,6 +66,8 @@ pub struct WorkloadState {
     pub checker: Checker,
     /// Set during wind-down, when clients finish open conversations and start no new ones.
     winding_down: Arc<AtomicBool>,
+    /// Set after the inbox's audit, when staff resolve the tickets that no agent would be offered.
+    clearing_inbox: Arc<AtomicBool>,
     /// Mean pause between two actions of a client, in milliseconds.
     pace_ms: Arc<AtomicU64>,
     /// Number of in-flight calls that store a message.
@@ -95,6 +102,7 @@ impl WorkloadState {
         Self {
             checker: checker.clone(),
             winding_down: Arc::default(),
+            clearing_inbox: Arc::default(),
             pace_ms: Arc::new(AtomicU64::new(pace_ms)),
             storing: Arc::default(),
             waiting: Arc::default(),
@@ -113,6 +121,11 @@ impl WorkloadState {
     pub fn wind_down(&self) {
         self.winding_down.store(true, Ordering::Relaxed);
         self.pace_ms.fetch_min(WIND_DOWN_PACE_MS_MAX, Ordering::Relaxed);
+    }
+
+    /// Lets staff resolve the tickets that wait for them, so that every conversation can end.
+    pub fn clear_inbox(&self) {
+        self.clearing_inbox.store(true, Ordering::Relaxed);
     }
 
     /// Returns true if no customer is still waiting for an agent.
@@ -196,7 +209,7 @@ impl ClientProfile {
 /// A client's main loop, given its context, its site name and the routing parameters.
 type ClientTask = fn(ClientCtx, String, RoutingParams<'static>) -> BoxFuture<'static, ()>;
 
-/// Starts the clients of every site, on one host per site, and returns those hosts.
+/// Starts the clients of every site, on one host per site, and those of the inbox. Returns their hosts.
 pub fn start(
     world: &mut World,
     cluster: &Cluster,
@@ -253,6 +266,7 @@ pub fn start(
         });
         hosts.push(host);
     }
+    hosts.push(inbox::start(world, cluster, shared));
     hosts
 }
 
@@ -305,6 +319,11 @@ impl ClientCtx {
     /// Returns true if the run is winding down and no new conversations should be opened.
     pub fn winding_down(&self) -> bool {
         self.shared.winding_down.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if staff should resolve the tickets that wait for them.
+    fn is_clearing_inbox(&self) -> bool {
+        self.shared.clearing_inbox.load(Ordering::Relaxed)
     }
 
     /// Marks a message as in flight until the guard is dropped. Other clients may read the message

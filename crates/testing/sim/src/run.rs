@@ -1,5 +1,5 @@
 //! Drives one run: bootstrap the cluster, serve clients under faults, heal all faults, then verify
-//! that all open work completes.
+//! that all open work completes, and that no request or reply was lost on its way through the inbox.
 //!
 //! Every phase has a time limit, and the first violation ends the run. The inputs come from
 //! `params` and `faults`, and the invariants are evaluated by `checker`.
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use acd::conversation::Conversation;
 use acd::idempotency::IDEMPOTENCY_TTL_MS;
 use platform::memory::{MemoryDisk, Unsynced};
 use types::ids::{CellId, ConversationId};
@@ -18,6 +19,7 @@ use crate::checker::history::Outcome;
 use crate::checker::{Checker, ViolationReport};
 use crate::cluster::{Cluster, ExitReason, check_fatal_error};
 use crate::faults::{Fault, FaultInjector, FaultKind};
+use crate::invariants::due_deadlines_fire::{self, DueDeadlines};
 use crate::invariants::spool_delivered;
 use crate::load::{self, SimOperator, WorkloadState};
 use crate::params::RunParams;
@@ -30,8 +32,14 @@ const BOOTSTRAP_TIMEOUT_MS: u64 = 180_000;
 const READY_TIMEOUT_MS: u64 = 120_000;
 /// Time limit for removing lost nodes and promoting their replacements to voters.
 const REPLACE_TIMEOUT_MS: u64 = 300_000;
+/// Time limit for firing the deadlines that are due once every node is ready. That takes at most an
+/// election and a few log entries.
+const DEADLINES_TIMEOUT_MS: u64 = 120_000;
 /// Time limit for serving all open conversations.
 const DRAIN_TIMEOUT_MS: u64 = 3_600_000;
+/// Time limit for the inbox's audit. It reports a violation by itself after half an hour, plus the time
+/// of its last reading.
+const AUDIT_TIMEOUT_MS: u64 = 7_200_000;
 /// Time limit for all requests for other cells' agents, and the capacity reserved for them, to be
 /// released. It also limits the wait for log compaction.
 const RELEASE_TIMEOUT_MS: u64 = 120_000;
@@ -185,10 +193,14 @@ impl Simulation {
         Ok(())
     }
 
+    /// Returns false if any disk was damaged or lost. It may have held a spooled message's only copy.
+    fn are_disks_intact(&self) -> bool {
+        !self.faults.has_damaged() && self.cluster.lost_nodes().is_empty()
+    }
+
     /// Checks that all messages that isolated sites stored for later delivery were delivered.
-    /// Skipped if any disk was damaged or lost, because it may have held the only copy.
     fn check_spool_delivered(&self) {
-        if self.faults.has_damaged() || !self.cluster.lost_nodes().is_empty() {
+        if !self.are_disks_intact() {
             return;
         }
         let spooled = self.checker.guarantees(|guarantees| guarantees.spooled.clone());
@@ -333,39 +345,71 @@ impl Simulation {
     fn liveness_phase(&mut self) -> Result<(), Violated> {
         self.shared.wind_down();
         self.replace_lost()?;
+        self.wait_for_due_deadlines()?;
+        self.serve_live_chats()?;
+        let spool_empty = |run: &Self| {
+            let kept = run.node_indexes().filter_map(|index| run.cluster.inspector(index));
+            kept.map(|inspector| inspector.spooled_messages()).sum::<usize>() == 0
+        };
+        self.run_until(SPOOL_TIMEOUT_MS, "spooled messages are delivered", spool_empty)?;
+        self.audit_inbox()?;
+        self.shared.clear_inbox();
         let drained = |run: &Self| {
-            let over = run
-                .checker
-                .groups(|groups| groups.cells().all(|(_, cell)| cell.state().meta().open == 0));
-            // An unserved conversation also ends once its customer leaves, so check the waiting
-            // customers too.
-            over && run.shared.all_served()
+            run.checker
+                .groups(|groups| groups.cells().all(|(_, cell)| cell.state().meta().open == 0))
         };
         self.run_until_done(
             (DRAIN_TIMEOUT_MS, "all open conversations are served after faults end"),
             drained,
-            Self::any_open_conversation,
+            |run| run.any_open_conversation(|_| true),
         )?;
         self.run_until_done(
             (RELEASE_TIMEOUT_MS, "every remote agent request is released"),
             |run| run.any_remote_request().is_none(),
             Self::any_remote_request,
         )?;
-        let spool_empty = |run: &Self| {
-            let kept = run.node_indexes().filter_map(|index| run.cluster.inspector(index));
-            kept.map(|inspector| inspector.spooled_messages()).sum::<usize>() == 0
-        };
-        self.run_until(SPOOL_TIMEOUT_MS, "spooled messages are delivered", spool_empty)?;
         let bounded =
             |run: &Self| run.node_indexes().all(|index| run.cluster.logs_are_bounded(index));
         self.run_until(RELEASE_TIMEOUT_MS, "every log is compacted", bounded)
     }
 
-    /// Returns any conversation that has not ended.
-    fn any_open_conversation(&self) -> Option<ConversationId> {
+    /// Waits until every deadline that is due now has fired.
+    fn wait_for_due_deadlines(&mut self) -> Result<(), Violated> {
+        let due = self.checker.groups(|groups| DueDeadlines::new(groups.cells()));
+        self.run_until(DEADLINES_TIMEOUT_MS, due_deadlines_fire::RULE, |run| {
+            run.checker.groups(|groups| due.have_fired(groups.cells()))
+        })
+    }
+
+    /// Waits until every live chat has ended, or has become a message that its customer left.
+    fn serve_live_chats(&mut self) -> Result<(), Violated> {
+        let live_chat = |run: &Self| run.any_open_conversation(|found| !found.asynchronous);
+        // An unserved chat also stops being live once its customer leaves, so check the waiting
+        // customers too.
+        let served = |run: &Self| run.shared.all_served() && live_chat(run).is_none();
+        let limit = (DRAIN_TIMEOUT_MS, "all live chats are served after faults end");
+        self.run_until_done(limit, served, live_chat)
+    }
+
+    /// Checks the tickets and their replies, while some of them still wait for staff.
+    fn audit_inbox(&mut self) -> Result<(), Violated> {
+        let are_disks_intact = self.are_disks_intact();
+        let audit = move |ctx| load::audit_inbox(ctx, are_disks_intact);
+        let mut auditor = SimOperator::new("auditor", &self.shared);
+        let is_done = auditor.spawn(&mut self.world, &self.cluster, audit);
+        self.run_until(AUDIT_TIMEOUT_MS, "the inbox can be read", |_| {
+            is_done.load(Ordering::Relaxed)
+        })
+    }
+
+    /// Returns any conversation that has not ended and that `is_wanted`.
+    fn any_open_conversation(
+        &self,
+        is_wanted: fn(&Conversation) -> bool,
+    ) -> Option<ConversationId> {
         self.checker.groups(|groups| {
             let all = groups.cells().flat_map(|(_, cell)| cell.state().conversations());
-            all.filter(|one| !one.phase.is_over()).map(|one| one.id).next()
+            all.filter(|one| !one.phase.is_over() && is_wanted(one)).map(|one| one.id).next()
         })
     }
 

@@ -21,7 +21,7 @@ pub const TESTKIT: &str = "testkit";
 /// The crate through which services use each other.
 pub const SERVICE_KIT: &str = "service-kit";
 /// The crates in `services` that the other services may depend on.
-pub const SERVICE_LIBRARIES: &[&str] = &[SERVICE_KIT, "channel-adapter"];
+pub const SERVICE_LIBRARIES: &[&str] = &[SERVICE_KIT, "channel-adapter", "channel-mail"];
 
 /// Restricts a crate to fewer workspace dependencies than the layer order allows.
 pub struct AllowedImports {

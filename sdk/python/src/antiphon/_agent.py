@@ -197,6 +197,12 @@ class AsyncAgentSession(AsyncStream[Event]):
         identity = self._identity()
         await self._service.decline_offer(**identity, offer_id=offer.offer_id, reason=reason)
 
+    async def pick(self, conversation_id: str) -> None:
+        """Takes a waiting conversation without an offer. The agent need not be ready."""
+        identity = self._identity()
+        picked = await self._service.pick_conversation(**identity, conversation_id=conversation_id)
+        self._own(conversation_id, picked.owner_epoch)
+
     async def reply(
         self,
         conversation_id: str,
@@ -257,6 +263,7 @@ class AgentSession(Stream[Event], Blocking[AsyncAgentSession]):
 
     accept = blocking(AsyncAgentSession.accept)
     decline = blocking(AsyncAgentSession.decline)
+    pick = blocking(AsyncAgentSession.pick)
     reply = blocking(AsyncAgentSession.reply)
     close_conversation = blocking(AsyncAgentSession.close_conversation)
     set_status = blocking(AsyncAgentSession.set_status)

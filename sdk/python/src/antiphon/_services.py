@@ -13,6 +13,7 @@ class AgentService(Service[C]):
     ack_offer = Unary("AckOffer", api.AckOfferRequest, api.AckOfferResponse, repeatable=True)
     accept_offer = Unary("AcceptOffer", api.AcceptOfferRequest, api.AcceptOfferResponse)
     decline_offer = Unary("DeclineOffer", api.DeclineOfferRequest, api.DeclineOfferResponse)
+    pick_conversation = Unary("PickConversation", api.PickConversationRequest, api.PickConversationResponse)
     reply = Unary("Reply", api.ReplyRequest, api.ReplyResponse)
     add_note = Unary("AddNote", api.AddNoteRequest, api.AddNoteResponse)
     send_indicator = Unary("SendIndicator", api.AgentServiceSendIndicatorRequest, api.AgentServiceSendIndicatorResponse, repeatable=True)
@@ -190,9 +191,11 @@ class ChannelService(Service[C]):
     delete_channel = Unary("DeleteChannel", api.DeleteChannelRequest, api.DeleteChannelResponse)
     set_channel_enabled = Unary("SetChannelEnabled", api.SetChannelEnabledRequest, api.SetChannelEnabledResponse)
     test_channel = Unary("TestChannel", api.TestChannelRequest, api.TestChannelResponse)
-    list_rejected_messages = Unary("ListRejectedMessages", api.ListRejectedMessagesRequest, api.ListRejectedMessagesResponse, repeatable=True)
-    get_rejected_message = Unary("GetRejectedMessage", api.GetRejectedMessageRequest, api.GetRejectedMessageResponse, repeatable=True)
-    delete_rejected_message = Unary("DeleteRejectedMessage", api.DeleteRejectedMessageRequest, api.DeleteRejectedMessageResponse)
+    list_suspended_messages = Unary("ListSuspendedMessages", api.ListSuspendedMessagesRequest, api.ListSuspendedMessagesResponse, repeatable=True)
+    get_suspended_message = Unary("GetSuspendedMessage", api.GetSuspendedMessageRequest, api.GetSuspendedMessageResponse, repeatable=True)
+    release_suspended_message = Unary("ReleaseSuspendedMessage", api.ReleaseSuspendedMessageRequest, api.ReleaseSuspendedMessageResponse)
+    delete_suspended_message = Unary("DeleteSuspendedMessage", api.DeleteSuspendedMessageRequest, api.DeleteSuspendedMessageResponse)
+    add_form_sender = Unary("AddFormSender", api.AddFormSenderRequest, api.AddFormSenderResponse)
 
 class DeliveryService(Service[C]):
     _name = "antiphon.channels.v1.DeliveryService"
@@ -357,10 +360,6 @@ class RetentionService(Service[C]):
     get_retention_settings = Unary("GetRetentionSettings", api.GetRetentionSettingsRequest, api.GetRetentionSettingsResponse, repeatable=True)
     set_retention_settings = Unary("SetRetentionSettings", api.SetRetentionSettingsRequest, api.SetRetentionSettingsResponse)
 
-class SearchService(Service[C]):
-    _name = "antiphon.search.v1.SearchService"
-    search_transcripts = Unary("SearchTranscripts", api.SearchTranscriptsRequest, api.SearchTranscriptsResponse, repeatable=True)
-
 class SimulatorService(Service[C]):
     _name = "antiphon.simulator.v1.SimulatorService"
     send_simulated_message = Unary("SendSimulatedMessage", api.SendSimulatedMessageRequest, api.SendSimulatedMessageResponse)
@@ -385,12 +384,26 @@ class TeamChatService(Service[C]):
     post_team_message = Unary("PostTeamMessage", api.PostTeamMessageRequest, api.PostTeamMessageResponse)
     mark_room_read = Unary("MarkRoomRead", api.MarkRoomReadRequest, api.MarkRoomReadResponse)
 
+class InboxService(Service[C]):
+    _name = "antiphon.tickets.v1.InboxService"
+    watch_inbox = ServerStream("WatchInbox", api.WatchInboxRequest, api.WatchInboxResponse)
+    set_presence = Unary("SetPresence", api.SetPresenceRequest, api.SetPresenceResponse, repeatable=True)
+
 class TicketService(Service[C]):
     _name = "antiphon.tickets.v1.TicketService"
     create_ticket = Unary("CreateTicket", api.CreateTicketRequest, api.CreateTicketResponse)
     get_ticket = Unary("GetTicket", api.GetTicketRequest, api.GetTicketResponse, repeatable=True)
     list_tickets = Unary("ListTickets", api.ListTicketsRequest, api.ListTicketsResponse, repeatable=True)
     update_ticket = Unary("UpdateTicket", api.UpdateTicketRequest, api.UpdateTicketResponse)
+    reply_to_ticket = Unary("ReplyToTicket", api.ReplyToTicketRequest, api.ReplyToTicketResponse)
+    send_new_mail = Unary("SendNewMail", api.SendNewMailRequest, api.SendNewMailResponse)
+    cancel_reply = Unary("CancelReply", api.CancelReplyRequest, api.CancelReplyResponse)
+    pick_ticket = Unary("PickTicket", api.PickTicketRequest, api.PickTicketResponse)
+    merge_tickets = Unary("MergeTickets", api.MergeTicketsRequest, api.MergeTicketsResponse)
+    split_ticket = Unary("SplitTicket", api.SplitTicketRequest, api.SplitTicketResponse)
+    get_ticket_mail = Unary("GetTicketMail", api.GetTicketMailRequest, api.GetTicketMailResponse, repeatable=True)
+    get_signature = Unary("GetSignature", api.GetSignatureRequest, api.GetSignatureResponse, repeatable=True)
+    set_signature = Unary("SetSignature", api.SetSignatureRequest, api.SetSignatureResponse)
     bulk_update_tickets = Unary("BulkUpdateTickets", api.BulkUpdateTicketsRequest, api.BulkUpdateTicketsResponse)
     escalate_ticket = Unary("EscalateTicket", api.EscalateTicketRequest, api.EscalateTicketResponse)
     report_problem = Unary("ReportProblem", api.ReportProblemRequest, api.ReportProblemResponse)
@@ -409,6 +422,11 @@ class TicketService(Service[C]):
     set_ticket_settings = Unary("SetTicketSettings", api.SetTicketSettingsRequest, api.SetTicketSettingsResponse)
     list_my_tickets = Unary("ListMyTickets", api.ListMyTicketsRequest, api.ListMyTicketsResponse, repeatable=True)
     get_my_ticket = Unary("GetMyTicket", api.GetMyTicketRequest, api.GetMyTicketResponse, repeatable=True)
+    mark_my_ticket_read = Unary("MarkMyTicketRead", api.MarkMyTicketReadRequest, api.MarkMyTicketReadResponse)
+    get_my_email = Unary("GetMyEmail", api.GetMyEmailRequest, api.GetMyEmailResponse, repeatable=True)
+    set_my_email = Unary("SetMyEmail", api.SetMyEmailRequest, api.SetMyEmailResponse)
+    confirm_email = Unary("ConfirmEmail", api.ConfirmEmailRequest, api.ConfirmEmailResponse)
+    email_my_transcript = Unary("EmailMyTranscript", api.EmailMyTranscriptRequest, api.EmailMyTranscriptResponse)
     reply_to_my_ticket = Unary("ReplyToMyTicket", api.ReplyToMyTicketRequest, api.ReplyToMyTicketResponse)
 
 class WallboardService(Service[C]):
@@ -492,10 +510,10 @@ class Services(Generic[C]):
         self.region: RegionService[C] = RegionService(caller)
         self.report: ReportService[C] = ReportService(caller)
         self.retention: RetentionService[C] = RetentionService(caller)
-        self.search: SearchService[C] = SearchService(caller)
         self.simulator: SimulatorService[C] = SimulatorService(caller)
         self.survey: SurveyService[C] = SurveyService(caller)
         self.team_chat: TeamChatService[C] = TeamChatService(caller)
+        self.inbox: InboxService[C] = InboxService(caller)
         self.ticket: TicketService[C] = TicketService(caller)
         self.wallboard: WallboardService[C] = WallboardService(caller)
         self.event: EventService[C] = EventService(caller)

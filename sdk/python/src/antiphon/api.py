@@ -67,7 +67,7 @@ IneligibleReason = Literal["INELIGIBLE_REASON_UNSPECIFIED", "INELIGIBLE_REASON_N
     "INELIGIBLE_REASON_QUEUE_PAUSED", "INELIGIBLE_REASON_WAITING_FOR_OTHER_AGENT",
     "INELIGIBLE_REASON_LOGIN_RAMP_UP", "INELIGIBLE_REASON_OFF_SHIFT",
     "INELIGIBLE_REASON_LOCAL_AGENTS_FIRST", "INELIGIBLE_REASON_RESIDENCY",
-    "INELIGIBLE_REASON_CONTRACT_LIMIT"]
+    "INELIGIBLE_REASON_CONTRACT_LIMIT", "INELIGIBLE_REASON_PICK_ONLY"]
 BackupState = Literal["BACKUP_STATE_UNSPECIFIED", "BACKUP_STATE_RUNNING", "BACKUP_STATE_COMPLETE",
     "BACKUP_STATE_FAILED"]
 VerificationState = Literal["VERIFICATION_STATE_UNSPECIFIED", "VERIFICATION_STATE_RUNNING",
@@ -78,10 +78,11 @@ FieldFormat = Literal["FIELD_FORMAT_UNSPECIFIED", "FIELD_FORMAT_TEXT", "FIELD_FO
     "FIELD_FORMAT_PHONE"]
 ChannelHealth = Literal["CHANNEL_HEALTH_UNSPECIFIED", "CHANNEL_HEALTH_UP",
     "CHANNEL_HEALTH_DEGRADED", "CHANNEL_HEALTH_DOWN", "CHANNEL_HEALTH_DISABLED"]
+SuspensionCause = Literal["SUSPENSION_CAUSE_UNSPECIFIED", "SUSPENSION_CAUSE_FORGED",
+    "SUSPENSION_CAUSE_SPAM", "SUSPENSION_CAUSE_TOO_LARGE", "SUSPENSION_CAUSE_UNREADABLE",
+    "SUSPENSION_CAUSE_AUTOMATIC", "SUSPENSION_CAUSE_REFUSED"]
 RouteChangeCause = Literal["ROUTE_CHANGE_CAUSE_UNSPECIFIED", "ROUTE_CHANGE_CAUSE_FAILOVER",
     "ROUTE_CHANGE_CAUSE_FAILBACK", "ROUTE_CHANGE_CAUSE_STAFF", "ROUTE_CHANGE_CAUSE_CUSTOMER"]
-DeliveryState = Literal["DELIVERY_STATE_UNSPECIFIED", "DELIVERY_STATE_DELIVERED",
-    "DELIVERY_STATE_READ", "DELIVERY_STATE_FAILED", "DELIVERY_STATE_SKIPPED"]
 TrainingState = Literal["TRAINING_STATE_UNSPECIFIED", "TRAINING_STATE_OPEN",
     "TRAINING_STATE_AWAITING_CONFIRMATION", "TRAINING_STATE_COMPLETED", "TRAINING_STATE_CANCELED"]
 InboxKind = Literal["INBOX_KIND_UNSPECIFIED", "INBOX_KIND_MENTION", "INBOX_KIND_CONSULTATION"]
@@ -92,7 +93,7 @@ Severity = Literal["SEVERITY_UNSPECIFIED", "SEVERITY_MINOR", "SEVERITY_MAJOR", "
 IncidentState = Literal["INCIDENT_STATE_UNSPECIFIED", "INCIDENT_STATE_REPORTED",
     "INCIDENT_STATE_SCHEDULED", "INCIDENT_STATE_OPEN", "INCIDENT_STATE_RESOLVED"]
 FollowUpState = Literal["FOLLOW_UP_STATE_UNSPECIFIED", "FOLLOW_UP_STATE_PENDING",
-    "FOLLOW_UP_STATE_SENT", "FOLLOW_UP_STATE_UNREACHABLE"]
+    "FOLLOW_UP_STATE_UNREACHABLE", "FOLLOW_UP_STATE_QUEUED"]
 ArticleState = Literal["ARTICLE_STATE_UNSPECIFIED", "ARTICLE_STATE_DRAFT",
     "ARTICLE_STATE_IN_REVIEW", "ARTICLE_STATE_PUBLISHED"]
 ArticleAction = Literal["ARTICLE_ACTION_UNSPECIFIED", "ARTICLE_ACTION_SUBMIT",
@@ -123,21 +124,29 @@ ReportUnit = Literal["REPORT_UNIT_UNSPECIFIED", "REPORT_UNIT_COUNT", "REPORT_UNI
     "REPORT_UNIT_RATIO"]
 ReportGapCause = Literal["REPORT_GAP_CAUSE_UNSPECIFIED", "REPORT_GAP_CAUSE_DELAYED",
     "REPORT_GAP_CAUSE_LOST"]
+InboxTopic = Literal["INBOX_TOPIC_UNSPECIFIED", "INBOX_TOPIC_NOTIFICATIONS",
+    "INBOX_TOPIC_CONSULTATIONS", "INBOX_TOPIC_TEAM", "INBOX_TOPIC_INCIDENTS",
+    "INBOX_TOPIC_SUSPENDED", "INBOX_TOPIC_CHANNELS", "INBOX_TOPIC_SETTINGS",
+    "INBOX_TOPIC_SHIFT_REQUESTS"]
 FieldKind = Literal["FIELD_KIND_UNSPECIFIED", "FIELD_KIND_TEXT", "FIELD_KIND_NUMBER",
     "FIELD_KIND_DATE", "FIELD_KIND_CHOICE"]
 RuleTrigger = Literal["RULE_TRIGGER_UNSPECIFIED", "RULE_TRIGGER_MATCHED",
     "RULE_TRIGGER_CUSTOMER_REPLIED", "RULE_TRIGGER_SLA_BREACHED"]
-ConversationTrigger = Literal["CONVERSATION_TRIGGER_UNSPECIFIED",
-    "CONVERSATION_TRIGGER_OFFLINE_MESSAGE", "CONVERSATION_TRIGGER_CALLBACK",
+ConversationTrigger = Literal["CONVERSATION_TRIGGER_UNSPECIFIED", "CONVERSATION_TRIGGER_CALLBACK",
     "CONVERSATION_TRIGGER_TAGGED", "CONVERSATION_TRIGGER_DISPOSITION",
     "CONVERSATION_TRIGGER_ABANDONED"]
 TicketStatus = Literal["TICKET_STATUS_UNSPECIFIED", "TICKET_STATUS_NEW", "TICKET_STATUS_OPEN",
-    "TICKET_STATUS_PENDING", "TICKET_STATUS_RESOLVED", "TICKET_STATUS_CLOSED"]
+    "TICKET_STATUS_PENDING", "TICKET_STATUS_RESOLVED", "TICKET_STATUS_SNOOZED",
+    "TICKET_STATUS_MERGED"]
 TicketPriority = Literal["TICKET_PRIORITY_UNSPECIFIED", "TICKET_PRIORITY_LOW",
     "TICKET_PRIORITY_NORMAL", "TICKET_PRIORITY_HIGH", "TICKET_PRIORITY_URGENT"]
 TicketSource = Literal["TICKET_SOURCE_UNSPECIFIED", "TICKET_SOURCE_CONVERSATION",
     "TICKET_SOURCE_MANUAL", "TICKET_SOURCE_RULE", "TICKET_SOURCE_BOT",
     "TICKET_SOURCE_OFFLINE_MESSAGE", "TICKET_SOURCE_SURVEY"]
+TicketChannel = Literal["TICKET_CHANNEL_UNSPECIFIED", "TICKET_CHANNEL_CHAT", "TICKET_CHANNEL_EMAIL",
+    "TICKET_CHANNEL_MESSENGER"]
+Reach = Literal["REACH_UNSPECIFIED", "REACH_CHANNEL", "REACH_EMAIL", "REACH_EMAIL_UNCONFIRMED",
+    "REACH_WIDGET_ONLY"]
 SlaState = Literal["SLA_STATE_UNSPECIFIED", "SLA_STATE_RUNNING", "SLA_STATE_WARNING",
     "SLA_STATE_PAUSED", "SLA_STATE_MET", "SLA_STATE_BREACHED"]
 CompensationState = Literal["COMPENSATION_STATE_UNSPECIFIED", "COMPENSATION_STATE_PENDING",
@@ -148,9 +157,17 @@ TicketFollowUpState = Literal["TICKET_FOLLOW_UP_STATE_UNSPECIFIED",
 EntryKind = Literal["ENTRY_KIND_UNSPECIFIED", "ENTRY_KIND_COMMENT", "ENTRY_KIND_CREATED",
     "ENTRY_KIND_CHANGED", "ENTRY_KIND_SLA_WARNING", "ENTRY_KIND_SLA_BREACHED",
     "ENTRY_KIND_ESCALATED", "ENTRY_KIND_COMPENSATION", "ENTRY_KIND_FOLLOW_UP",
-    "ENTRY_KIND_SUBTASK_RESOLVED", "ENTRY_KIND_PROBLEM_REPORTED", "ENTRY_KIND_NOTIFICATION_FAILED"]
+    "ENTRY_KIND_SUBTASK_RESOLVED", "ENTRY_KIND_PROBLEM_REPORTED", "ENTRY_KIND_MERGED",
+    "ENTRY_KIND_SPLIT", "ENTRY_KIND_CHANNEL_CHANGED"]
 ActorKind = Literal["ACTOR_KIND_UNSPECIFIED", "ACTOR_KIND_STAFF", "ACTOR_KIND_CUSTOMER",
-    "ACTOR_KIND_RULE", "ACTOR_KIND_SYSTEM"]
+    "ACTOR_KIND_RULE", "ACTOR_KIND_SYSTEM", "ACTOR_KIND_BOT"]
+SenderWarning = Literal["SENDER_WARNING_UNSPECIFIED", "SENDER_WARNING_FAILED_CHECKS",
+    "SENDER_WARNING_CONTACT_FORM", "SENDER_WARNING_NEW_PARTICIPANT"]
+ReplyState = Literal["REPLY_STATE_UNSPECIFIED", "REPLY_STATE_QUEUED", "REPLY_STATE_HELD",
+    "REPLY_STATE_SENT", "REPLY_STATE_DELIVERED", "REPLY_STATE_READ", "REPLY_STATE_FAILED",
+    "REPLY_STATE_CANCELED", "REPLY_STATE_SKIPPED"]
+RelationKind = Literal["RELATION_KIND_UNSPECIFIED", "RELATION_KIND_QUOTE", "RELATION_KIND_EDIT",
+    "RELATION_KIND_DELETION", "RELATION_KIND_REACTION"]
 NotificationKind = Literal["NOTIFICATION_KIND_UNSPECIFIED", "NOTIFICATION_KIND_MENTION",
     "NOTIFICATION_KIND_ASSIGNED", "NOTIFICATION_KIND_CUSTOMER_REPLIED",
     "NOTIFICATION_KIND_SLA_WARNING", "NOTIFICATION_KIND_SLA_BREACHED",
@@ -197,7 +214,7 @@ ConversationChangeKind = Literal["KIND_UNSPECIFIED", "KIND_JOINED", "KIND_REQUEU
 WaitCauseKind = Literal["KIND_UNSPECIFIED", "KIND_QUARANTINED", "KIND_PAUSED_BY_SUPERVISOR",
     "KIND_PAUSED_BY_CONFIG", "KIND_PREFERRED_AGENT", "KIND_PERSONAL_QUEUE",
     "KIND_NO_ELIGIBLE_AGENTS", "KIND_NO_AGENTS_LOGGED_IN", "KIND_NO_AGENTS_AVAILABLE",
-    "KIND_BEHIND_OTHERS", "KIND_RESIDENCY"]
+    "KIND_BEHIND_OTHERS", "KIND_RESIDENCY", "KIND_PICK_ONLY"]
 IdleCauseKind = Literal["KIND_UNSPECIFIED", "KIND_NOT_CONFIGURED", "KIND_LOGGED_OUT",
     "KIND_UNREACHABLE", "KIND_NOT_READY", "KIND_NOT_READY_NEXT", "KIND_NO_WAITING_WORK",
     "KIND_NO_MATCHING_WORK", "KIND_DAILY_LIMIT", "KIND_CONCURRENCY_CAP"]
@@ -302,6 +319,7 @@ class Offer(Model):
     conversation: ConversationSummary = UNSET
     owner_epoch: int = 0
     expires_in_ms: int = 0
+    question: str = ""
 
 class OfferEnded(Model):
     offer_id: str = ""
@@ -409,6 +427,15 @@ class DeclineOfferRequest(Model):
     reason: str = ""
 
 class DeclineOfferResponse(Model): ...
+
+class PickConversationRequest(Model):
+    agent: str = ""
+    session: int = 0
+    request_id: str = ""
+    conversation_id: str = ""
+
+class PickConversationResponse(Model):
+    owner_epoch: int = 0
 
 class ReplyRequest(Model):
     agent: str = ""
@@ -1061,6 +1088,9 @@ class ConversationSummary(Model):
     asynchronous: bool = False
     callback_offered: bool = False
     item_count: int = 0
+    thread: str = ""
+    customer_left_wall_ms: int = 0
+    left_message: bool = False
 
 class Indicator(Model):
     author: Author = UNSET
@@ -1101,6 +1131,7 @@ class OpenRequest(Model):
     asynchronous: bool = False
     agent: str = ""
     skip_bot: bool = False
+    thread: str = ""
 
 class OpenResponse(Model):
     conversation_id: str = ""
@@ -1226,6 +1257,7 @@ class CustomerConversationSummary(Model):
     wait_estimate: WaitEstimate = UNSET
     rating_comment: str = ""
     callback_offered: bool = False
+    asynchronous: bool = False
 
 class CustomerIndicator(Model):
     author: CustomerAuthor = UNSET
@@ -1335,6 +1367,10 @@ class QueueView(Model):
     offer_expiry_spike_ms: int | None = None
     recent: RecentStats = UNSET
     estimated_wait: WaitEstimate = UNSET
+    left_message: int = 0
+    waiting_asynchronous: int = 0
+    asynchronous_opened: int = 0
+    asynchronous_closed: int = 0
 
 class RecentStats(Model):
     window_ms: int = 0
@@ -1348,6 +1384,7 @@ class RecentStats(Model):
     wait_ms_mean: int = 0
     handle_ms_mean: int = 0
     handle_count: int = 0
+    left_message: int = 0
 
 class QueueStaffing(Model):
     ready: int = 0
@@ -1376,6 +1413,7 @@ class SiteView(Model):
     drained: DrainedView = UNSET
     failed_over: bool = False
     kpis: Kpis = UNSET
+    waiting_asynchronous: int = 0
 
 class DrainedView(Model):
     requested_by: str = ""
@@ -1548,6 +1586,7 @@ class ReportRow(Model):
     abandoned_short: int = 0
     service_level: ServiceLevel = UNSET
     occupancy: HistoricalOccupancy = UNSET
+    left_message: int = 0
 
 class HistoricalOccupancy(Model):
     used_units: int = 0
@@ -1598,6 +1637,7 @@ class BargeRequest(Model):
     conversation_id: str = ""
     request_id: str = ""
     text: str = ""
+    attachments: Sequence[Attachment] = ()
 
 class BargeResponse(Model):
     sequence: int = 0
@@ -1816,6 +1856,7 @@ class ModelTestResult(Model):
 class GetAssistOptionsRequest(Model):
     conversation_id: str = ""
     language: str = ""
+    ticket_id: str = ""
 
 class GetAssistOptionsResponse(Model):
     features: AssistFeatures = UNSET
@@ -1827,6 +1868,7 @@ class GetAssistOptionsResponse(Model):
 class SuggestReplyRequest(Model):
     conversation_id: str = ""
     language: str = ""
+    ticket_id: str = ""
 
 class SuggestReplyResponse(Model):
     text: str = ""
@@ -1841,6 +1883,7 @@ class SuggestionSource(Model):
 class SummarizeConversationRequest(Model):
     conversation_id: str = ""
     language: str = ""
+    ticket_id: str = ""
 
 class SummarizeConversationResponse(Model):
     text: str = ""
@@ -1857,6 +1900,7 @@ class TranslateMessageRequest(Model):
     conversation_id: str = ""
     sequence: int = 0
     language: str = ""
+    ticket_id: str = ""
 
 class TranslateMessageResponse(Model):
     translation: Translation = UNSET
@@ -1866,6 +1910,7 @@ class TranslateReplyRequest(Model):
     conversation_id: str = ""
     text: str = ""
     language: str = ""
+    ticket_id: str = ""
 
 class TranslateReplyResponse(Model):
     translation: Translation = UNSET
@@ -2298,21 +2343,18 @@ class HandOffConversationResponse(Model): ...
 class Callback(Model):
     conversation_id: str = ""
     phone: str = ""
-    email: str = ""
     requested_wall_ms: int = 0
     queue: str = ""
     display_name: str = ""
 
 class CallbackSettings(Model):
     phone: bool = False
-    email_account: str = ""
 
 class GetCallbackOfferRequest(Model):
     conversation_id: str = ""
 
 class GetCallbackOfferResponse(Model):
     phone: bool = False
-    email: bool = False
     suggested: bool = False
     callback: Callback = UNSET
 
@@ -2320,7 +2362,6 @@ class RequestCallbackRequest(Model):
     request_id: str = ""
     conversation_id: str = ""
     phone: str = ""
-    email: str = ""
     text: str = ""
     display_name: str = ""
     language: str = ""
@@ -2380,6 +2421,9 @@ class ChannelSettings(Model):
     reply_window_ms: int = 0
     reply_quota: int = 0
     templates: Sequence[MessageTemplate] = ()
+    form_senders: Sequence[str] = ()
+    allowed_senders: Sequence[str] = ()
+    reopening_template: str = ""
 
 class MessageTemplate(Model):
     name: str = ""
@@ -2397,6 +2441,8 @@ class Channel(Model):
     sites: Sequence[SiteHealth] = ()
     fallback_accounts: Sequence[str] = ()
     inbound_error: str = ""
+    email: bool = False
+    public_address: str = ""
 
 class SiteHealth(Model):
     site: str = ""
@@ -2409,13 +2455,16 @@ class ProbeResult(Model):
     error: str = ""
     latency_ms: int = 0
 
-class RejectedMessage(Model):
+class SuspendedMessage(Model):
     id: str = ""
     account: str = ""
     sender: str = ""
     reason: str = ""
     size_bytes: int = 0
     received_wall_ms: int = 0
+    cause: SuspensionCause = "SUSPENSION_CAUSE_UNSPECIFIED"
+    subject: str = ""
+    releasable: bool = False
 
 class ListAdaptersRequest(Model): ...
 
@@ -2470,27 +2519,43 @@ class TestChannelResponse(Model):
     send_error: str = ""
     inbound_error: str = ""
 
-class ListRejectedMessagesRequest(Model):
+class ListSuspendedMessagesRequest(Model):
     account: str = ""
     page_token: str = ""
+    automatic: bool = False
 
-class ListRejectedMessagesResponse(Model):
-    messages: Sequence[RejectedMessage] = ()
+class ListSuspendedMessagesResponse(Model):
+    messages: Sequence[SuspendedMessage] = ()
     next_page_token: str = ""
     missing_cells: Sequence[str] = ()
 
-class GetRejectedMessageRequest(Model):
+class GetSuspendedMessageRequest(Model):
     id: str = ""
 
-class GetRejectedMessageResponse(Model):
-    message: RejectedMessage = UNSET
+class GetSuspendedMessageResponse(Model):
+    message: SuspendedMessage = UNSET
     raw: bytes = b""
+    text: str = ""
 
-class DeleteRejectedMessageRequest(Model):
+class ReleaseSuspendedMessageRequest(Model):
+    request_id: str = ""
+    id: str = ""
+    always_allow: bool = False
+
+class ReleaseSuspendedMessageResponse(Model): ...
+
+class AddFormSenderRequest(Model):
+    request_id: str = ""
+    account: str = ""
+    address: str = ""
+
+class AddFormSenderResponse(Model): ...
+
+class DeleteSuspendedMessageRequest(Model):
     request_id: str = ""
     id: str = ""
 
-class DeleteRejectedMessageResponse(Model): ...
+class DeleteSuspendedMessageResponse(Model): ...
 
 class Route(Model):
     account: str = ""
@@ -2503,34 +2568,29 @@ class RouteChange(Model):
     to: Route = UNSET
     cause: RouteChangeCause = "ROUTE_CHANGE_CAUSE_UNSPECIFIED"
     by: str = ""
-    after_sequence: int = 0
     wall_ms: int = 0
-
-class MessageStatus(Model):
-    sequence: int = 0
-    state: DeliveryState = "DELIVERY_STATE_UNSPECIFIED"
-    reason: str = ""
 
 class GetDeliveryRequest(Model):
     conversation_id: str = ""
+    ticket_id: str = ""
 
 class GetDeliveryResponse(Model):
     route: Route = UNSET
     health: ChannelHealth = "CHANNEL_HEALTH_UNSPECIFIED"
     window_ends_wall_ms: int = 0
     replies_left: int | None = None
-    sent_through: int = 0
-    statuses: Sequence[MessageStatus] = ()
     changes: Sequence[RouteChange] = ()
     alternatives: Sequence[Route] = ()
     templates: Sequence[MessageTemplate] = ()
     text_bytes_max: int = 0
+    opted_out: bool = False
 
 class MoveConversationRequest(Model):
     request_id: str = ""
     conversation_id: str = ""
     account: str = ""
     address: str = ""
+    ticket_id: str = ""
 
 class MoveConversationResponse(Model): ...
 
@@ -2540,6 +2600,7 @@ class SendTemplateRequest(Model):
     name: str = ""
     language: str = ""
     parameters: Sequence[str] = ()
+    ticket_id: str = ""
 
 class SendTemplateResponse(Model): ...
 
@@ -2557,6 +2618,7 @@ class StartConversationResponse(Model):
 class CreateResumeLinkRequest(Model):
     request_id: str = ""
     conversation_id: str = ""
+    ticket_id: str = ""
 
 class CreateResumeLinkResponse(Model):
     url: str = ""
@@ -3349,7 +3411,7 @@ class Impact(Model):
     customers: int = 0
     abandoned: int = 0
     moved: int = 0
-    follow_ups_sent: int = 0
+    follow_ups_queued: int = 0
 
 class OpenIncidentRequest(Model):
     request_id: str = ""
@@ -3948,8 +4010,8 @@ class ListRisingTopicsRequest(Model):
 
 class RisingTopic(Model):
     topic: str = ""
-    offered: int = 0
-    previous_offered: int = 0
+    handled: int = 0
+    previous_handled: int = 0
 
 class ListRisingTopicsResponse(Model):
     topics: Sequence[RisingTopic] = ()
@@ -4047,25 +4109,23 @@ class SetRetentionSettingsRequest(Model):
 
 class SetRetentionSettingsResponse(Model): ...
 
-class SearchTranscriptsRequest(Model):
-    query: str = ""
-    limit: int = 0
-
-class SearchTranscriptsResponse(Model):
-    matches: Sequence[TranscriptMatch] = ()
-    missing_cells: Sequence[str] = ()
-
-class TranscriptMatch(Model):
-    conversation: ConversationSummary = UNSET
-    snippet: str = ""
-    from_note: bool = False
-
 class SimulatedMessage(Model):
     id: str = ""
     from_customer: bool = False
     text: str = ""
     file_names: Sequence[str] = ()
     wall_ms: int = 0
+    mail: SimulatedMail = UNSET
+
+class SimulatedMail(Model):
+    subject: str = ""
+    to: Sequence[str] = ()
+    cc: Sequence[str] = ()
+    recipients: Sequence[str] = ()
+    message_id: str = ""
+    references: Sequence[str] = ()
+    html: str = ""
+    headers: str = ""
 
 class SendSimulatedMessageRequest(Model):
     request_id: str = ""
@@ -4073,6 +4133,11 @@ class SendSimulatedMessageRequest(Model):
     address: str = ""
     display_name: str = ""
     text: str = ""
+    subject: str = ""
+    cc: Sequence[str] = ()
+    html: str = ""
+    in_reply_to: str = ""
+    raw: str = ""
 
 class SendSimulatedMessageResponse(Model): ...
 
@@ -4246,6 +4311,38 @@ class MarkRoomReadRequest(Model):
 
 class MarkRoomReadResponse(Model): ...
 
+class WatchInboxRequest(Model): ...
+
+class TicketUpdate(Model):
+    ticket_id: str = ""
+    ticket: Ticket = UNSET
+    view_ids: Sequence[str] = ()
+
+class Viewer(Model):
+    user: str = ""
+    display_name: str = ""
+    typing: bool = False
+
+class Presence(Model):
+    ticket_id: str = ""
+    viewers: Sequence[Viewer] = ()
+
+class WatchInboxResponse(Model):
+    reset: bool = False
+    stream_id: str = ""
+    updates: Sequence[TicketUpdate] = ()
+    views: Sequence[TicketView] = ()
+    topics: Sequence[InboxTopic] = ()
+    presence: Presence = UNSET
+    missing_cells: Sequence[str] = ()
+
+class SetPresenceRequest(Model):
+    stream_id: str = ""
+    ticket_id: str = ""
+    typing: bool = False
+
+class SetPresenceResponse(Model): ...
+
 class TicketSettings(Model):
     departments: Sequence[Department] = ()
     types: Sequence[TicketType] = ()
@@ -4258,7 +4355,6 @@ class TicketSettings(Model):
     currency: str = ""
     product_team: Sequence[str] = ()
     level_attribute: str = ""
-    close_after_days: int = 0
 
 class Department(Model):
     key: str = ""
@@ -4299,7 +4395,6 @@ class ConversationRule(Model):
     queues: Sequence[str] = ()
     subject: str = ""
     changes: TicketChanges = UNSET
-    internal: bool = False
 
 class SlaPolicy(Model):
     name: str = ""
@@ -4345,6 +4440,21 @@ class Ticket(Model):
     revision: int = 0
     queue: str = ""
     site: str = ""
+    channel: TicketChannel = "TICKET_CHANNEL_UNSPECIFIED"
+    channel_name: str = ""
+    conversation_id: str = ""
+    conversation_sequence: int = 0
+    live: bool = False
+    with_bot: bool = False
+    preview: str = ""
+    awaits_reply: bool = False
+    snoozed_until_wall_ms: int = 0
+    merged_into: str = ""
+    last_sequence: int = 0
+    customer_read_sequence: int = 0
+    reach: Reach = "REACH_UNSPECIFIED"
+    reply_email: str = ""
+    undelivered: bool = False
 
 class SlaTarget(Model):
     state: SlaState = "SLA_STATE_UNSPECIFIED"
@@ -4374,7 +4484,6 @@ class TicketFollowUp(Model):
     user: str = ""
     note: str = ""
     state: TicketFollowUpState = "TICKET_FOLLOW_UP_STATE_UNSPECIFIED"
-    conversation_id: str = ""
 
 class FieldChange(Model):
     field: str = ""
@@ -4386,6 +4495,34 @@ class TicketAttachment(Model):
     name: str = ""
     content_type: str = ""
     size_bytes: int = 0
+    content_id: str = ""
+
+class Mailbox(Model):
+    address: str = ""
+    name: str = ""
+
+class MailHeaders(Model):
+    from_: Mailbox = UNSET
+    to: Sequence[Mailbox] = ()
+    cc: Sequence[Mailbox] = ()
+    bcc: Sequence[Mailbox] = ()
+    reply_to: Mailbox = UNSET
+    subject: str = ""
+    warning: SenderWarning = "SENDER_WARNING_UNSPECIFIED"
+    has_html: bool = False
+    has_original: bool = False
+    automatic: bool = False
+    forwarded: bool = False
+
+class ReplyDelivery(Model):
+    state: ReplyState = "REPLY_STATE_UNSPECIFIED"
+    reason: str = ""
+    undo_until_wall_ms: int = 0
+
+class Relation(Model):
+    kind: RelationKind = "RELATION_KIND_UNSPECIFIED"
+    sequence: int = 0
+    excerpt: str = ""
 
 class TicketEntry(Model):
     sequence: int = 0
@@ -4400,6 +4537,14 @@ class TicketEntry(Model):
     mentions: Sequence[str] = ()
     changes: Sequence[FieldChange] = ()
     number: int = 0
+    message_id: str = ""
+    conversation_id: str = ""
+    conversation_sequence: int = 0
+    mail: MailHeaders = UNSET
+    delivery: ReplyDelivery = UNSET
+    relation: Relation = UNSET
+    copied_from: str = ""
+    live: bool = False
 
 class NewComment(Model):
     text: str = ""
@@ -4419,6 +4564,8 @@ class TicketChanges(Model):
     customer_level: str | None = None
     problem_id: str | None = None
     link_conversation_id: str = ""
+    snoozed_until_wall_ms: int = 0
+    queue: str | None = None
 
 class TicketConditions(Model):
     statuses: Sequence[TicketStatus] = ()
@@ -4429,6 +4576,8 @@ class TicketConditions(Model):
     customer_levels: Sequence[str] = ()
     accounts: Sequence[str] = ()
     sources: Sequence[TicketSource] = ()
+    queues: Sequence[str] = ()
+    channels: Sequence[TicketChannel] = ()
 
 class TicketFilter(Model):
     conditions: TicketConditions = UNSET
@@ -4444,6 +4593,9 @@ class TicketFilter(Model):
     escalated: bool = False
     awaiting_approval: bool = False
     by_due_time: bool = False
+    mentioned: bool = False
+    oldest_first: bool = False
+    without_bot: bool = False
 
 class CreateTicketRequest(Model):
     request_id: str = ""
@@ -4465,6 +4617,7 @@ class CreateTicketResponse(Model):
 class GetTicketRequest(Model):
     ticket_id: str = ""
     before_sequence: int = 0
+    conversation_id: str = ""
 
 class GetTicketResponse(Model):
     ticket: Ticket = UNSET
@@ -4489,9 +4642,96 @@ class UpdateTicketRequest(Model):
     revision: int = 0
     changes: TicketChanges = UNSET
     comment: NewComment = UNSET
+    seen_conversation_sequence: int = 0
 
 class UpdateTicketResponse(Model):
     ticket: Ticket = UNSET
+
+class NewMail(Model):
+    to: Sequence[str] = ()
+    cc: Sequence[str] = ()
+    bcc: Sequence[str] = ()
+    subject: str = ""
+    html: str = ""
+    forward_sequence: int = 0
+
+class ReplyToTicketRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    text: str = ""
+    attachment_ids: Sequence[str] = ()
+    mail: NewMail = UNSET
+    status: TicketStatus = "TICKET_STATUS_UNSPECIFIED"
+    snoozed_until_wall_ms: int = 0
+    seen_sequence: int = 0
+    seen_conversation_sequence: int = 0
+
+class ReplyToTicketResponse(Model):
+    ticket: Ticket = UNSET
+    entry: TicketEntry = UNSET
+
+class SendNewMailRequest(Model):
+    request_id: str = ""
+    account: str = ""
+    mail: NewMail = UNSET
+    text: str = ""
+    attachment_ids: Sequence[str] = ()
+
+class SendNewMailResponse(Model):
+    ticket: Ticket = UNSET
+    entry: TicketEntry = UNSET
+
+class CancelReplyRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    sequence: int = 0
+
+class CancelReplyResponse(Model):
+    ticket: Ticket = UNSET
+
+class PickTicketRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+
+class PickTicketResponse(Model):
+    ticket: Ticket = UNSET
+
+class MergeTicketsRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    into_ticket_id: str = ""
+
+class MergeTicketsResponse(Model):
+    ticket: Ticket = UNSET
+
+class SplitTicketRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    sequence: int = 0
+    subject: str = ""
+
+class SplitTicketResponse(Model):
+    ticket: Ticket = UNSET
+
+class GetTicketMailRequest(Model):
+    ticket_id: str = ""
+    sequence: int = 0
+
+class GetTicketMailResponse(Model):
+    html: str = ""
+    image_urls: Mapping[str, str] = EMPTY
+    original_url: str = ""
+
+class GetSignatureRequest(Model): ...
+
+class GetSignatureResponse(Model):
+    text: str = ""
+
+class SetSignatureRequest(Model):
+    request_id: str = ""
+    text: str = ""
+
+class SetSignatureResponse(Model): ...
 
 class TicketRevision(Model):
     ticket_id: str = ""
@@ -4570,6 +4810,8 @@ class CreateTicketUploadRequest(Model):
     ticket_id: str = ""
     name: str = ""
     size_bytes: int = 0
+    account: str = ""
+    customer: str = ""
 
 class CreateTicketUploadResponse(Model):
     path: str = ""
@@ -4659,6 +4901,10 @@ class CustomerTicket(Model):
     status: TicketStatus = "TICKET_STATUS_UNSPECIFIED"
     created_wall_ms: int = 0
     updated_wall_ms: int = 0
+    preview: str = ""
+    unread: bool = False
+    conversation_id: str = ""
+    in_widget: bool = False
 
 class CustomerComment(Model):
     sequence: int = 0
@@ -4667,6 +4913,8 @@ class CustomerComment(Model):
     text: str = ""
     attachments: Sequence[TicketAttachment] = ()
     wall_ms: int = 0
+    message_id: str = ""
+    in_conversation: bool = False
 
 class ListMyTicketsRequest(Model): ...
 
@@ -4675,6 +4923,7 @@ class ListMyTicketsResponse(Model):
 
 class GetMyTicketRequest(Model):
     ticket_id: str = ""
+    conversation_id: str = ""
 
 class GetMyTicketResponse(Model):
     ticket: CustomerTicket = UNSET
@@ -4689,6 +4938,44 @@ class ReplyToMyTicketRequest(Model):
 class ReplyToMyTicketResponse(Model):
     ticket: CustomerTicket = UNSET
 
+class MarkMyTicketReadRequest(Model):
+    ticket_id: str = ""
+    sequence: int = 0
+
+class MarkMyTicketReadResponse(Model): ...
+
+class CustomerEmail(Model):
+    address: str = ""
+    confirmed: bool = False
+    available: bool = False
+    link_withheld: bool = False
+
+class GetMyEmailRequest(Model): ...
+
+class GetMyEmailResponse(Model):
+    email: CustomerEmail = UNSET
+
+class SetMyEmailRequest(Model):
+    request_id: str = ""
+    address: str = ""
+    language: str = ""
+
+class SetMyEmailResponse(Model):
+    email: CustomerEmail = UNSET
+
+class ConfirmEmailRequest(Model):
+    token: str = ""
+
+class ConfirmEmailResponse(Model): ...
+
+class EmailMyTranscriptRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    conversation_id: str = ""
+
+class EmailMyTranscriptResponse(Model):
+    email: CustomerEmail = UNSET
+
 class Figures(Model):
     waiting: int = 0
     longest_wait_ms: int = 0
@@ -4700,6 +4987,8 @@ class Figures(Model):
     answered: int = 0
     abandoned: int = 0
     ratings: int = 0
+    waiting_asynchronous: int = 0
+    left_message: int = 0
 
 class NamedFigures(Model):
     name: str = ""

@@ -47,6 +47,8 @@ pub(super) fn declare(handlers: &mut Handlers<Edge>) {
         SetNextStatus(SetNextStatusRequest) -> SetNextStatusResponse {};
     }
     handlers.add::<LogInRequest>(|edge, request, call| Box::pin(edge.log_in(request, call)));
+    handlers
+        .add::<PickConversationRequest>(|edge, request, call| Box::pin(edge.pick(request, call)));
 }
 
 impl Edge {
@@ -68,6 +70,23 @@ impl Edge {
         let action = Action::Hello(request.clone());
         let session = self.forward_action(action, call).await?.log_in;
         session.ok_or_else(|| internal("the leader's response to a login has no session"))
+    }
+
+    /// Forwards a pick to the cell of its conversation.
+    async fn pick(
+        &self,
+        request: &PickConversationRequest,
+        call: &ForwardCall,
+    ) -> Result<PickConversationResponse, Refusal> {
+        let principal = call.principal.as_deref();
+        let mut request = request.clone();
+        agent_identity::bind_name(principal, &mut request.agent)?;
+        let cell = cell_handlers::convert::pick(&request)?.conversation.cell;
+        let mut result = self.forward(cell.0, &request, call).await;
+        if let (Err(refused), true) = (&mut result, acts_as_self(principal)) {
+            agent_identity::conceal(refused);
+        }
+        result
     }
 
     /// Forwards an action and returns its `ActionDone` result.

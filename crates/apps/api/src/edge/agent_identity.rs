@@ -13,8 +13,12 @@ use requests::errors::{permission_denied, refusal};
 /// # Errors
 /// Returns `PERMISSION_DENIED` if the caller may not act as the named agent.
 pub(super) fn bind(principal: Option<&Principal>, action: &mut Action) -> Result<(), Refusal> {
+    bind_name(principal, agent_mut(action))
+}
+
+/// Like [`bind`], for the `agent` field of a request that is not a stream action.
+pub(super) fn bind_name(principal: Option<&Principal>, named: &mut String) -> Result<(), Refusal> {
     let own = principal.map_or("", |principal| principal.agent.as_str());
-    let named = agent_mut(action);
     if named.is_empty() {
         own.clone_into(named);
     }

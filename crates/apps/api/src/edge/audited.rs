@@ -26,7 +26,6 @@ const RECORDED_READS: &[&str] = &[
     "/antiphon.customers.v1.CustomerService/ExportCustomer",
     "/antiphon.customers.v1.CustomerService/GetCustomerTranscript",
     "/antiphon.quality.v1.QualityService/GetReviewTranscript",
-    "/antiphon.search.v1.SearchService/SearchTranscripts",
 ];
 /// The request fields that name who acts. The server sets them.
 const ACTOR_FIELDS: &[&str] = &["requested_by", "supervisor"];
@@ -365,6 +364,7 @@ mod tests {
             conversation_id: "c1-7".into(),
             request_id: "r1".into(),
             text: "confidential".into(),
+            attachments: Vec::new(),
         };
         call(&edge, barge).await.unwrap();
         let forwarded = fake.calls.lock().unwrap().remove(0);

@@ -1,7 +1,8 @@
 //! Serves the API's RPCs over gRPC.
 //!
-//! One untyped service handles every unary RPC in the method table. The streams are the hot path,
-//! so they stay typed and decode each message only once.
+//! One untyped service handles every unary RPC in the method table, and another the streams of
+//! services. The engine's streams are the hot path, so they stay typed and decode each message only
+//! once.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -14,7 +15,7 @@ use ports::Caller;
 use proto_api::v1::WatchRealtimeStatsRequest;
 use requests::errors::status;
 use requests::limits;
-use requests::methods::{Method, MethodTable};
+use requests::methods::{Method, MethodTable, StreamHandler};
 use tonic::body::Body;
 use tonic::codec::Codec;
 use tonic::codegen::http;
@@ -22,7 +23,7 @@ use tonic::server::{Grpc, ServerStreamingService, StreamingService, UnaryService
 use tonic::service::{AxumBody, AxumRouter};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::edge::{Edge, Responses, stats_stream};
+use crate::edge::{Edge, Responses, service_stream, stats_stream};
 
 /// The other service whose requests contain a whole routing configuration.
 const CONFIG_EDITOR_SERVICE: &str = "antiphon.console.v1.ConfigEditorService";
@@ -34,6 +35,13 @@ pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTa
         router = route(router, method.path, service, |service, request| {
             let mut server = server(RawBytes, &request);
             Box::pin(async move { server.unary(service, request).await })
+        });
+    }
+    for (path, handler) in methods.streams() {
+        let service = ServiceStream { edge: edge.clone(), path, handler: handler.clone() };
+        router = route(router, path, service, |service, request| {
+            let mut server = server(RawBytes, &request);
+            Box::pin(async move { server.server_streaming(service, request).await })
         });
     }
     let path = "/antiphon.api.v1.ConversationService/StreamConversation";
@@ -107,6 +115,27 @@ impl UnaryService<Bytes> for Unary {
             let result = edge.call(&method, payload, (&metadata, caller)).await;
             result.map(Response::new).map_err(status)
         })
+    }
+}
+
+/// Starts one stream of the table.
+#[derive(Clone)]
+struct ServiceStream {
+    edge: Edge,
+    path: &'static str,
+    handler: StreamHandler,
+}
+
+impl ServerStreamingService<Bytes> for ServiceStream {
+    type Response = Bytes;
+    type ResponseStream = Responses<Bytes>;
+    type Future = Ready<Result<Response<Responses<Bytes>>, Status>>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let (_, mut extensions, payload) = request.into_parts();
+        let caller = extensions.remove::<Caller>().unwrap_or_default();
+        let method = (self.path, &self.handler);
+        ready(service_stream::start(&self.edge, method, payload, caller).map(Response::new))
     }
 }
 

@@ -28,7 +28,7 @@ pub struct SetArgs {
     /// Set a secret option from a prompt, or from one line of standard input. Can be repeated.
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
-    /// Accounts to which conversations move during an outage, in order. An empty value removes all.
+    /// Accounts to which tickets move during an outage, in order. An empty value removes all.
     #[arg(long, value_name = "ACCOUNT,...", value_delimiter = ',')]
     fallback: Option<Vec<String>>,
     /// Name that customers know the channel by.
@@ -49,6 +49,15 @@ pub struct SetArgs {
     /// Add or replace an approved template. An empty text removes it. Can be repeated.
     #[arg(long, value_name = "NAME:LANGUAGE=TEXT", value_parser = parse_template)]
     template: Vec<api::MessageTemplate>,
+    /// Template that asks a customer to write again when a reply is held. An empty value removes it.
+    #[arg(long, value_name = "NAME")]
+    reopening_template: Option<String>,
+    /// Senders of contact forms, in whose mail Reply-To names the customer. An empty value removes all.
+    #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',')]
+    form_senders: Option<Vec<String>>,
+    /// Senders whose mail is never suspended as forged or as spam. An empty value removes all.
+    #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',')]
+    allowed_senders: Option<Vec<String>>,
 }
 
 fn parse_template(text: &str) -> Result<api::MessageTemplate, String> {
@@ -98,14 +107,20 @@ fn merge(mut settings: api::ChannelSettings, args: &SetArgs) -> api::ChannelSett
         (&args.display_name, &mut settings.display_name),
         (&args.public_address, &mut settings.public_address),
         (&args.hotline, &mut settings.hotline),
+        (&args.reopening_template, &mut settings.reopening_template),
     ] {
         if let Some(given) = given {
             stored.clone_from(given);
         }
     }
-    if let Some(accounts) = &args.fallback {
-        let accounts = accounts.iter().filter(|account| !account.is_empty());
-        settings.fallback_accounts = accounts.cloned().collect();
+    for (given, stored) in [
+        (&args.fallback, &mut settings.fallback_accounts),
+        (&args.form_senders, &mut settings.form_senders),
+        (&args.allowed_senders, &mut settings.allowed_senders),
+    ] {
+        if let Some(given) = given {
+            *stored = given.iter().filter(|value| !value.is_empty()).cloned().collect();
+        }
     }
     if let Some(hours) = args.reply_window_hours {
         settings.reply_window_ms = u64::from(hours) * HOUR_MS;

@@ -1,6 +1,6 @@
 //! The commands of `antiphon ticket` that only read.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
@@ -9,7 +9,8 @@ use cli_core::table::{new_table, or_dash, render_table, truncate};
 use cli_core::{OutputFormat, json};
 use tickets::v1 as api;
 
-use super::StatusArg;
+use super::{PriorityArg, timeline};
+use crate::delivery::Subject;
 use crate::search::exit_for_search;
 
 /// The largest page of `ListTickets`, and therefore the most results of a search.
@@ -38,8 +39,17 @@ fn sla(ticket: &api::Ticket) -> String {
 }
 
 fn print_tickets(tickets: &[api::Ticket]) {
-    let mut table =
-        new_table(&["ID", "STATUS", "PRIORITY", "DEPARTMENT", "ASSIGNEE", "SLA", "SUBJECT"]);
+    let mut table = new_table(&[
+        "ID",
+        "STATUS",
+        "PRIORITY",
+        "CHANNEL",
+        "QUEUE",
+        "DEPARTMENT",
+        "ASSIGNEE",
+        "SLA",
+        "SUBJECT",
+    ]);
     for ticket in tickets {
         let status = enum_label(ticket.status());
         let priority = enum_label(ticket.priority());
@@ -48,6 +58,8 @@ fn print_tickets(tickets: &[api::Ticket]) {
             &ticket.ticket_id,
             &status,
             &priority,
+            &enum_label(ticket.channel()),
+            &ticket.queue,
             &ticket.department,
             &ticket.assignee,
             &sla(ticket),
@@ -58,21 +70,49 @@ fn print_tickets(tickets: &[api::Ticket]) {
     out!("{}", render_table(&table));
 }
 
-/// List or search tickets, most recently updated first.
+#[derive(Clone, Copy, ValueEnum)]
+enum StatusFilter {
+    New = 1,
+    Open,
+    Pending,
+    Resolved,
+    Snoozed = 6,
+    Merged,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum ChannelFilter {
+    Chat = 1,
+    Email,
+    Messenger,
+}
+
+/// List or search tickets.
+///
+/// Live chats that wait for an agent come first, and then the most recently updated tickets.
 #[derive(Args)]
 pub(super) struct ListArgs {
-    /// Words to search for. A search returns one page: the best matches, at most 100.
+    /// Words or a ticket number to search for. A search returns one page: the best matches, at most 100.
     query: Option<String>,
     /// ID of a view from `antiphon ticket views`.
-    #[arg(long, conflicts_with_all = ["status", "department", "assignee", "tag", "account", "problem"])]
+    #[arg(long, conflicts_with_all = ["status", "assignee", "account", "problem"])]
     view: Option<String>,
     /// Only these statuses, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
-    status: Vec<StatusArg>,
+    status: Vec<StatusFilter>,
+    /// Only these channels, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    channel: Vec<ChannelFilter>,
+    /// Only these queues, separated by commas.
+    #[arg(long, value_delimiter = ',')]
+    queue: Vec<String>,
+    /// Only these priorities, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    priority: Vec<PriorityArg>,
     /// Only this department.
     #[arg(long, value_name = "KEY")]
     department: Option<String>,
-    /// Only this assignee.
+    /// Only this assignee, or "" for unassigned tickets.
     #[arg(long, value_name = "USER")]
     assignee: Option<String>,
     /// Only this tag.
@@ -87,6 +127,9 @@ pub(super) struct ListArgs {
     /// Only the tickets that are linked to this problem.
     #[arg(long, value_name = "ID")]
     problem: Option<String>,
+    /// List the tickets in the order of their creation.
+    #[arg(long)]
+    oldest_first: bool,
     /// Maximum number of tickets.
     #[arg(long, default_value_t = 50)]
     limit: u32,
@@ -105,6 +148,9 @@ pub(super) async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, C
     let filter = api::TicketFilter {
         conditions: Some(api::TicketConditions {
             statuses: args.status.iter().map(|status| *status as i32).collect(),
+            channels: args.channel.iter().map(|channel| *channel as i32).collect(),
+            queues: args.queue,
+            priorities: args.priority.iter().map(|priority| *priority as i32).collect(),
             departments: Vec::from_iter(args.department),
             tags: Vec::from_iter(args.tag),
             ..Default::default()
@@ -114,6 +160,7 @@ pub(super) async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, C
         account: args.account.unwrap_or_default(),
         customer: args.customer.unwrap_or_default(),
         problem_id: args.problem.unwrap_or_default(),
+        oldest_first: args.oldest_first,
         ..Default::default()
     };
     let mut all = api::ListTicketsResponse::default();
@@ -145,17 +192,41 @@ pub(super) async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, C
     Ok(exit_for_missing_cells(&all.missing_cells))
 }
 
+fn status(ticket: &api::Ticket) -> String {
+    match ticket.status() {
+        api::TicketStatus::Snoozed => {
+            format!("snoozed until {}", format_timestamp(ticket.snoozed_until_wall_ms))
+        }
+        api::TicketStatus::Merged => format!("merged into {}", ticket.merged_into),
+        status => enum_label(status),
+    }
+}
+
+/// Describes how a reply reaches a customer who is not connected.
+fn reach(ticket: &api::Ticket) -> String {
+    let address = &ticket.reply_email;
+    match ticket.reach() {
+        api::Reach::Unspecified => String::new(),
+        api::Reach::Channel => ticket.channel_name.clone(),
+        api::Reach::Email => format!("the widget, and {address} if they stay unread"),
+        api::Reach::EmailUnconfirmed => format!("the widget, and {address} once it is confirmed"),
+        api::Reach::WidgetOnly => "only the widget".to_owned(),
+    }
+}
+
 fn print_details(ticket: &api::Ticket) {
     let customer = format!("{} {} {}", ticket.customer_name, ticket.account, ticket.customer);
     let mut rows = Vec::from(
         [
             ("subject", ticket.subject.clone()),
-            ("status", enum_label(ticket.status())),
+            ("status", status(ticket)),
             ("priority", enum_label(ticket.priority())),
             ("type", ticket.r#type.clone()),
             ("department", format!("{}, tier {}", ticket.department, ticket.tier)),
+            ("queue", ticket.queue.clone()),
             ("assignee", ticket.assignee.clone()),
             ("customer", customer.trim().to_owned()),
+            ("replies go to", reach(ticket)),
             ("sla", sla(ticket)),
             ("tags", ticket.tags.join(", ")),
             ("conversations", ticket.conversation_ids.join(", ")),
@@ -187,16 +258,20 @@ fn print_details(ticket: &api::Ticket) {
     out!("{}\n", render_table(&table));
 }
 
-/// Show a ticket with its timeline.
+/// Show a ticket with its timeline, including mail headers and the delivery of replies.
 #[derive(Args)]
 pub(super) struct ShowArgs {
-    /// ID of the ticket.
+    /// ID of the ticket, or of one of its conversations.
     id: String,
 }
 
 pub(super) async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
-    let request =
-        |before_sequence| api::GetTicketRequest { ticket_id: args.id.clone(), before_sequence };
+    let Subject { ticket_id, conversation_id } = Subject::new(args.id);
+    let request = |before_sequence| api::GetTicketRequest {
+        ticket_id: ticket_id.clone(),
+        conversation_id: conversation_id.clone(),
+        before_sequence,
+    };
     let mut found = conn.client.call(request(0)).await?;
     while let Some(first) = found.entries.first().filter(|_| found.has_earlier_entries) {
         let earlier = conn.client.call(request(first.sequence)).await?;
@@ -206,30 +281,16 @@ pub(super) async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, C
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetTicketResponse", &found).map(|()| Exit::Ok);
     }
-    print_details(&found.ticket.unwrap_or_default());
-    let mut table = new_table(&["TIME", "BY", "WHAT", "DETAILS"]);
-    for entry in found.entries {
-        let what = match entry.kind() {
-            api::EntryKind::Comment if entry.public => "public comment".to_owned(),
-            api::EntryKind::Comment => "internal comment".to_owned(),
-            kind => enum_label(kind),
-        };
-        let by = match entry.actor_name.is_empty() {
-            true => enum_label(entry.actor_kind()),
-            false => entry.actor_name,
-        };
-        let changes =
-            entry.changes.iter().map(|change| format!("{}: {}", change.field, or_dash(&change.to)));
-        let files = entry.attachments.into_iter().map(|file| file.name);
-        let details = changes.chain([entry.text]).chain(files).filter(|detail| !detail.is_empty());
-        table.add_row([
-            format_timestamp(entry.wall_ms),
-            by,
-            what,
-            Vec::from_iter(details).join("; "),
-        ]);
+    let ticket = found.ticket.unwrap_or_default();
+    print_details(&ticket);
+    outln!("TIMELINE (times in UTC)");
+    for line in found.entries.iter().flat_map(timeline::lines) {
+        outln!("  {line}");
     }
-    out!("{}", render_table(&table));
+    if ticket.live {
+        let id = &ticket.conversation_id;
+        eprintln!("the live chat may have newer messages; try: antiphon conversation tail {id}");
+    }
     if !found.subtasks.is_empty() {
         out!("\nSub-tasks:\n");
         print_tickets(&found.subtasks);
@@ -263,7 +324,19 @@ pub(super) fn print_notifications(listed: api::ListTicketNotificationsResponse) 
 
 #[cfg(test)]
 mod tests {
-    use super::cut_off_note;
+    use super::*;
+
+    #[test]
+    fn filters_have_the_numbers_of_the_api() {
+        for status in StatusFilter::value_variants() {
+            let value = api::TicketStatus::try_from(*status as i32).unwrap();
+            assert_eq!(enum_label(value), status.to_possible_value().unwrap().get_name());
+        }
+        for channel in ChannelFilter::value_variants() {
+            let value = api::TicketChannel::try_from(*channel as i32).unwrap();
+            assert_eq!(enum_label(value), channel.to_possible_value().unwrap().get_name());
+        }
+    }
 
     #[test]
     fn only_a_full_page_of_a_search_has_a_note() {

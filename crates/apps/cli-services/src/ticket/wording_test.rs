@@ -17,10 +17,10 @@ fn bulk_error_counts_the_failures_and_groups_them_by_cause() {
         message: message.to_owned(),
         ..BulkFailure::default()
     };
-    let failures = [("T1-1", "closed"), ("T1-2", "stale"), ("T1-3", "closed")];
+    let failures = [("T1-1", "merged"), ("T1-2", "stale"), ("T1-3", "merged")];
     let response = BulkUpdateTicketsResponse { updated: 2, failures: failures.map(failure).into() };
     assert_eq!(
         bulk_error(&response).unwrap().message,
-        "could not update 3 of 5 tickets: T1-1, T1-3 (closed); T1-2 (stale)"
+        "could not update 3 of 5 tickets: T1-1, T1-3 (merged); T1-2 (stale)"
     );
 }

@@ -55,10 +55,27 @@ pub enum AgentCommand {
     /// The change lasts until the agent logs out or their configured profile changes.
     /// Settings that you do not specify stay the same.
     Move(AgentMoveArgs),
+    /// Give a waiting conversation to a signed-in agent, without an offer.
+    ///
+    /// The agent needs the queue's skills and free capacity, and need not be ready. Only an admin
+    /// or an API key can name an agent other than their own.
+    Pick(AgentPickArgs),
     /// Sign an agent out on all devices and requeue their conversations.
     ///
     /// The agent can sign in again unless they were removed from the routing configuration.
     SignOut(AgentSignOutArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct AgentPickArgs {
+    /// Agent name.
+    pub name: String,
+    /// Conversation ID.
+    pub conversation: String,
+    #[command(flatten)]
+    pub idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
 }
 
 #[derive(Debug, Args)]

@@ -50,6 +50,7 @@ async fn barge(args: ConversationMessageArgs, terminal: Terminal) -> Result<Exit
         conversation_id: id.clone(),
         request_id: args.idempotency.request_id,
         text: args.text,
+        attachments: Vec::new(),
     };
     conn.submit(request, &format!("sent the message to the customer of {id}")).await
 }
@@ -63,7 +64,7 @@ async fn take_over(args: ConversationActionArgs, terminal: Terminal) -> Result<E
         request_id: args.idempotency.request_id,
         reason: args.reason,
     };
-    conn.submit(request, &format!("offered {id} to you; accept the offer at your desk")).await
+    conn.submit(request, &format!("offered {id} to you; accept the offer in your inbox")).await
 }
 
 async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliError> {

@@ -63,6 +63,9 @@ fn describe_state(
             format!("Quarantined for {since}, waiting for a supervisor.")
         }
         ConversationState::Bot => format!("With the bot for {since}, and not in a queue yet."),
+        ConversationState::Queued if entry.asynchronous && entry.position == 0 => {
+            format!("Waiting in the backlog of queue {queue}, behind its live chats, for {since}.")
+        }
         ConversationState::Queued => format!(
             "Waiting in queue {queue} at position {} of {} for {since}.",
             entry.position, explanation.queue_depth
@@ -122,6 +125,7 @@ fn describe_wait_cause(
             cause.reason.trim_end_matches('.')
         ),
         Kind::PausedByConfig => format!("Queue {queue} is paused in the routing configuration."),
+        Kind::PickOnly => format!("Queue {queue} makes no offers. An agent must pick it."),
         Kind::PreferredAgent => format!(
             "It is reserved for {agent} for another {}.",
             format_duration(cause.duration_ms)
@@ -254,6 +258,7 @@ pub fn ineligible_reason_label(why: IneligibleReason) -> &'static str {
         IneligibleReason::NotConfigured => "no longer in the routing configuration",
         IneligibleReason::MissingRequirement => "lacks",
         IneligibleReason::QueuePaused => "queue is paused",
+        IneligibleReason::PickOnly => "queue makes no offers",
         IneligibleReason::WaitingForOtherAgent => "reserved for other agents",
         IneligibleReason::OffShift => {
             "off shift, near end of shift, on a break or at the daily limit"
@@ -389,7 +394,7 @@ fn suggested_commands(explanation: &api::ExplainConversationResponse) -> Vec<Str
         Kind::PausedBySupervisor => {
             Some(format!("antiphon queue resume {} --reason TEXT", entry.queue))
         }
-        Kind::PausedByConfig => Some("antiphon routing show".to_owned()),
+        Kind::PausedByConfig | Kind::PickOnly => Some("antiphon routing show".to_owned()),
         Kind::PersonalQueue => Some(format!("antiphon conversation requeue {id} --reason TEXT")),
         Kind::NoEligibleAgents => Some("antiphon routing show".to_owned()),
         Kind::NoAgentsLoggedIn | Kind::NoAgentsAvailable => Some("antiphon agent list".to_owned()),

@@ -5,7 +5,8 @@
 //! because its purpose is to fill the statistics of a development cluster.
 //!
 //! `routing` extends the sample routing configuration, `seed` stores the sample data, and `model`
-//! decides when customers arrive. `customer` and `agent` play the dialogues in `sample`.
+//! decides when customers arrive. `customer` and `agent` play the dialogues in `sample`, and
+//! `supervisor` follows up on their bad ratings.
 
 mod agent;
 mod customer;
@@ -17,6 +18,7 @@ mod seed_bots;
 mod seed_channels;
 mod seed_coaching;
 mod seed_forecasting;
+mod seed_inbox;
 mod seed_intraday;
 mod seed_knowledge;
 mod seed_quality;
@@ -25,12 +27,13 @@ mod seed_reporting;
 mod seed_surveys;
 mod seed_tickets;
 mod seed_workforce;
+mod supervisor;
 
 use std::time::Duration;
 
 use client::{CallError, Client, Options};
 use futures::StreamExt as _;
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use futures::stream::FuturesUnordered;
 use platform::Random;
 use server::dev::SITES;
@@ -47,6 +50,8 @@ const VISITOR_ACCOUNT: &str = "demo";
 const MESSENGER_ACCOUNT: &str = "demo-wechat";
 /// The channel account of the simulated mailbox.
 const MAIL_ACCOUNT: &str = "demo-mail";
+/// The queue in which the sample requests wait until a person takes them.
+const CARE_QUEUE: &str = "customer-care";
 /// How long a simulated person retries a call. It outlasts a failover.
 const CALL_BUDGET: Duration = Duration::from_secs(60);
 
@@ -62,7 +67,8 @@ pub async fn play(addresses: Vec<String>, random: Random) {
     for member in &ROSTER {
         agents.push(agent::work(&clients[member.site], member, &random));
     }
-    join(join_all(agents), admit_customers(&clients, &random)).await;
+    let customers = admit_customers(&clients, &random);
+    join3(join_all(agents), customers, supervisor::work(&clients[0])).await;
 }
 
 /// Returns a client that prefers one site and fails over to the others.

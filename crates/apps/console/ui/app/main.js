@@ -3,8 +3,9 @@
 import { connection } from "../lib/connection.js";
 import { startTranslation } from "../lib/i18n.js";
 import { html, render } from "../lib/preact.js";
+import { movedPath } from "./navigation.js";
 import { preferredLanguages } from "./preferences.js";
-import { route } from "./router.js";
+import { navigate, route } from "./router.js";
 import { SCREENS } from "./screens.js";
 import { hasRole, principal, restoreSession } from "./session.js";
 import { Shell } from "./shell.js";
@@ -14,6 +15,9 @@ function App() {
   return principal.value ? html`<${Shell} />` : html`<${SignInPage} />`;
 }
 
+const moved = movedPath(route.value.segments);
+if (moved) navigate(moved, { replace: true });
+connection.heartbeatMethod = "AgentService/Heartbeat";
 if (!isSignInLink()) restoreSession();
 // The screen's modules load while the connection starts. `loadScreens` reports a failure.
 SCREENS.find(({ name, role }) => name === route.value.segments[0] && hasRole(role))

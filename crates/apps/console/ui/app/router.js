@@ -16,7 +16,7 @@ const read = () => ({
   query: new URLSearchParams(location.search),
 });
 
-/** For `/desk/c1-7?tab=all`, `segments` is `["desk", "c1-7"]`. */
+/** For `/team/all?tab=new`, `segments` is `["team", "all"]`. */
 export const route = signal(read());
 
 /** @param {string} path */

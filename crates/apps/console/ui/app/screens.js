@@ -1,4 +1,4 @@
-// The console's screens, in the order of the navigation rail.
+// The console's screens. `navigation.js` groups them for the rail.
 
 import { signal } from "../lib/preact.js";
 import { hasRole, me } from "./session.js";
@@ -9,11 +9,13 @@ import { hasRole, me } from "./session.js";
  * @property {() => import("../lib/preact.js").Children} Screen Renders the screen's `<main>` element.
  * @property {() => void} [start] Starts work that continues on other screens. Called once.
  * @property {{value: number}} [badge] A signal with the count to show in the rail and the title.
+ * @property {() => import("../lib/preact.js").Children} [Palette] Renders the command palette, which is part of the search.
+ * @property {() => {path: string, title: string, icon: import("../components/icon.js").IconName}[]} [pages] Lists its pages for the palette.
  */
 
 /**
  * @typedef {object} Screen
- * @property {"desk" | "tickets" | "team" | "customers" | "knowledge" | "conversations" | "wallboard" | "reports" | "forecast" | "schedule" | "quality" | "coaching" | "surveys" | "incidents" | "search" | "cluster" | "settings"} name The first segment of its path.
+ * @property {import("./navigation.js").ScreenName} name The first segment of its path.
  * @property {import("../components/icon.js").IconName} icon
  * @property {"ROLE_AGENT" | "ROLE_SUPERVISOR" | "ROLE_ADMIN"} role The lowest role that may open it.
  * @property {() => Promise<ScreenModule>} load
@@ -21,8 +23,7 @@ import { hasRole, me } from "./session.js";
 
 /** @type {Screen[]} */
 export const SCREENS = [
-  { name: "desk", icon: "headset", role: "ROLE_AGENT", load: () => import("../desk/index.js") },
-  { name: "tickets", icon: "ticket", role: "ROLE_AGENT", load: () => import("../tickets/index.js") },
+  { name: "inbox", icon: "inbox", role: "ROLE_AGENT", load: () => import("../inbox/index.js") },
   { name: "team", icon: "users", role: "ROLE_AGENT", load: () => import("../team/index.js") },
   { name: "customers", icon: "contact", role: "ROLE_AGENT", load: () => import("../customers/index.js") },
   { name: "knowledge", icon: "book-open", role: "ROLE_AGENT", load: () => import("../knowledge/index.js") },
@@ -48,9 +49,14 @@ export const SCREENS = [
 /** The screens that have loaded, by name. A screen whose files could not be fetched is null. */
 export const modules = signal(/** @type {Record<string, ScreenModule | null>} */ ({}));
 
+/** Returns the screens that the user may open. */
+export function allowedScreens() {
+  return SCREENS.filter((screen) => hasRole(screen.role));
+}
+
 /** Returns the screen on which the user starts. */
 export function homeScreen() {
-  return hasRole("ROLE_ADMIN") ? "cluster" : me().role === "ROLE_SUPERVISOR" ? "wallboard" : "desk";
+  return hasRole("ROLE_ADMIN") ? "cluster" : me().role === "ROLE_SUPERVISOR" ? "wallboard" : "inbox";
 }
 
 /** Loads the named screen, and then all others, because the node that serves them may fail later. @param {string} first */
@@ -64,7 +70,7 @@ export async function loadScreens(first) {
     module?.start?.();
     modules.value = { ...modules.value, [screen.name]: module };
   }
-  const allowed = SCREENS.filter((screen) => hasRole(screen.role));
+  const allowed = allowedScreens();
   await Promise.all(allowed.filter((screen) => screen.name === first).map(load));
   await new Promise((resolve) => setTimeout(resolve, 500));
   await Promise.all(allowed.filter((screen) => screen.name !== first).map(load));

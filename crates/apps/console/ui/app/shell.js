@@ -1,4 +1,4 @@
-// The frame around every screen: navigation, the connection banner and toasts.
+// The frame around every screen: navigation, the connection banner, the palette and toasts.
 
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
@@ -8,12 +8,17 @@ import { Avatar } from "../components/text.js";
 import { Toasts } from "../components/toast.js";
 import { connection } from "../lib/connection.js";
 import { time } from "../lib/format.js";
-import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { onReset, startChanges } from "./changes.js";
+import { isPaletteOpen, openPalette } from "./commands.js";
 import { t } from "./messages.js";
+import { groupsOf } from "./navigation.js";
 import { navigate, route } from "./router.js";
-import { SCREENS, homeScreen, loadScreens, modules } from "./screens.js";
+import { SCREENS, allowedScreens, homeScreen, loadScreens, modules } from "./screens.js";
 import { expired, hasRole, me, signOut } from "./session.js";
 import { ExpiredDialog } from "./sign-in.js";
+
+/** @typedef {import("./navigation.js").Group} Group */
 
 /** How long the banner confirms a recovery, which is often too fast to notice. */
 const RECOVERED_MS = 5_000;
@@ -45,15 +50,20 @@ function ConnectionBanner() {
   </div>`;
 }
 
-/** @param {{current: import("./screens.js").Screen}} props */
-function Rail({ current }) {
-  const screens = SCREENS.filter(
-    (screen) =>
-      hasRole(screen.role) &&
-      (screen.name !== "desk" || me().agent || screen === current || !hasRole("ROLE_SUPERVISOR")),
-  );
-  const count = (/** @type {string} */ name) => modules.value[name]?.badge?.value ?? 0;
-  const total = screens.reduce((sum, screen) => sum + count(screen.name), 0);
+/** Returns the sum of some screens' badges. @param {string[]} names */
+function badgeCount(names) {
+  return names.reduce((sum, name) => sum + (modules.value[name]?.badge?.value ?? 0), 0);
+}
+
+/** @param {string[]} names */
+function badgeOf(names) {
+  const count = badgeCount(names);
+  return count > 0 && html`<span class="count">${count}</span>`;
+}
+
+/** @param {{groups: Group[], current: import("./screens.js").Screen}} props */
+function Rail({ groups, current }) {
+  const total = badgeCount(groups.flatMap((group) => group.screens));
   const title = `${total > 0 ? `(${total}) ` : ""}${t(current.name)} · Antiphon`;
   useEffect(() => {
     document.title = title;
@@ -64,16 +74,51 @@ function Rail({ current }) {
     { label: t("preferences"), icon: "sliders-horizontal", onSelect: () => navigate("/settings/preferences") },
     { label: t("signOut"), icon: "log-out", onSelect: signOut },
   ];
+  const firstFooter = groups.find((group) => group.isFooter);
+  /** @param {Group} group */
+  const entry = (
+    group,
+  ) => html`<a key=${group.name} href="/${group.screens[0]}" class=${group === firstFooter ? "foot" : ""}
+    aria-current=${group.screens.includes(current.name) ? "page" : undefined}>
+    ${icon(group.icon)}${t(group.name)}${badgeOf(group.screens)}
+  </a>`;
   return html`<nav class="rail" aria-label=${t("main")}>
     <img class="logo" src="/assets/favicon.svg" alt="Antiphon" />
-    ${screens.map(
-      (screen) => html`<a key=${screen.name} href="/${screen.name}" class=${screen.name === "settings" ? "foot" : ""}
-        aria-current=${screen === current ? "page" : undefined}>
-        ${icon(screen.icon)}${t(screen.name)}${count(screen.name) > 0 && html`<span class="count">${count(screen.name)}</span>`}
-      </a>`,
-    )}
+    ${groups.map(entry)}
     <${Menu} class="account" label=${t("account", { name })} items=${items}><${Avatar} name=${name} /><//>
   </nav>`;
+}
+
+/** The tabs of a group with several screens. @param {{group: Group, current: import("./screens.js").Screen}} props */
+function GroupTabs({ group, current }) {
+  const nav = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(
+    () => void nav.current?.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" }),
+    [current],
+  );
+  return html`<nav ref=${nav} class="group-tabs" aria-label=${t(group.name)}>
+    ${group.screens.map(
+      (name) =>
+        html`<a key=${name} href="/${name}" aria-current=${name === current.name ? "page" : undefined}>${t(name)}${badgeOf([name])}</a>`,
+    )}
+  </nav>`;
+}
+
+/** Shows the palette, which Ctrl+K or Cmd+K opens unless another dialog is open. */
+function CommandPalette() {
+  useLayoutEffect(() => {
+    /** @param {KeyboardEvent} event */
+    function onKeyDown(event) {
+      if (event.key?.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey) || event.altKey || event.shiftKey)
+        return;
+      event.preventDefault();
+      if (!document.querySelector("dialog[open]")) openPalette();
+    }
+    addEventListener("keydown", onKeyDown, { capture: true });
+    return () => removeEventListener("keydown", onKeyDown, { capture: true });
+  }, []);
+  const Palette = isPaletteOpen.value && modules.value.search?.Palette;
+  return Palette ? html`<${Palette} />` : null;
 }
 
 /** A browser does not fetch a module again after a failure, so this offers a reload from a node that answers. */
@@ -102,10 +147,21 @@ export function Shell() {
   const screen =
     named ?? /** @type {import("./screens.js").Screen} */ (SCREENS.find(({ name }) => name === homeScreen()));
   useEffect(() => void (named || navigate(`/${screen.name}`, { replace: true })), [named]);
-  useEffect(() => void loadScreens(screen.name), []);
+  useEffect(() => {
+    startChanges();
+    void loadScreens(screen.name);
+    // Heartbeats replace the probes, so this is how an agent's page learns of new nodes and of the cluster's time.
+    return onReset(() => connection.probe());
+  }, []);
+  const groups = groupsOf(allowedScreens().map(({ name }) => name));
+  const tabbed = groups.find(({ screens }) => screens.length > 1 && screens.includes(screen.name));
   return html`<div class="app">
-    <${Rail} current=${screen} />
-    <div class="workspace"><${ConnectionBanner} /><${CurrentScreen} screen=${screen} /></div>
+    <${Rail} groups=${groups} current=${screen} />
+    <div class="workspace">
+      <div><${ConnectionBanner} />${tabbed && html`<${GroupTabs} group=${tabbed} current=${screen} />`}</div>
+      <${CurrentScreen} screen=${screen} />
+    </div>
+    <${CommandPalette} />
     <${Toasts} />
     ${expired.value && html`<${ExpiredDialog} />`}
   </div>`;

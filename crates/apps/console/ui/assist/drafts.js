@@ -8,7 +8,7 @@ import { useAction } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
-import { MODEL_CALL, optionsOf, translationOf } from "./options.js";
+import { MODEL_CALL, optionsOf, subjectOf, translationOf } from "./options.js";
 
 /**
  * Returns the composer's button, and the notice that accompanies a suggestion until the draft is empty again.
@@ -37,7 +37,7 @@ export function useSuggestedReply(id, draft, onText) {
       // A reply that is translated later is drafted in a language that the agent can check.
       const response = await connection.call(
         "AssistService/SuggestReply",
-        { conversationId: id, language: translationOf(id)?.staff },
+        { ...subjectOf(id), language: translationOf(id)?.staff },
         MODEL_CALL,
       );
       // An agent who is typing could press Enter before seeing the added text.

@@ -1,6 +1,6 @@
 // What the agent can use in each conversation, and whether its replies are translated.
 
-import { saved, setSaved } from "../desk/saved.js";
+import { saved, setSaved } from "../inbox/saved.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
@@ -14,6 +14,9 @@ const RETRY_MS = 10_000;
 
 /** The options of the open conversation, once they are loaded. */
 const current = signal(/** @type {{id: string, options: assist.GetAssistOptionsResponse} | undefined} */ (undefined));
+
+/** Names a ticket or a conversation in a request. @param {string} id */
+export const subjectOf = (id) => (id.startsWith("T") ? { ticketId: id } : { conversationId: id });
 
 /** @param {string} id */
 export function optionsOf(id) {
@@ -35,11 +38,11 @@ export function setTranslation(id, choice) {
   setSaved(id, "translation", choice);
 }
 
-/** Loads the options of the open conversation, and turns translation on if the agent needs it. @param {string} id */
+/** Loads the options of the open conversation or ticket, and turns translation on if the agent needs it. @param {string} id Empty if there is none. */
 export function useOptions(id) {
-  const request = { conversationId: id, language: language.value };
+  const request = { ...subjectOf(id), language: language.value };
   const { data, error, reload } = useQuery(
-    (signal) => connection.call("AssistService/GetAssistOptions", request, { signal }),
+    async (signal) => (id ? connection.call("AssistService/GetAssistOptions", request, { signal }) : undefined),
     [request],
   );
   useEffect(() => {

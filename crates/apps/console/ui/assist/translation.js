@@ -11,14 +11,14 @@ import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
-import { MODEL_CALL, optionsOf, setTranslation, translationOf } from "./options.js";
+import { MODEL_CALL, optionsOf, setTranslation, subjectOf, translationOf } from "./options.js";
 
 /** @typedef {Parameters<typeof Transcript>[0]} TranscriptProps */
 
 /** How many of the latest messages are translated when an agent joins. */
 const MESSAGES_MAX = 30;
 
-/** Returns the translation of a reply, whose original the cluster has then stored. @param {assist.TranslateReplyRequest} request */
+/** Returns the translation of a reply. In a conversation, the cluster has then stored its original. @param {Input<assist.TranslateReplyRequest> & { requestId: string }} request */
 export async function translateReply(request) {
   const { translation } = await connection.call("AssistService/TranslateReply", request, MODEL_CALL).catch((error) => {
     throw new ApiError({ message: t("replyFailed", { reason: errorText(error) }) });
@@ -66,9 +66,12 @@ function readingsOf(items, translations) {
   return readings;
 }
 
-/** Loads the stored translations, and again after each new item while translation is enabled. @param {TranscriptProps} props */
-function useStored({ conversation: { conversationId }, items }) {
-  const query = useQuery((signal) => loadStored(conversationId, signal), [conversationId]);
+/** Loads the stored translations, and again after each new item while translation is enabled. @param {string} conversationId @param {api.TranscriptItem[]} items */
+function useStored(conversationId, items) {
+  const query = useQuery(
+    async (signal) => (conversationId ? loadStored(conversationId, signal) : undefined),
+    [conversationId],
+  );
   const count = useRef(items.length);
   useEffect(() => {
     if (count.current === items.length || query.data?.enabled === false) return;
@@ -80,7 +83,7 @@ function useStored({ conversation: { conversationId }, items }) {
 
 /** A transcript with the translations that its agents saw and what they typed. @param {TranscriptProps} props */
 export function TranslatedTranscript(props) {
-  const translations = useStored(props).data?.translations;
+  const translations = useStored(props.conversation.conversationId, props.items).data?.translations;
   const readings = useMemo(
     () => readingsOf(props.items, translations ?? []),
     [props.items, translations, language.value],
@@ -90,9 +93,10 @@ export function TranslatedTranscript(props) {
 
 /**
  * Translates the latest messages one at a time, newest first. A failure pauses this until the next message or `retry`.
- * @param {TranscriptProps} props @param {assist.Translation[] | undefined} stored @param {string | undefined} into
+ * @param {string} id A conversation's, or a ticket's if the items stand for its entries. @param {api.TranscriptItem[]} items
+ * @param {assist.Translation[] | undefined} stored @param {string | undefined} into
  */
-function useLiveTranslation({ conversation: { conversationId }, items }, stored, into) {
+function useLiveTranslation(id, items, stored, into) {
   const [added, setAdded] = useState(/** @type {assist.Translation[]} */ ([]));
   /** The messages that are too long to translate. */
   const [skipped, setSkipped] = useState(/** @type {Int64[]} */ ([]));
@@ -115,7 +119,7 @@ function useLiveTranslation({ conversation: { conversationId }, items }, stored,
     if (!sequence) return;
     setBusy(true);
     connection
-      .call("AssistService/TranslateMessage", { conversationId, sequence, language: into }, MODEL_CALL)
+      .call("AssistService/TranslateMessage", { ...subjectOf(id), sequence, language: into }, MODEL_CALL)
       .then(
         ({ translation }) => setAdded((old) => old.concat(translation ?? [])),
         (error) =>
@@ -168,12 +172,49 @@ function TranslationBar({ id, live }) {
   </div>`;
 }
 
-/** The transcript of the agent's own conversation, with the translation switch while it is open. @param {TranscriptProps & {isOpen: boolean}} props */
-export function DeskTranscript({ isOpen, ...props }) {
-  const id = props.conversation.conversationId;
-  const { data, error } = useStored(props);
+/** @type {assist.Translation[]} */
+const NOT_STORED = [];
+
+/**
+ * Returns a ticket's messages outside the agent's conversation, as items to translate. Replies are among them, because
+ * they are in the customer's language too.
+ * @param {tickets.TicketEntry[]} entries @param {string} conversationId Empty if there is none.
+ */
+function earlierItems(entries, conversationId) {
+  const earlier = entries.filter(
+    (entry) =>
+      entry.kind === "ENTRY_KIND_COMMENT" &&
+      (entry.actorKind === "ACTOR_KIND_CUSTOMER" || entry.actorKind === "ACTOR_KIND_STAFF") &&
+      entry.public &&
+      !entry.copiedFrom &&
+      (!conversationId || entry.conversationId !== conversationId),
+  );
+  return earlier.map(
+    ({ sequence, text }) =>
+      /** @type {api.TranscriptItem} */ ({
+        sequence: String(sequence),
+        message: { author: { kind: "KIND_CUSTOMER" }, text },
+      }),
+  );
+}
+
+/**
+ * Returns what the agent reads instead of the messages of their own conversation and of its ticket's earlier entries,
+ * and the translation switch while they can reply. Use one component instance per conversation or ticket.
+ * @param {string} id Empty if there is no conversation. @param {api.TranscriptItem[]} items
+ * @param {{isOpen: boolean, canReply: boolean}} state
+ * @param {{ticket?: tickets.Ticket, entries: tickets.TicketEntry[]}} [page]
+ */
+export function useTranslation(id, items, { isOpen, canReply }, page) {
+  const { data, error } = useStored(id, items);
   const stored = useMemo(() => data?.translations ?? (error && []), [data, error]);
-  const live = useLiveTranslation(props, stored, isOpen ? translationOf(id)?.staff : undefined);
-  const readings = useMemo(() => readingsOf(props.items, live.all), [props.items, live.all, language.value]);
-  return html`<${Transcript} ...${props} readings=${readings} />${isOpen && html`<${TranslationBar} id=${id} live=${live} />`}`;
+  const ticketId = page?.ticket?.ticketId ?? "";
+  const into = canReply ? translationOf(id || ticketId)?.staff : undefined;
+  const live = useLiveTranslation(id, items, stored, isOpen ? into : undefined);
+  const readings = useMemo(() => readingsOf(items, live.all), [items, live.all, language.value]);
+  const entries = useMemo(() => earlierItems(page?.entries ?? [], id), [page?.entries, id]);
+  const earlier = useLiveTranslation(ticketId, entries, NOT_STORED, into);
+  const entryReadings = useMemo(() => readingsOf(entries, earlier.all), [entries, earlier.all, language.value]);
+  const shown = isOpen && (live.error || !earlier.error) ? live : earlier;
+  return { readings, entryReadings, bar: canReply && html`<${TranslationBar} id=${id || ticketId} live=${shown} />` };
 }

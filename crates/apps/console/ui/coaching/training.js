@@ -89,7 +89,7 @@ export function Training() {
   );
   return whenLoaded(query, ([{ assignments, truncated }, known]) => {
     const names = new Map(known.plans.map((plan) => [plan.agent, plan.displayName]));
-    const screen = hasRole("ROLE_SUPERVISOR") ? "conversations" : "desk";
+    const screen = hasRole("ROLE_SUPERVISOR") ? "conversations" : "inbox/all";
     return html`<div class="toolbar">
         <p class="soft grow">${t("trainingText")}</p>
         ${hasRole("ROLE_SUPERVISOR") && html`<${AddButton} label=${t("assign")} onClick=${() => showAssign(known, query.reload)} />`}

@@ -1,27 +1,41 @@
 // The files of a message in the transcript: previews of images, and buttons that download other files.
 
-import { fetchAttachment, fileSize, isImage, saveAttachment } from "../lib/attachments.js";
+import { fetchAttachment, fileSize, isImage, saveFile } from "../lib/attachments.js";
 import { useAction } from "../lib/hooks.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { fetchTicketFile } from "../lib/ticket-files.js";
 import { Dialog } from "./dialog.js";
 import { icon } from "./icon.js";
 import { plain } from "./text.js";
 import { toastError } from "./toast.js";
 import { t } from "./transcript-messages.js";
 
-/** @typedef {{conversationId: string, file: api.Attachment}} Props */
+/** Where files are stored: in a conversation, or in an entry of a ticket. @typedef {{conversationId?: string, ticketId?: string, sequence?: number}} Source */
+/** @typedef {Source & {file: api.Attachment}} Props */
 /** `expired` means that the file was deleted, and `broken` that there is no preview. @typedef {"expired" | "broken"} Problem */
 
+/** @param {Props} props @param {AbortSignal} [signal] */
+function fetchFile({ conversationId = "", ticketId, sequence = 0, file }, signal) {
+  return ticketId
+    ? fetchTicketFile(ticketId, sequence, file.id, signal)
+    : fetchAttachment(conversationId, file.id, signal);
+}
+
+/** @param {Props} props */
+async function download(props) {
+  saveFile(await fetchFile(props), props.file.name);
+}
+
 /** Loads an image once the element is in view. @param {Props} props @param {{current: HTMLElement | null}} element */
-function usePreview({ conversationId, file }, element) {
+function usePreview(props, element) {
   const [preview, setPreview] = useState(/** @type {{url?: string, problem?: Problem}} */ ({}));
   useEffect(() => {
     const controller = new AbortController();
     const observer = new IntersectionObserver((entries) => {
       if (!entries.some(({ isIntersecting }) => isIntersecting)) return;
       observer.disconnect();
-      fetchAttachment(conversationId, file.id, controller.signal).then(
+      fetchFile(props, controller.signal).then(
         // The type in a message is the sender's claim. The response has the detected one.
         (content) =>
           setPreview(
@@ -35,19 +49,18 @@ function usePreview({ conversationId, file }, element) {
       observer.disconnect();
       controller.abort();
     };
-  }, [conversationId, file.id]);
+  }, [props.file.id]);
   useEffect(() => () => preview.url && URL.revokeObjectURL(preview.url), [preview.url]);
   return { ...preview, onError: () => setPreview({ problem: "broken" }) };
 }
 
 /** @param {Props & {isGone?: boolean}} props */
-function FileButton({ conversationId, file, isGone }) {
+function FileButton(props) {
+  const { file, isGone } = props;
   const [action, [wasRefused, setRefused]] = [useAction(), useState(false)];
   const isExpired = isGone || wasRefused;
   const save = () =>
-    saveAttachment(conversationId, file).catch((error) =>
-      error.reason === "NOT_FOUND" ? setRefused(true) : toastError(error),
-    );
+    download(props).catch((error) => (error.reason === "NOT_FOUND" ? setRefused(true) : toastError(error)));
   return html`<button type="button" class="file" title=${isExpired ? undefined : t("downloadFile", { name: file.name })}
     aria-busy=${action.busy} aria-disabled=${isExpired} onClick=${() => isExpired || action.run(save)}>
     <span class="tile ${isExpired ? "neutral" : "accent"}">${icon(isExpired ? "circle-x" : "file-text")}</span>
@@ -60,7 +73,7 @@ function FileButton({ conversationId, file, isGone }) {
 
 /** The frame has a fixed size, so the transcript does not move when the image loads or fails. @param {Props} props */
 function ImagePreview(props) {
-  const { conversationId, file } = props;
+  const { file } = props;
   const [frame, [isEnlarged, setEnlarged]] = [useRef(/** @type {HTMLElement | null} */ (null)), useState(false)];
   const { url, problem, onError } = usePreview(props, frame);
   const name = stripBidiControls(file.name);
@@ -75,16 +88,16 @@ function ImagePreview(props) {
     ${
       isEnlarged &&
       html`<${Dialog} wide title=${name} description=${fileSize(file.sizeBytes)} submitLabel=${t("download")}
-        onSubmit=${() => saveAttachment(conversationId, file)} onClose=${() => setEnlarged(false)}>
+        onSubmit=${() => download(props)} onClose=${() => setEnlarged(false)}>
         <img class="enlarged" src=${url} alt=${name} />
       <//>`
     }
   </div>`;
 }
 
-/** @param {{conversationId: string, files: api.Attachment[]}} props */
-export function Attachments({ conversationId, files }) {
+/** @param {Source & {files: api.Attachment[]}} props */
+export function Attachments({ files, ...source }) {
   return html`<div class="files">
-    ${files.map((file, at) => html`<${isImage(file) ? ImagePreview : FileButton} key=${at} conversationId=${conversationId} file=${file} />`)}
+    ${files.map((file, at) => html`<${isImage(file) ? ImagePreview : FileButton} key=${at} ...${source} file=${file} />`)}
   </div>`;
 }

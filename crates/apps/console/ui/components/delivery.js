@@ -3,23 +3,32 @@
 import { stripBidiControls } from "../lib/i18n.js";
 import { t } from "./transcript-messages.js";
 
-/** `sending` is on its way to the cluster, and `pending` on its way to the provider. */
-/** @typedef {"sending" | "pending" | "sent" | "delivered" | "read" | "failed" | "skipped"} State */
+/**
+ * `sending` is on its way to the cluster, `pending` is on its way to the provider, and `unread` waits in the widget of a
+ * visitor who has left.
+ * @typedef {"sending" | "pending" | "held" | "sent" | "unread" | "delivered" | "read" | "failed" | "canceled" | "skipped"} State
+ */
 /** @typedef {{displayName: string, isWidget: boolean}} Named */
 
-/** @type {Record<channels.DeliveryState, State>} */
+/** @type {Record<tickets.ReplyState, State | undefined>} */
 const STATES = {
-  DELIVERY_STATE_UNSPECIFIED: "sent",
-  DELIVERY_STATE_DELIVERED: "delivered",
-  DELIVERY_STATE_READ: "read",
-  DELIVERY_STATE_FAILED: "failed",
-  DELIVERY_STATE_SKIPPED: "skipped",
+  REPLY_STATE_UNSPECIFIED: undefined,
+  REPLY_STATE_QUEUED: "pending",
+  REPLY_STATE_HELD: "held",
+  REPLY_STATE_SENT: "sent",
+  REPLY_STATE_DELIVERED: "delivered",
+  REPLY_STATE_READ: "read",
+  REPLY_STATE_FAILED: "failed",
+  REPLY_STATE_CANCELED: "canceled",
+  REPLY_STATE_SKIPPED: "skipped",
 };
 
-/** The translations of the cluster's own reasons for a failure, by their first words. Other reasons are the provider's. */
+/** The translations of the cluster's own reasons for a hold or a failure. Other reasons are the provider's. */
 const FAILURES = /** @type {const} */ ([
-  ["the reply window is closed", "windowClosed"],
-  ["the reply quota is used up", "quotaUsed"],
+  [/^the reply window is closed/, "windowClosed"],
+  [/^the reply quota is used up/, "quotaUsed"],
+  [/^the channel account \S+ is down/, "waitsForChannel"],
+  [/^the customer has asked for no more messages/, "optedOut"],
 ]);
 
 /** Returns the route if replies go through a provider, and undefined otherwise. @param {channels.GetDeliveryResponse} [delivery] */
@@ -28,31 +37,17 @@ export function externalRoute(delivery) {
 }
 
 /**
- * Returns what is known about an item that is meant for the customer.
- * @param {api.TranscriptItem} item @param {channels.GetDeliveryResponse | undefined} delivery
- * @param {number | undefined} readSequence How far the customer has read in the widget.
- * @returns {{state?: State, failure?: string}}
+ * Returns what became of a message on an external channel, and why if it is held or has failed, or if a copy has.
+ * @param {tickets.ReplyDelivery | undefined} delivery @returns {{state?: State, failure?: string}}
  */
-export function statusOf({ sequence, message }, delivery, readSequence) {
-  const status = delivery?.statuses.find((candidate) => candidate.sequence === sequence);
-  if (status)
-    return { state: STATES[status.state], failure: status.state === "DELIVERY_STATE_FAILED" ? status.reason : "" };
-  if (delivery && externalRoute(delivery))
-    return { state: Number(sequence) > Number(delivery.sentThrough) ? "pending" : "sent" };
-  if (!message || readSequence === undefined) return {};
-  return { state: Number(sequence) <= readSequence ? "read" : "sent" };
-}
-
-/** Counts the replies from staff that the provider does not have yet. @param {api.TranscriptItem[]} items @param {channels.GetDeliveryResponse} delivery */
-export function pendingReplies(items, { sentThrough }) {
-  const isReply = (/** @type {api.TranscriptItem} */ { message }) =>
-    ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? "");
-  return items.filter((item) => Number(item.sequence) > Number(sentThrough) && isReply(item)).length;
+export function statusOf(delivery) {
+  const state = delivery && STATES[delivery.state];
+  return { state, failure: state === "held" || state === "failed" || state === "sent" ? delivery?.reason : "" };
 }
 
 /** @param {string} reason */
 export function failureText(reason) {
-  const key = FAILURES.find(([start]) => reason.startsWith(start))?.[1];
+  const key = FAILURES.find(([pattern]) => pattern.test(reason))?.[1];
   return key ? t(key) : reason;
 }
 
@@ -65,7 +60,7 @@ export function routeName(route) {
   return isMail(route) ? t("email") : stripBidiControls(route.displayName);
 }
 
-/** Explains a change of the route in two sentences: why, and where the conversation continues. @param {channels.RouteChange} change */
+/** Explains a change of the route in two sentences: why, and where the conversation continues. @param {{from?: Named, to?: Named, cause: channels.RouteChangeCause, by: string}} change */
 export function routeChangeText({ from, to, cause, by }) {
   const why = {
     ROUTE_CHANGE_CAUSE_UNSPECIFIED: "",

@@ -5,6 +5,10 @@ import { html } from "../lib/preact.js";
 
 /** An HTTP or HTTPS link, without the punctuation that follows it in a sentence. */
 const LINK = /(https?:\/\/[!#-;=?-~]{0,2000}[\w/=#&%~+-])/;
+/** Whole words within one line that are marked as `**bold**`, `_italic_` or code. */
+const STYLED =
+  /(?<![^\s([{"'\u2000-\u{10ffff}])(?:\*\*(?!\s)[^*\n]+(?<!\s)\*\*|(?<!\p{L})_(?!\s)(?:[^_\n]|(?<=\w)_(?=\w))+(?<!\s)_|`(?!\s)[^`\n]+(?<!\s)`)(?![.,:]?\w)/u;
+const MARKED = new RegExp(`(${LINK.source.slice(1, -1)}|${STYLED.source})`, "u");
 const TONES = ["blue", "teal", "violet", "rose"];
 
 /** Returns a name or another short value, isolated from the direction of the text around it. @param {string} text */
@@ -25,15 +29,25 @@ function link(url) {
   return html`<a href=${url} target="_blank" rel="noopener noreferrer nofollow ugc">${url}</a>`;
 }
 
+/** @typedef {(part: string) => import("../lib/preact.js").Children} Decorate */
+
+/** @param {string} text @param {RegExp} pattern @param {Decorate} decorate @returns {import("../lib/preact.js").Children[]} */
+function format(text, pattern, decorate) {
+  return text.split(pattern).map((part, at) => {
+    if (at % 2 === 0) return decorate(part);
+    if (part[0] === "*") return html`<b>${format(part.slice(2, -2), pattern, decorate)}</b>`;
+    if (part[0] === "_") return html`<i>${format(part.slice(1, -1), pattern, decorate)}</i>`;
+    return part[0] === "`" ? html`<code>${part.slice(1, -1)}</code>` : link(part);
+  });
+}
+
 /**
- * A message's text with its line breaks and safe links. `lang` is the conversation's language tag, and `decorate`
- * can mark up the parts that are not links.
- * @param {{text: string, lang?: string, decorate?: (part: string) => import("../lib/preact.js").Children}} props
+ * A message's text with its line breaks, safe links and, unless it `isVerbatim`, chat formatting. `lang` is the
+ * conversation's language tag, and `decorate` can mark up the parts that are not links.
+ * @param {{text: string, lang?: string, isVerbatim?: boolean, decorate?: Decorate}} props
  */
-export function MessageText({ text, lang = "", decorate = (part) => part }) {
-  const parts = stripBidiControls(text)
-    .split(LINK)
-    .map((part, at) => (at % 2 ? link(part) : decorate(part)));
+export function MessageText({ text, lang = "", isVerbatim, decorate = (part) => part }) {
+  const parts = format(stripBidiControls(text), isVerbatim ? LINK : MARKED, decorate);
   return html`<span class="message-text" dir="auto" lang=${languageOf(text, lang)}>${parts}</span>`;
 }
 

@@ -6,17 +6,19 @@ import { icon } from "./icon.js";
 import { t } from "./messages.js";
 import { errorText } from "./states.js";
 
+/** A button in a toast, which is then shown for `durationMs`. @typedef {{label: string, run: () => unknown, durationMs: number}} Action */
+
 const TOASTS_MAX = 3;
-const toasts = signal(/** @type {{text: string, tone: "ok" | "bad" | "accent"}[]} */ ([]));
+const toasts = signal(/** @type {{text: string, tone: "ok" | "bad" | "accent", action?: Action}[]} */ ([]));
 
 /** @param {object} entry */
 const dismiss = (entry) => (toasts.value = toasts.value.filter((other) => other !== entry));
 
-/** @param {string} text @param {"ok" | "bad" | "accent"} [tone] */
-export function toast(text, tone = "ok") {
-  const entry = { text, tone };
+/** @param {string} text @param {"ok" | "bad" | "accent"} [tone] @param {Action} [action] */
+export function toast(text, tone = "ok", action = undefined) {
+  const entry = { text, tone, action };
   toasts.value = [...toasts.peek(), entry].slice(-TOASTS_MAX);
-  setTimeout(() => dismiss(entry), tone === "bad" ? 10_000 : 4_000);
+  setTimeout(() => dismiss(entry), action?.durationMs ?? (tone === "bad" ? 10_000 : 4_000));
 }
 
 /** Shows a failed call. Use it as `call(...).catch(toastError)`. @param {unknown} error */
@@ -31,6 +33,13 @@ export function Toasts() {
       (entry) => html`<div key=${entry} class="toast ${entry.tone}">
         ${icon(entry.tone === "bad" ? "circle-alert" : entry.tone === "ok" ? "circle-check" : "info")}
         <p class="grow wrap">${entry.text}</p>
+        ${
+          entry.action &&
+          html`<button type="button" class="btn small" onClick=${() => {
+            dismiss(entry);
+            entry.action?.run();
+          }}>${entry.action.label}</button>`
+        }
         <button type="button" class="btn small square ghost" aria-label=${t("close")} onClick=${() => dismiss(entry)}>${icon("x")}</button>
       </div>`,
     )}

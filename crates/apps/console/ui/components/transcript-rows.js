@@ -10,12 +10,12 @@ import { staffName } from "./staff-names.js";
 import { Avatar, MessageText, plain, splitQuote } from "./text.js";
 import { t } from "./transcript-messages.js";
 
+/** @typedef {import("../lib/preact.js").Children} Children */
 /** @typedef {api.TranscriptItem | api.InternalNote | channels.RouteChange} Entry */
-/** @typedef {{requestId: string, text: string, files?: api.Attachment[], isNote: boolean, author: string}} Unsent */
 /** What staff read instead of a message. `caption` introduces the message's own text. @typedef {{text: string, lang: string, caption: string}} Reading */
 /**
  * What the rows of one transcript share.
- * @typedef {{conversationId: string, lang: string, foldsQuotes: boolean, readSequence?: number, delivery?: channels.GetDeliveryResponse,
+ * @typedef {{conversationId: string, lang: string, foldsQuotes: boolean, replies?: Map<Int64, tickets.ReplyDelivery>,
  *   readings?: Map<Int64, Reading>}} Context
  */
 
@@ -27,10 +27,13 @@ const MENTION = /((?<![\w.])@\w(?:[\w.@-]*\w)?)/;
 const DELIVERY_ICONS = /** @type {const} */ ({
   sending: "clock",
   pending: "clock",
+  held: "pause",
   sent: "check",
+  unread: "clock",
   delivered: "check-check",
   read: "check-check",
   failed: "circle-alert",
+  canceled: "circle-x",
   skipped: "circle-x",
 });
 const EVENT_ICONS = /** @type {const} */ ({
@@ -57,7 +60,7 @@ const REASONS = new Map(
 );
 
 /** @param {api.Author | undefined} author */
-function nameOf(author) {
+export function nameOf(author) {
   if (author?.kind === "KIND_BOT") return t("bot");
   if (author?.kind === "KIND_SUPERVISOR" && author.name) return staffName(author.name);
   return author?.displayName || (author?.kind === "KIND_CUSTOMER" ? t("customer") : author?.name) || t("system");
@@ -69,14 +72,14 @@ function supervisorCaption(name) {
 }
 
 /** @param {Int64} wallMs */
-function timestamp(wallMs) {
+export function timestamp(wallMs) {
   const isToday = new Date(Number(wallMs)).toDateString() === new Date(connection.now()).toDateString();
   return html`<time>${isToday ? time(wallMs) : dateTime(wallMs)}</time>`;
 }
 
 /** @param {string} text */
 function markMentions(text) {
-  return text.split(MENTION).map((part, at) => (at % 2 ? html`<b class="toned accent">${part}</b>` : part));
+  return text.split(MENTION).map((part, at) => (at % 2 ? html`<mark>${part}</mark>` : part));
 }
 
 /**
@@ -94,7 +97,7 @@ export function FoldedText({ text, lang, isNote, characters = FOLD_CHARACTERS, l
 }
 
 /** The earlier mail that a customer's answer repeats. @param {{text: string, lang: string}} props */
-function Quote({ text, lang }) {
+export function Quote({ text, lang }) {
   const [isOpen, setOpen] = useState(false);
   return html`<div class="quote">
     <button type="button" class="row tight" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
@@ -104,25 +107,29 @@ function Quote({ text, lang }) {
   </div>`;
 }
 
+/** Files that are not part of a stored message yet have only their names. @param {import("./attachments.js").Source & {files?: api.Attachment[]}} props */
+export function fileList({ conversationId, ticketId, sequence, files = [] }) {
+  if (files.length === 0) return null;
+  if (!conversationId && !ticketId)
+    return html`<p class="sm wrap">${plain(files.map(({ name }) => name).join(", "))}</p>`;
+  return html`<${Attachments} conversationId=${conversationId} ticketId=${ticketId} sequence=${sequence} files=${files} />`;
+}
+
+/** Returns the icon and the word for what became of a reply. @param {import("./delivery.js").State} state */
+export function stateMark(state) {
+  return [icon(DELIVERY_ICONS[state], "xs"), t(state)];
+}
+
 /**
- * @param {{
- *   name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, conversationId?: string,
- *   files?: api.Attachment[], foldsQuotes?: boolean, state?: import("./delivery.js").State, failure?: string, reading?: Reading,
+ * `before` and `children` appear at the start and at the end of the bubble, and `beside` next to it.
+ * @param {import("./attachments.js").Source & {
+ *   name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, files?: api.Attachment[],
+ *   foldsQuotes?: boolean, state?: import("./delivery.js").State, failure?: string, reading?: Reading,
+ *   isRetracted?: boolean, before?: Children, beside?: Children, children?: Children,
  * }} props
  */
-function MessageRow({
-  name,
-  text,
-  lang,
-  kind,
-  wallMs,
-  conversationId,
-  files = [],
-  foldsQuotes,
-  state,
-  failure,
-  reading,
-}) {
+export function MessageRow(props) {
+  const { name, text, lang, kind, wallMs, files = [], foldsQuotes, state, failure, reading, before, children } = props;
   const isAutomatic = kind === "KIND_SYSTEM" || kind === "KIND_BOT";
   const caption = isAutomatic
     ? t(kind === "KIND_BOT" ? "bot" : "automatic")
@@ -130,23 +137,35 @@ function MessageRow({
       ? supervisorCaption(name)
       : "";
   const { own, quote } = foldsQuotes ? splitQuote(text) : { own: text, quote: "" };
-  const classes = [kind !== "KIND_CUSTOMER" && "out", isAutomatic && "automatic", state === "failed" && "failed"];
+  const classes = [
+    kind !== "KIND_CUSTOMER" && "out",
+    isAutomatic && "automatic",
+    (state === "failed" || state === "held") && state,
+    (props.isRetracted || state === "canceled") && "retracted",
+  ];
+  const isStacked = files.length > 0 || quote || failure || reading || before || children;
   return html`<div class="msg ${classes.filter(Boolean).join(" ")}">
     ${isAutomatic ? html`<span class="avatar s violet">${icon(kind === "KIND_BOT" ? "bot" : "zap", "xs")}</span>` : html`<${Avatar} name=${name} size="s" />`}
-    <div class="bubble ${files.length > 0 || quote || failure || reading ? "stacked" : ""}">
+    <div class="bubble ${isStacked ? "stacked" : ""}">
       ${caption ? html`<p class="caption clip">${caption}</p>` : html`<span class="sr">${plain(name)}: </span>`}
+      ${before}
       ${own && html`<${FoldedText} text=${reading?.text ?? own} lang=${reading?.lang ?? lang} />`}
       ${reading && html`<div class="original"><b>${reading.caption} </b><${FoldedText} text=${own} lang=${lang} /></div>`}
-      ${conversationId && files.length > 0 && html`<${Attachments} conversationId=${conversationId} files=${files} />`}
+      ${fileList(props)}
       ${quote && html`<${Quote} text=${quote} lang=${lang} />`}
-      <span class="stamp">${wallMs && timestamp(wallMs)} ${state && [icon(DELIVERY_ICONS[state], "xs"), t(state)]}</span>
+      <span class="stamp">${wallMs && timestamp(wallMs)} ${state && stateMark(state)}</span>
       ${failure && html`<p class="failure wrap sm">${plain(failureText(failure))}</p>`}
+      ${children}
     </div>
+    ${props.beside}
   </div>`;
 }
 
-/** @param {{name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64}} props */
-function NoteRow({ name, text, lang, kind, wallMs }) {
+/**
+ * @param {import("./attachments.js").Source &
+ *   {name: string, text: string, lang: string, kind?: api.Author_Kind, wallMs?: Int64, files?: api.Attachment[]}} props
+ */
+export function NoteRow({ name, text, lang, kind, wallMs, ...stored }) {
   return html`<div class="msg out note">
     <${Avatar} name=${name} size="s" />
     <div class="bubble">
@@ -155,12 +174,13 @@ function NoteRow({ name, text, lang, kind, wallMs }) {
         <span class="clip grow"> · ${plain(name)} · ${t("hidden")} </span>${wallMs ? timestamp(wallMs) : t("sending")}
       </p>
       <${FoldedText} text=${text} lang=${lang} isNote />
+      ${fileList(stored)}
     </div>
   </div>`;
 }
 
 /** @param {{change: api.ConversationChange, wallMs: Int64}} props */
-function EventRow({ change: { kind, by, text }, wallMs }) {
+export function EventRow({ change: { kind, by, text }, wallMs }) {
   if (kind === "KIND_UNSPECIFIED" || kind === "KIND_NOTICE") return null;
   const reason = REASONS.get(text);
   const details = [
@@ -174,7 +194,7 @@ function EventRow({ change: { kind, by, text }, wallMs }) {
 }
 
 /** @param {{text: string, isFailover: boolean, wallMs: Int64}} props */
-function RouteRow({ text, isFailover, wallMs }) {
+export function RouteRow({ text, isFailover, wallMs }) {
   return html`<p class="event route ${isFailover ? "warn" : "neutral"}">
     ${icon(isFailover ? "unplug" : "arrow-right-left", "s")}<b class="wrap">${text} </b>${timestamp(wallMs)}
   </p>`;
@@ -184,7 +204,7 @@ function RouteRow({ text, isFailover, wallMs }) {
  * Rows take only values that keep their identity, so a row whose properties are unchanged is not rendered again.
  * @param {Entry} entry @param {Context} context
  */
-export function row(entry, { conversationId, lang, foldsQuotes, readSequence, delivery, readings }) {
+export function row(entry, { conversationId, lang, foldsQuotes, replies, readings }) {
   const shared = { lang, wallMs: entry.wallMs };
   if ("cause" in entry) {
     return html`<${RouteRow} key="r${entry.wallMs} ${entry.to?.account}" text=${routeChangeText(entry)} wallMs=${entry.wallMs}
@@ -195,21 +215,12 @@ export function row(entry, { conversationId, lang, foldsQuotes, readSequence, de
   }
   const { message, change, sequence } = entry;
   if (change?.kind === "KIND_NOTICE") {
-    return html`<${MessageRow} key=${sequence} name="" kind="KIND_SYSTEM" text=${change.text} ...${statusOf(entry, delivery, readSequence)}
+    return html`<${MessageRow} key=${sequence} name="" kind="KIND_SYSTEM" text=${change.text} ...${statusOf(replies?.get(sequence))}
       ...${shared} />`;
   }
   if (!message) return change && html`<${EventRow} key=${sequence} change=${change} wallMs=${entry.wallMs} />`;
   const { author, text, requestId, attachments } = message;
-  const details = author?.kind === "KIND_CUSTOMER" ? { foldsQuotes } : statusOf(entry, delivery, readSequence);
+  const details = author?.kind === "KIND_CUSTOMER" ? { foldsQuotes } : statusOf(replies?.get(sequence));
   return html`<${MessageRow} key="${author?.kind} ${requestId || sequence}" name=${nameOf(author)} kind=${author?.kind} text=${text}
     conversationId=${conversationId} files=${attachments} reading=${readings?.get(sequence)} ...${details} ...${shared} />`;
-}
-
-/**
- * The key is the stored message's, so that a screen reader announces a reply once.
- * @param {Unsent} unsent @param {Context} context
- */
-export function unsentRow({ requestId, text, files, isNote, author }, { conversationId, lang }) {
-  return html`<${isNote ? NoteRow : MessageRow} key="KIND_AGENT ${requestId}" name=${author} text=${text} lang=${lang}
-    conversationId=${conversationId} files=${files} state="sending" />`;
 }

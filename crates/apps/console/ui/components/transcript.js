@@ -3,54 +3,33 @@
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../lib/preact.js";
 import { icon } from "./icon.js";
 import { t } from "./transcript-messages.js";
-import { row, unsentRow } from "./transcript-rows.js";
+import { row } from "./transcript-rows.js";
 
 export { FoldedText } from "./transcript-rows.js";
 
 /** @typedef {import("./transcript-rows.js").Entry} Entry */
-/** @typedef {import("./transcript-rows.js").Unsent} Unsent */
+/** @typedef {import("../lib/preact.js").Children} Children */
 
 /** How many entries are rendered at first, and added by each "Show earlier messages". */
 const PAGE_ENTRIES = 150;
 /** Within this distance of the end, the transcript follows new entries. */
 const FOLLOW_PX = 48;
-
-/** Puts each note and each change of the channel after the item that it followed. @param {Entry[]} entries */
-function interleave(entries) {
-  const position = (/** @type {Entry} */ entry) =>
-    "sequence" in entry ? Number(entry.sequence) : Number(entry.afterSequence) + 0.5;
-  return entries.toSorted((a, b) => position(a) - position(b) || Number(a.wallMs) - Number(b.wallMs));
-}
+const ANCHOR_MARGIN_PX = 12;
 
 /**
- * Fills the remaining height of a flex column, and follows new entries unless the reader has scrolled up. Give it the
- * conversation's ID as its `key`, and new arrays whenever their contents change.
- * @param {{
- *   conversation: api.ConversationSummary, items: api.TranscriptItem[], notes: api.InternalNote[],
- *   unsent?: Unsent[], readSequence?: number, typing?: string, delivery?: channels.GetDeliveryResponse,
- *   readings?: Map<Int64, import("./transcript-rows.js").Reading>, annotate?: (item: api.TranscriptItem) => import("../lib/preact.js").Children,
- * }} props `readSequence` is how far the customer has read, and `typing` names the participant who is typing. `annotate` renders
- * something below each message.
+ * Fills the remaining height of a flex column, and follows new entries unless the reader has scrolled up. It does not
+ * scroll past the start of an element with `data-start`, such as a long mail.
+ * @template T
+ * @param {{label: string, entries: T[], render: (entry: T) => Children, typing?: string, ownId?: string, first?: Children}} props
+ * `typing` names the participant who is typing. `ownId` identifies the reader's newest message, to which the log jumps.
+ * `first` appears above the first entry.
  */
-export function Transcript({
-  conversation,
-  items,
-  notes,
-  unsent = [],
-  readSequence,
-  typing,
-  delivery,
-  readings,
-  annotate,
-}) {
-  const entries = useMemo(
-    () => interleave([...items, ...notes, ...(delivery?.changes ?? [])]),
-    [items, notes, delivery],
-  );
+export function Log({ label, entries, render, typing, ownId = "", first }) {
   const log = useRef(/** @type {HTMLElement | null} */ (null));
   // While the reader has scrolled up, this is the index of the first rendered entry, which then stays in place.
   const [heldStart, setHeldStart] = useState(/** @type {number | undefined} */ (undefined));
-  const view = useRef({ isFollowing: true, top: 0, restoreFromEnd: 0, unsentId: "" }).current;
+  const view = useRef({ isFollowing: true, top: 0, restoreFromEnd: 0, ownId: "" }).current;
+  const observer = useMemo(() => new ResizeObserver(keepPosition), []);
   const start = heldStart ?? Math.max(0, entries.length - PAGE_ENTRIES);
 
   function follow() {
@@ -61,7 +40,10 @@ export function Transcript({
   function keepPosition() {
     const element = log.current;
     if (!element || !(view.isFollowing || view.restoreFromEnd)) return;
-    element.scrollTop = element.scrollHeight - view.restoreFromEnd;
+    const anchor = view.isFollowing && /** @type {HTMLElement | null} */ (element.querySelector("[data-start]"));
+    element.scrollTop = anchor
+      ? Math.max(element.scrollTop, anchor.offsetTop - ANCHOR_MARGIN_PX)
+      : element.scrollHeight - view.restoreFromEnd;
     Object.assign(view, { top: element.scrollTop, restoreFromEnd: 0 });
   }
   function onScroll() {
@@ -81,32 +63,19 @@ export function Transcript({
   }
 
   useLayoutEffect(() => {
-    const newest = unsent.at(-1)?.requestId;
-    if (newest && newest !== view.unsentId) follow();
+    if (ownId && ownId !== view.ownId) follow();
     else keepPosition();
-    view.unsentId = newest ?? "";
+    view.ownId = ownId;
+    // An article, such as a mail, grows when its content arrives.
+    for (const element of log.current ? [log.current, ...log.current.querySelectorAll("article")] : [])
+      observer.observe(element);
   });
-  useLayoutEffect(() => {
-    const observer = new ResizeObserver(keepPosition);
-    if (log.current) observer.observe(log.current);
-    return () => observer.disconnect();
-  }, []);
+  useLayoutEffect(() => () => observer.disconnect(), []);
 
-  // Read receipts are not stored, but a customer who writes has seen what came before.
-  const answered = Number(items.findLast(({ message }) => message?.author?.kind === "KIND_CUSTOMER")?.sequence ?? 0);
-  const read = readSequence === undefined ? undefined : Math.max(readSequence, answered);
-  const { conversationId, language: lang, asynchronous: foldsQuotes } = conversation;
-  const context = { conversationId, lang, foldsQuotes, readSequence: read, delivery, readings };
-  const annotation = (/** @type {Entry} */ entry) =>
-    annotate && "sequence" in entry && entry.message ? [annotate(entry)] : [];
-  const rows = [
-    ...entries.slice(start).flatMap((entry) => [row(entry, context), ...annotation(entry)]),
-    ...unsent.map((message) => unsentRow(message, context)),
-  ];
   return html`<div class="transcript">
-    <div ref=${log} class="scroll" role="log" aria-label=${t("transcript")} tabindex="0" onScroll=${onScroll}>
-      ${start > 0 && html`<button type="button" class="btn small earlier" onClick=${showEarlier}>${t("showEarlier")}</button>`}
-      ${rows}
+    <div ref=${log} class="scroll" role="log" aria-label=${label} tabindex="0" onScroll=${onScroll}>
+      ${start > 0 ? html`<button type="button" class="btn small earlier" onClick=${showEarlier}>${t("showEarlier")}</button>` : first}
+      ${entries.slice(start).flatMap(render)}
     </div>
     <p class="typing clip muted xs">${typing && t("typing", { name: typing })}</p>
     ${
@@ -119,4 +88,38 @@ export function Transcript({
       </button>`
     }
   </div>`;
+}
+
+/**
+ * Puts each note and each change of the channel after the item that it followed.
+ * @param {api.TranscriptItem[]} items @param {(api.InternalNote | channels.RouteChange)[]} others @returns {Entry[]}
+ */
+function interleave(items, others) {
+  /** @param {Entry} entry */
+  function position(entry) {
+    if ("sequence" in entry) return Number(entry.sequence);
+    if ("afterSequence" in entry) return Number(entry.afterSequence) + 0.5;
+    return Number(items.findLast(({ wallMs }) => Number(wallMs) <= Number(entry.wallMs))?.sequence ?? 0) + 0.5;
+  }
+  return [...items, ...others].sort((a, b) => position(a) - position(b) || Number(a.wallMs) - Number(b.wallMs));
+}
+
+/**
+ * Give it the conversation's ID as its `key`, and new arrays whenever their contents change.
+ * @param {{
+ *   conversation: api.ConversationSummary, items: api.TranscriptItem[], notes: api.InternalNote[],
+ *   changes?: channels.RouteChange[], replies?: Map<Int64, tickets.ReplyDelivery>,
+ *   readings?: Map<Int64, import("./transcript-rows.js").Reading>, annotate?: (item: api.TranscriptItem) => Children,
+ * }} props `replies` has the deliveries by sequence number. `annotate` renders something below each message.
+ */
+export function Transcript({ conversation, items, notes, changes, replies, readings, annotate }) {
+  const entries = useMemo(() => interleave(items, [...notes, ...(changes ?? [])]), [items, notes, changes]);
+  const { conversationId, language: lang, asynchronous: foldsQuotes } = conversation;
+  const context = { conversationId, lang, foldsQuotes, replies, readings };
+  /** @param {Entry} entry */
+  const render = (entry) => [
+    row(entry, context),
+    ...(annotate && "sequence" in entry && entry.message ? [annotate(entry)] : []),
+  ];
+  return html`<${Log} label=${t("transcript")} entries=${entries} render=${render} />`;
 }

@@ -4,7 +4,7 @@ import { hasRole, me } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
-import { choiceLabel, settings } from "../desk/catalog.js";
+import { choiceLabel, settings } from "../inbox/catalog.js";
 import { connection, newId } from "../lib/connection.js";
 import { isSendKey, useAction, useQuery } from "../lib/hooks.js";
 import { html, useId, useRef } from "../lib/preact.js";
@@ -68,14 +68,14 @@ function readOnlyTags(tags) {
   return html`<ul class="chips">${tags.map((tag) => html`<li key=${tag} class="chip accent"><span class="clip">${plain(tag)}</span></li>`)}</ul>`;
 }
 
-/** @param {{conversation: api.ConversationSummary}} props */
-export function Annotations({ conversation }) {
+/** @param {{conversation: api.ConversationSummary, isMonitored?: boolean, omitsTags?: boolean}} props */
+export function Annotations({ conversation, isMonitored, omitsTags }) {
   const { conversationId, agent, state } = conversation;
   const mayTag =
     hasRole("ROLE_SUPERVISOR") || (!!agent && agent === me().agent && state !== "CONVERSATION_STATE_OFFERED");
   const load = (/** @type {AbortSignal} */ signal) =>
     connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
-  const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : POLL_MS);
+  const query = useQuery(load, [conversationId], isMonitored && !hasEnded(conversation) ? POLL_MS : 0);
   const { disposition = "", summary = "", tags = [], lateNotes = [] } = query.data ?? {};
   const label = choiceLabel(
     settings.value?.dispositions.find(({ code }) => code === disposition) ?? { code: disposition, label: "" },
@@ -87,6 +87,7 @@ export function Annotations({ conversation }) {
     <//>`
   }
     ${
+      !omitsTags &&
       (mayTag || tags.length > 0) &&
       html`<${Section} key="tags" title=${t("tags")}>
         ${sectionBody(query, () =>

@@ -1,4 +1,4 @@
-// The list of open callbacks: customers who asked for a call or left a message.
+// The list of open callbacks: customers who asked for a call.
 
 import { icon } from "../components/icon.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
@@ -13,13 +13,13 @@ import { t } from "./messages.js";
 const POLL_MS = 5_000;
 
 /** @param {{callback: callbacks.Callback, isSelected: boolean, hasLeft: boolean}} props */
-function Row({ callback: { conversationId, displayName, phone, email, queue, requestedWallMs }, isSelected, hasLeft }) {
+function Row({ callback: { conversationId, displayName, phone, queue, requestedWallMs }, isSelected, hasLeft }) {
   const name = displayName || t("visitor");
   return html`<li><a class="entry" href="/conversations/${conversationId}${location.search}" aria-current=${isSelected ? "true" : undefined}>
     <${Avatar} name=${name} size="m" />
     <div>
       <p class="row"><b class="clip">${plain(name)}</b><time class="end muted xs">${duration(connection.now() - Number(requestedWallMs))}</time></p>
-      <p class="row soft">${icon(phone ? "phone" : "mail", "s")}<span class="clip">${plain(phone || email)}</span></p>
+      <p class="row soft">${icon("phone", "s")}<span class="clip">${plain(phone)}</span></p>
       <p class="row"><span class="clip grow muted xs">${plain(queue)}</span>${hasLeft && html`<span class="badge outline">${t("leftView")}</span>`}</p>
     </div>
   </a></li>`;

@@ -1,4 +1,4 @@
-// The panel beside a conversation: who the customer is, which articles may help, and how the conversation was routed.
+// The panel beside a conversation: who the customer is, and how the conversation was routed.
 
 import { icon } from "../components/icon.js";
 import { Tabs } from "../components/menu.js";
@@ -8,14 +8,13 @@ import { EarlierConversations } from "../customers/history.js";
 import { Identities } from "../customers/identities.js";
 import { t as customers } from "../customers/messages.js";
 import { Labels, customFacts, profilePath } from "../customers/summary.js";
-import { Articles, useSuggestedArticles } from "../knowledge/desk.js";
-import { t as knowledge } from "../knowledge/messages.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery, useTick } from "../lib/hooks.js";
-import { html, signal } from "../lib/preact.js";
+import { html, signal, useEffect } from "../lib/preact.js";
 import { RegionCard } from "../regions/card.js";
-import { CustomerTickets } from "../tickets/customer.js";
+import { isWebOrApp } from "../inbox/channels.js";
+import { CustomerTickets } from "../inbox/ticket/customer.js";
 import { Annotations } from "./annotations.js";
 import { fact, localTime } from "./facts.js";
 import { t } from "./messages.js";
@@ -25,20 +24,31 @@ import { Section, sectionBody } from "./section.js";
 import { customerName, hasEnded, isAnonymous, languageName } from "./summary.js";
 
 /** The widget stores the visitor's details after it opens the conversation, so the first read can miss them. */
-const VISITOR_POLL_MS = 10_000;
-/** Colleagues and integrations can change the profile during a conversation. */
+const VISITOR_DELAY_MS = 3_000;
+/** How often a monitored conversation's profile is read. Colleagues and integrations can change it. */
 const PROFILE_POLL_MS = 15_000;
 
 /** The selected tab, which stays the same from one conversation to the next. */
 const tab = signal("customer");
 
+/**
+ * Says whether the company's backend has signed a visitor in. Other channels get no such claim, because a sender's
+ * address or number can be forged, and anyone can register with a messenger under any name.
+ * @param {api.ConversationSummary} conversation
+ */
+function identification(conversation) {
+  const isIdentified = !isAnonymous(conversation);
+  if (isIdentified && !isWebOrApp(conversation.account)) return null;
+  return html`<p class="row tight muted sm">
+    <span class="row ${isIdentified ? "toned ok" : ""}">${icon(isIdentified ? "badge-check" : "user", "s")}</span>
+    ${t(isIdentified ? "identified" : "anonymous")}
+  </p>`;
+}
+
 /** @param {{conversation: api.ConversationSummary, profile?: customers.Customer}} props */
 function Identity({ conversation, profile }) {
   const details = profile?.details;
-  const [name, isIdentified] = [
-    conversation.customerDisplayName || details?.name || customerName(conversation),
-    !isAnonymous(conversation),
-  ];
+  const name = conversation.customerDisplayName || details?.name || customerName(conversation);
   const labels = { level: [details?.level], tag: details?.tags };
   const isLabel = (/** @type {api.CustomerAttribute} */ { name, value }) =>
     (name === "level" || name === "tag") && labels[name]?.includes(value);
@@ -48,10 +58,7 @@ function Identity({ conversation, profile }) {
       <${Avatar} name=${name} size="l" />
       <div class="grow">
         <h2 class="name">${plain(name)}</h2>
-        <p class="row tight muted sm">
-          <span class="row ${isIdentified ? "toned ok" : ""}">${icon(isIdentified ? "badge-check" : "user", "s")}</span>
-          ${t(isIdentified ? "identified" : "anonymous")}
-        </p>
+        ${identification(conversation)}
       </div>
       ${
         profile &&
@@ -62,7 +69,7 @@ function Identity({ conversation, profile }) {
     <${Labels} details=${details} />
     <dl class="facts">
       ${fact(customers("profileName"), details?.name !== name && (details?.name ?? ""))}
-      ${fact(t("customerId"), isIdentified && !profile && conversation.customer)}
+      ${fact(t("customerId"), !isAnonymous(conversation) && !profile && conversation.customer)}
       ${fact(customers("externalId"), details?.externalId ?? "")}
       ${fact(t("localTime"), localTime(details?.timeZone ?? ""))}
       ${customFacts(details)}
@@ -81,7 +88,12 @@ function Visitor({ conversation }) {
   const { conversationId } = conversation;
   const load = (/** @type {AbortSignal} */ signal) =>
     connection.call("WidgetService/GetVisitorDetails", { conversationId }, { signal });
-  const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : VISITOR_POLL_MS);
+  const query = useQuery(load, [conversationId]);
+  const mayFollow = !!query.data && !query.data.details && Number(conversation.ageMs) < VISITOR_DELAY_MS;
+  useEffect(() => {
+    const timer = mayFollow ? setTimeout(query.reload, VISITOR_DELAY_MS) : undefined;
+    return () => clearTimeout(timer);
+  }, [mayFollow]);
   useTick(10_000);
   if (query.data ? !query.data.details : !query.error) return null;
   return html`<${Section} title=${t("fromWidget")} aside=${html`<span class="badge outline">${t("unverified")}</span>`}>
@@ -98,16 +110,19 @@ function Visitor({ conversation }) {
   <//>`;
 }
 
-/** @param {{conversation: api.ConversationSummary}} props */
-function Customer({ conversation }) {
+/**
+ * `ticketId` is the ticket around it, which has the tags and is not listed again. A conversation that `isMonitored` is read again from time to time.
+ * @param {{conversation: api.ConversationSummary, ticketId?: string, isMonitored?: boolean}} props
+ */
+export function Customer({ conversation, ticketId, isMonitored }) {
   const { conversationId } = conversation;
   const load = (/** @type {AbortSignal} */ signal) =>
     connection.call("CustomerService/GetCustomer", { conversationId }, { signal });
-  const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : PROFILE_POLL_MS);
+  const query = useQuery(load, [conversationId], isMonitored && !hasEnded(conversation) ? PROFILE_POLL_MS : 0);
   const profile = query.data?.customer;
   return html`<${Identity} conversation=${conversation} profile=${profile} />
     <${RegionCard} account=${conversation.account} />
-    <${CustomerTickets} conversationId=${conversationId} />
+    <${CustomerTickets} conversation=${conversation} exceptId=${ticketId} />
     <${Visitor} conversation=${conversation} />
     ${
       profile
@@ -116,30 +131,29 @@ function Customer({ conversation }) {
     }
     ${profile && html`<${CrmRecords} customer=${profile} limit=${2} />`}
     <${Rating} conversation=${conversation} />
-    <${Annotations} conversation=${conversation} />
+    <${Annotations} conversation=${conversation} isMonitored=${isMonitored} omitsTags=${!!ticketId} />
     ${profile && html`<${EarlierConversations} customer=${profile} current=${conversation} />`}`;
+}
+
+/** @typedef {{id: string, label: string, count?: number, view: import("../lib/preact.js").Children}} Tab */
+
+/** @param {{tabs: [Tab, ...Tab[]]}} props */
+export function DetailsTabs({ tabs }) {
+  const current = tabs.find(({ id }) => id === tab.value) ?? tabs[0];
+  return html`<section class="details" aria-label=${t("details")}>
+    <${Tabs} label=${t("details")} tabs=${tabs} selected=${current.id} onSelect=${(/** @type {string} */ id) => (tab.value = id)} />
+    <div class="scroll" role="tabpanel" tabindex="0" aria-label=${current.label}>${current.view}</div>
+  </section>`;
+}
+
+/** @param {api.ConversationSummary} conversation @returns {Tab} */
+export function routingTab(conversation) {
+  return { id: "routing", label: t("routing"), view: html`<${Routing} conversation=${conversation} />` };
 }
 
 /** @param {{conversation: api.ConversationSummary}} props */
 export function Details({ conversation }) {
-  const suggestions = useSuggestedArticles(conversation);
-  const customer = { id: "customer", label: t("customer"), view: html`<${Customer} conversation=${conversation} />` };
-  const articles = {
-    id: "articles",
-    label: knowledge("articles"),
-    count: suggestions?.data?.length,
-    view: suggestions && html`<${Articles} conversation=${conversation} suggestions=${suggestions} />`,
-  };
-  const tabs = [
-    customer,
-    ...(suggestions ? [articles] : []),
-    { id: "routing", label: t("routing"), view: html`<${Routing} conversation=${conversation} />` },
-  ];
-  const current = tabs.find(({ id }) => id === tab.value) ?? customer;
-  return html`<section class="details" aria-label=${t("details")}>
-    <${Tabs} label=${t("details")} tabs=${tabs} selected=${current.id} onSelect=${(/** @type {string} */ id) => (tab.value = id)} />
-    <div key=${conversation.conversationId} class="scroll" role="tabpanel" tabindex="0" aria-label=${current.label}>
-      ${current.view}
-    </div>
-  </section>`;
+  const view = html`<${Customer} conversation=${conversation} isMonitored />`;
+  return html`<${DetailsTabs} key=${conversation.conversationId}
+    tabs=${[{ id: "customer", label: t("customer"), view }, routingTab(conversation)]} />`;
 }

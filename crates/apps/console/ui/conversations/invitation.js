@@ -4,21 +4,21 @@ import { me } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { MessageText } from "../components/text.js";
 import { toast, toastError } from "../components/toast.js";
-import { endConsultation } from "../desk/actions.js";
-import { inbox, markMentionRead, refreshInbox } from "../desk/inbox.js";
+import { endConsultation } from "../inbox/agent/actions.js";
+import { invitations, markMentionRead, refreshInvitations } from "../inbox/invitations.js";
 import { html, useEffect } from "../lib/preact.js";
 import { t } from "./messages.js";
 
 /** Also marks a mention as read. @param {{conversationId: string, onLeave: () => void}} props */
 export function Invitation({ conversationId, onLeave }) {
-  const items = inbox.value.filter((item) => item.conversationId === conversationId);
+  const items = invitations.value.filter((item) => item.conversationId === conversationId);
   const consultation = items.find(({ kind }) => kind === "INBOX_KIND_CONSULTATION");
   const mention = items.find(({ kind }) => kind === "INBOX_KIND_MENTION");
   useEffect(() => void (mention && !mention.read && markMentionRead(conversationId)), [mention?.wallMs]);
   async function end() {
     await endConsultation(conversationId, me().name);
     toast(t("consultationEnded"));
-    void refreshInbox();
+    void refreshInvitations();
     onLeave();
   }
   const item = consultation ?? mention;

@@ -3,7 +3,7 @@
 import { icon } from "../components/icon.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { Avatar, plain } from "../components/text.js";
-import { channelMark, channelName } from "../desk/channels.js";
+import { channelMark, channelName } from "../inbox/channels.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration, stopwatch } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";

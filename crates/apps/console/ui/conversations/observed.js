@@ -5,9 +5,10 @@ import { hasRole } from "../app/session.js";
 import { TranslatedTranscript } from "../assist/translation.js";
 import { Empty, ErrorBanner, errorText, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
-import { CallbackCard } from "../desk/callback.js";
-import { ChannelWarning, ReplyLimits, currentChannel, useDelivery } from "../desk/delivery.js";
-import { inbox } from "../desk/inbox.js";
+import { CallbackCard } from "../inbox/callback.js";
+import { ChannelWarning, ReplyLimits, currentChannel, useDelivery } from "../inbox/delivery.js";
+import { invitations } from "../inbox/invitations.js";
+import { useTicketPage } from "../inbox/ticket/page.js";
 import { connection } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
 import { html, useEffect, useMemo } from "../lib/preact.js";
@@ -46,22 +47,28 @@ function Header({ reading: { conversation, items }, delivery, onChange }) {
 function Panes({ reading, error, onChange }) {
   const { conversation, items, notes } = reading;
   const { conversationId, language, asynchronous } = conversation;
-  const query = useDelivery(conversation, items);
+  const entries = useTicketPage(conversationId).data?.entries;
+  const query = useDelivery(asynchronous ? { conversationId } : undefined, entries);
   const delivery = query.data;
-  const transcript = useMemo(
-    () =>
-      html`<${TranslatedTranscript} conversation=${conversation} items=${items} notes=${notes} delivery=${delivery} />`,
-    [items, notes, language, asynchronous, delivery],
-  );
+  const transcript = useMemo(() => {
+    /** @type {Map<Int64, tickets.ReplyDelivery>} */
+    const replies = new Map();
+    for (const entry of entries ?? [])
+      if (entry.delivery && entry.conversationId === conversationId)
+        replies.set(entry.conversationSequence, entry.delivery);
+    return html`<${TranslatedTranscript} conversation=${conversation} items=${items} notes=${notes}
+      changes=${delivery?.changes} replies=${replies} />`;
+  }, [items, notes, language, asynchronous, delivery, entries]);
   // An agent's access ends with the consultation.
-  const leave = () => hasRole("ROLE_SUPERVISOR") || navigate(`/${route.peek().segments[0]}${location.search}`);
+  const leave = () =>
+    hasRole("ROLE_SUPERVISOR") || navigate(`/${route.peek().segments.slice(0, -1).join("/")}${location.search}`);
   return html`<section class="observed-thread" aria-label=${t("conversation")}>
       <${Header} reading=${reading} delivery=${delivery} onChange=${onChange} />
       <${ErrorBanner} error=${error} />
       <${Invitation} conversationId=${conversationId} onLeave=${leave} />
-      <${CallbackCard} conversation=${conversation} />
+      ${asynchronous && html`<${CallbackCard} conversationId=${conversationId} version=${items.length} />`}
       ${transcript}
-      ${isLive(conversation) && html`<${ChannelWarning} query=${query} items=${items} /><${ReplyLimits} delivery=${delivery} />`}
+      ${isLive(conversation) && html`<${ChannelWarning} query=${query} entries=${entries ?? []} /><${ReplyLimits} delivery=${delivery} />`}
       <${Composer} conversation=${conversation} onSent=${onChange} />
     </section>
     <${Details} conversation=${conversation} />`;
@@ -71,7 +78,7 @@ function Panes({ reading, error, onChange }) {
 function Observed({ id }) {
   const query = useTranscript(id);
   // An invitation gives access to a conversation that was refused before.
-  const invitedMs = inbox.value.find(({ conversationId }) => conversationId === id)?.wallMs;
+  const invitedMs = invitations.value.find(({ conversationId }) => conversationId === id)?.wallMs;
   useEffect(() => void (invitedMs && query.error && query.reload()), [invitedMs]);
   if (query.error?.reason === "CONVERSATION_NOT_FOUND" || query.error?.reason === "FIELD_INVALID") {
     const text = query.error.reason === "FIELD_INVALID" ? t("idFormat") : errorText(query.error);

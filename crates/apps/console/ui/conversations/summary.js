@@ -34,7 +34,7 @@ export function hasEnded({ state }) {
   return state === "CONVERSATION_STATE_CLOSED" || state === "CONVERSATION_STATE_ABANDONED";
 }
 
-/** Returns true unless the company's backend or a channel has identified the customer. @param {api.ConversationSummary} conversation */
+/** Returns true for a visitor who has neither signed in nor an address on a channel. @param {api.ConversationSummary} conversation */
 export function isAnonymous({ customer }) {
   return customer.startsWith("anonymous:");
 }

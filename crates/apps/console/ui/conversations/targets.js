@@ -1,12 +1,12 @@
 // The fields that choose where a conversation goes.
 
 import { Checkbox } from "../components/field.js";
-import { TargetPicker } from "../desk/directory.js";
+import { TargetPicker } from "../inbox/directory.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 
 /** @typedef {"queue" | "agent" | "site"} Kind */
-/** @typedef {{kind: Kind, target?: import("../desk/directory.js").Target}} Destination */
+/** @typedef {{kind: Kind, target?: import("../inbox/directory.js").Target}} Destination */
 
 /**
  * Also adds the form field `wait`, unless the destination is a site.

@@ -10,7 +10,8 @@ import { t as conversations } from "../conversations/messages.js";
 import { useTranscript } from "../conversations/reader.js";
 import { Section, sectionBody } from "../conversations/section.js";
 import { Score, StateBadge, hasEnded } from "../conversations/summary.js";
-import { channelName, channelTile } from "../desk/channels.js";
+import { channelName, channelTile } from "../inbox/channels.js";
+import { itemPath } from "../inbox/paths.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
@@ -73,6 +74,15 @@ function Locked() {
   return html`<${Empty} icon="lock" tone="neutral" title=${t("transcriptLocked")} text=${t("transcriptLockedText")} />`;
 }
 
+/** Links to a conversation's ticket, if it has one that the user may see. @param {{conversationId: string, onClick: () => void}} props */
+function TicketLink({ conversationId, onClick }) {
+  const request = { conversationId };
+  const query = useQuery((signal) => connection.call("TicketService/GetTicket", request, { signal }), [request]);
+  const ticket = query.data?.ticket;
+  if (!ticket) return null;
+  return html`<a class="link clip" href=${itemPath(ticket.ticketId)} onClick=${onClick}>${t("openTicket", { subject: ticket.subject })}</a>`;
+}
+
 /** @param {PastProps & {onClose: () => void}} props */
 function PastDialog({ onClose, ...props }) {
   const { past, current } = props;
@@ -83,6 +93,7 @@ function PastDialog({ onClose, ...props }) {
     .join(" · ");
   return html`<${Dialog} wide title=${conversations("conversationOf", { date: openedAt(past) })} description=${description}
     onClose=${onClose}>
+    <${TicketLink} conversationId=${past.conversationId} onClick=${onClose} />
     <div class="profile-transcript"><${View} ...${props} /></div>
   <//>`;
 }
@@ -111,11 +122,13 @@ export function HistoryList({ rows, ...context }) {
     ${opened && html`<${PastDialog} ...${context} past=${opened} onClose=${() => setOpened(undefined)} />`}`;
 }
 
-/** The latest conversations apart from the current one. @param {Required<Context>} props */
-export function EarlierConversations({ customer, current }) {
+/**
+ * The latest conversations apart from the current one. `exceptId` names it if the user has only its ticket open.
+ * @param {Context & {exceptId?: string}} props
+ */
+export function EarlierConversations({ customer, current, exceptId = current?.conversationId }) {
   const query = useHistory(customer);
-  const rows =
-    query.data?.conversations.filter(({ conversationId }) => conversationId !== current.conversationId) ?? [];
+  const rows = query.data?.conversations.filter(({ conversationId }) => conversationId !== exceptId) ?? [];
   const all =
     rows.length > 0 &&
     html`<a class="link sm" href=${profilePath(customer.customerId)}>${t("allOf", { count: rows.length })}</a>`;

@@ -6,7 +6,7 @@ import { Checkbox, Field } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { toast } from "../components/toast.js";
-import { accounts, refreshAccounts } from "../desk/channels.js";
+import { accounts, refreshAccounts } from "../inbox/channels.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";

@@ -5,7 +5,7 @@ import { icon } from "../components/icon.js";
 import { ErrorBanner } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
-import { accounts } from "../desk/channels.js";
+import { accounts } from "../inbox/channels.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";

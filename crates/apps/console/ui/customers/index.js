@@ -5,7 +5,7 @@ import { route, setQuery } from "../app/router.js";
 import { hasRole } from "../app/session.js";
 import { icon } from "../components/icon.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
-import { refreshAccounts } from "../desk/channels.js";
+import { refreshAccounts } from "../inbox/channels.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useState } from "../lib/preact.js";
 import { CreateDialog } from "./edit.js";

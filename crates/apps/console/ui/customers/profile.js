@@ -10,7 +10,7 @@ import { hasEnded } from "../conversations/summary.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
-import { CustomerTickets } from "../tickets/customer.js";
+import { CustomerTickets } from "../inbox/ticket/customer.js";
 import { CrmRecords } from "./crm.js";
 import { DetailFacts } from "./details.js";
 import { EditDialog } from "./edit.js";
@@ -93,8 +93,8 @@ function Cards({ customer, onChange }) {
       <${MergedProfiles} customer=${customer} onChange=${onChange} />
     </div>
     <div>
-      <${History} customer=${customer} history=${history} />
       <${CustomerTickets} profile=${customer} />
+      <${History} customer=${customer} history=${history} />
       <${CrmRecords} customer=${customer} limit=${5} />
     </div>
   </div>`;

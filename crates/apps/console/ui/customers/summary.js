@@ -4,7 +4,7 @@ import { icon } from "../components/icon.js";
 import { plain } from "../components/text.js";
 import { fact } from "../conversations/facts.js";
 import { t as conversations } from "../conversations/messages.js";
-import { accounts, channelName } from "../desk/channels.js";
+import { accounts, channelName } from "../inbox/channels.js";
 import { html } from "../lib/preact.js";
 
 /** @param {string} customerId */

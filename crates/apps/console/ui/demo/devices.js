@@ -15,9 +15,10 @@ import { Story } from "./story.js";
 const COMPANY = "Meridian Travel";
 
 /** @param {{message: simulator.SimulatedMessage, kind: Kind}} props */
-function Message({ message: { fromCustomer, text, fileNames, wallMs }, kind }) {
+function Message({ message: { fromCustomer, text, fileNames, wallMs, mail }, kind }) {
   return html`<div class="item ${fromCustomer ? "own" : ""}">
     <p class=${kind === "mailbox" ? "row sm" : "sr"}><b>${fromCustomer ? CUSTOMER : COMPANY}</b> <time class="end muted">${time(wallMs)}</time></p>
+    ${mail?.subject && html`<p class="sm clip" dir="auto"><b>${plain(mail.subject)}</b></p>`}
     <${MessageText} text=${text} />
     ${fileNames.map((name) => html`<p class="row tight sm">${icon("file-text", "s")}<span class="clip">${plain(name)}</span></p>`)}
   </div>`;

@@ -35,8 +35,8 @@ function Steps() {
     <//>
     <${Step} number=${2} title=${t("answerTitle")} text=${t("answerText")}>
       <div class="row actions">
-        <${SignInLink} user="mia" next="/desk">${icon("headset")}${t("signInAs", { name: "Mia" })}<//>
-        <${SignInLink} user="noah" next="/desk" class="btn ghost">${t("orAs", { name: "Noah" })}<//>
+        <${SignInLink} user="mia" next="/inbox">${icon("headset")}${t("signInAs", { name: "Mia" })}<//>
+        <${SignInLink} user="noah" next="/inbox" class="btn ghost">${t("orAs", { name: "Noah" })}<//>
       </div>
     <//>
     <${Step} number=${3} title=${t("drillTitle")} text=${t("drillText")}><${Drill} /><//>

@@ -12,8 +12,10 @@ export const IDENTITIES = {
   messenger: { account: "demo-wechat", address: "li-wei" },
   mailbox: { account: "demo-mail", address: "li.wei@example.com" },
 };
-/** How long the sample question may take to open a conversation. */
+/** How long the sample question may take to reach its ticket. */
 const OPENING_MS = 10_000;
+/** An outage moves only the tickets whose customer has written in the last hour. This leaves a margin. */
+const RECENT_MS = 30 * 60_000;
 
 /** True once the newcomer has started the step about channels. */
 export const showsDevices = signal(false);
@@ -32,28 +34,31 @@ export function write(identity, text) {
   );
 }
 
-/** Returns the open conversation that began in the messenger. @param {AbortSignal} [signal] */
-export async function findConversation(signal) {
+/** Returns the latest unresolved ticket that began in the messenger. @param {AbortSignal} [signal] */
+export async function findTicket(signal) {
   const { account, address: customer } = IDENTITIES.messenger;
-  const { conversations } = await connection.call(
-    "SupervisorService/ListConversations",
-    { account, customer },
-    { ...ELSEWHERE, signal },
-  );
-  return conversations.find(({ state }) => !/WRAP_UP|CLOSED|ABANDONED/.test(state));
+  const request = { filter: { account, customer } };
+  const { tickets } = await connection.call("TicketService/ListTickets", request, { ...ELSEWHERE, signal });
+  return tickets.find(({ status }) => !/RESOLVED|MERGED/.test(status));
 }
 
-/** Sends the sample question, unless a conversation is open. Returns true if it did. */
+/** Returns true if the customer has a ticket that an outage would move. */
+async function hasRecentTicket() {
+  const ticket = await findTicket();
+  return !!ticket && Date.now() - Number(ticket.updatedWallMs) < RECENT_MS;
+}
+
+/** Sends the sample question, unless the customer has just asked. Returns true if it did. */
 export async function askQuestion() {
-  if (await findConversation()) return false;
+  if (await hasRecentTicket()) return false;
   await write(IDENTITIES.messenger, t("sampleQuestion"));
   return true;
 }
 
-/** Takes the messenger down or brings it back. An outage first gets a conversation to move. @param {boolean} down */
+/** Takes the messenger down or brings it back. An outage first gets a ticket to move. @param {boolean} down */
 export async function setOutage(down) {
   if (down && (await askQuestion())) {
-    for (const deadline = Date.now() + OPENING_MS; Date.now() < deadline && !(await findConversation()); )
+    for (const deadline = Date.now() + OPENING_MS; Date.now() < deadline && !(await hasRecentTicket()); )
       await sleep(300);
   }
   const request = { requestId: newId(), account: IDENTITIES.messenger.account, down };

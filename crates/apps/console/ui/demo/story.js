@@ -8,21 +8,20 @@ import { html } from "../lib/preact.js";
 import { ELSEWHERE } from "./drill.js";
 import { PageLink, SignInLink } from "./links.js";
 import { t } from "./messages.js";
-import { IDENTITIES, findConversation } from "./simulation.js";
+import { IDENTITIES, findTicket } from "./simulation.js";
 
 /** @param {AbortSignal} signal */
 async function loadStages(signal) {
-  const [conversation, options] = [await findConversation(signal), { ...ELSEWHERE, signal }];
-  if (!conversation) return undefined;
+  const ticket = await findTicket(signal);
+  if (!ticket) return undefined;
+  const options = { ...ELSEWHERE, signal };
   const [{ changes }, { notices }] = await Promise.all([
-    connection.call("DeliveryService/GetDelivery", { conversationId: conversation.conversationId }, options),
+    connection.call("DeliveryService/GetDelivery", { ticketId: ticket.ticketId }, options),
     connection.call("IncidentService/GetStatusPage", {}, options),
   ]);
-  const id = /ACTIVE|ON_HOLD/.test(conversation.state) ? conversation.agent : "";
   const hasMoved = changes.some(({ cause }) => cause === "ROUTE_CHANGE_CAUSE_FAILOVER");
   return {
-    // The demo's agents have their first names as IDs.
-    agent: id.charAt(0).toUpperCase() + id.slice(1),
+    agent: ticket.assigneeName.split(" ")[0],
     hasMoved,
     hasNotice: notices.some(({ downChannel, resolvedWallMs }) => downChannel && (hasMoved || !Number(resolvedWallMs))),
     isBack: hasMoved && changes.at(-1)?.to?.account === IDENTITIES.messenger.account,
@@ -43,7 +42,7 @@ export function Story() {
   return html`<ol class="story" aria-label=${t("story")} aria-live="polite">
     <${Stage} isDone=${!!stages} text=${t("storyWritten")} />
     <${Stage} isDone=${!!name} text=${t(name ? "storyAccepted" : "storyWaiting", { name })}>
-      ${!name && html`<${SignInLink} user="mia" next="/desk" class="link">${t("signInAs", { name: "Mia" })}<//>`}
+      ${!name && html`<${SignInLink} user="mia" next="/inbox" class="link">${t("signInAs", { name: "Mia" })}<//>`}
     <//>
     <${Stage} isDone=${stages?.hasMoved} text=${t(name ? "storyMovedWith" : "storyMoved", { name })} />
     <${Stage} isDone=${stages?.hasNotice} text=${t("storyNotice")}><${PageLink} path="/status?lang=${language.value}" class="link">${t("statusPage")}<//><//>

@@ -17,7 +17,7 @@ import { Translations } from "./scripts.js";
 
 const FOLLOW_UP_TONES = {
   FOLLOW_UP_STATE_PENDING: "neutral",
-  FOLLOW_UP_STATE_SENT: "ok",
+  FOLLOW_UP_STATE_QUEUED: "ok",
   FOLLOW_UP_STATE_UNREACHABLE: "warn",
 };
 

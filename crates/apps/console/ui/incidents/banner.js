@@ -1,4 +1,4 @@
-// The approved scripts of the open incidents, pinned above a conversation on the desk.
+// The approved scripts of the open incidents, pinned above a conversation in the inbox.
 
 import { icon } from "../components/icon.js";
 import { MessageText } from "../components/text.js";
@@ -30,7 +30,7 @@ function Banner({ incident, script, language, onInsert }) {
   </div>`;
 }
 
-/** @param {{conversation: api.ConversationSummary, onInsert: (text: string) => void}} props */
+/** @param {{conversation: Pick<api.ConversationSummary, "account" | "queue" | "site" | "language">, onInsert: (text: string) => void}} props */
 export function IncidentScripts({ conversation, onInsert }) {
   // The response team receives an incident even if their desk is outside its scope.
   const isPinned = (/** @type {incidents.Incident} */ incident) =>

@@ -1,14 +1,13 @@
-// The incidents that concern the user, for the rail's badge, toasts and the desk's banner.
+// The incidents that concern the user, for the rail's badge, toasts and the inbox's banner.
 
+import { onTopic } from "../app/changes.js";
 import { route } from "../app/router.js";
 import { me } from "../app/session.js";
 import { toast } from "../components/toast.js";
-import { connection, sleep } from "../lib/connection.js";
+import { connection } from "../lib/connection.js";
 import { signal } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { isReported, isResponder, titleOf } from "./model.js";
-
-const POLL_INTERVAL_MS = 4_000;
 
 /** Most severe first. Undefined until the first answer. */
 export const deskIncidents = signal(/** @type {incidents.Incident[] | undefined} */ (undefined));
@@ -30,15 +29,15 @@ function announce(before, after) {
   }
 }
 
+async function loadIncidents() {
+  const { incidents } = await connection.call("IncidentService/ListDeskIncidents", {});
+  const before = deskIncidents.peek();
+  if (JSON.stringify(incidents) === JSON.stringify(before)) return;
+  deskIncidents.value = incidents;
+  if (before) announce(before, incidents);
+}
+
 /** Keeps the list current for as long as the page is open. A failure keeps the old list. */
-export async function pollIncidents() {
-  for (;;) {
-    const response = await connection.call("IncidentService/ListDeskIncidents", {}).catch(() => undefined);
-    const before = deskIncidents.peek();
-    if (response && JSON.stringify(response.incidents) !== JSON.stringify(before)) {
-      deskIncidents.value = response.incidents;
-      if (before) announce(before, response.incidents);
-    }
-    await sleep(POLL_INTERVAL_MS);
-  }
+export function followIncidents() {
+  onTopic("INBOX_TOPIC_INCIDENTS", loadIncidents);
 }

@@ -7,7 +7,7 @@ import { Page, PageScreen } from "../components/page.js";
 import { Empty } from "../components/states.js";
 import { computed, html } from "../lib/preact.js";
 import { IncidentPage } from "./detail.js";
-import { deskIncidents, pollIncidents } from "./feed.js";
+import { deskIncidents, followIncidents } from "./feed.js";
 import { EditIncident, NewIncident } from "./form.js";
 import { IncidentList } from "./list.js";
 import { t } from "./messages.js";
@@ -17,7 +17,7 @@ import { Playbooks } from "./playbooks.js";
 export const badge = computed(() => deskIncidents.value?.filter(isResponder).length ?? 0);
 
 export function start() {
-  void pollIncidents();
+  followIncidents();
 }
 
 /** @param {{id?: string, action?: string}} props */

@@ -68,7 +68,7 @@ function Resolved() {
         [t("scope"), (incident) => scopeText(detailsOf(incident).scope)],
         [t("resolved"), (incident) => dateTime(incident.resolvedWallMs)],
         [t("duration"), (incident) => duration(Number(incident.resolvedWallMs) - Number(incident.openedWallMs))],
-        [t("followUp"), (incident) => (incident.followUp ? badge(t("FOLLOW_UP_STATE_SENT"), "ok") : "")],
+        [t("followUp"), (incident) => (incident.followUp ? badge(t("FOLLOW_UP_STATE_QUEUED"), "ok") : "")],
       ],
       empty: { icon: "history", title: t("noResolved") },
       footer,

@@ -65,7 +65,7 @@ export function scopeText(scope) {
   return names.join(", ") || t("everything");
 }
 
-/** @param {incidents.IncidentScope | undefined} scope @param {api.ConversationSummary} conversation */
+/** @param {incidents.IncidentScope | undefined} scope @param {{site: string, account: string, queue: string}} conversation */
 export function covers(scope, { site, account, queue }) {
   if (!scope || scope.sites.length + scope.accounts.length + scope.queues.length === 0) return true;
   return scope.sites.includes(site) || scope.accounts.includes(account) || scope.queues.includes(queue);

@@ -32,7 +32,7 @@ function Figures({ impact }) {
     figure(label, number(count), Number(count) > 0 ? percent(Number(count) / Number(impact.customers)) : "");
   return html`<dl class="impact">
     ${figure(t("duration"), duration(impact.durationMs))}${figure(t("affectedCustomers"), number(impact.customers))}
-    ${part(t("abandoned"), impact.abandoned)}${part(t("moved"), impact.moved)}${part(t("followUpsSent"), impact.followUpsSent)}
+    ${part(t("abandoned"), impact.abandoned)}${part(t("moved"), impact.moved)}${part(t("followUpsQueued"), impact.followUpsQueued)}
   </dl>`;
 }
 

@@ -85,7 +85,7 @@ function Facts({ article, content, translations }) {
       ${fact(
         t("source"),
         article.conversationId &&
-          html`<a class="link" href="/${canPublish() ? "conversations" : "desk"}/${encodeURIComponent(article.conversationId)}">${article.conversationId}</a>`,
+          html`<a class="link" href="/${canPublish() ? "conversations" : "inbox/all"}/${encodeURIComponent(article.conversationId)}">${article.conversationId}</a>`,
       )}
       ${fact(t("helpCenter"), article.url && html`<a class="link" href=${article.url} target="_blank">${t("openPage")}</a>`)}
     </dl>`,

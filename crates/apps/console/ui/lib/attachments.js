@@ -160,15 +160,7 @@ export function fetchSigned(sign, signal) {
   );
 }
 
-/**
- * Saves a file in the browser's downloads.
- * @param {string} conversationId @param {api.Attachment} attachment @throws {ApiError} Like `fetchAttachment`.
- */
-export async function saveAttachment(conversationId, { id, name }) {
-  saveFile(await fetchAttachment(conversationId, id), name);
-}
-
-/** @param {Blob} file @param {string} name */
+/** Saves a file in the browser's downloads. @param {Blob} file @param {string} name */
 export function saveFile(file, name) {
   // This type keeps the browser from displaying the content with the page's origin.
   const content = new Blob([file], { type: "application/octet-stream" });

@@ -29,6 +29,8 @@ const BACKOFF_MAX_MS = 3_000;
 const PROBE_INTERVAL_MS = 5_000;
 /** How long the page avoids a node that did not answer, as long as there is another one. */
 const AVOID_MS = 30_000;
+/** The reason for ending a stream that reopens at the current node. */
+const MOVED = "moved";
 
 /** Returns a new idempotency key. Unlike `crypto.randomUUID`, this also works without TLS. */
 export function newId() {
@@ -66,7 +68,10 @@ export class Connection {
   lastContactMs = Date.now();
   /** How far the cluster's clock is ahead of the browser's. */
   clockOffsetMs = 0;
+  /** A method that the page calls every few seconds anyway. While it is answered, it replaces the probes. */
+  heartbeatMethod = "";
 
+  #heartbeatMs = 0;
   #seeds;
   #unreachable = signal(false);
   #brokenStreams = signal(0);
@@ -92,11 +97,12 @@ export class Connection {
 
   /** Learns the other sites' addresses, and checks that the current node answers until `signal` fires. @param {AbortSignal} [signal] */
   async start(signal) {
-    await this.#probe(signal);
+    await this.probe(signal);
     void (async () => {
       for (;;) {
         await sleep(PROBE_INTERVAL_MS, signal);
         if (signal?.aborted) return;
+        if (Date.now() - this.#heartbeatMs < 1.5 * PROBE_INTERVAL_MS) continue;
         // A stream stays at its node when requests move to another.
         for (const [stream, url] of this.#streams) {
           if (url === this.url.peek()) continue;
@@ -104,13 +110,13 @@ export class Connection {
             (error) => error instanceof ApiError || stream.abort(),
           );
         }
-        await this.#probe(signal);
+        await this.probe(signal);
       }
     })();
   }
 
-  /** @param {AbortSignal} [signal] */
-  async #probe(signal) {
+  /** Loads the description of the cluster, and its time. @param {AbortSignal} [signal] */
+  async probe(signal) {
     const options = { signal, patienceMs: Infinity, anonymous: true, timeoutMs: 4_000 };
     const info = await this.call("ConsoleService/GetConsoleInfo", {}, options).catch(() => undefined);
     if (!info) return;
@@ -147,9 +153,18 @@ export class Connection {
    * @returns {Promise<Calls[Method]["response"]>}
    * @throws {ApiError}
    */
-  call(method, request, options = {}) {
+  async call(method, request, options = {}) {
     const { signal, timeoutMs = ATTEMPT_MS } = options;
-    return this.retry((url, token) => unary(url, method, request, { token, timeoutMs, signal }), options);
+    const response = await this.retry(
+      (url, token) => unary(url, method, request, { token, timeoutMs, signal }),
+      options,
+    );
+    if (method === this.heartbeatMethod) {
+      this.#heartbeatMs = Date.now();
+      // Heartbeats check only the current node, so the streams follow them.
+      for (const [stream, url] of this.#streams) if (url !== this.url.peek()) stream.abort(MOVED);
+    }
+    return response;
   }
 
   /**
@@ -202,6 +217,7 @@ export class Connection {
           onResponse(response);
         });
         if (signal.aborted) return;
+        if (!error) continue;
         if (Date.now() - openedMs > 2 * BACKOFF_MAX_MS) attempt = 0;
         const delayMs = await this.#recover(error, url, token, attempt);
         if (delayMs === undefined) throw error;
@@ -214,7 +230,7 @@ export class Connection {
   }
 
   /**
-   * Reads one attempt of a stream, and returns why it ended.
+   * Reads one attempt of a stream, and returns why it failed, or undefined if it is moving.
    * @param {string} url @param {string} method @param {unknown} request @param {AbortSignal} signal
    * @param {(response: any) => void} onResponse
    */
@@ -242,7 +258,7 @@ export class Connection {
       }
       return new ApiError({ reason: "NODE_DRAINING" });
     } catch (thrown) {
-      return toApiError(thrown);
+      return attempt.signal.reason === MOVED ? undefined : toApiError(thrown);
     } finally {
       attempt.abort();
       this.#streams.delete(attempt);

@@ -43,6 +43,16 @@ export function useQuery(load, inputs, intervalMs = 0) {
   return { data: current.data, error: current.error, reload: () => setRound((old) => old + 1) };
 }
 
+/** Calls `onChange` whenever `value` differs from that of the previous render. @template T @param {T} value @param {(value: T, before: T) => unknown} onChange */
+export function useChange(value, onChange) {
+  const previous = useRef(value);
+  useEffect(() => {
+    const before = previous.current;
+    previous.current = value;
+    if (value !== before) onChange(value, before);
+  }, [value]);
+}
+
 /** Tracks an action, such as submitting a form. `run` does nothing while one is in progress, and resolves to true on success. */
 export function useAction() {
   const [state, setState] = useState(/** @type {{busy: boolean, error?: ApiError}} */ ({ busy: false }));

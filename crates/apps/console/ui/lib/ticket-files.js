@@ -1,24 +1,35 @@
 // Uploads and downloads the files of a ticket's comments, for the console and the widget.
 
-import { fetchSigned, saveFile, uploadSigned } from "./attachments.js";
+import { fetchSigned, uploadSigned } from "./attachments.js";
 import { connection } from "./connection.js";
 
-/** Stores a staff user's file for a comment. @param {string} ticketId @param {File} file */
-export function uploadTicketFile(ticketId, file) {
+/**
+ * Stores a staff user's file for a ticket, or for the first recipient of a new mail.
+ * @param {{ticketId?: string, account?: string, customer?: string}} owner
+ * @param {File} file @param {import("./attachments.js").UploadOptions} options
+ */
+export function uploadTicketFile(owner, file, options) {
   return uploadSigned(
-    (described) => connection.call("TicketService/CreateTicketUpload", { ticketId, ...described }),
+    (described) => connection.call("TicketService/CreateTicketUpload", { ...owner, ...described }, options),
     file,
+    options,
   );
 }
 
-/** Saves a comment's file in the browser's downloads. @param {string} ticketId @param {number} sequence @param {tickets.TicketAttachment} attachment */
-export async function saveTicketFile(ticketId, sequence, { id, name }) {
-  async function sign() {
+/** Returns the content at a signed URL. @param {() => Promise<string>} sign @param {AbortSignal} [signal] */
+export function fetchSignedUrl(sign, signal) {
+  return fetchSigned(async () => {
     // Every node serves the path, and the URL's own node may be the one that has failed.
-    const { pathname, search } = new URL(
-      (await connection.call("TicketService/GetTicketDownload", { ticketId, sequence, attachmentId: id })).url,
-    );
+    const { pathname, search } = new URL(await sign(), location.href);
     return { path: pathname + search };
-  }
-  saveFile(await fetchSigned(sign), name);
+  }, signal);
+}
+
+/** Returns a comment's file. @param {string} ticketId @param {number} sequence @param {string} attachmentId @param {AbortSignal} [signal] */
+export function fetchTicketFile(ticketId, sequence, attachmentId, signal) {
+  const request = { ticketId, sequence, attachmentId };
+  return fetchSignedUrl(
+    async () => (await connection.call("TicketService/GetTicketDownload", request, { signal })).url,
+    signal,
+  );
 }

@@ -3,18 +3,27 @@
 import { fact, localTime } from "../conversations/facts.js";
 import { Section } from "../conversations/section.js";
 import { connection } from "../lib/connection.js";
-import { useQuery, useTick } from "../lib/hooks.js";
+import { useChange, useQuery, useTick } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 
-/** A holiday can start or end during a conversation. */
-const POLL_MS = 60_000;
+/** Returns today's date in a time zone, or nothing if the browser does not know the zone. @param {string} timeZone */
+function dateIn(timeZone) {
+  try {
+    return new Date(connection.now()).toLocaleDateString("en", { timeZone });
+  } catch {
+    return undefined;
+  }
+}
 
 /** Shows nothing if the account's region has no profile. @param {{account: string}} props */
 export function RegionCard({ account }) {
   const load = async (/** @type {AbortSignal} */ signal) =>
     account ? connection.call("RegionService/GetRegionCard", { account }, { signal }) : undefined;
-  const card = useQuery(load, [account], POLL_MS).data?.card;
+  const query = useQuery(load, [account]);
+  const card = query.data?.card;
+  // A holiday can start or end during a conversation.
+  useChange(card && dateIn(card.timeZone), (_, before) => before && query.reload());
   useTick(10_000);
   if (!card) return null;
   return html`<${Section} title=${t("customerRegion")}>

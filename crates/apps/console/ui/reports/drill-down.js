@@ -49,7 +49,7 @@ export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOf
     <th scope="row">${
       conversation.isSample
         ? html`<span class="badge outline">${common("sampleData")}</span>`
-        : html`<a class="link" href="/${conversation.isTicket ? "tickets" : "conversations"}/${encodeURIComponent(conversation.id)}">${conversation.id}</a>`
+        : html`<a class="link" href="/${conversation.isTicket ? "inbox/all" : "conversations"}/${encodeURIComponent(conversation.id)}">${conversation.id}</a>`
     }</th>
     <td class="num">${at(conversation.openedWallMs)}</td>
     ${COLUMNS.map((property) => html`<td><span class="key clip">${conversation[property] ? keyText(property, conversation[property]) : UNKNOWN}</span></td>`)}

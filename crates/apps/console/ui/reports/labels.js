@@ -1,7 +1,7 @@
 // How measures, values, groups and intervals are written.
 
 import { icon } from "../components/icon.js";
-import { choiceLabel } from "../desk/catalog.js";
+import { choiceLabel } from "../inbox/catalog.js";
 import { UNKNOWN, dateTime, number, percent, stopwatch, time } from "../lib/format.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { html, signal, useId, useRef } from "../lib/preact.js";

@@ -124,11 +124,11 @@ export function HeatMap({ measure, report }) {
 /** @param {{topics: import("../lib/hooks.js").Query<reporting.ListRisingTopicsResponse>}} props */
 export function RisingTopics({ topics }) {
   /** @param {reporting.RisingTopic} rising */
-  const row = ({ topic, offered, previousOffered }) => html`<tr key=${topic}>
+  const row = ({ topic, handled, previousHandled }) => html`<tr key=${topic}>
     <th scope="row"><span class="key clip">${keyText("topic", topic)}</span></th>
-    <td class="n muted">${number(previousOffered)}</td>
-    <td class="n"><button type="button" class="figure" title=${t("showConversations")} onClick=${() => drillDown("offered", { property: "topic", key: topic })}>${number(offered)}</button></td>
-    <td class="n"><span class="badge warn">${icon("trending-up")}${previousOffered ? percent(offered / previousOffered - 1) : t("new")}</span></td>
+    <td class="n muted">${number(previousHandled)}</td>
+    <td class="n"><button type="button" class="figure" title=${t("showConversations")} onClick=${() => drillDown("handled", { property: "topic", key: topic })}>${number(handled)}</button></td>
+    <td class="n"><span class="badge warn">${icon("trending-up")}${previousHandled ? percent(handled / previousHandled - 1) : t("new")}</span></td>
   </tr>`;
   return html`<${Card} title=${t("risingTopics")} class="rising">
     ${whenLoaded(topics, (data) =>

@@ -1,4 +1,4 @@
-// The search screen: one box, with results from the knowledge base, tickets, customers and conversations.
+// The search screen: one box, with results from the knowledge base, tickets and customers.
 
 import { t as app } from "../app/messages.js";
 import { navigate, route } from "../app/router.js";
@@ -7,31 +7,24 @@ import { icon } from "../components/icon.js";
 import { Empty } from "../components/states.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
-import { Articles, Conversations, Customers, Tickets } from "./results.js";
+import { QUERY_BYTES_MAX, searchPath, toQuery } from "./query.js";
+import { Articles, Customers, Tickets } from "./results.js";
 
-/** The longest query that every service accepts, in UTF-8 bytes. */
-const QUERY_BYTES_MAX = 128;
-
-/** @param {string} text */
-function truncate(text) {
-  const { read } = new TextEncoder().encodeInto(text, new Uint8Array(QUERY_BYTES_MAX));
-  return text.slice(0, read);
-}
+export { Palette } from "./palette.js";
 
 export function Screen() {
-  const query = truncate(route.value.query.get("q")?.trim() ?? "");
+  const query = toQuery(route.value.query.get("q") ?? "");
   const [round, setRound] = useState(0);
   const box = useRef(/** @type {HTMLInputElement | null} */ (null));
   useEffect(() => {
     if (box.current) box.current.value = query;
   }, [query, round]);
   useEffect(() => box.current?.focus(), []);
-  // Searching transcripts is audited, so a search runs when it is submitted and not while the user types.
   /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
   function submit(event) {
     event.preventDefault();
-    const q = truncate(formValues(event).q?.trim() ?? "");
-    navigate(q ? `/search?${new URLSearchParams({ q })}` : "/search", { replace: q === query });
+    const q = toQuery(formValues(event).q ?? "");
+    navigate(searchPath(q), { replace: q === query });
     setRound(round + 1);
   }
   return html`<main class="page search-screen">
@@ -47,7 +40,7 @@ export function Screen() {
     ${
       query
         ? html`<div key=${`${round} ${query}`} class="content">
-          ${[Articles, Tickets, Customers, Conversations].map((Group) => html`<${Group} query=${query} />`)}
+          ${[Articles, Tickets, Customers].map((Group) => html`<${Group} query=${query} />`)}
         </div>`
         : html`<${Empty} icon="search" title=${t("startTitle")} text=${t("startText")} />`
     }

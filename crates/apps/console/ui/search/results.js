@@ -1,19 +1,15 @@
-// The four groups of results. Each calls its own service, so one that fails or is slow does not affect the others.
+// The three groups of results. Each calls its own service, so one that fails or is slow does not affect the others.
 
-import { hasRole } from "../app/session.js";
-import { Dialog } from "../components/dialog.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
-import { Transcript } from "../components/transcript.js";
-import { useTranscript } from "../conversations/reader.js";
-import { StateBadge, customerName } from "../conversations/summary.js";
 import { Match } from "../customers/search.js";
 import { profilePath } from "../customers/summary.js";
+import { itemPath } from "../inbox/paths.js";
 import { connection } from "../lib/connection.js";
-import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
-import { html, useState } from "../lib/preact.js";
+import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
+import { ticketQuery } from "./query.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 /** @typedef {{rows: Children[], missingCells?: string[]}} Found */
@@ -92,12 +88,17 @@ export function Tickets({ query }) {
   const load = (/** @type {AbortSignal} */ signal) =>
     readPages(
       (pageToken) =>
-        connection.call("TicketService/ListTickets", { filter: { query }, pageSize: ROWS_MAX, pageToken }, { signal }),
+        connection.call(
+          "TicketService/ListTickets",
+          { filter: { query: ticketQuery(query) }, pageSize: ROWS_MAX, pageToken },
+          { signal },
+        ),
       (page) =>
         page.tickets.map((ticket) => [
           ticket.ticketId,
-          html`<a class="hit" href="/tickets/${encodeURIComponent(ticket.ticketId)}">
-            <${Hit} title=${ticket.subject} facts=${[ticket.ticketId, ticket.customerName, ticket.department, ticket.assigneeName]} />
+          html`<a class="hit" href=${itemPath(ticket.ticketId)}>
+            <${Hit} title=${ticket.subject} text=${plain(ticket.preview)}
+              facts=${[ticket.ticketId, ticket.customerName, ticket.department, ticket.assigneeName]} />
           </a>`,
         ]),
     );
@@ -116,42 +117,4 @@ export function Customers({ query }) {
         ]),
     );
   return html`<${Group} title=${t("customers")} load=${load} />`;
-}
-
-/** @param {{conversation: api.ConversationSummary, onClose: () => void}} props */
-function TranscriptDialog({ conversation, onClose }) {
-  const transcript = useTranscript(conversation.conversationId);
-  return html`<${Dialog} wide title=${plain(customerName(conversation))} description=${conversation.conversationId} onClose=${onClose}>
-    <div class="profile-transcript">
-      ${whenLoaded(transcript, ({ items, notes }) => html`<${Transcript} conversation=${conversation} items=${items} notes=${notes} />`)}
-    </div>
-  <//>`;
-}
-
-/** @param {{query: string}} props */
-export function Conversations({ query }) {
-  const [opened, setOpened] = useState(/** @type {api.ConversationSummary | undefined} */ (undefined));
-  /** @param {search.TranscriptMatch} match */
-  function row({ conversation, snippet, fromNote }) {
-    if (!conversation) return null;
-    const { conversationId, openedWallMs, queue, agent } = conversation;
-    const hit = html`<${Hit} title=${customerName(conversation)} badge=${html`<${StateBadge} conversation=${conversation} />`}
-      facts=${[conversationId, dateTime(openedWallMs, { year: "numeric" }), queue, agent]}
-      text=${html`${fromNote && html`<span class="badge warn">${t("note")}</span> `}${plain(snippet)}`} />`;
-    // Agents cannot open the conversations screen.
-    return hasRole("ROLE_SUPERVISOR")
-      ? html`<a class="hit" href="/conversations/${encodeURIComponent(conversationId)}">${hit}</a>`
-      : html`<button type="button" class="hit" onClick=${() => setOpened(conversation)}>${hit}</button>`;
-  }
-  /** @param {AbortSignal} signal */
-  async function load(signal) {
-    const { matches, missingCells } = await connection.call(
-      "SearchService/SearchTranscripts",
-      { query, limit: ROWS_MAX },
-      { signal },
-    );
-    return { rows: matches.map(row), missingCells };
-  }
-  return html`<${Group} title=${t("conversations")} load=${load} />
-    ${opened && html`<${TranscriptDialog} conversation=${opened} onClose=${() => setOpened(undefined)} />`}`;
 }

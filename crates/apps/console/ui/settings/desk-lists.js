@@ -1,9 +1,9 @@
-// The lists from which agents choose on the desk.
+// The lists from which agents choose in the inbox.
 
 import { field } from "../components/draft.js";
 import { Page, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { choiceLabel } from "../desk/catalog.js";
+import { choiceLabel } from "../inbox/catalog.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";

@@ -160,7 +160,7 @@ function Checklist({ progress, reload }) {
         widget &&
         isEnabled &&
         isLinked &&
-        html`<${TryWidgetLink} account=${widget.account} /><a class="btn primary" href="/desk">${t("openDesk")}</a>`,
+        html`<${TryWidgetLink} account=${widget.account} /><a class="btn primary" href="/inbox">${t("openInbox")}</a>`,
     },
   ];
   const done = steps.filter((step) => step.isDone).length;

@@ -26,7 +26,6 @@ import { Channels } from "./channels/channels.js";
 import { Crm } from "./channels/crm.js";
 import { Hotlines } from "./channels/hotlines.js";
 import { t as channels } from "./channels/messages.js";
-import { Rejected } from "./channels/rejected.js";
 import { DeskLists } from "./desk-lists.js";
 import { GetStarted } from "./get-started.js";
 import { t } from "./messages.js";
@@ -82,7 +81,6 @@ function sectionGroups() {
       title: channels("channels"),
       sections: [
         { name: "channels", title: channels("channels"), icon: "plug", View: Channels },
-        { name: "rejected", title: channels("rejected"), icon: "mail-warning", View: Rejected },
         { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
         { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
         { name: "regions", title: app("regions"), icon: "globe", View: RegionSettings },
@@ -118,6 +116,14 @@ function sectionGroups() {
       ],
     },
   ];
+}
+
+/** Lists the sections that the user may open. */
+export function pages() {
+  return sectionGroups()
+    .filter((group) => group.isPersonal || hasRole("ROLE_ADMIN"))
+    .flatMap((group) => group.sections)
+    .map((section) => ({ path: `/settings/${section.name}`, title: section.title, icon: section.icon }));
 }
 
 export function Screen() {

@@ -99,7 +99,7 @@ export function Preferences() {
       <${Choice} label=${t("theme")} setting=${preferences.theme}
         options=${[["", t("automatic")], ["light", t("light")], ["dark", t("dark")]]} />
     <//>
-    <${Panel} title=${app("desk")} text=${t("thisBrowser")}>
+    <${Panel} title=${app("inbox")} text=${t("thisBrowser")}>
       <${Switch} label=${t("sound")} setting=${preferences.sound} />
       <${Switch} label=${t("shortcuts")} setting=${preferences.shortcuts} />
       <${DesktopNotifications} />

@@ -21,6 +21,9 @@ const EVENT_TYPES = [
   ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"].map(
     (name) => `conversation.${name}`,
   ),
+  "conversation.queued",
+  "conversation.made_asynchronous",
+  "note.created",
   "message.created",
   "message.unread",
   "notice.created",

@@ -3,7 +3,7 @@
 import { Field } from "../components/field.js";
 import { newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
-import { html, useId, useState } from "../lib/preact.js";
+import { html, useEffect, useId, useState } from "../lib/preact.js";
 import { extraIcon } from "../widget/extras/parts.js";
 import { Problem, catchFocus, icon } from "../widget/parts.js";
 import { t } from "./messages.js";
@@ -22,6 +22,8 @@ const SCORES = /** @type {const} */ ([
 ]);
 const DETAILS = /** @type {const} */ (["speed", "resolution", "attitude"]);
 const RETRY_MS = 3_000;
+/** How long a survey can take to open. Many tickets never have one. */
+const PATIENCE_MS = 15_000;
 
 /** @param {{name: Question, labelId: string}} props */
 function Scale({ name, labelId }) {
@@ -71,7 +73,7 @@ function Step({ title, questions, asksComment, onSkip, send }) {
 
 /**
  * Shows the next step of a survey, and loads it again when `version` changes. Without a survey, it shows only the
- * result of `fallback`. With `isPatient`, it keeps asking until there is one.
+ * result of `fallback`. With `isPatient`, it keeps asking for a while.
  * @param {{title: string, version?: unknown, isPatient?: boolean, onSkip?: () => void, load: (signal: AbortSignal) => Promise<Response>,
  *   answer: (request: {requestId: string, answers: Partial<surveys.SurveyAnswers>}) => Promise<Response>,
  *   fallback?: (query: import("../lib/hooks.js").Query<unknown>) => import("../lib/preact.js").Children}} props
@@ -81,7 +83,12 @@ export function Survey({ title, version, isPatient, onSkip, load, answer, fallba
   const [wantsDetails, setWantsDetails] = useState(false);
   const refresh = (/** @type {AbortSignal} */ signal) =>
     load(signal).then((found) => signal.aborted || setSurvey(found.survey));
-  const query = useQuery(refresh, [version], isPatient && !survey ? RETRY_MS : 0);
+  const [isLate, setLate] = useState(false);
+  useEffect(() => {
+    const timer = setTimeout(() => setLate(true), PATIENCE_MS);
+    return () => clearTimeout(timer);
+  }, []);
+  const query = useQuery(refresh, [version], isPatient && !survey && !isLate ? RETRY_MS : 0);
   if (!survey?.answers) return fallback?.(query) ?? null;
   const { answers: given, open, followUp } = survey;
   /** @param {Partial<surveys.SurveyAnswers>} answers */

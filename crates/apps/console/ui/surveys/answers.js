@@ -27,7 +27,7 @@ export function AnswerDetails({ survey: { answers, language, followUpTicketId } 
       (details.length > 0 || followUpTicketId) &&
       html`<p class="survey-details">
         ${details.map((name) => html`<span key=${name} class="badge outline">${t(name)} ${answers?.[name]}/5</span>`)}
-        ${followUpTicketId && html`<a class="link sm" href="/tickets/${followUpTicketId}">${t("followUp", { id: followUpTicketId })}</a>`}
+        ${followUpTicketId && html`<a class="link sm" href="/inbox/all/${followUpTicketId}">${t("followUp", { id: followUpTicketId })}</a>`}
       </p>`
     }`;
 }
@@ -41,7 +41,7 @@ function Answer({ survey }) {
     <div>
       <p class="row">
         <b class="clip">${plain(customerName || t("customer"))}</b>
-        <a class="link sm" href="/${aboutTicket ? "tickets" : "conversations"}/${surveyId}">${t(aboutTicket ? "ticket" : "conversation", { id: surveyId })}</a>
+        <a class="link sm" href="/${aboutTicket ? "inbox/all" : "conversations"}/${surveyId}">${t(aboutTicket ? "ticket" : "conversation", { id: surveyId })}</a>
         <time class="end muted sm">${dateTime(answeredWallMs)}</time>
       </p>
       <p class="clip muted sm">${plain([agentName, queue, account].filter(Boolean).join(" · "))}</p>

@@ -4,7 +4,7 @@ import { field } from "../components/draft.js";
 import { badge, list } from "../components/list.js";
 import { Page, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
-import { refreshAccounts } from "../desk/channels.js";
+import { refreshAccounts } from "../inbox/channels.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";

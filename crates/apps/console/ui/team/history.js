@@ -1,45 +1,53 @@
-// Loads the messages of the open room: the newest page first, then new ones every second, and earlier ones on demand.
+// Loads the messages of the open room: the newest page first, then new ones as they arrive, and earlier ones on demand.
 
+import { onTopic } from "../app/changes.js";
+import { Refresher } from "../app/refresher.js";
 import { ApiError } from "../lib/connect.js";
-import { connection, sleep } from "../lib/connection.js";
+import { connection } from "../lib/connection.js";
 import { batch, signal } from "../lib/preact.js";
 import { settle } from "./outbox.js";
-
-const INTERVAL_MS = 1_000;
 
 export class RoomHistory {
   /** The loaded messages, oldest first and without gaps. Undefined until the first page has arrived. */
   messages = signal(/** @type {teamchat.TeamMessage[] | undefined} */ (undefined));
   hasEarlier = signal(false);
-  /** Why the latest poll failed. */
+  /** Why the latest request failed. */
   error = signal(/** @type {ApiError | undefined} */ (undefined));
+
+  #refresher = new Refresher(() => this.#catchUp());
 
   /** @param {string} room */
   constructor(room) {
     this.room = room;
   }
 
-  /** Polls until `signal` fires. @param {AbortSignal} signal */
-  async follow(signal) {
-    while (!signal.aborted) {
-      try {
-        if (await this.#loadNewer(signal)) continue;
-      } catch (error) {
-        if (!(error instanceof ApiError)) throw error;
-        this.error.value = error;
-      }
-      await sleep(INTERVAL_MS, signal);
+  /** Loads new messages until the returned function is called. */
+  follow() {
+    const unsubscribe = onTopic("INBOX_TOPIC_TEAM", () => this.refresh());
+    return () => {
+      unsubscribe();
+      this.#refresher.stop();
+    };
+  }
+
+  /** Loads the messages that are new. */
+  refresh() {
+    this.#refresher.refresh();
+  }
+
+  async #catchUp() {
+    try {
+      if (await this.#loadNewer()) this.refresh();
+    } catch (error) {
+      if (error instanceof ApiError) this.error.value = error;
+      throw error;
     }
   }
 
-  /** Returns true if more new messages remain. @param {AbortSignal} signal */
-  async #loadNewer(signal) {
+  /** Returns true if more new messages remain. */
+  async #loadNewer() {
     const afterNumber = this.messages.peek()?.at(-1)?.number;
-    const page = await connection.call(
-      "TeamChatService/ListTeamMessages",
-      { room: this.room, afterNumber },
-      { signal },
-    );
+    const page = await connection.call("TeamChatService/ListTeamMessages", { room: this.room, afterNumber });
     const known = this.messages.peek();
     batch(() => {
       if (!known || page.messages.length > 0) this.messages.value = [...(known ?? []), ...page.messages];

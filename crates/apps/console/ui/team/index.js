@@ -9,13 +9,13 @@ import { NewMessageDialog } from "./directory.js";
 import { RoomList } from "./list.js";
 import { t } from "./messages.js";
 import { OpenRoom } from "./room.js";
-import { ANNOUNCEMENTS, directUser, pollRooms, refreshRooms, rooms } from "./rooms.js";
+import { ANNOUNCEMENTS, directUser, followRooms, refreshRooms, rooms } from "./rooms.js";
 
 export { unreadTotal as badge } from "./rooms.js";
 
 /** Keeps the unread count up to date on every screen. */
 export function start() {
-  void pollRooms();
+  followRooms();
 }
 
 /** A direct conversation is listed only after its first message. @param {teamchat.Room[]} listed @param {string} id @returns {teamchat.Room | undefined} */

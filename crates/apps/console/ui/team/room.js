@@ -59,12 +59,12 @@ export function OpenRoom({ room }) {
   const name = roomName({ ...room, displayName: room.displayName || (colleague?.displayName ?? "") });
   const focusComposer = () => input.current?.focus();
   useEffect(() => {
-    const controller = new AbortController();
-    void history.follow(controller.signal);
     // A conversation without messages was just opened in order to write one.
     if (user && !room.lastMessage) focusComposer();
-    return () => controller.abort();
+    return history.follow();
   }, []);
+  // The user's own message appears even while the stream of changes is interrupted.
+  useEffect(() => history.refresh(), [room.lastMessage?.number]);
   const [data, error] = [history.messages.value, history.error.value];
   return html`<section class="room" aria-labelledby="team-room">
     <header class="bar">
@@ -76,7 +76,7 @@ export function OpenRoom({ room }) {
       ${colleague && html`<${Presence} colleague=${colleague} />`}
     </header>
     ${data && html`<${ErrorBanner} error=${error} />`}
-    ${whenLoaded({ data, error, reload: () => (history.error.value = undefined) }, () => html`<${Log} room=${room} history=${history} focusComposer=${focusComposer} />`)}
+    ${whenLoaded({ data, error, reload: () => history.refresh() }, () => html`<${Log} room=${room} history=${history} focusComposer=${focusComposer} />`)}
     ${
       room.canPost
         ? html`<${Composer} room=${room.room} name=${name} input=${input} />`

@@ -1,27 +1,28 @@
-// The user's rooms with their unread counts, which are polled on every screen.
+// The user's rooms with their unread counts, which stay current on every screen.
 
+import { onTopic } from "../app/changes.js";
+import { Refresher } from "../app/refresher.js";
 import { route } from "../app/router.js";
 import { me } from "../app/session.js";
 import { toast } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
-import { connection, newId, sleep } from "../lib/connection.js";
+import { connection, newId } from "../lib/connection.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { computed, signal } from "../lib/preact.js";
 import { t } from "./messages.js";
 
 export const ANNOUNCEMENTS = "all";
 const DIRECT_PREFIX = "user:";
-const INTERVAL_MS = 3_000;
 const TOAST_CHARACTERS_MAX = 100;
 
 export const rooms = signal(/** @type {{data?: teamchat.Room[], error?: ApiError}} */ ({}));
 export const unreadTotal = computed(() => (rooms.value.data ?? []).reduce((sum, room) => sum + Number(room.unread), 0));
 
-let round = new AbortController();
+const refresher = new Refresher(loadRooms);
 
-/** Abandons the current request or pause, and lists the rooms again. */
+/** Lists the rooms again. */
 export function refreshRooms() {
-  round.abort();
+  refresher.refresh();
 }
 
 /** Returns the other user of a direct conversation, or an empty string for any other room. @param {string} room */
@@ -58,22 +59,21 @@ function notify(before, after) {
   }
 }
 
-/** Polls for as long as the page is open. */
-export async function pollRooms() {
-  for (;;) {
-    round = new AbortController();
-    const { signal } = round;
-    const before = rooms.peek().data;
-    try {
-      const { rooms: data } = await connection.call("TeamChatService/ListRooms", {}, { signal });
-      if (before && route.peek().segments[0] !== "team") notify(before, data);
-      rooms.value = { data };
-    } catch (error) {
-      if (!(error instanceof ApiError)) reportError(error);
-      else if (!signal.aborted) rooms.value = { data: before, error };
-    }
-    await sleep(INTERVAL_MS, signal);
+async function loadRooms() {
+  const before = rooms.peek().data;
+  try {
+    const { rooms: data } = await connection.call("TeamChatService/ListRooms", {});
+    if (before && route.peek().segments[0] !== "team") notify(before, data);
+    rooms.value = { data };
+  } catch (error) {
+    if (error instanceof ApiError) rooms.value = { data: before, error };
+    throw error;
   }
+}
+
+/** Keeps the rooms current for as long as the page is open. */
+export function followRooms() {
+  onTopic("INBOX_TOPIC_TEAM", refreshRooms);
 }
 
 /** Records how far the user has read. After a failure, the room just stays unread. @param {string} room @param {number} number */

@@ -3,7 +3,7 @@
 import { Dialog, ReasonField } from "../components/dialog.js";
 import { Field, Select } from "../components/field.js";
 import { toast } from "../components/toast.js";
-import { choiceLabel } from "../desk/catalog.js";
+import { choiceLabel } from "../inbox/catalog.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
 import { nameOf } from "./agent-state.js";

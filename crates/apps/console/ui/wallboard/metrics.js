@@ -22,7 +22,7 @@ function score(value) {
 }
 
 /** @param {wallboard.Figures} figures */
-const decided = (figures) => Number(figures.answered) + Number(figures.abandoned);
+const decided = (figures) => Number(figures.answered) + Number(figures.abandoned) + Number(figures.leftMessage);
 
 /** @satisfies {Record<Metric["name"], Metric>} */
 export const METRICS = {

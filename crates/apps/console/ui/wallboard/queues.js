@@ -32,7 +32,8 @@ function stateOf(view, alerts) {
   if (alerts.length > 0) return alerts.some((alert) => alert.critical) ? critical : atRisk;
   if (view.paused) return paused;
   if (view.outOfHours && view.waiting === 0) return closed;
-  return view.waiting + view.offered + view.active + Number(view.recent?.opened ?? 0) > 0 ? onTarget : idle;
+  const open = view.waiting + view.waitingAsynchronous + view.offered + view.active;
+  return open + Number(view.recent?.opened ?? 0) > 0 ? onTarget : idle;
 }
 
 /** @param {api.QueueView[]} views @param {wallboard.GetWallboardResponse} board @returns {QueueRow[]} */
@@ -91,25 +92,32 @@ function Row({ row, trend, wallMs, onToggle }) {
   const points = [...past.filter((point) => point.wallMs < wallMs), { wallMs, value: figures?.waiting }];
   const isLate = row.alerts.some(({ kind }) => kind === "ALERT_KIND_LONGEST_WAIT");
   const isAlerting = row.alerts.length > 0;
+  const leftMessage = Number(view.recent?.leftMessage ?? 0);
   return html`<tr class=${state.tone === "bad" ? "flagged bad" : ""}>
     <th scope="row"><a class="clip name" href=${queueLink(view.queue)}><b>${plain(view.queue)}</b></a></th>
     <td><span class="row tight">
       <span class="badge ${state.tone}">${icon(state.icon)}${t(state.text)}</span>
       ${view.paused && isAlerting && html`<span class="badge accent">${t("queuePaused")}</span>`}
     </span></td>
-    <td class="n"><b>${textOf(METRICS.waiting, figures)}</b></td>
+    <td class="n">
+      <b>${textOf(METRICS.waiting, figures)}</b>
+      ${view.waitingAsynchronous > 0 && html`<p class="muted xs">${t("backlogCount", { count: view.waitingAsynchronous })}</p>`}
+    </td>
     <td class="minor"><${Sparkline} points=${points} stepMs=${Number(trend?.stepMs ?? 0)} tone=${isAlerting ? state.tone : "neutral"} /></td>
     <td class="n ${isLate ? "toned bad" : ""}">${figures?.waiting ? textOf(METRICS.longestWait, figures) : UNKNOWN}</td>
     <td class="apart">${serviceLevel(row)}</td>
     <td class="n soft">${textOf(METRICS.asa, figures)}</td>
-    <td class="n soft detail">${textOf(METRICS.abandonment, figures)}</td>
+    <td class="n soft detail">
+      ${textOf(METRICS.abandonment, figures)}
+      ${leftMessage > 0 && html`<p class="muted xs">${t("leftMessage", { count: leftMessage })}</p>`}
+    </td>
     <td class="n soft">${number(view.staffing?.ready)}</td>
     <td class="action control">${pauseButton(view, onToggle)}</td>
   </tr>`;
 }
 
 /** @param {{view: api.QueueView, onClose: () => void}} props */
-function PauseDialog({ view: { queue, waiting, supervisorOverride: pause }, onClose }) {
+function PauseDialog({ view: { queue, waiting, waitingAsynchronous, supervisorOverride: pause }, onClose }) {
   /** @param {Record<string, string>} values */
   async function submit({ reason }) {
     const method = pause?.paused ? "SupervisorService/ResumeQueue" : "SupervisorService/PauseQueue";
@@ -125,7 +133,7 @@ function PauseDialog({ view: { queue, waiting, supervisorOverride: pause }, onCl
     : {
         title: t("pauseQueue", { queue }),
         submitLabel: t("pause"),
-        description: t("pauseText", { count: waiting }),
+        description: t("pauseText", { count: waiting + waitingAsynchronous }),
         danger: true,
       };
   return html`<${Dialog} ...${texts} onSubmit=${submit} onClose=${onClose}><${ReasonField} /><//>`;

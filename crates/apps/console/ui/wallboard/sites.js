@@ -54,8 +54,9 @@ function stateBadge(site) {
 /** Returns the labels and values of a site's figures. @param {api.SiteView} site @param {wallboard.GetWallboardResponse} board */
 function factsOf(site, board) {
   const figures = figuresOf(board.sites, site.site);
+  const backlog = figures?.waitingAsynchronous ? ` + ${number(figures.waitingAsynchronous)}` : "";
   return [
-    [t("waiting"), textOf(METRICS.waiting, figures)],
+    [t("waiting"), textOf(METRICS.waiting, figures) + backlog],
     [t("agents"), number(site.agents)],
     [t("occupancy"), textOf(METRICS.occupancy, figures)],
   ];

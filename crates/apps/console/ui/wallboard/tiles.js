@@ -34,8 +34,9 @@ function Change({ metric, points }) {
   );
 }
 
-/** @param {Point[]} points */
-function peakText(points) {
+/** @param {wallboard.Figures} figures @param {Point[]} points */
+function waitingText({ waitingAsynchronous }, points) {
+  if (waitingAsynchronous > 0) return t("backlogCount", { count: waitingAsynchronous });
   const peak = points.reduce((most, point) => ((point.value ?? 0) >= (most.value ?? 0) ? point : most));
   return peak.value ? t("peak", { count: peak.value, time: time(peak.wallMs) }) : t("noneWaited");
 }
@@ -64,7 +65,8 @@ function Tile({ metric, figures, thresholds, trend, wallMs }) {
   const points = [...past.filter((point) => point.wallMs < wallMs), { wallMs, value: metricValue(metric, figures) }];
   const [digits, sign] = textOf(metric, figures).split(/(\s?%)$/);
   const unit = metric.name === "csat" && verdict !== "unknown" ? " / 5" : sign;
-  const note = metric.name === "waiting" && figures ? peakText(points) : noteText(metric, verdict, limit, figures);
+  const note =
+    metric.name === "waiting" && figures ? waitingText(figures, points) : noteText(metric, verdict, limit, figures);
   return html`<section class="card kpi ${tone === "bad" ? "breach" : ""}" aria-labelledby=${id}>
     <h2 id=${id} class="clip" title=${t(`${metric.name}Help`)}>${t(metric.name)}</h2>
     <p class="figure">

@@ -13,10 +13,8 @@ import {
   authorName,
   botParts,
   catchFocus,
-  companyText,
   extras,
   icon,
-  opensText,
   waitText,
 } from "./parts.js";
 import { isIdentityRefused } from "./session.js";
@@ -42,7 +40,9 @@ function Announcement({ text }) {
 }
 
 /** @param {{summary: api.CustomerConversationSummary}} props */
-function Place({ summary: { position, waitEstimate } }) {
+function Place({ summary: { position, waitEstimate, asynchronous } }) {
+  const promise = html`<p class="row top note muted">${icon("shield-check", "s")}${t("waits")}</p>`;
+  if (asynchronous) return html`<div class="box lift" role="status">${promise}</div>`;
   // A conversation that is being offered to an agent has no position, and is next.
   const [place, wait] = [Math.max(1, position), waitEstimate && waitText(waitEstimate)];
   return html`<div class="box lift stack place">
@@ -50,16 +50,13 @@ function Place({ summary: { position, waitEstimate } }) {
       <div><dt>${t("place")}</dt><dd>${number(place)}</dd></div>
       <div><dt>${t("wait")}</dt><dd class=${wait ? "" : "unknown"}>${wait ?? t(position ? "waitUnknown" : "waitOver")}</dd></div>
     </dl>
-    <p class="row top note muted">${icon("shield-check", "s")}${t("keepsPlace")}</p>
+    ${promise}
     <${Announcement} text=${t(wait ? "placeAndWait" : "placeOnly", { place, wait: wait ?? "" })} />
   </div>`;
 }
 
 /** @param {import("../lib/connect.js").ApiError} error */
-function refusalText({ reason, metadata, customerText }) {
-  if (reason === "QUEUE_CLOSED")
-    return customerText || `${companyText("closed") || t("refusedClosed")} ${opensText(Number(metadata.opensWallMs))}`;
-  if (reason.startsWith("QUEUE_")) return customerText || t("refusedBusy");
+function refusalText({ reason }) {
   if (reason === "MESSAGE_TOO_LARGE") return t("refusedLong");
   if (reason === "CONVERSATION_FULL") return t("refusedFull");
   return t(reason.startsWith("CONVERSATION_") ? "refusedEnded" : "refused");
@@ -110,7 +107,7 @@ function Header({ conversation, onBack, onEnd }) {
   const status = hasEnded.value
     ? t("ended")
     : isWaiting.value
-      ? t("finding")
+      ? t(summary.value?.asynchronous ? "repliesLater" : "finding")
       : isHeld
         ? t("held")
         : agent
@@ -148,8 +145,10 @@ export function Chat({ session, onBack, onRestart }) {
   }
   const [summary, typist, refusal] = [conversation.summary.value, conversation.typist.value, outbox.refusal.value];
   const bot = conversation.isWithBot.value ? botParts.value : undefined;
-  // After the end, there is no composer in which to shorten a message.
-  const isRefusalObsolete = conversation.hasEnded.value && refusal?.reason === "MESSAGE_TOO_LARGE";
+  const history = more?.historyParts.value;
+  const canWrite = !conversation.hasEnded.value || !!conversation.ticketId.value;
+  // Without a composer, the customer cannot shorten a message.
+  const isRefusalObsolete = !canWrite && refusal?.reason === "MESSAGE_TOO_LARGE";
   return html`<${Header} conversation=${conversation} onBack=${onBack} onEnd=${() => setConfirmingId(conversation.id.peek())} />
     <div aria-live="polite">
       ${connection.reconnecting.value && html`<p class="banner warn offline">${icon("wifi-off")}<span><b>${t("reconnecting")}</b> ${t("keepWriting")}</span></p>`}
@@ -166,9 +165,9 @@ export function Chat({ session, onBack, onRestart }) {
         }
         ${bot && html`<${bot.BotChoices} session=${session} />`}
         ${summary && conversation.isWaiting.value && html`<${Place} summary=${summary} />`}
+        ${history && html`<${history.TicketFooter} session=${session} />`}
         ${more && html`<${more.Offers} session=${session} />`}
-        ${more && conversation.hasEnded.value && html`<${more.Tickets} session=${session} />`}
-        ${more && conversation.hasEnded.value && html`<${more.Ended} conversation=${conversation} onRestart=${onRestart && restart} />`}
+        ${more && html`<${more.Ended} conversation=${conversation} onRestart=${onRestart && restart} />`}
       </div>
     </div>
     <div class="stack dock">
@@ -183,8 +182,8 @@ export function Chat({ session, onBack, onRestart }) {
         <//>`
       }
       ${
-        !conversation.hasEnded.value &&
-        (more && confirmingId === summary?.conversationId
+        canWrite &&
+        (more && !conversation.hasEnded.value && confirmingId === summary?.conversationId
           ? html`<${more.ConfirmEnd} conversation=${conversation} onCancel=${() => setConfirmingId("")} />`
           : html`<${Composer} session=${session} onSent=${() => scroller.current?.scrollTo(0, 0)} />`)
       }

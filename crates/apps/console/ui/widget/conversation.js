@@ -2,13 +2,21 @@
 //
 // Each tab has its own stream. The tabs share the conversation's ID and the read positions through storage.
 
-import { connection, newId, sleep } from "../lib/connection.js";
+import { connection, sleep } from "../lib/connection.js";
 import { indicatorSender } from "../lib/indicators.js";
 import { batch, computed, effect, signal, untracked } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 
-/** What the server does not store. `read` and `readByAgent` are sequence numbers. `answeredMs` makes the other tabs reload the survey. */
-const BLANK = { id: "", read: 0, readByAgent: 0, isDescribed: false, answeredMs: 0, isSurveySkipped: false };
+/** What the tabs share. `read` and `readByAgent` are sequence numbers. `answeredMs` makes the other tabs reload the survey. */
+const BLANK = {
+  id: "",
+  ticketId: "",
+  read: 0,
+  readByAgent: 0,
+  isDescribed: false,
+  answeredMs: 0,
+  isSurveySkipped: false,
+};
 /** After a restore, the next item of an existing conversation is numbered 1 plus a multiple of this. */
 const ERA_STEP = 100_000;
 const TYPING_REPEAT_MS = 3_000;
@@ -27,6 +35,8 @@ export class Conversation {
   typist = signal(/** @type {api.CustomerAuthor | undefined} */ (undefined));
   /** The conversation's ID, or empty before the first message. */
   id = computed(() => this.shared.value.id);
+  /** The ticket's ID, once it is known. A ticket can be shown without a conversation. */
+  ticketId = computed(() => this.shared.value.ticketId);
   isWaiting = computed(() => /QUEUED|OFFERED/.test(this.summary.value?.state ?? ""));
   isWithBot = computed(() => this.summary.value?.state === "CONVERSATION_STATE_BOT");
   hasEnded = computed(() => /WRAP_UP|CLOSED|ABANDONED/.test(this.summary.value?.state ?? ""));
@@ -77,8 +87,8 @@ export class Conversation {
   }
 
   /** Switches every tab to another conversation, or to none. @param {string} id */
-  select(id) {
-    if (id !== this.id.peek()) this.shared.value = { ...BLANK, id };
+  select(id, ticketId = "") {
+    if (!id || id !== this.id.peek()) this.shared.value = { ...BLANK, id, ticketId };
   }
 
   /** @param {Partial<typeof BLANK>} changes */
@@ -151,16 +161,4 @@ export class Conversation {
   #indicate(typing, readSequence) {
     if (this.id.peek() && !this.hasEnded.peek()) void this.#sendIndicator(this.id.peek(), typing, readSequence);
   }
-
-  async end() {
-    const request = { conversationId: this.id.peek(), requestId: newId() };
-    await connection
-      .call("ConversationService/Close", request, { signal: this.#signal })
-      .catch(ignoring("CONVERSATION_CLOSED"));
-  }
 }
-
-/** @param {string} reason */
-const ignoring = (reason) => (/** @type {{reason: string}} */ error) => {
-  if (error.reason !== reason) throw error;
-};

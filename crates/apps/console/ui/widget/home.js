@@ -33,7 +33,7 @@ function availability() {
     return ["ok", t("botAnswers"), `${t("closed")}. ${opensText(Number(opensWallMs))}`];
   if (botAvailable && !connection.reconnecting.value) return ["ok", t("writeToUs"), t("botAnswers")];
   if (availability === "AVAILABILITY_CLOSED")
-    return ["neutral", t("closed"), opensText(Number(opensWallMs)) || t("tryLater")];
+    return ["neutral", t("closed"), opensText(Number(opensWallMs)) || t("repliesLater")];
   if (connection.reconnecting.value) return ["neutral", t("writeToUs"), t("reconnecting")];
   if (availability === "AVAILABILITY_ONLINE") return ["ok", t("online"), wait ?? t("repliesSoon")];
   return availability === "AVAILABILITY_AWAY"
@@ -47,9 +47,7 @@ function StartForm({ session, onStart }) {
   const isOngoing = !!conversation.id.value && !conversation.hasEnded.value;
   const asksName = !isOngoing && widget.value?.appearance?.askName && !session.name;
   const asksEmail = !isOngoing && widget.value?.appearance?.askEmail && !session.email;
-  if (!isOngoing && widget.value?.availability === "AVAILABILITY_CLOSED" && !widget.value.botAvailable) {
-    return companyText("closed") ? html`<p class="soft wrap" dir="auto">${companyText("closed")}</p>` : null;
-  }
+  const isClosed = !isOngoing && widget.value?.availability === "AVAILABILITY_CLOSED" && !widget.value.botAvailable;
   /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
   function submit(event) {
     event.preventDefault();
@@ -61,10 +59,11 @@ function StartForm({ session, onStart }) {
   }
   const first = (/** @type {HTMLElement | null} */ form) => catchFocus(form?.querySelector("input, button") ?? null);
   return html`<form id="start" class="stack" ref=${first} onSubmit=${submit}>
+    ${isClosed && companyText("closed") && html`<p class="soft wrap" dir="auto">${companyText("closed")}</p>`}
     ${asksName && html`<${Field} label=${t("name")} name="name" required pattern=".*\\S.*" maxlength="100" autocomplete="name" dir="auto" />`}
     ${asksEmail && html`<${Field} label=${t("email")} name="email" type="email" required maxlength="254" autocomplete="email" />`}
     <button class="btn primary big">
-      ${icon("message-square")}${t(isOngoing ? "continue" : "start")}
+      ${icon("message-square")}${t(isOngoing ? "continue" : isClosed ? "away" : "start")}
       ${isOngoing && conversation.unread.value > 0 && html`<span class="count danger">${conversation.unread.value}</span>`}
     </button>
   </form>`;
@@ -87,15 +86,9 @@ export function Home({ session, onStart }) {
         ${isIdentityRefused.value ? html`<${Problem} text=${t("identityRefused")} />` : session && html`<${StartForm} session=${session} onStart=${onStart} />`}
       </div>
       ${more && html`<${more.Notices} session=${session} />`}
-      ${more && session && html`<${more.Tickets} session=${session} />`}
+      ${more && session && html`<${more.History} session=${session} onOpen=${onStart} />`}
       ${more && session && html`<${more.Offers} session=${session} onOpened=${onStart} />`}
       ${more && session && html`<${more.Help} session=${session} />`}
-      ${
-        session?.conversation.hasEnded.value &&
-        html`<button type="button" class="box row option" onClick=${onStart}>
-          <span class="tile accent">${icon("history")}</span><b class="grow">${t("lastChat")}</b>${icon("chevron-right")}
-        </button>`
-      }
       <p class="row top note muted">${icon("shield-check", "s")}${t("keepsHistory")}</p>
     </div>
   </div>`;

@@ -23,23 +23,32 @@ function Panel() {
   const current = session.value;
   const hasChat =
     !!current &&
-    (!!current.conversation.id.value || current.outbox.entries.value.length > 0 || !!current.outbox.refusal.value);
-  const [view, setView] = useState(/** @type {"home" | "chat" | undefined} */ (undefined));
-  const ticket = extras.value?.openTicket.value;
+    !!(
+      current.conversation.id.value ||
+      current.conversation.ticketId.value ||
+      current.outbox.entries.value[0] ||
+      current.outbox.refusal.value
+    );
+  // The home view lists the other conversations that have news.
+  const [view, setView] = useState(
+    /** @type {"home" | "chat" | undefined} */ (extras.value?.hasOtherNews(current) ? "home" : undefined),
+  );
   return html`<div class="panel" role=${isEmbedded ? "dialog" : undefined} aria-label=${isEmbedded ? companyName() : undefined}>
     ${
-      ticket && ticket.session === current
-        ? ticket.view
-        : current && (view ? view === "chat" : hasChat)
-          ? html`<${Chat} session=${current} onBack=${() => setView("home")} onRestart=${() => setView("chat")} />`
-          : html`<${Home} session=${current} onStart=${() => setView("chat")} />`
+      current && (view ? view === "chat" : hasChat)
+        ? html`<${Chat} session=${current} onBack=${() => setView("home")} onRestart=${() => setView("chat")} />`
+        : html`<${Home} session=${current} onStart=${() => setView("chat")} />`
     }
     <p class="credit">${t("poweredBy")}</p>
   </div>`;
 }
 
 function Launcher() {
-  const count = isOpen.value ? 0 : (session.value?.conversation.unread.value ?? 0);
+  const current = session.value;
+  const count =
+    isOpen.value || !current
+      ? 0
+      : current.conversation.unread.value + (extras.value?.unreadTickets(current).length ?? 0);
   const unread = count > 0 ? t("unread", { count }) : "";
   return html`<button type="button" class="launcher" aria-expanded=${isOpen.value} onClick=${() => toggle(!isOpen.peek())}
       aria-label=${isOpen.value ? t("closeChat") : `${t("openChat")}${unread && `, ${unread}`}`}>

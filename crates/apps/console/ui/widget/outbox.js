@@ -1,22 +1,22 @@
 // The messages that this tab has not yet seen in the transcript. They survive a reload.
 //
 // Invariants: one message is in flight at a time, in the order of writing. Every attempt repeats the first one's
-// request, so a retry never creates a duplicate.
+// request, unless that was refused, so a retry never creates a duplicate.
 
-import { ApiError } from "../lib/connect.js";
+import { ApiError, toApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { batch, effect, signal, untracked } from "../lib/preact.js";
 import { load, save } from "../lib/storage.js";
 import { isFromCustomer } from "./conversation.js";
 
 /**
- * The first attempt sets either `conversationId` or, to open a conversation, `introduction`.
+ * The first attempt sets `conversationId`, or `ticketId` to continue a ticket, or `introduction` to open a conversation.
  * @typedef {{requestId: string, text: string, attachments?: api.Attachment[], sentMs: number, conversationId?: string,
- *   introduction?: object, isStored?: boolean}} Entry
+ *   ticketId?: string, introduction?: {language: string, asynchronous?: boolean}, isStored?: boolean}} Entry
  */
 
 /** The reasons for which a message was certainly not stored, and a retry would not help. */
-const REFUSAL = /^(MESSAGE_|CONVERSATION_|QUEUE_|ACCOUNT_|FIELD_INVALID|NOT_FOUND|WRONG_STATE)/;
+const REFUSAL = /^(MESSAGE_|CONVERSATION_|QUEUE_|ACCOUNT_|FIELD_INVALID|NOT_FOUND|NOT_ALLOWED|WRONG_STATE)/;
 
 export class Outbox {
   entries = signal(/** @type {Entry[]} */ ([]));
@@ -47,9 +47,10 @@ export class Outbox {
       }),
       effect(() => {
         const shown = new Set(conversation.items.value.filter(isFromCustomer).map((item) => item.message?.requestId));
-        const id = conversation.id.value;
+        const current = [conversation.id.value, conversation.ticketId.value];
         const isPending = (/** @type {Entry} */ entry) =>
-          !shown.has(entry.requestId) && (!entry.isStored || entry.conversationId === id);
+          !shown.has(entry.requestId) &&
+          (!entry.isStored || current.includes(entry.conversationId || entry.ticketId || ""));
         this.entries.value = this.entries.peek().filter(isPending);
       }),
       effect(() => void (connection.reconnecting.value || untracked(() => this.flush()))),
@@ -83,22 +84,41 @@ export class Outbox {
     }
   }
 
-  /** @param {Entry} entry */
-  async #send({ requestId, text, attachments, sentMs, conversationId, introduction }) {
+  /** Makes one attempt, or chooses where the next one goes. @param {Entry} entry */
+  async #send({ requestId, text, attachments, sentMs, conversationId, ticketId, introduction }) {
     const { conversation } = this.#session;
     await this.#session.authorize();
-    if (!conversationId && !introduction) {
-      conversationId = conversation.id.peek();
-      introduction = conversationId ? undefined : this.#session.introduction();
-      this.#update(requestId, { conversationId, introduction });
+    const [id, currentTicketId] = [conversation.id.peek(), conversation.ticketId.peek()];
+    if (!conversationId && !ticketId && !introduction) {
+      if (currentTicketId && (!id || conversation.hasEnded.peek()))
+        return this.#update(requestId, { ticketId: currentTicketId });
+      return this.#update(requestId, id ? { conversationId: id } : { introduction: this.#session.introduction() });
     }
     const [message, options] = [{ requestId, text, attachments, sentMs }, { signal: this.#signal }];
-    const stored = introduction
-      ? await connection.call("ConversationService/Open", { ...message, ...introduction }, options)
-      : await connection.call("ConversationService/Send", { ...message, conversationId }, options);
-    batch(() => {
-      this.#update(requestId, { conversationId: stored.conversationId, isStored: true });
-      if (introduction) conversation.select(stored.conversationId);
+    try {
+      if (ticketId) {
+        const reply = { requestId, text, ticketId, attachmentIds: attachments?.map((file) => file.id) };
+        conversationId = (await connection.call("TicketService/ReplyToMyTicket", reply, options)).ticket
+          ?.conversationId;
+      } else if (introduction) {
+        ({ conversationId } = await connection.call(
+          "ConversationService/Open",
+          { ...message, ...introduction },
+          options,
+        ));
+      } else await connection.call("ConversationService/Send", { ...message, conversationId }, options);
+    } catch (error) {
+      const { reason } = toApiError(error);
+      // A queue that is closed, paused or full still takes a message that can wait.
+      if (introduction && !introduction.asynchronous && reason.startsWith("QUEUE_"))
+        return this.#update(requestId, { introduction: { ...introduction, asynchronous: true } });
+      if (reason === "CONVERSATION_CLOSED" && conversationId === id && currentTicketId)
+        return this.#update(requestId, { conversationId: "", ticketId: currentTicketId });
+      throw error;
+    }
+    return batch(() => {
+      this.#update(requestId, { conversationId, isStored: true });
+      if (conversationId && (introduction || ticketId)) conversation.select(conversationId, ticketId);
     });
   }
 

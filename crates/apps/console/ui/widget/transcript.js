@@ -49,7 +49,7 @@ function Body({ text, attachments = [], lang }) {
 }
 
 /** @param {Content & {receipt?: Receipt}} props */
-function Outgoing({ receipt, ...content }) {
+export function Outgoing({ receipt, ...content }) {
   return html`<div class="msg out">
     <p class="bubble"><span class="sr">${t("you")} </span><${Body} ...${content} /></p>
     ${receipt && html`<p class="receipt row tight xs ${receipt}">${icon(RECEIPT_ICONS[receipt], "xs")}${t(receipt)}</p>`}
@@ -57,7 +57,7 @@ function Outgoing({ receipt, ...content }) {
 }
 
 /** @param {Content & {author?: api.CustomerAuthor, continues?: boolean}} props */
-function Incoming({ author, continues, ...content }) {
+export function Incoming({ author, continues, ...content }) {
   return html`<div class="msg ${continues ? "continues" : ""}">
     <p class=${continues ? "sr" : "author xs muted clip"} dir="auto">${authorName(author)}</p>
     <${Face} author=${author} />
@@ -72,7 +72,9 @@ function Change({ item: { change, wallMs } }) {
 }
 
 /** @param {{session: import("./session.js").Session}} props */
-export function Transcript({ session: { conversation, outbox } }) {
+export function Transcript({ session }) {
+  const { conversation, outbox } = session;
+  const { earlier = [], later = [] } = extras.value?.historyParts.value?.ticketRows(session) ?? {};
   const [items, pending] = [conversation.items.value, outbox.entries.value];
   const lang = conversation.summary.value?.language ?? "";
   const lastOwn = pending.some((entry) => entry.isStored) ? undefined : items.findLast(isFromCustomer);
@@ -92,13 +94,19 @@ export function Transcript({ session: { conversation, outbox } }) {
     const continues = JSON.stringify(items[at - 1]?.message?.author) === JSON.stringify(message.author);
     return html`<${Incoming} key=${at} ...${content} author=${message.author} continues=${continues} />`;
   });
+  rows.unshift(...earlier);
+  rows.push(...later);
   for (const { requestId, text, attachments, isStored } of pending) {
     const receipt = isStored ? "delivered" : outbox.hasFailed.value ? "notSent" : "sending";
     rows.push(
       html`<${Outgoing} key=${requestId} text=${text} attachments=${attachments} lang=${lang} receipt=${receipt} />`,
     );
   }
-  return html`<p class="event">${dateTime(items[0]?.wallMs ?? Date.now())}</p>
-    <${Incoming} text=${companyText("greeting") || t("greeting")} lang=${document.documentElement.lang} />
+  const isStart = earlier.length === 0 && (items.length > 0 || !conversation.ticketId.value || pending.length > 0);
+  return html`${
+    isStart &&
+    html`<p class="event">${dateTime(items[0]?.wallMs ?? Date.now())}</p>
+      <${Incoming} text=${companyText("greeting") || t("greeting")} lang=${document.documentElement.lang} />`
+  }
     <div class="log" role="log" aria-label=${t("messages")}>${rows}</div>`;
 }

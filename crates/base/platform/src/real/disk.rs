@@ -1,4 +1,5 @@
-//! The production disk, served by two threads: one for commits and one for everything else.
+//! The production disk. One thread serves commits, a few sync independent files and directories,
+//! and one does everything else.
 //!
 //! Each operation costs one handoff to a thread and one back. A slow bulk operation never delays a
 //! commit. A failed sync is never retried, because the kernel may have dropped the dirty pages.
@@ -10,6 +11,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -28,6 +30,9 @@ use crate::disk::{
 /// Maximum number of operations queued for one thread. Each caller awaits its result, so reaching
 /// this takes 256 concurrent callers. Further callers wait.
 const QUEUED_OPERATIONS_MAX: usize = 256;
+/// Number of threads for [`DiskQueue::Parallel`]. Syncs that run together share one commit of the
+/// file system's journal. On ext4, eight threads store small files ten times as fast as one.
+const PARALLEL_THREADS: usize = 8;
 /// Delay before retrying an operation that failed because of a resource shortage.
 const SHORTAGE_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Minimum interval between warnings about a resource shortage.
@@ -105,17 +110,28 @@ fn write_all_at(file: &impl FileExt, bytes: &[u8], offset: u64) -> io::Result<()
 pub struct RealDisk {
     commit: Worker,
     bulk: Worker,
+    parallel: Vec<Worker>,
+    /// The number of times that one of `parallel` has been chosen.
+    parallel_turns: AtomicUsize,
     shortage_log_throttle: Throttle,
 }
 
 impl RealDisk {
-    /// Starts the two disk threads: one for write-ahead log commits and one for all other I/O.
+    /// Starts the disk's threads.
     pub fn start() -> io::Result<Self> {
+        let parallel = (0..PARALLEL_THREADS).map(|_| Worker::start("disk-parallel"));
         Ok(Self {
             commit: Worker::start("disk-commit")?,
             bulk: Worker::start("disk-bulk")?,
+            parallel: parallel.collect::<io::Result<_>>()?,
+            parallel_turns: AtomicUsize::new(0),
             shortage_log_throttle: Throttle::default(),
         })
+    }
+
+    /// Returns each of the parallel threads in turn.
+    fn next_parallel(&self) -> &Worker {
+        &self.parallel[self.parallel_turns.fetch_add(1, Ordering::Relaxed) % PARALLEL_THREADS]
     }
 
     /// Runs `job` on the bulk thread, and again for as long as it fails because of a resource
@@ -164,6 +180,7 @@ impl Disk for RealDisk {
         let file = self.run("open", path, move |path| options(open.create).open(path)).await?;
         let worker = match open.queue {
             DiskQueue::Commit => self.commit.clone(),
+            DiskQueue::Parallel => self.next_parallel().clone(),
             DiskQueue::Bulk => self.bulk.clone(),
         };
         let file = Arc::new(OpenFile {
@@ -203,9 +220,9 @@ impl Disk for RealDisk {
 
     async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let operation = "sync the directory";
-        // Only opening the directory is retried.
-        let sync = |dir: &Path| File::open(dir).map(|opened| opened.sync_all());
-        let synced = self.run(operation, dir, sync).await?;
+        // Only opening the directory is retried. It also orders the sync after earlier renames.
+        let opened = self.run(operation, dir, |dir| File::open(dir)).await?;
+        let synced = self.next_parallel().run(move || opened.sync_all()).await;
         synced.map_err(|error| with_path_context(error, operation, dir))
     }
 
@@ -408,6 +425,21 @@ fn read_into(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn parallel_file_is_synced_while_another_ones_thread_is_busy() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::start().unwrap();
+        let (release, released) = oneshot::channel::<()>();
+        let block: Job = Box::new(move || released.blocking_recv().unwrap_or_default());
+        assert!(disk.next_parallel().jobs.send(block).await.is_ok());
+        let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Parallel };
+        let file = disk.open(&dir.path().join("file"), open).await.unwrap();
+        file.write_at(0, Bytes::from_static(b"abc")).await.unwrap();
+        file.sync().await.unwrap();
+        disk.sync_dir(dir.path()).await.unwrap();
+        drop(release);
+    }
 
     #[tokio::test]
     async fn committed_data_and_trailer_can_be_read_back() {

@@ -59,6 +59,7 @@ pub fn record(n: u64) -> ArchiveRecord {
             answered: true,
             abandoned: false,
             abandoned_short: false,
+            left_message: false,
             wait_ms: n,
             rating: n.is_multiple_of(2).then_some(4),
             synthetic: false,

@@ -37,6 +37,7 @@ const ABANDONED: u8 = 2;
 const RATED: u8 = 4;
 const SHORT: u8 = 8;
 const SYNTHETIC: u8 = 16;
+const LEFT_MESSAGE: u8 = 32;
 
 /// A record decoded from a block, with the verified hash of its serialized conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,12 +96,19 @@ pub fn decode(cell: u32, mut block: Bytes) -> Option<Vec<HashedRecord>> {
 }
 
 fn put_record(out: &mut Vec<u8>, record: &ArchiveRecord) {
-    let ReportFacts { answered, abandoned, abandoned_short, wait_ms, rating, synthetic } =
-        record.facts;
+    let ReportFacts {
+        answered,
+        abandoned,
+        abandoned_short,
+        left_message,
+        wait_ms,
+        rating,
+        synthetic,
+    } = record.facts;
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
     let abandon_flags = flag(abandoned, ABANDONED) | flag(abandoned_short, SHORT);
     let outcome_flags = flag(answered, ANSWERED) | abandon_flags | flag(rating.is_some(), RATED);
-    out.push(outcome_flags | flag(synthetic, SYNTHETIC));
+    out.push(outcome_flags | flag(left_message, LEFT_MESSAGE) | flag(synthetic, SYNTHETIC));
     put_varint(out, record.sealed);
     put_varint(out, record.conversation);
     put_varint(out, record.opened_wall_ms);
@@ -148,6 +156,7 @@ fn get_record(cell: u32, from: &mut Bytes) -> Option<HashedRecord> {
         answered: flags & ANSWERED != 0,
         abandoned: flags & ABANDONED != 0,
         abandoned_short: flags & SHORT != 0,
+        left_message: flags & LEFT_MESSAGE != 0,
         wait_ms,
         rating: (flags & RATED != 0).then_some(rating),
         synthetic: flags & SYNTHETIC != 0,
@@ -234,6 +243,7 @@ mod tests {
                 answered: true,
                 abandoned: false,
                 abandoned_short: true,
+                left_message: true,
                 wait_ms: 300,
                 rating: Some(5),
                 synthetic: false,

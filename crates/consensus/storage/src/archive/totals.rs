@@ -64,6 +64,8 @@ pub struct ReportTotals {
     pub abandoned: u64,
     /// The number of abandoned conversations that were below the channel's short-abandon threshold.
     pub abandoned_short: u64,
+    /// The number of live chats whose customer wrote and left before an agent accepted.
+    pub left_message: u64,
     /// The number of closed conversations that an agent accepted.
     pub answered: u64,
     /// The total wait time of answered conversations, in milliseconds.
@@ -91,6 +93,7 @@ impl ReportTotals {
             closed: 1,
             abandoned: u64::from(facts.abandoned),
             abandoned_short: u64::from(facts.abandoned_short),
+            left_message: u64::from(facts.left_message),
             answered: u64::from(facts.answered),
             answered_wait_ms: if facts.answered { facts.wait_ms } else { 0 },
             abandoned_wait_ms: if facts.abandoned { facts.wait_ms } else { 0 },
@@ -117,6 +120,7 @@ impl ReportTotals {
             &mut self.closed,
             &mut self.abandoned,
             &mut self.abandoned_short,
+            &mut self.left_message,
             &mut self.answered,
             &mut self.answered_wait_ms,
             &mut self.abandoned_wait_ms,

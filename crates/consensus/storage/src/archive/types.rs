@@ -81,6 +81,8 @@ pub struct ReportFacts {
     pub abandoned: bool,
     /// True if the customer left so quickly that the channel counts it as a short abandon.
     pub abandoned_short: bool,
+    /// True if the customer wrote in a live chat, and left before an agent accepted.
+    pub left_message: bool,
     /// How long the conversation waited, in milliseconds.
     pub wait_ms: u64,
     /// The customer's satisfaction rating, if one was given.

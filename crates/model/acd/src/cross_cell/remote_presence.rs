@@ -163,7 +163,9 @@ impl State {
         let Phase::OnHold(hold) = &found.phase else {
             return false;
         };
-        let waits = hold.reason == HoldReason::AgentLost || found.is_held_awaiting_reply();
+        let waits = hold.reason == HoldReason::AgentLost
+            || found.is_held_indefinitely()
+            || found.is_held_awaiting_reply();
         waits && !self.has_pending_request(index)
     }
 }

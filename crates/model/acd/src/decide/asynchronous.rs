@@ -1,14 +1,14 @@
 //! Asynchronous conversations, whose customer does not stay connected, and system notices.
 //!
-//! Invariant: a conversation that is asynchronous stays so. It has no abandon timeout, so the
-//! service that speaks for the customer must close it.
+//! Invariant: a conversation that is asynchronous stays so. No timer ends it before a bot or an
+//! agent has answered the customer's last message.
 
 use std::sync::Arc;
 
 use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
 use crate::command::{Actor, KeepWaiting, OutOfHours, PostNotice};
-use crate::conversation::{Conversation, STAFF_LIMIT};
-use crate::event::Event;
+use crate::conversation::{Conversation, Phase, STAFF_LIMIT};
+use crate::event::{CounterDelta, Event};
 use crate::event_batch::EventBatch;
 use crate::fingerprint::Fingerprint;
 use crate::refusal::Refusal;
@@ -35,10 +35,19 @@ pub(super) fn keep_waiting(
     Ok(done)
 }
 
+/// Makes a conversation asynchronous. If it still waits for its first agent, the live chat counts as
+/// one in which the customer left a message.
 pub(super) fn make_asynchronous(batch: &mut EventBatch<'_>, conversation: &Conversation) {
-    if !conversation.asynchronous {
-        batch.push(Event::MadeAsynchronous { conversation: conversation.id });
+    if conversation.asynchronous {
+        return;
     }
+    let waits = matches!(conversation.phase, Phase::Queued(_) | Phase::Offered(_));
+    let left_message = waits && !conversation.answered;
+    if left_message {
+        let wait_ms = conversation.abandoned_at(batch.now()).since_ms(conversation.entered_at);
+        batch.count(conversation, CounterDelta::LeftMessage { wait_ms });
+    }
+    batch.push(Event::MadeAsynchronous { conversation: conversation.id, left_message });
 }
 
 pub(super) fn post_notice(

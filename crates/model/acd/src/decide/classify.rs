@@ -106,7 +106,8 @@ pub(super) fn classify(
         batch.push(Event::DetailsUpdated { conversation });
         return Ok(CommandResult::Nothing);
     }
-    let open = check_queue(state, config, route.queue).and_then(|rules| {
+    let target = check_queue(state, config, route.queue, conversation.asynchronous);
+    let open = target.and_then(|rules| {
         check_hours(&classify.open, route.queue, rules)?;
         Ok(rules)
     });

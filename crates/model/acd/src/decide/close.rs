@@ -18,7 +18,6 @@ use crate::refusal::Refusal;
 use crate::reply::CommandResult;
 use crate::routing_decisions::RoutingMethod;
 use crate::transcript::{Author, ItemKind};
-use types::ids::CellTime;
 
 /// Maximum length in bytes of a close reason.
 const REASON_BYTES_MAX: usize = 1_024;
@@ -45,9 +44,10 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
     let by = author_of(&close.by);
     let reason = Some(close.reason.as_str()).filter(|reason| !reason.is_empty());
     match &conversation.phase {
-        Phase::Queued(_) | Phase::Offered(_) if by == Author::Customer => {
-            let abandoned_at = conversation.abandoned_at(batch.now());
-            abandon_with_reason(batch, conversation, abandoned_at, reason);
+        Phase::Queued(_) | Phase::Offered(_)
+            if by == Author::Customer && !conversation.asynchronous =>
+        {
+            abandon(batch, conversation, (by, reason));
         }
         phase => {
             let by_owner = matches!(close.by, Actor::Agent { .. });
@@ -71,27 +71,15 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
 /// Ends a waiting conversation as abandoned and counts it in the queue's statistics, with short
 /// abandons counted separately.
 ///
-/// If the customer disconnected without closing, `abandoned_at` is the time of the disconnect, not the
-/// time at which the timeout expired.
+/// If the customer has disconnected, their wait ends at the disconnect, not when the timeout
+/// expires. `closing` is the party and the reason for the closing item.
 pub(super) fn abandon(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    abandoned_at: CellTime,
+    closing: (Author, Option<&str>),
 ) {
-    abandon_with_reason(batch, conversation, abandoned_at, None);
-}
-
-fn abandon_with_reason(
-    batch: &mut EventBatch<'_>,
-    conversation: &Conversation,
-    abandoned_at: CellTime,
-    reason: Option<&str>,
-) {
-    let config = batch
-        .state
-        .routing_config_at(conversation.pinned)
-        .and_then(|config| config.channels.get(&conversation.channel));
-    let channel = config.unwrap_or_else(|| batch.state.channel(&conversation.channel));
+    let abandoned_at = conversation.abandoned_at(batch.now());
+    let channel = batch.state.pinned_channel(conversation);
     let wait_ms = abandoned_at.since_ms(conversation.entered_at);
     let short = abandoned_at.since_ms(conversation.first_queued_at) < channel.short_abandon_ms;
     let threshold_ms =
@@ -102,7 +90,7 @@ fn abandon_with_reason(
             CounterDelta::Abandoned { wait_ms, within: wait_ms <= threshold_ms, short },
         );
     }
-    end_with_reason(batch, conversation, Ending::Abandoned { short }, (Author::Customer, reason));
+    end_with_reason(batch, conversation, Ending::Abandoned { short }, closing);
 }
 
 /// Ends a conversation because a timer expired.
@@ -129,7 +117,7 @@ fn end_with_reason(
 ) {
     let epoch = batch.state.next_epoch(conversation);
     if let Phase::Offered(offered) = &conversation.phase {
-        let customer_left = by == Author::Customer;
+        let customer_left = by == Author::Customer || matches!(how, Ending::Abandoned { .. });
         let outcome = if customer_left { OfferOutcome::Cancelled } else { OfferOutcome::Rescinded };
         batch.end_offers(conversation, offered, outcome);
     }

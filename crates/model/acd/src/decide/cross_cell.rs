@@ -192,8 +192,8 @@ fn still_needs_agent(
     fits && may && state.needs_agent(conversation, only)
 }
 
-/// Uses a reservation granted by another cell: offers the conversation to the remote agent, or
-/// resumes it if it is on hold.
+/// Uses a reservation granted by another cell: offers the conversation to the remote agent, resumes
+/// it if it is on hold, or completes the agent's pick.
 fn use_reservation(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
@@ -209,6 +209,9 @@ fn use_reservation(
     if let Phase::OnHold(hold) = &conversation.phase {
         super::handling::resume_handling(batch, conversation, hold, target.units);
         return;
+    }
+    if super::pick::is_picked(conversation) {
+        return super::pick::complete(batch, conversation, &target, offer.agent_cell);
     }
     let found = Match {
         target,
@@ -387,7 +390,8 @@ fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest>
         .queue_priority
         .filter(|_| matches!(needs.selector, AgentSelector::Any | AgentSelector::Named(_)))?;
     let last = eviction_candidate(state, asked);
-    let is_full = last.is_some_and(|(_, last)| last.key.priority <= position.priority);
+    let class = (position.asynchronous, position.priority);
+    let is_full = last.is_some_and(|(_, last)| (last.key.asynchronous, last.key.priority) <= class);
     if is_full || !state.may_become_available(needs) {
         return None;
     }
@@ -397,6 +401,7 @@ fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest>
     let same = same.filter(|existing| existing.matches_criteria(needs));
     let since = state.meta.now.0.saturating_sub(position.waited_ms);
     let new_key = QueueSortKey {
+        asynchronous: position.asynchronous,
         priority: position.priority,
         rank: i64::try_from(since).unwrap_or(i64::MAX),
         index: state.meta.applied,
@@ -530,7 +535,6 @@ pub(super) fn release_reservation(
 /// Updates an agent's record when capacity that was reserved for another cell's conversation is
 /// released.
 fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: ReservationOutcome) {
-    let now = batch.now();
     // Always emit an agent change, so that the agent's stream shows the freed capacity.
     batch.agent_mut(&slot.agent);
     let current_session = batch.pending_agent(&slot.agent).and_then(|agent| agent.session);
@@ -544,8 +548,8 @@ fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: R
             let same_login = same_login && !batch.state.meta.leader.started_since(slot.since);
             let rules = batch.state.queue_config(batch.state.meta.config_version, &slot.queue);
             let timers = rules.map(|rules| rules.timers.clone()).unwrap_or_default();
-            if let Some(agent) = batch.agent_mut(&slot.agent).filter(|_| same_login) {
-                record_miss(agent, (&slot.channel, slot.since), &timers, now);
+            if same_login {
+                record_miss(batch, &slot.agent, (&slot.channel, slot.since), &timers);
             }
         }
         ReservationOutcome::Answered { handled } => {

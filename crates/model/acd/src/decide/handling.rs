@@ -196,26 +196,36 @@ pub(super) fn resume(
     let Phase::OnHold(hold) = &conversation.phase else {
         return Err(wrong_state(conversation));
     };
-    match batch.state.remote_agent_of(conversation) {
-        Some(guest) => request_resume(batch, conversation, guest)?,
-        None => {
-            let (state, name) = (batch.state, &hold.agent);
-            let agent =
-                batch.pending_agent(name).ok_or(Refusal::AgentNotFound { agent: name.clone() })?;
-            let work = state.work_of(conversation);
-            let units = match action.by {
-                Actor::Agent { .. } => state.check_can_resume(agent, work)?,
-                _ => state.check_can_take(agent, &batch.load(name), work)?,
-            };
-            resume_handling(batch, conversation, hold, units);
-        }
-    }
+    resume_on_request(batch, conversation, hold, &action.by)?;
     let done = CommandResult::Owned(Owned {
         conversation: conversation.id,
         owner_epoch: conversation.owner_epoch,
     });
     batch.record_reply(request(conversation, &action.by, &action.request_id, hash), &done)?;
     Ok(done)
+}
+
+/// Resumes a conversation because its owner or a supervisor asks for it. For a remote agent, this
+/// only requests the capacity.
+pub(super) fn resume_on_request(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    hold: &OnHold,
+    by: &Actor,
+) -> Result<(), Refusal> {
+    let state = batch.state;
+    if let Some(guest) = state.remote_agent_of(conversation) {
+        return request_resume(batch, conversation, guest);
+    }
+    let name = &hold.agent;
+    let agent = batch.pending_agent(name).ok_or(Refusal::AgentNotFound { agent: name.clone() })?;
+    let work = state.work_of(conversation);
+    let units = match by {
+        Actor::Agent { .. } => state.check_can_resume(agent, work)?,
+        _ => state.check_can_take(agent, &batch.load(name), work)?,
+    };
+    resume_handling(batch, conversation, hold, units);
+    Ok(())
 }
 
 /// Gives a conversation on hold back to its local owner, who did not ask for it. If they may not be

@@ -1,8 +1,8 @@
 //! Intake: adds a customer's first message to their open conversation or creates a new one, and
 //! hands bot conversations off to a queue.
 //!
-//! Invariant: a customer has at most one open conversation per channel account, even with
-//! concurrent `Open` commands. Agent selection is in `matching`.
+//! Invariant: a customer has at most one open conversation per channel account and thread, even
+//! with concurrent `Open` commands. Agent selection is in `matching`.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::{
 use crate::agent::Shift;
 use crate::archived::replay_archived_open;
 use crate::capacity::{can_take, is_eligible};
-use crate::command::{Actor, ClientInstance, HandOff, Open};
+use crate::command::{Actor, ClientInstance, CustomerThread, HandOff, Open};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
 use crate::defects;
 use crate::event::{CounterDelta, Event, IdempotencyScope};
@@ -30,7 +30,7 @@ use crate::queue_stats::CustomerRecord;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Opened};
 use crate::routing_decisions::RoutingMethod;
-use crate::state::{CONVERSATIONS_MAX, State};
+use crate::state::{ASYNCHRONOUS_CONVERSATIONS_MAX, CONVERSATIONS_MAX, State};
 use crate::transcript::{Author, ItemKind, Message, NoticeKind};
 use types::ids::{
     AccountId, AgentId, Body, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId,
@@ -53,7 +53,7 @@ const FULL_RETRY_MS: u64 = 5_000;
 pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandResult, Refusal> {
     let state = batch.state;
     defects::trip(defects::InjectionPoint::Decide, open.display_name.as_bytes());
-    let record = state.customer(&open.account, &open.customer);
+    let record = state.customer_for(open);
     let rows = record.map_or(&[][..], |record| &record.requests);
     let hash = hash_open(open);
     if let Some(done) = find_reply(rows, &Principal::Customer, &open.request_id, hash)? {
@@ -74,7 +74,11 @@ pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandRes
     let is_follow_up = opened.existing && opened.sequence.is_some();
     let done = CommandResult::Opened(opened);
     let remembered = IdempotentRequest {
-        object: IdempotencyScope::Customer(open.account.clone(), open.customer.clone()),
+        object: IdempotencyScope::Customer(CustomerThread {
+            account: open.account.clone(),
+            customer: open.customer.clone(),
+            thread: open.thread.clone(),
+        }),
         rows,
         principal: Principal::Customer,
         id: &open.request_id,
@@ -104,12 +108,13 @@ fn find_retried_message(
     record: Option<&CustomerRecord>,
     open: &Open,
 ) -> Result<Option<CommandResult>, Refusal> {
-    let mut next = record.and_then(|record| record.last);
-    for _ in 0..EPISODES_MAX {
-        let Some(conversation) = next.and_then(|id| state.conversation(id)) else {
-            break;
-        };
-        next = conversation.previous;
+    let Some(record) = record else {
+        return Ok(None);
+    };
+    // The customer's other threads may have pushed this one's last conversation out of the newest.
+    let last = record.last.and_then(|id| state.conversation(id));
+    let newest = state.customer_conversations(&open.account, &open.customer).take(EPISODES_MAX);
+    for conversation in last.into_iter().chain(newest) {
         if let Some(done) = replay_archived_open(conversation, open)? {
             return Ok(Some(done));
         }
@@ -158,8 +163,9 @@ fn create_conversation(
     open: &Open,
 ) -> Result<Opened, Refusal> {
     let state = batch.state;
-    if state.meta.conversations >= CONVERSATIONS_MAX {
-        return Err(Refusal::CellFull { limit: CONVERSATIONS_MAX, retry_after_ms: RETRY_MS });
+    let limit = if open.asynchronous { ASYNCHRONOUS_CONVERSATIONS_MAX } else { CONVERSATIONS_MAX };
+    if state.meta.conversations >= limit {
+        return Err(Refusal::CellFull { limit, retry_after_ms: RETRY_MS });
     }
     state.check_archive_backlog()?;
     let config = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
@@ -197,7 +203,7 @@ fn create_conversation(
 }
 
 /// Returns a queue's rules if it accepts a new conversation. An asynchronous conversation may wait
-/// in a closed or paused queue.
+/// in a closed, paused or full queue.
 fn admit<'p>(
     state: &State,
     config: &'p RoutingConfig,
@@ -205,9 +211,9 @@ fn admit<'p>(
     open: &Open,
 ) -> Result<&'p QueueConfig, Refusal> {
     if let Some(rules) = config.queues.get(queue).filter(|_| open.asynchronous) {
-        return check_not_full(state, queue, rules).map(|()| rules);
+        return Ok(rules);
     }
-    let rules = check_queue(state, config, queue)?;
+    let rules = check_queue(state, config, queue, open.asynchronous)?;
     check_hours(open, queue, rules).map(|()| rules)
 }
 
@@ -308,8 +314,12 @@ pub(super) fn choose_route<'p>(
     let hook_queue = decided.and_then(|decided| decided.queue.as_ref());
     // The routing configuration may have changed since the hook was called.
     let hook_queue = hook_queue.filter(|queue| versioned.1.queues.contains_key(*queue));
-    let rule = match open.queue {
+    let rule = match &open.queue {
         None => first_matching_rule(versioned, account, open),
+        // A ticket's later conversations name its queue, and must not lose their rank there.
+        Some(queue) if open.thread.is_some() => {
+            first_matching_rule(versioned, account, open).filter(|rule| rule.queue == *queue)
+        }
         Some(_) => None,
     };
     let rule = rule.filter(|rule| hook_queue.is_none_or(|queue| *queue == rule.queue));
@@ -373,11 +383,12 @@ pub(super) fn active_queue_rules<'s>(
 }
 
 /// Returns a queue's rules if it can accept another conversation. A paused or full queue produces a
-/// typed refusal with the text to show to the customer.
+/// typed refusal with the text to show to the customer. A queue is never full for asynchronous work.
 pub(super) fn check_queue<'p>(
     state: &State,
     config: &'p RoutingConfig,
     queue: &QueueId,
+    is_asynchronous: bool,
 ) -> Result<&'p QueueConfig, Refusal> {
     let rules =
         config.queues.get(queue).ok_or_else(|| Refusal::QueueNotFound { queue: queue.clone() })?;
@@ -388,11 +399,13 @@ pub(super) fn check_queue<'p>(
             by_config: state.is_paused_by_config_only(queue),
         });
     }
-    check_not_full(state, queue, rules)?;
+    if !is_asynchronous {
+        check_not_full(state, queue, rules)?;
+    }
     Ok(rules)
 }
 
-/// Refuses another conversation if the queue has reached `waiting_max`.
+/// Refuses another live chat if `waiting_max` of them wait in the queue.
 pub(super) fn check_not_full(
     state: &State,
     queue: &QueueId,
@@ -458,6 +471,7 @@ fn new_conversation(
         tenant: config.tenant.clone(),
         account: names.account,
         customer: names.customer,
+        thread: open.thread.clone(),
         display_name: open.display_name.as_str().into(),
         channel: channel.clone(),
         site: names.site,
@@ -467,7 +481,8 @@ fn new_conversation(
         unclassified: open.body.is_none() && open.queue.is_none() && open.agent.is_none(),
         synthetic: open.synthetic,
         asynchronous: open.asynchronous,
-        previous: record.and_then(|record| record.last).or(open.previous),
+        left_message: false,
+        previous: batch.state.previous_for(open),
         created_at: meta.now,
         created_wall_ms: meta.wall_ms,
         first_queued_at: meta.now,
@@ -495,6 +510,7 @@ fn new_conversation(
         items: Items::default(),
         remarks: Vec::new(),
         messages: 0,
+        has_customer_written: false,
         message_bytes: 0,
         requests: Vec::new(),
         routing_decisions: Vec::new(),
@@ -585,6 +601,18 @@ pub(super) fn hand_off(
     }
     check_ownership(batch.state, conversation, &bot)?;
     let rules = active_queue_rules(batch.state, &conversation.queue)?;
+    leave_bot(batch, conversation, rules);
+    let done = CommandResult::Nothing;
+    batch.record_reply(request(conversation, &bot, &hand_off.request_id, hash), &done)?;
+    Ok(done)
+}
+
+/// Moves a conversation from its bot into its queue, which has these `rules`.
+pub(super) fn leave_bot(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    rules: &QueueConfig,
+) {
     let epoch = batch.state.next_epoch(conversation);
     batch.push(Event::QueueEntered {
         conversation: conversation.id,
@@ -604,7 +632,4 @@ pub(super) fn hand_off(
     batch.set_owner(conversation, None, epoch);
     batch.count(conversation, CounterDelta::Entered);
     add_greeting(batch, conversation, rules, false);
-    let done = CommandResult::Nothing;
-    batch.record_reply(request(conversation, &bot, &hand_off.request_id, hash), &done)?;
-    Ok(done)
 }

@@ -118,11 +118,18 @@ impl State {
     }
 
     /// Returns true if a conversation on hold should be requeued when its agent is lost: the
-    /// customer awaits a reply and the queue's policy is `Requeue`.
-    fn should_requeue_when_agent_lost(&self, conversation: &Conversation) -> bool {
-        let rules = self.rules(conversation);
-        let policy = rules.map_or(OnAgentLost::Requeue, |rules| rules.on_agent_lost);
-        policy == OnAgentLost::Requeue && conversation.is_held_awaiting_reply()
+    /// customer awaits a reply and the policy is `Requeue`, or no timer would end the hold.
+    pub(crate) fn should_requeue_when_agent_lost(&self, conversation: &Conversation) -> bool {
+        conversation.is_held_indefinitely()
+            || (self.lost_policy(conversation) == OnAgentLost::Requeue
+                && conversation.is_held_awaiting_reply())
+    }
+
+    /// Returns the `on_agent_lost` policy of a conversation. Asynchronous work is always requeued,
+    /// because no customer is there to notice that it is stuck.
+    fn lost_policy(&self, conversation: &Conversation) -> OnAgentLost {
+        let rules = self.rules(conversation).filter(|_| !conversation.asynchronous);
+        rules.map_or(OnAgentLost::Requeue, |rules| rules.on_agent_lost)
     }
 
     /// Returns the conversations that an agent has through a session in this cell.
@@ -346,9 +353,7 @@ pub(super) fn handle_owner_lost(
     conversation: &Conversation,
     active: &Active,
 ) {
-    let policy =
-        batch.state.rules(conversation).map_or(OnAgentLost::Requeue, |rules| rules.on_agent_lost);
-    match policy {
+    match batch.state.lost_policy(conversation) {
         OnAgentLost::Hold => put_on_hold(batch, conversation, active, HoldReason::AgentLost),
         OnAgentLost::Requeue => {
             let waiting =
@@ -527,9 +532,12 @@ fn hand_over(batch: &mut EventBatch<'_>, name: &AgentId) {
 }
 
 /// Requeues a conversation on hold whose agent has left. It stays on hold if it is waiting for the
-/// customer's reply, unless it was held because the agent was lost.
+/// customer's reply, unless it was held because the agent was lost or no timer would end the hold.
 pub(super) fn requeue_held(batch: &mut EventBatch<'_>, conversation: &Conversation, hold: &OnHold) {
-    if hold.reason == HoldReason::AgentLost || !awaits_customer(batch, conversation) {
+    if hold.reason == HoldReason::AgentLost
+        || conversation.is_held_indefinitely()
+        || !awaits_customer(batch, conversation)
+    {
         let waiting = Waiting { prefer: Some(hold.agent.clone()), exclusivity: Exclusivity::No };
         batch.requeue(conversation, RequeueReason::AgentLeft, waiting);
     }

@@ -9,7 +9,7 @@ use super::{
     cached_result, check_length, check_not_quarantined, check_session_if_known,
     clear_missed_offers, find, request,
 };
-use crate::agent::{Agent, ChannelBackoff};
+use crate::agent::ChannelBackoff;
 use crate::command::{Accept, Actor, Decline, OfferRef, Tick};
 use crate::conversation::{Active, Conversation, Offer, Offered, Phase, SkippedAgent};
 use crate::cross_cell::ReservationOutcome;
@@ -125,24 +125,56 @@ pub(super) fn accept(
             owner: None,
         });
     }
-    clear_missed_offers(batch, &offer_ref.agent);
-    // An agent who takes a conversation back does its wrap-up once, when it next leaves them.
-    if let Some(earlier) = batch.state.detached_wrap_up(&offer.agent, conversation.id) {
-        super::wrap_up::end_detached(batch, &offer.agent, |one| one == earlier);
-    }
-    let epoch = match mutant!(AcceptKeepsEpoch) {
-        true => conversation.owner_epoch,
-        false => batch.state.next_epoch(conversation),
-    };
+    let done = CommandResult::Owned(accept_offer(batch, conversation, offered, offer));
+    batch
+        .record_reply(request(conversation, &actor(offer_ref), &accept.request_id, hash), &done)?;
+    Ok(done)
+}
+
+/// Gives a conversation to the agent of one of its open offers, and rescinds the others.
+pub(super) fn accept_offer(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    offered: &Offered,
+    offer: &Offer,
+) -> Owned {
+    clear_missed_offers(batch, &offer.agent);
+    end_earlier_wrap_up(batch, conversation, &offer.agent);
     batch.end_offer(conversation, offer, OfferOutcome::Accepted);
     if let Some(others) = offered.without(&[offer]) {
         batch.end_offers(conversation, &others, OfferOutcome::Rescinded);
     }
     detect_expiry_spike(batch, conversation, (offered.to.len(), false));
+    start_handling(batch, conversation, &offer.agent, offer.units)
+}
+
+/// Ends the wrap-up of an agent who takes a conversation back. They do it once, when the
+/// conversation next leaves them.
+pub(super) fn end_earlier_wrap_up(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    agent: &AgentId,
+) {
+    if let Some(earlier) = batch.state.detached_wrap_up(agent, conversation.id) {
+        super::wrap_up::end_detached(batch, agent, |one| one == earlier);
+    }
+}
+
+/// Makes an agent the owner of a waiting conversation. The caller must have ended its offers.
+pub(super) fn start_handling(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    agent: &AgentId,
+    units: u32,
+) -> Owned {
+    let epoch = match mutant!(AcceptKeepsEpoch) {
+        true => conversation.owner_epoch,
+        false => batch.state.next_epoch(conversation),
+    };
     let active = Active {
-        agent: offer.agent.clone(),
+        agent: agent.clone(),
         since: batch.now(),
-        units: offer.units,
+        units,
         replied: false,
         awaiting_customer: None,
         first_reply_spent_ms: 0,
@@ -151,22 +183,20 @@ pub(super) fn accept(
         lost_handled: false,
     };
     batch.set_phase(conversation, Phase::Active(active), epoch);
-    batch.set_owner(conversation, Some(offer.agent.clone()), epoch);
-    let profile = batch.pending_agent(&offer.agent).map(|it| &it.profile);
+    batch.set_owner(conversation, Some(agent.clone()), epoch);
+    let profile = batch.pending_agent(agent).map(|record| &record.profile);
     let joined = ItemKind::Joined {
-        agent: offer.agent.clone(),
-        display_name: profile.map_or("", |it| &it.display_name).into(),
+        agent: agent.clone(),
+        display_name: profile.map_or("", |profile| &profile.display_name).into(),
     };
     batch.push_item(conversation, joined);
     if !conversation.answered {
         let wait_ms = batch.now().since_ms(conversation.entered_at);
-        let within = wait_ms <= batch.rules(conversation)?.service_level.threshold_ms;
+        let rules = batch.state.rules(conversation);
+        let within = rules.is_some_and(|rules| wait_ms <= rules.service_level.threshold_ms);
         batch.count(conversation, CounterDelta::Answered { wait_ms, within });
     }
-    let done = CommandResult::Owned(Owned { conversation: conversation.id, owner_epoch: epoch });
-    batch
-        .record_reply(request(conversation, &actor(offer_ref), &accept.request_id, hash), &done)?;
-    Ok(done)
+    Owned { conversation: conversation.id, owner_epoch: epoch }
 }
 
 pub(super) fn decline(
@@ -252,15 +282,13 @@ pub(super) fn expire(
     let missed =
         missed.filter(|offer| !spike && !is_server_fault(batch.state, offered, offer, tick));
     let missed: Vec<&Offer> = missed.collect();
-    let now = batch.now();
     let timers = batch.rules(conversation).map(|rules| rules.timers.clone()).unwrap_or_default();
     for offer in missed {
         if let Some(offer) = batch.state.reserved_request(conversation) {
             let end = ReservationOutcome::Missed;
             batch.push(Event::RemoteRequestEnded { offer, outcome: end });
-        } else if let Some(agent) = batch.agent_mut(&offer.agent) {
-            let which = (&conversation.channel, offered.made_at);
-            record_miss(agent, which, &timers, now);
+        } else {
+            record_miss(batch, &offer.agent, (&conversation.channel, offered.made_at), &timers);
         }
     }
 }
@@ -288,13 +316,18 @@ fn is_server_fault(state: &State, offered: &Offered, offer: &Offer, tick: &Tick)
 }
 
 /// Counts a missed offer (RONA). The agent's backoff doubles with each miss, and after `max_missed_offers`
-/// consecutive misses they are marked as not responding.
+/// consecutive misses they are marked as not responding, unless the work is interruptible.
 pub(super) fn record_miss(
-    agent: &mut Agent,
+    batch: &mut EventBatch<'_>,
+    name: &AgentId,
     (channel, made_at): (&ChannelId, CellTime),
     timers: &QueueTimers,
-    now: CellTime,
 ) {
+    let now = batch.now();
+    let is_interruptible = batch.state.channel(channel).interruptible;
+    let Some(agent) = batch.agent_mut(name) else {
+        return;
+    };
     let at = match agent.backoffs.iter().position(|pause| pause.channel == *channel) {
         Some(at) => at,
         None => {
@@ -324,7 +357,7 @@ pub(super) fn record_miss(
     };
     pause.backoff_ms = pause.backoff_ms.min(timers.missed_offer_backoff_max_ms);
     pause.until = if pause.backoff_ms == 0 { CellTime(0) } else { now.plus_ms(pause.backoff_ms) };
-    pause.not_responding = pause.misses >= timers.max_missed_offers;
+    pause.not_responding = !is_interruptible && pause.misses >= timers.max_missed_offers;
 }
 
 /// Checks the queue for a spike of expired offers in the last minute, including the `ends` offers
@@ -340,6 +373,10 @@ fn detect_expiry_spike(
     let Some(record) = state.queues.get(&conversation.queue) else {
         return false;
     };
+    // An agent who is busy with chats may well ignore interruptible work, so that proves nothing.
+    if state.channel(&conversation.channel).interruptible {
+        return record.spike_since.is_some();
+    }
     let was_spiking = record.spike_since.is_some() && state.is_spiking(record);
     let (mut ended, mut lapsed) = record.last_minute(batch.now());
     let ends = u32::try_from(ends).unwrap_or(u32::MAX);

@@ -1,5 +1,5 @@
-//! Applies overflow steps to all conversations waiting in a queue, or only to those with a given
-//! residency restriction.
+//! Applies overflow steps to all live chats waiting in a queue, or only to those with a given
+//! residency restriction. Asynchronous work overflows only by its own wait.
 //!
 //! Invariant: an agent who became eligible for a conversation stays eligible. One entry updates at
 //! most `RECLASS_MAX` conversations, and the leader repeats the command for the rest. The `router`
@@ -12,6 +12,7 @@ use crate::command::OverflowQueue;
 use crate::conversation::Conversation;
 use crate::event::Event;
 use crate::event_batch::EventBatch;
+use crate::indexes::QueueIndex;
 use crate::reply::CommandResult;
 use crate::state::State;
 use types::ids::QueueId;
@@ -41,7 +42,7 @@ pub(super) fn apply_overflow(batch: &mut EventBatch<'_>, action: &OverflowQueue)
 }
 
 impl State {
-    /// Returns the conversations that wait in `queue` for any agent and have fewer than `steps`
+    /// Returns the live chats that wait in `queue` for any agent and have fewer than `steps`
     /// overflow steps. If `within` restricts sites, only conversations with that restriction are
     /// returned.
     fn below_overflow_step(
@@ -51,7 +52,7 @@ impl State {
         within: &Residency,
     ) -> impl Iterator<Item = &Conversation> {
         let index = self.indexes.queues.get(queue);
-        let line = index.into_iter().flat_map(|index| &index.waiting);
+        let line = index.into_iter().flat_map(QueueIndex::live);
         let waiting = line.filter_map(|key| Some(&**self.conversations.get(&key.index)?));
         // A conversation classified under an earlier configuration counts that configuration's
         // steps. It overflows after it has been reclassified.
@@ -64,7 +65,7 @@ impl State {
         })
     }
 
-    /// Returns the residency restrictions of the conversations that wait in `queue` for any agent,
+    /// Returns the residency restrictions of the live chats that wait in `queue` for any agent,
     /// each with the lowest overflow step among those conversations.
     ///
     /// The result is empty while deferred work is pending, such as moving queues to a new routing
@@ -77,7 +78,7 @@ impl State {
             let lines = class.kinds.iter().filter(|((of, _), _)| of == queue);
             for ((_, steps), line) in lines {
                 // Skip queued remote agent requests. Their own cell applies overflow to them.
-                let mut line = line.iter();
+                let mut line = line.iter().take_while(|key| !key.asynchronous);
                 if line.any(|key| self.conversations.get(&key.index).is_some()) {
                     let fewest = found.entry(&class.key.residency).or_insert(*steps);
                     *fewest = (*fewest).min(*steps);

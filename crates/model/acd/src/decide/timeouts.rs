@@ -5,14 +5,18 @@
 
 use mutants::mutant;
 
+use super::asynchronous::make_asynchronous;
+use super::intake::{active_queue_rules, leave_bot};
 use crate::command::Tick;
-use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::conversation::{Conversation, Ending, Exclusivity, Phase, Waiting};
 use crate::deadlines::{Timer, first_due};
 use crate::defects;
 use crate::event::{DeadlineSubject, Event, Warning};
 use crate::event_batch::EventBatch;
-use crate::transcript::{HoldReason, RequeueReason};
+use crate::transcript::{Author, HoldReason, RequeueReason};
 use types::ids::{AgentId, CellTime};
+use types::routing_config::QueueConfig;
+use types::version::INBOX_VERSION;
 
 /// Handles the due timer of one conversation or agent.
 pub(crate) fn fire_deadline(batch: &mut EventBatch<'_>, subject: &DeadlineSubject, tick: &Tick) {
@@ -106,21 +110,29 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
     }
 }
 
-/// Handles a customer who has been disconnected for too long. A waiting conversation is abandoned,
-/// and a bot conversation is closed.
+/// Handles a customer who has been gone for too long. If they have written, a waiting conversation
+/// becomes asynchronous, and otherwise it is abandoned.
 fn handle_customer_timeout(batch: &mut EventBatch<'_>, conversation: &Conversation) {
+    let keeps_requests = batch.state.meta.version >= INBOX_VERSION;
+    let by = if keeps_requests { Author::System } else { Author::Customer };
     if conversation.phase == Phase::Bot {
-        super::close::end(
-            batch,
-            conversation,
-            crate::conversation::Ending::Closed,
-            crate::transcript::Author::Customer,
-        );
+        let is_unanswered = keeps_requests && conversation.last_author() == Some(Author::Customer);
+        match active_queue_rules(batch.state, &conversation.queue) {
+            Ok(rules) if is_unanswered => queue_unanswered(batch, conversation, rules),
+            _ => super::close::end(batch, conversation, Ending::Closed, by),
+        }
+    } else if keeps_requests && conversation.has_customer_written {
+        make_asynchronous(batch, conversation);
     } else {
-        // If the client never connected, there was no disconnect, so the customer counts as having
-        // waited until now.
-        super::close::abandon(batch, conversation, conversation.abandoned_at(batch.now()));
+        super::close::abandon(batch, conversation, (by, None));
     }
+}
+
+/// Queues a message that the bot has not answered, as asynchronous work.
+fn queue_unanswered(batch: &mut EventBatch<'_>, conversation: &Conversation, rules: &QueueConfig) {
+    make_asynchronous(batch, conversation);
+    let converted = Conversation { asynchronous: true, ..conversation.clone() };
+    leave_bot(batch, &converted, rules);
 }
 
 fn warn(

@@ -138,7 +138,7 @@ pub(super) fn transfer_to_queue(
     let rules = if is_waiting_there {
         config.queues.get(queue).ok_or_else(|| Refusal::QueueNotFound { queue: queue.clone() })?
     } else {
-        check_queue(state, config, queue)?
+        check_queue(state, config, queue, conversation.asynchronous)?
     };
     let epoch = batch.state.next_epoch(conversation);
     detach_from_agents(batch, conversation);
@@ -154,12 +154,7 @@ pub(super) fn transfer_to_queue(
         at: batch.now(),
     });
     batch.set_owner(conversation, None, epoch);
-    batch.push(Event::Counted {
-        queue: queue.clone(),
-        site: conversation.site.clone(),
-        delta: CounterDelta::Entered,
-        synthetic: conversation.synthetic,
-    });
+    batch.count_in(queue, conversation, CounterDelta::Entered);
     batch.record_decision(conversation, found, None, ordered);
     Ok(())
 }
@@ -326,14 +321,14 @@ fn check_can_ever_take(
     }
 }
 
-/// Refuses if the conversation would enter a full queue. An agent's personal queue counts toward
+/// Refuses if a live chat would enter a full queue. An agent's personal queue counts toward
 /// the queue's limit.
 fn check_queue_has_room(
     batch: &EventBatch<'_>,
     conversation: &Conversation,
 ) -> Result<(), Refusal> {
     let rules = active_queue_rules(batch.state, &conversation.queue)?;
-    if conversation.is_waiting() {
+    if conversation.is_waiting() || conversation.asynchronous {
         return Ok(());
     }
     check_not_full(batch.state, &conversation.queue, rules)
@@ -381,7 +376,7 @@ pub(super) fn check_may_serve(
     }
 }
 
-fn find_agent<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
+pub(super) fn find_agent<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
     let agent = state.agents.get(name).filter(|agent| !agent.retired);
     agent.map(|agent| &**agent).ok_or_else(|| Refusal::AgentNotFound { agent: name.clone() })
 }

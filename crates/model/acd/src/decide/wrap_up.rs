@@ -60,11 +60,14 @@ pub(super) fn owed(
         WrapUpMode::Optional | WrapUpMode::TimeBoxed => limit_ms > 0 && exit != Exit::Other,
         WrapUpMode::OnRequest => exit == Exit::Close { requested: true },
     };
+    // Interruptible work is done at the agent's own pace, so it has wrap-up only on request.
+    let is_waived = state.channel(&conversation.channel).interruptible
+        && exit != (Exit::Close { requested: true });
     // An agent who has left skips wrap-up. A remote agent's own cell reports that.
     let local = batch.pending_agent(agent);
     let is_here = state.remote_agent_of(conversation).is_some()
         || local.is_some_and(|agent| agent.session.is_some() && !agent.is_off_shift());
-    (applies && is_here).then(|| WrapUp {
+    (applies && !is_waived && is_here).then(|| WrapUp {
         agent: agent.clone(),
         since: batch.now(),
         units: match mutant!(WrapUpWithoutUnits) {
@@ -136,12 +139,15 @@ pub(super) fn end_detached(
             agent.wrap_ups.retain(|other| *other != wrap_up);
         }
         let ms = batch.now().since_ms(wrap_up.since);
-        batch.push(Event::Counted {
-            queue: wrap_up.queue,
-            site: wrap_up.site,
-            delta: CounterDelta::Worked { ms, wrap_up: true },
-            synthetic: wrap_up.synthetic,
-        });
+        let conversation = batch.state.conversation(wrap_up.conversation);
+        if conversation.is_none_or(|found| !found.asynchronous) {
+            batch.push(Event::Counted {
+                queue: wrap_up.queue,
+                site: wrap_up.site,
+                delta: CounterDelta::Worked { ms, wrap_up: true },
+                synthetic: wrap_up.synthetic,
+            });
+        }
         let handled = !wrap_up.synthetic;
         match wrap_up.remote {
             Some(remote) => batch.push(Event::RemoteRequestEnded {

@@ -111,6 +111,13 @@ impl State {
         (queue, channel): (&QueueId, Option<&ChannelId>),
     ) {
         let (index, now) = (self.meta.applied, self.meta.now);
+        // Interruptible work must not delay the next chat, so it leaves the ramp-up alone.
+        if channel.is_some_and(|channel| self.channel(channel).interruptible) {
+            if let Some(agent) = self.agent_mut(name) {
+                agent.last_offer_index = index;
+            }
+            return;
+        }
         let ramps = self.agents.get(name).is_some_and(|agent| agent.ramp.is_some());
         let cost = channel.map_or(0, |channel| self.channel(channel).cost);
         let ramp_ms = self.routing_config().map_or(0, |config| config.policy.login_ramp_up_ms);

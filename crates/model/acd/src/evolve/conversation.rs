@@ -14,7 +14,7 @@ use crate::conversation::{
 };
 use crate::defects;
 use crate::event::{Event, OfferMade, Warning};
-use crate::indexes::{ConversationEntries, QueueSortKey};
+use crate::indexes::{ConversationEntries, QueueSortKey, by_customer_key};
 use crate::queue_stats::{CustomerRecord, OfferOutcome};
 use crate::routing_classes::WorkKind;
 use crate::state::{CustomerRecordKey, State};
@@ -23,11 +23,12 @@ use types::ids::{CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, Routin
 
 impl State {
     pub(super) fn add_conversation(&mut self, conversation: &Arc<Conversation>) {
-        let at = CustomerRecordKey::new(&conversation.account, &conversation.customer);
+        let at = CustomerRecordKey::of(conversation);
         if self.customers.get(&at).is_none() {
             let record = CustomerRecord {
                 account: conversation.account.clone(),
                 customer: conversation.customer.clone(),
+                thread: conversation.thread.clone(),
                 open: None,
                 last: None,
                 requests: Vec::new(),
@@ -46,6 +47,7 @@ impl State {
         self.meta.open += 1;
         let spot = ConversationEntries::from_conversation(self, conversation);
         self.conversations.insert(index, conversation.clone());
+        self.indexes.by_customer.insert(by_customer_key(conversation));
         self.reindex_conversation(None, Some(spot));
         self.refresh_deadline(index);
     }
@@ -88,7 +90,7 @@ impl State {
         let after = ConversationEntries::from_conversation(self, found);
         if found.phase.is_over() && !was_over {
             self.meta.open = self.meta.open.saturating_sub(1);
-            let (id, at) = (found.id, CustomerRecordKey::new(&found.account, &found.customer));
+            let (id, at) = (found.id, CustomerRecordKey::of(found));
             if let Some(customer) = self.customers.get_mut(&at)
                 && customer.open == Some(id)
             {
@@ -111,6 +113,7 @@ impl State {
         };
         defects::trip(defects::InjectionPoint::Evolve, &message.body.bytes);
         record.messages += 1;
+        record.has_customer_written |= message.author == Author::Customer;
         if matches!(message.author, Author::Agent(_)) && record.first_response_at.is_none() {
             record.first_response_at = Some(item.at);
         }
@@ -161,6 +164,7 @@ impl State {
             }
             record.phase = phase.clone();
             record.owner_epoch = epoch;
+            record.answered |= matches!(phase, Phase::Active(_));
             if let Some(reach) = reach {
                 record.set_class_config(active_version, reach);
             }
@@ -281,17 +285,24 @@ impl State {
         id: ConversationId,
         gone: Option<CustomerDisconnect>,
     ) {
-        if let Some(record) = self.conversations.get_mut(&id.index) {
+        let change = |record: &mut Conversation| {
             record.disconnect = gone;
             record.attached_once = true;
+        };
+        match self.conversations.get_mut(&id.index) {
+            // Presence determines whether such a visitor waits among the live chats.
+            Some(record) if record.left_message => self.update_conversation(id.index, change),
+            Some(record) => change(record),
+            None => {}
         }
         self.refresh_deadline(id.index);
     }
 
-    pub(super) fn make_asynchronous(&mut self, id: ConversationId) {
-        if let Some(record) = self.conversations.get_mut(&id.index) {
+    pub(super) fn make_asynchronous(&mut self, id: ConversationId, left_message: bool) {
+        self.update_conversation(id.index, |record| {
             record.asynchronous = true;
-        }
+            record.left_message = left_message;
+        });
         self.reschedule_deadline(&crate::event::DeadlineSubject::Conversation(id.index));
     }
 

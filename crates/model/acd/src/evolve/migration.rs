@@ -22,15 +22,16 @@ impl State {
     }
 
     pub(super) fn take_region(&mut self, taken: &TakeRegion) {
-        for (account, customer) in &taken.customers {
-            let at = CustomerRecordKey::new(account, customer);
+        for named in &taken.customers {
+            let at = CustomerRecordKey::named(named);
             if self.customers.get(&at).is_some() {
                 self.update_customer(at, |record| record.previous_cell = Some(taken.from));
                 continue;
             }
             let record = CustomerRecord {
-                account: account.clone(),
-                customer: customer.clone(),
+                account: named.account.clone(),
+                customer: named.customer.clone(),
+                thread: named.thread.clone(),
                 open: None,
                 last: None,
                 requests: Vec::new(),

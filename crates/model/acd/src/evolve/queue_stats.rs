@@ -57,6 +57,12 @@ impl State {
                 totals.abandoned_short += u64::from(short);
                 add_saturating(&mut totals.abandon_wait_ms, wait_ms);
             }
+            CounterDelta::LeftMessage { wait_ms } => {
+                totals.left_message += 1;
+                add_saturating(&mut totals.abandon_wait_ms, wait_ms);
+            }
+            CounterDelta::AsynchronousEntered => totals.asynchronous_entered += 1,
+            CounterDelta::AsynchronousHandled => totals.asynchronous_handled += 1,
             CounterDelta::Requeued => totals.requeued += 1,
             CounterDelta::Transferred => totals.transferred += 1,
             CounterDelta::Worked { ms, wrap_up } => {
@@ -89,7 +95,10 @@ impl State {
                 OfferOutcome::Cancelled => totals.offers_cancelled += 1,
             });
         }
-        self.add_to_window(queue, *outcome, *at);
+        let found = self.conversation(*conversation);
+        if found.is_none_or(|found| !self.channel(&found.channel).interruptible) {
+            self.add_to_window(queue, *outcome, *at);
+        }
         if let Some(record) = self.conversations.get_mut(&conversation.index) {
             record.answered |= *outcome == OfferOutcome::Accepted;
             record_offer_outcome(&mut record.routing_decisions, agent, *outcome);

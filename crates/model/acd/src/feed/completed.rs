@@ -13,7 +13,7 @@
 //! | `channel` | The channel | Always |
 //! | `region` | The site of the channel account | Always |
 //! | `site` | The site of the edge that opened it | Always |
-//! | `outcome` | `answered`, `abandoned`, `bot` (it never left the bot) or `other` | Always |
+//! | `outcome` | `answered`, `abandoned`, `left_message` (even if answered later), `bot` (it never left the bot) or `other` | Always |
 //! | `bot` | A bot took part | Flag |
 //! | `queued` | It entered a queue | Flag |
 //! | `waitMs` | The wait in the last queue | If queued |
@@ -101,6 +101,7 @@ fn add_outcome(facts: &mut Facts, state: &State, found: &Conversation, after: &P
         _ => Ending::Closed,
     };
     let (outcome, is_short) = match (answered_ms, ending) {
+        _ if found.left_message => ("left_message", false),
         (Some(_), _) => ("answered", false),
         (None, Ending::Abandoned { short }) => ("abandoned", short),
         (None, _) => ("other", false),

@@ -20,7 +20,7 @@ use crate::deadlines::{Timer, first_due};
 use crate::event::{DeadlineSubject, Event, IdempotencyScope};
 use crate::queue_stats::OfferOutcome;
 use crate::reply::CommandResult;
-use crate::state::State;
+use crate::state::{CustomerRecordKey, State};
 use types::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex};
 
 mod causes;
@@ -225,8 +225,9 @@ impl DeadlinesFireOnce {
             Event::ReplyRecorded { object, .. } => {
                 let of = match object {
                     IdempotencyScope::Conversation(id) => Some(*id),
-                    IdempotencyScope::Customer(account, customer) => {
-                        state.customer(account, customer).and_then(|customer| customer.last)
+                    IdempotencyScope::Customer(thread) => {
+                        let record = state.customers.get(&CustomerRecordKey::named(thread));
+                        record.and_then(|record| record.last)
                     }
                     IdempotencyScope::Agent(_) | IdempotencyScope::Queue(_) => None,
                 };

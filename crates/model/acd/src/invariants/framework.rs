@@ -138,7 +138,7 @@ impl<'e> TouchedRecords<'e> {
             | Event::SkipsExpired { conversation, .. }
             | Event::AgentSkipped { conversation, .. }
             | Event::CustomerPresence { conversation, .. }
-            | Event::MadeAsynchronous { conversation }
+            | Event::MadeAsynchronous { conversation, .. }
             | Event::Unquarantined { conversation }
             | Event::Quarantined { conversation, .. } => Some(*conversation),
             Event::PhaseChanged { conversation, .. } => Some(*conversation),

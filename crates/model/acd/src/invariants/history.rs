@@ -170,6 +170,7 @@ fn label(command: &Command) -> &'static str {
         Command::Close(_) => "close",
         Command::Rate(_) => "rate",
         Command::HandOff(_) => "hand off",
+        Command::Pick(_) => "pick",
         Command::KeepWaiting(_) => "keep waiting",
         Command::PostNotice(_) => "post notice",
         Command::LogIn(_) => "log in",

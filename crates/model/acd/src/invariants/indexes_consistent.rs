@@ -54,13 +54,13 @@ fn check_loads(whole: &FullState<'_>) -> CheckResult {
         let taken = whole.work.get(name).unwrap_or(&none);
         let load = derived.get(name).map(|index| &index.load);
         let adds_up = load.is_some_and(|load| {
-            let channels = taken.iter().all(|(channel, _)| {
-                let count_for_channel = taken.iter().filter(|(name, _)| name == channel).count();
-                load.channels
-                    .iter()
-                    .any(|(name, count)| name == channel && *count as usize == count_for_channel)
+            let channels = load.channels.iter().all(|part| {
+                let mut of_channel = taken.clone();
+                of_channel.retain(|(channel, _)| *channel == part.channel);
+                part.count as usize == of_channel.len()
+                    && u64::from(part.used) == reference::units(&of_channel)
             });
-            let counted: u32 = load.channels.iter().map(|(_, count)| count).sum();
+            let counted: u32 = load.channels.iter().map(|part| part.count).sum();
             u64::from(load.used) == reference::units(taken)
                 && load.count as usize == taken.len()
                 && counted == load.count
@@ -234,6 +234,9 @@ fn first_mismatched_index(state: &State, fresh: &State) -> Option<&'static str> 
     }
     if have.offers != want.offers || have.offered_preferring != want.offered_preferring {
         return Some("offers");
+    }
+    if have.by_customer != want.by_customer {
+        return Some("conversations by customer");
     }
     if have.ended != want.ended {
         return Some("ended");

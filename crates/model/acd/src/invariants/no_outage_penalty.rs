@@ -22,6 +22,7 @@ use crate::queue_stats::OfferOutcome;
 use crate::state::State;
 use crate::transcript::{HoldReason, ItemKind, RequeueReason};
 use types::ids::{AgentId, CellTime, ChannelId, ConversationId, OfferId, QueueId};
+use types::version::INBOX_VERSION;
 
 /// Minimum number of agent heartbeat intervals that a new leader must wait before it expires any
 /// agent's presence lease.
@@ -182,6 +183,9 @@ fn check_abandoned(known: &ShadowState, state: &State, id: ConversationId) -> Ch
             format!("conversation {id} was abandoned while its customer was connected"),
         );
     };
+    if state.meta.version >= INBOX_VERSION && found.first_customer_message().is_some() {
+        return fail(id, format!("conversation {id} was abandoned although its customer wrote"));
+    }
     let due = known.leaders.due_at(since, period_ms);
     if known.now >= due {
         return Ok(());

@@ -102,9 +102,10 @@ fn check_counts(state: &State) -> CheckResult {
         }
         not_over += 1;
         let id = conversation.id;
-        let customer = state.customer(&conversation.account, &conversation.customer);
+        let customer = state.customer_of(conversation);
         let named = customer.is_some_and(|record| record.open == Some(id));
-        if !named || !open.insert((conversation.account.clone(), conversation.customer.clone())) {
+        let thread = (&conversation.account, &conversation.customer, &conversation.thread);
+        if !named || !open.insert(thread) {
             let what = format!("the customer of conversation {id} has another open conversation");
             return violated(InvariantKind::OneState, id, what);
         }
@@ -137,6 +138,7 @@ impl<'s> ExpectedQueues<'s> {
                 lines.personal.entry(agent).or_default().push(index);
             } else if !reference::is_paused_by_config(state, found.class_config_version, found)
                 && !reference::is_suspended(state, found)
+                && !reference::awaits_pick(state, found)
             {
                 let class = lines.classes.entry(class_of(state, found));
                 class.or_default().push(index);

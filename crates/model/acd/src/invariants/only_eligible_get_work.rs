@@ -27,7 +27,7 @@ impl Invariant for OnlyEligibleGetWork {
         let by_owner = matches!(
             &at.entry.command,
             Command::Resume(action) if matches!(action.by, Actor::Agent { .. })
-        );
+        ) || matches!(at.entry.command, Command::Pick(_));
         let (id, name) = match event {
             Event::OfferMade(made) => (made.conversation, &made.agent),
             Event::PhaseChanged { conversation, phase: Phase::Active(active), .. }

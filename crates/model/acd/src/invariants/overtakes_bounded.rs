@@ -80,6 +80,7 @@ fn could_take(
     let rules = reference::rules(state, other.class_config_version, other);
     rules.is_some()
         && !is_paused(state, other)
+        && !reference::awaits_pick(state, other)
         && reference::fits_in_shift(agent, other)
         && reference::meets_requirements(agent, reference::requires(rules, other))
         && reference::satisfies_residency(state, other.class_config_version, (agent, other))

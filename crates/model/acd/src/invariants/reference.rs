@@ -13,7 +13,9 @@ use super::super::conversation::{Conversation, Exclusivity, Phase};
 use super::super::routing_classes::ClassKey;
 use super::super::state::State;
 use types::ids::{AgentId, CellTime, ChannelId, LogIndex, RoutingConfigVersion};
-use types::routing_config::{Priority, QueueConfig, Requirement, Residency, Strategy};
+use types::routing_config::{
+    Distribution, Priority, QueueConfig, Requirement, Residency, Strategy,
+};
 
 /// The capacity that an agent has in use: the channel and units of each conversation.
 pub type AgentWorkload = Vec<(ChannelId, u32)>;
@@ -178,6 +180,9 @@ pub fn fits_in_shift(agent: &Agent, conversation: &Conversation) -> bool {
 /// Returns true if an agent has capacity for one more conversation on a channel.
 fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &ChannelId) -> bool {
     let channel_config = state.channel(channel);
+    // Interruptible work gives way to all other work.
+    let mut work = work.clone();
+    work.retain(|(name, _)| channel_config.interruptible || !state.channel(name).interruptible);
     let exclusive = |name: &ChannelId| {
         let known = state.routing_config().and_then(|acd| acd.channels.get(name));
         known.is_some_and(|channel| channel.exclusive)
@@ -190,7 +195,7 @@ fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &Ch
     let in_channel = work.iter().filter(|(name, _)| name == channel).count() as u64;
     let limits = [channel_config.count_max, agent.profile.count_max.get(channel).copied()];
     let within = limits.into_iter().flatten().all(|limit| in_channel < u64::from(limit));
-    let fits = units(work) + u64::from(channel_config.cost) <= u64::from(agent.profile.capacity);
+    let fits = units(&work) + u64::from(channel_config.cost) <= u64::from(agent.profile.capacity);
     fits && within && alone
 }
 
@@ -230,7 +235,7 @@ pub fn is_paused_by_supervisor(state: &State, conversation: &Conversation) -> bo
 pub fn is_suspended(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
     queue.and_then(|queue| queue.parked_from).is_some_and(|from| {
-        let from = (priority(from.priority), i128::from(from.rank), from.index);
+        let from = (class(from.asynchronous, from.priority), i128::from(from.rank), from.index);
         queue_position(conversation) >= from
     })
 }
@@ -241,15 +246,37 @@ pub fn queue_position(conversation: &Conversation) -> (u8, i128, LogIndex) {
     let aged_from = i128::from(conversation.first_queued_at.0);
     let boost_ms = i128::from(conversation.boost_ms);
     let rank = aged_from - boost_ms;
-    (priority(conversation.priority), rank, conversation.id.index)
+    let is_back = conversation.left_message
+        && conversation.attached_once
+        && conversation.disconnect.is_none();
+    let is_backlog = conversation.asynchronous && !is_back;
+    (class(is_backlog, conversation.priority), rank, conversation.id.index)
 }
 
-fn priority(priority: Priority) -> u8 {
-    match priority {
+/// Returns the strict class of a conversation. Lower is served first.
+fn class(is_backlog: bool, priority: Priority) -> u8 {
+    let within = match priority {
         Priority::Emergency => 0,
         Priority::Normal => 1,
         Priority::Background => 2,
-    }
+    };
+    if is_backlog { 3 + within } else { within }
+}
+
+/// Returns true if a conversation gets no offer because agents pick from its queue.
+pub fn awaits_pick(state: &State, conversation: &Conversation) -> bool {
+    let config = state.routing_config_at(conversation.class_config_version);
+    let queue = config.and_then(|config| config.queues.get(&conversation.queue));
+    queue.is_some_and(|queue| queue.distribution == Distribution::Pick)
+        && exclusive_agent(conversation).is_none()
+}
+
+/// Returns the capacity units that must not exceed an agent's capacity: those of interruptible work,
+/// or those of the other work if they are more.
+pub(crate) fn binding_units(state: &State, work: &AgentWorkload) -> u64 {
+    let (interruptible, other): (AgentWorkload, AgentWorkload) =
+        work.iter().cloned().partition(|(name, _)| state.channel(name).interruptible);
+    units(&interruptible).max(units(&other))
 }
 
 /// Returns the agent that a queued conversation waits for exclusively, if any.

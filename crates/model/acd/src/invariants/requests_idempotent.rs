@@ -9,7 +9,7 @@ use super::shadow::ShadowState;
 use crate::conversation::Conversation;
 use crate::event::{Event, IdempotencyScope};
 use crate::idempotency::{FINAL_REQUESTS_MAX, IdempotencyRecord, REQUESTS_MAX, ROLE_REQUESTS_MAX};
-use crate::state::State;
+use crate::state::{CustomerRecordKey, State};
 use crate::transcript::{Author, Item};
 
 #[derive(Default)]
@@ -109,8 +109,8 @@ fn check_recorded_once(
             let found = state.queues.get(name);
             (found.map(|found| &found.requests), name.into())
         }
-        IdempotencyScope::Customer(account, customer) => {
-            let found = state.customer(account, customer);
+        IdempotencyScope::Customer(thread) => {
+            let found = state.customers.get(&CustomerRecordKey::named(thread));
             let last = found.and_then(|found| found.last);
             let about = last.map_or(ViolationSubject::Cell, ViolationSubject::from);
             (found.map(|found| &found.requests), about)

@@ -253,19 +253,22 @@ impl ShadowState {
                 self.add_reservation(*offer, slot)
             }
             Event::ReservationReleased { offer, .. } => self.remove_reservation(*offer),
-            // A change of priority or boost changes the queue position.
-            Event::DetailsUpdated { conversation } => {
-                let index = conversation.id.index;
-                let is_queued = self.tracked(index).is_some_and(|seen| seen.position.is_some());
-                if let Some(found) = state.conversation(conversation.id).filter(|_| is_queued) {
-                    self.update_position(index, Some(reference::queue_position(found)), Vec::new());
-                }
-            }
+            Event::DetailsUpdated { conversation } => self.reposition(state, conversation.id),
+            Event::MadeAsynchronous { conversation, .. }
+            | Event::CustomerPresence { conversation, .. } => self.reposition(state, *conversation),
             // A quarantined conversation is in no queue for the rest of the entry.
             Event::Quarantined { conversation, .. } => {
                 self.update_position(conversation.index, None, Vec::new());
             }
             _ => {}
+        }
+    }
+
+    /// Updates the position of a queued conversation whose class or boost may have changed.
+    fn reposition(&mut self, state: &State, id: ConversationId) {
+        let is_queued = self.tracked(id.index).is_some_and(|seen| seen.position.is_some());
+        if let Some(found) = state.conversation(id).filter(|_| is_queued) {
+            self.update_position(id.index, Some(reference::queue_position(found)), Vec::new());
         }
     }
 

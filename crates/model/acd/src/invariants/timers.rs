@@ -103,12 +103,31 @@ pub(super) fn armed(
     if let Some((since, period_ms)) = disconnection(state, found) {
         timers.add_extendable(Timer::AbandonTimeout, since, period_ms);
     }
+    if found.asynchronous {
+        timers.all.retain(|armed| runs_when_asynchronous(state, found, armed.timer));
+    }
+    if found.asynchronous && found.phase == Phase::Bot {
+        let since = found.customer_acted_at();
+        timers.add_extendable(Timer::AbandonTimeout, since, rules.timers.hold_close_ms);
+    }
     timers.all
+}
+
+/// Returns true if a timer of a live chat also applies to an asynchronous conversation.
+fn runs_when_asynchronous(state: &State, found: &Conversation, timer: Timer) -> bool {
+    match timer {
+        Timer::FirstReplyReclaim | Timer::FirstReplyWarn | Timer::SilenceWarn => false,
+        Timer::SilenceHold => !state.pinned_channel(found).interruptible,
+        Timer::HoldTimeout => {
+            matches!(&found.phase, Phase::OnHold(hold) if hold.reason == HoldReason::CustomerSilent)
+        }
+        _ => true,
+    }
 }
 
 /// Returns the time of the newest idempotency record that a retry could still need.
 fn last_request_time(state: &State, found: &Conversation) -> CellTime {
-    let customer = state.customer(&found.account, &found.customer);
+    let customer = state.customer_of(found);
     let last = customer.filter(|customer| customer.last == Some(found.id));
     let opens = last.map_or(&[][..], |customer| &customer.requests);
     let rows = found.requests.iter().chain(opens);
@@ -142,9 +161,11 @@ fn add_hold_timers(
     timers: &mut TimerCollector<'_>,
 ) {
     timers.add_fixed(Timer::HoldTimeout, hold.since, rules.timers.hold_close_ms);
-    let should_requeue_when_agent_lost = rules.on_agent_lost == OnAgentLost::Requeue
-        && found.is_held_awaiting_reply()
-        && state.remote_agent_of(found).is_none();
+    let needs_agent = match found.asynchronous {
+        true => hold.reason != HoldReason::CustomerSilent,
+        false => rules.on_agent_lost == OnAgentLost::Requeue && found.is_held_awaiting_reply(),
+    };
+    let should_requeue_when_agent_lost = needs_agent && state.remote_agent_of(found).is_none();
     let holder = state.agents.get(&hold.agent).filter(|_| should_requeue_when_agent_lost);
     add_lost_timer(holder.map(|holder| &**holder), &rules.timers, timers);
     if !hold.replied && hold.reason == HoldReason::ByAgent {

@@ -31,8 +31,9 @@ impl Invariant for WithinCapacity {
         let is_remote = |name: &AgentId| guests.values().any(|guest| guest.agent == *name);
         let mut local_agents = after.work.iter().filter(|(name, _)| !is_remote(name));
         local_agents.try_for_each(|(name, work)| {
-            let units_before = before.work.get(name).map_or(0, reference::units);
-            let used = reference::units(work);
+            let units_before =
+                before.work.get(name).map_or(0, |work| reference::binding_units(after.state, work));
+            let used = reference::binding_units(after.state, work);
             // Computing the wrap-up units scans the state, so do it only for an apparent violation.
             check_capacity(after.state, name, (units_before, used)).or_else(|_| {
                 let used = used.saturating_sub(wrap_up_units(after.state, name));
@@ -55,7 +56,7 @@ impl Invariant for WithinCapacity {
         if let Event::ReservationAnswered { reservation: Some(slot), .. } = event
             && !slot.for_wrap_up
         {
-            self.record_usage(known, &slot.agent);
+            self.record_usage(known, at.state, &slot.agent);
         }
         let Event::PhaseChanged { conversation, phase, .. } = event else {
             return Ok(());
@@ -66,7 +67,7 @@ impl Invariant for WithinCapacity {
         let found = at.state.conversation(*conversation);
         let is_local = found.is_some_and(|found| at.state.remote_agent_of(found).is_none());
         if is_local && !matches!(phase, Phase::WrapUp(_)) {
-            phase.capacity_users().for_each(|(agent, _)| self.record_usage(known, agent));
+            phase.capacity_users().for_each(|(agent, _)| self.record_usage(known, at.state, agent));
         }
         Ok(())
     }
@@ -78,7 +79,7 @@ impl Invariant for WithinCapacity {
         _: &TouchedRecords<'_>,
     ) -> CheckResult {
         self.units_before.iter().try_for_each(|(agent, units_before)| {
-            let used = reference::units(&known.capacity_in_use(agent));
+            let used = reference::binding_units(at.state, &known.capacity_in_use(agent));
             check_capacity(at.state, agent, (*units_before, used))
         })
     }
@@ -86,9 +87,9 @@ impl Invariant for WithinCapacity {
 
 impl WithinCapacity {
     /// Records the units that an agent had in use before this entry.
-    fn record_usage(&mut self, known: &ShadowState, agent: &AgentId) {
+    fn record_usage(&mut self, known: &ShadowState, state: &State, agent: &AgentId) {
         if !self.units_before.contains_key(agent) {
-            let units_before = reference::units(&known.capacity_in_use(agent));
+            let units_before = reference::binding_units(state, &known.capacity_in_use(agent));
             self.units_before.insert(agent.clone(), units_before);
         }
     }

@@ -95,7 +95,8 @@ impl<'s> OfferableWork<'s> {
     fn new(state: &'s State, found: &'s Conversation) -> Option<Self> {
         let rules = reference::rules(state, state.meta.config_version, found);
         let requires = reference::requires(rules, found);
-        (!is_queue_paused(state, found)).then_some(Self { found, requires })
+        let is_offerable = !is_queue_paused(state, found) && !reference::awaits_pick(state, found);
+        is_offerable.then_some(Self { found, requires })
     }
 }
 

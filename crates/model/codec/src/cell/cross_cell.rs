@@ -177,6 +177,7 @@ pub fn reserve_to_wire(request: &Reserve) -> pb::ReserveAgent {
         excluded_agents: criteria.skipped_agents.iter().map(ToString::to_string).collect(),
         residency: residency_to_wire(&criteria.residency),
         queue_rank: criteria.queue_priority.map(|position| pb::RemoteQueueRank {
+            asynchronous: position.asynchronous,
             priority: priority_to_wire(position.priority).into(),
             waited_ms: position.waited_ms,
         }),
@@ -228,6 +229,7 @@ pub fn reserve(stored: &pb::ReserveAgent) -> DecodeResult<Reserve> {
             queue_priority: match &stored.queue_rank {
                 None => None,
                 Some(position) => Some(RemoteQueuePriority {
+                    asynchronous: position.asynchronous,
                     priority: priority(position.priority)?,
                     waited_ms: position.waited_ms,
                 }),

@@ -11,8 +11,9 @@ use acd::archive::ArchivedUpto;
 use acd::command::{
     Accept, AgentStatus, Assign, Classify, Close, Command, CustomerPresence, Decline, Entry,
     HandOff, IntakeMatches, KeepWaiting, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note,
-    OfferRef, Open, OutOfHours, OverflowQueue, OwnerAction, PostNotice, QueueAction, Rate, Requeue,
-    RoutingHookResult, Send, SetShift, SetStatus, Tick, Transfer, TransferTarget, Unquarantine,
+    OfferRef, Open, OutOfHours, OverflowQueue, OwnerAction, Pick, PostNotice, QueueAction, Rate,
+    Requeue, RoutingHookResult, Send, SetShift, SetStatus, Tick, Transfer, TransferTarget,
+    Unquarantine,
 };
 use proto_internal::store::v1::{self as pb, entry::Command as Stored};
 use types::buckets::{BucketSet, OwnedBuckets};
@@ -59,6 +60,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::Close(cmd) => Command::Close(close(cmd)?),
         Stored::Rate(cmd) => Command::Rate(rate(cmd)?),
         Stored::HandOff(cmd) => Command::HandOff(hand_off(cmd)?),
+        Stored::Pick(cmd) => Command::Pick(pick(cmd)?),
         Stored::KeepWaiting(cmd) => Command::KeepWaiting(keep_waiting(cmd)?),
         Stored::PostNotice(cmd) => Command::PostNotice(post_notice(cmd)?),
         Stored::LogIn(cmd) => Command::LogIn(log_in(cmd)?),
@@ -205,6 +207,7 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         bot_first: stored.bot_first,
         synthetic: stored.synthetic,
         asynchronous: stored.asynchronous,
+        thread: optional_name(stored.thread.as_ref(), "thread")?,
         agent: stored.agent.as_ref().map(cross_cell::agent_target).transpose()?.map(Box::new),
         body: stored.body.as_ref().map(body),
         sent_ms: stored.sent_ms,
@@ -296,6 +299,16 @@ fn rate(stored: &pb::Rate) -> DecodeResult<Rate> {
         request_id: request_id(stored.request_id.as_ref())?,
         score: stored.score,
         comment: stored.comment.clone(),
+    })
+}
+
+fn pick(stored: &pb::Pick) -> DecodeResult<Pick> {
+    Ok(Pick {
+        conversation: conversation(stored.conversation.as_ref())?,
+        request_id: request_id(stored.request_id.as_ref())?,
+        agent: name(&stored.agent, "pick.agent")?,
+        session: stored.session.map(Session),
+        cell: stored.cell.map(CellId),
     })
 }
 

@@ -129,7 +129,7 @@ fn chain_hash_of_known_log_is_stable() {
     chained.apply(open("ann"));
     chained.apply(send(2, "hi"));
     chained.apply(send(99, "nobody hears this"));
-    assert_eq!(chained.chain().to_string(), "ba835e898f3d02805f5b6679978fbe26");
+    assert_eq!(chained.chain().to_string(), "e425fef55e9d19818333032919846f8b");
 }
 
 #[test]

@@ -3,12 +3,12 @@
 //! The same messages are used in the log and in RPCs between cells. Encoding writes every field and
 //! decoding validates every field. The commands are documented in the `acd` crate.
 
-use acd::command::{GiveAgents, TakeRegion};
+use acd::command::{CustomerThread, GiveAgents, TakeRegion};
 use proto_internal::store::v1 as pb;
 use types::ids::{AgentId, CellId, LogIndex};
 
 use crate::error::CodecError;
-use crate::ids::name;
+use crate::ids::{name, optional_name};
 
 /// Encodes the command by which a cell takes over a region: the customers of one site's channel
 /// accounts.
@@ -18,9 +18,10 @@ pub fn take_region_to_wire(command: &TakeRegion) -> pb::TakeOverRegion {
         region: command.region.to_string(),
         from: command.from.0,
         customers: customers
-            .map(|(account, customer)| pb::CustomerName {
-                account: account.to_string(),
-                customer: customer.to_string(),
+            .map(|named| pb::CustomerName {
+                account: named.account.to_string(),
+                customer: named.customer.to_string(),
+                thread: named.thread.as_ref().map(ToString::to_string),
             })
             .collect(),
         complete: command.is_last_batch,
@@ -34,8 +35,11 @@ pub fn take_region_to_wire(command: &TakeRegion) -> pb::TakeOverRegion {
 /// Fails if an ID is malformed.
 pub fn take_region(stored: &pb::TakeOverRegion) -> Result<TakeRegion, CodecError> {
     let customer = |row: &pb::CustomerName| -> Result<_, CodecError> {
-        let account = name(&row.account, "customers.account")?;
-        Ok((account, name(&row.customer, "customers.customer")?))
+        Ok(CustomerThread {
+            account: name(&row.account, "customers.account")?,
+            customer: name(&row.customer, "customers.customer")?,
+            thread: optional_name(row.thread.as_ref(), "customers.thread")?,
+        })
     };
     Ok(TakeRegion {
         region: name(&stored.region, "region")?,

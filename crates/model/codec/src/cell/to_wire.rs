@@ -6,8 +6,8 @@ use acd::archive::ArchivedUpto;
 use acd::command::{
     Accept, AgentStatus, Assign, Classify, Close, Command, CustomerPresence, Decline, Entry,
     HandOff, KeepWaiting, LeaderStarted, Lease, LeaseState, LogIn, LogOut, Note, OfferRef, Open,
-    OwnerAction, PostNotice, QueueAction, Rate, Requeue, Send, SetStatus, Transfer, TransferTarget,
-    Unquarantine,
+    OwnerAction, Pick, PostNotice, QueueAction, Rate, Requeue, Send, SetStatus, Tick, Transfer,
+    TransferTarget, Unquarantine,
 };
 use proto_internal::store::v1::{self as pb, entry::Command as Stored};
 use types::buckets::OwnedBuckets;
@@ -40,9 +40,7 @@ pub(super) fn entry(entry: &Entry) -> pb::Entry {
 fn command(command: &Command) -> Stored {
     match command {
         Command::LeaderStarted(started) => Stored::LeaderStarted(leader_started(*started)),
-        Command::Tick(tick) => Stored::Tick(pb::Tick {
-            unreachable: tick.unreachable.iter().map(ToString::to_string).collect(),
-        }),
+        Command::Tick(due) => Stored::Tick(tick(due)),
         Command::MatchMore => Stored::MatchMore(pb::MatchMore {}),
         Command::RaiseVersion(to) => Stored::RaiseVersion(pb::RaiseVersion { version: to.0 }),
         Command::AssignBuckets(held) => Stored::OwnBuckets(owned_buckets(held)),
@@ -57,6 +55,7 @@ fn command(command: &Command) -> Stored {
         Command::Close(cmd) => Stored::Close(close(cmd)),
         Command::Rate(cmd) => Stored::Rate(rate(cmd)),
         Command::HandOff(cmd) => Stored::HandOff(hand_off(cmd)),
+        Command::Pick(cmd) => Stored::Pick(pick(cmd)),
         Command::KeepWaiting(cmd) => Stored::KeepWaiting(keep_waiting(cmd)),
         Command::PostNotice(cmd) => Stored::PostNotice(post_notice(cmd)),
         Command::LogIn(cmd) => Stored::LogIn(log_in(cmd)),
@@ -182,6 +181,7 @@ fn open(open: &Open) -> pb::Open {
         bot_first: open.bot_first,
         synthetic: open.synthetic,
         asynchronous: open.asynchronous,
+        thread: open.thread.as_ref().map(ToString::to_string),
         agent: open.agent.as_deref().map(cross_cell::agent_target_to_wire),
         body: open.body.as_ref().map(body_to_wire),
         sent_ms: open.sent_ms,
@@ -254,6 +254,20 @@ fn rate(rate: &Rate) -> pb::Rate {
         request_id: Some(request_id_to_wire(&rate.request_id)),
         score: rate.score,
         comment: rate.comment.clone(),
+    }
+}
+
+fn tick(tick: &Tick) -> pb::Tick {
+    pb::Tick { unreachable: tick.unreachable.iter().map(ToString::to_string).collect() }
+}
+
+fn pick(pick: &Pick) -> pb::Pick {
+    pb::Pick {
+        conversation: Some(conversation_to_wire(pick.conversation)),
+        request_id: Some(request_id_to_wire(&pick.request_id)),
+        agent: pick.agent.to_string(),
+        session: pick.session.map(|session| session.0),
+        cell: pick.cell.map(|cell| cell.0),
     }
 }
 

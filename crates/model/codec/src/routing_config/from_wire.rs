@@ -11,9 +11,9 @@ use types::expression::Expression;
 use types::ids::SiteId;
 use types::routing_config::{
     AgentCost, AgentProfile, AttributeConfig, AttributeType, ChannelAccountConfig, ChannelConfig,
-    ExpectedWaitTrigger, HoursConfig, IntakeCriteria, IntakeRule, Level, OnAgentLost, OverflowStep,
-    OverflowTrigger, Pool, Priority, QueueConfig, QueueDepthTrigger, QueueTexts, QueueTimers,
-    RecentContacts, Requirement, RoutingConfig, RoutingPolicy, ServiceLevel,
+    Distribution, ExpectedWaitTrigger, HoursConfig, IntakeCriteria, IntakeRule, Level, OnAgentLost,
+    OverflowStep, OverflowTrigger, Pool, Priority, QueueConfig, QueueDepthTrigger, QueueTexts,
+    QueueTimers, RecentContacts, Requirement, RoutingConfig, RoutingPolicy, ServiceLevel,
     ServiceLevelDefinition, SiteRoutingConfig, StickyCondition, StickyRouting, Strategy,
     StrategyWeights, WhenIsolated, WrapUpMode,
 };
@@ -95,6 +95,7 @@ fn channel(stored: &pb::ChannelConfig) -> ChannelConfig {
         cost: stored.cost,
         count_max: stored.count_max,
         exclusive: stored.exclusive,
+        interruptible: stored.interruptible,
         abandon_timeout_ms: stored.abandon_timeout_ms,
         abandon_timeout_outage_ms: stored.abandon_timeout_outage_ms,
         short_abandon_ms: stored.short_abandon_ms,
@@ -276,6 +277,7 @@ pub(crate) fn queue(stored: &pb::QueueConfig) -> DecodeResult<QueueConfig> {
         sticky: stored.sticky.map(sticky).transpose()?,
         on_agent_lost: on_agent_lost(stored)?,
         when_isolated: when_isolated(stored)?,
+        distribution: distribution(stored)?,
         wrap_up: wrap_up(stored.wrap_up)?,
         timers: timers(required(stored.timers.as_ref(), "queue.timers")?),
         service_level: service_level(required(
@@ -339,6 +341,15 @@ fn on_agent_lost(stored: &pb::QueueConfig) -> DecodeResult<OnAgentLost> {
         pb::OnAgentLost::Requeue => Ok(OnAgentLost::Requeue),
         pb::OnAgentLost::Notify => Ok(OnAgentLost::Notify),
         pb::OnAgentLost::Unspecified => Err(bad_enum("queue.on_agent_lost", stored.on_agent_lost)),
+    }
+}
+
+fn distribution(stored: &pb::QueueConfig) -> DecodeResult<Distribution> {
+    match pb::Distribution::try_from(stored.distribution) {
+        Ok(pb::Distribution::Unspecified) => Ok(Distribution::Both),
+        Ok(pb::Distribution::Push) => Ok(Distribution::Push),
+        Ok(pb::Distribution::Pick) => Ok(Distribution::Pick),
+        Err(_) => Err(bad_enum("queue.distribution", stored.distribution)),
     }
 }
 

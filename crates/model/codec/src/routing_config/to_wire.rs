@@ -8,10 +8,10 @@ use std::fmt::Display;
 use proto_internal::store::v1 as pb;
 use types::ids::SiteId;
 use types::routing_config::{
-    AgentCost, AgentProfile, AttributeConfig, AttributeType, ChannelConfig, IntakeRule, Level,
-    OnAgentLost, OverflowStep, Pool, Priority, QueueConfig, QueueTimers, Requirement,
-    RoutingConfig, RoutingPolicy, ServiceLevel, ServiceLevelDefinition, StickyCondition,
-    StickyRouting, Strategy, WhenIsolated, WrapUpMode,
+    AgentCost, AgentProfile, AttributeConfig, AttributeType, ChannelConfig, Distribution,
+    IntakeRule, Level, OnAgentLost, OverflowStep, Pool, Priority, QueueConfig, QueueTimers,
+    Requirement, RoutingConfig, RoutingPolicy, ServiceLevel, ServiceLevelDefinition,
+    StickyCondition, StickyRouting, Strategy, WhenIsolated, WrapUpMode,
 };
 
 use super::{ROUTING_CONFIG_FORMAT, residency_to_wire};
@@ -67,6 +67,7 @@ fn channel(id: String, channel: &ChannelConfig) -> pb::ChannelConfig {
         cost: channel.cost,
         count_max: channel.count_max,
         exclusive: channel.exclusive,
+        interruptible: channel.interruptible,
         abandon_timeout_ms: channel.abandon_timeout_ms,
         abandon_timeout_outage_ms: channel.abandon_timeout_outage_ms,
         short_abandon_ms: channel.short_abandon_ms,
@@ -201,6 +202,7 @@ pub(crate) fn queue(id: String, queue: &QueueConfig) -> pb::QueueConfig {
         sticky: queue.sticky.map(sticky),
         on_agent_lost: on_agent_lost(queue.on_agent_lost).into(),
         when_isolated: when_isolated(queue.when_isolated).into(),
+        distribution: distribution(queue.distribution).into(),
         wrap_up: wrap_up(queue.wrap_up).into(),
         timers: Some(timers(&queue.timers)),
         service_level: Some(service_level(&queue.service_level)),
@@ -247,6 +249,16 @@ fn on_agent_lost(policy: OnAgentLost) -> pb::OnAgentLost {
         OnAgentLost::Hold => pb::OnAgentLost::Hold,
         OnAgentLost::Requeue => pb::OnAgentLost::Requeue,
         OnAgentLost::Notify => pb::OnAgentLost::Notify,
+    }
+}
+
+/// Encodes the default as an absent field, because the stored form is hashed and that of an older
+/// configuration must not change.
+fn distribution(distribution: Distribution) -> pb::Distribution {
+    match distribution {
+        Distribution::Both => pb::Distribution::Unspecified,
+        Distribution::Push => pb::Distribution::Push,
+        Distribution::Pick => pb::Distribution::Pick,
     }
 }
 

@@ -3,8 +3,8 @@
 //! The parser and the renderer share these tables, so they cannot disagree.
 
 use types::routing_config::{
-    AttributeType, OnAgentLost, Priority, ServiceLevelDefinition, StickyCondition, Strategy,
-    WhenIsolated, WrapUpMode,
+    AttributeType, Distribution, OnAgentLost, Priority, ServiceLevelDefinition, StickyCondition,
+    Strategy, WhenIsolated, WrapUpMode,
 };
 
 pub(super) const PRIORITY: &[(&str, Priority)] = &[
@@ -39,6 +39,9 @@ pub(super) const ON_AGENT_LOST: &[(&str, OnAgentLost)] = &[
     ("requeue", OnAgentLost::Requeue),
     ("notify", OnAgentLost::Notify),
 ];
+
+pub(super) const DISTRIBUTION: &[(&str, Distribution)] =
+    &[("push", Distribution::Push), ("pick", Distribution::Pick), ("both", Distribution::Both)];
 
 pub(super) const WHEN_ISOLATED: &[(&str, WhenIsolated)] =
     &[("refuse", WhenIsolated::Refuse), ("spool", WhenIsolated::Spool)];

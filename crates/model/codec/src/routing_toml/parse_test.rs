@@ -318,7 +318,7 @@ fn channel_defaults_depend_on_channel_name() {
             .channels
             .values()
             .map(|channel| {
-                assert_eq!(channel.count_max, None, "{name}");
+                assert_eq!(channel.count_max, (name == "email").then_some(3), "{name}");
                 (
                     channel.cost,
                     channel.exclusive,
@@ -549,4 +549,16 @@ fn overflow_step_may_only_offer_a_callback() {
     let step = "languages = { de = 3 }\noverflow = [{ after = \"2m\", callback = true }]";
     let config = parse(&SMALL.replacen("languages = { de = 3 }", step, 1)).unwrap();
     assert!(config.queues[&"orders".parse().unwrap()].overflow[0].callback);
+}
+
+#[test]
+fn email_and_its_variants_are_interruptible_and_limited_to_three() {
+    for (name, expected) in
+        [("email", (true, Some(3))), ("email-de", (true, Some(3))), ("sms", (false, None))]
+    {
+        let declared = format!("[channel.{name}]\n[channel.web]");
+        let config = parse(&SMALL.replacen("[channel.web]", &declared, 1)).unwrap();
+        let channel = &config.channels[&types::ids::ChannelId::new(name).unwrap()];
+        assert_eq!((channel.interruptible, channel.count_max), expected, "{name}");
+    }
 }

@@ -10,8 +10,8 @@ use types::routing_config::{
 
 use super::eligibility::{KEYS, condition, overflow_steps, requires};
 use super::keywords::{
-    ON_AGENT_LOST, PRIORITY, SERVICE_LEVEL_DEFINITION, STICKY_CONDITION, STRATEGY, WHEN_ISOLATED,
-    WRAP_UP,
+    DISTRIBUTION, ON_AGENT_LOST, PRIORITY, SERVICE_LEVEL_DEFINITION, STICKY_CONDITION, STRATEGY,
+    WHEN_ISOLATED, WRAP_UP,
 };
 use super::reader::{TomlReader, TomlSection};
 use super::sections::durations;
@@ -36,6 +36,7 @@ pub(super) fn queue<'d>(
         "paused",
         "hours",
         "sticky",
+        "distribution",
         "on_agent_lost",
         "when_isolated",
         "wrap_up",
@@ -66,6 +67,9 @@ pub(super) fn queue<'d>(
         on_agent_lost: reader
             .keyword(table, "on_agent_lost", ON_AGENT_LOST)
             .unwrap_or(defaults.on_agent_lost),
+        distribution: reader
+            .keyword(table, "distribution", DISTRIBUTION)
+            .unwrap_or(defaults.distribution),
         when_isolated: reader
             .keyword(table, "when_isolated", WHEN_ISOLATED)
             .unwrap_or(defaults.when_isolated),

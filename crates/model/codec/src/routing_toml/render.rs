@@ -14,8 +14,8 @@ use types::routing_config::{
 
 use super::eligibility;
 use super::keywords::{
-    ATTRIBUTE_TYPE, ON_AGENT_LOST, PRIORITY, SERVICE_LEVEL_DEFINITION, STICKY_CONDITION, STRATEGY,
-    WHEN_ISOLATED, WRAP_UP, keyword_for,
+    ATTRIBUTE_TYPE, DISTRIBUTION, ON_AGENT_LOST, PRIORITY, SERVICE_LEVEL_DEFINITION,
+    STICKY_CONDITION, STRATEGY, WHEN_ISOLATED, WRAP_UP, keyword_for,
 };
 use super::values::{format_duration, format_percentage};
 
@@ -132,6 +132,7 @@ fn channel(builder: &mut TomlBuilder, channel: &ChannelConfig) {
         builder.plain("count_max", count);
     }
     builder.plain("exclusive", channel.exclusive);
+    builder.plain("interruptible", channel.interruptible);
     builder.duration("abandon_timeout", channel.abandon_timeout_ms);
     builder.duration("abandon_timeout_outage", channel.abandon_timeout_outage_ms);
     builder.duration("short_abandon", channel.short_abandon_ms);
@@ -224,6 +225,7 @@ fn queue(builder: &mut TomlBuilder, queue: &QueueConfig) {
     if let Some(sticky) = &queue.sticky {
         builder.inline("sticky", sticky_values(sticky));
     }
+    builder.text("distribution", keyword_for(DISTRIBUTION, &queue.distribution));
     builder.text("on_agent_lost", keyword_for(ON_AGENT_LOST, &queue.on_agent_lost));
     builder.text("when_isolated", keyword_for(WHEN_ISOLATED, &queue.when_isolated));
     builder.text("wrap_up", keyword_for(WRAP_UP, &queue.wrap_up));

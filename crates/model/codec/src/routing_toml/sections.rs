@@ -228,6 +228,7 @@ fn channel<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<C
             "cost",
             "count_max",
             "exclusive",
+            "interruptible",
             "abandon_timeout",
             "abandon_timeout_outage",
             "short_abandon",
@@ -239,6 +240,7 @@ fn channel<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<C
         cost: reader.number(table, "cost").unwrap_or(defaults.cost),
         count_max: reader.number(table, "count_max").or(defaults.count_max),
         exclusive: reader.flag(table, "exclusive").unwrap_or(defaults.exclusive),
+        interruptible: reader.flag(table, "interruptible").unwrap_or(defaults.interruptible),
         abandon_timeout_ms: reader
             .duration(table, "abandon_timeout")
             .unwrap_or(defaults.abandon_timeout_ms),

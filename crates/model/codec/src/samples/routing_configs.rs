@@ -12,11 +12,12 @@ use proptest::sample::select;
 use types::expression::Expression;
 use types::routing_config::{
     AgentAttribute, AgentCost, AgentProfile, AttributeConfig, AttributeType, ChannelAccountConfig,
-    ChannelConfig, ContactAttribute, ExpectedWaitTrigger, HoursConfig, IntakeCriteria, IntakeRule,
-    Level, OnAgentLost, OverflowStep, OverflowTrigger, Pool, Priority, QueueConfig,
-    QueueDepthTrigger, QueueTexts, QueueTimers, RecentContacts, Requirement, Residency,
-    RoutingConfig, RoutingPolicy, ServiceLevel, ServiceLevelDefinition, SiteRoutingConfig,
-    StickyCondition, StickyRouting, Strategy as Pick, StrategyWeights, WhenIsolated, WrapUpMode,
+    ChannelConfig, ContactAttribute, Distribution, ExpectedWaitTrigger, HoursConfig,
+    IntakeCriteria, IntakeRule, Level, OnAgentLost, OverflowStep, OverflowTrigger, Pool, Priority,
+    QueueConfig, QueueDepthTrigger, QueueTexts, QueueTimers, RecentContacts, Requirement,
+    Residency, RoutingConfig, RoutingPolicy, ServiceLevel, ServiceLevelDefinition,
+    SiteRoutingConfig, StickyCondition, StickyRouting, Strategy as Pick, StrategyWeights,
+    WhenIsolated, WrapUpMode,
 };
 
 use super::{names, texts};
@@ -205,6 +206,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
         any::<bool>(),
         prop_oneof![Just(WhenIsolated::Refuse), Just(WhenIsolated::Spool)],
         (weights, steps(), of(names()), of(sticky())),
+        select(vec![Distribution::Push, Distribution::Pick, Distribution::Both]),
     );
     let objective = (
         requirements(),
@@ -229,6 +231,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
             sticky: behavior.7.3,
             on_agent_lost: behavior.2,
             when_isolated: behavior.6,
+            distribution: behavior.8,
             wrap_up: behavior.3,
             timers: objective.1,
             service_level: objective.2,
@@ -342,6 +345,7 @@ fn channels() -> impl Strategy<Value = ChannelConfig> {
                     abandon_timeout_ms,
                     abandon_timeout_outage_ms,
                     short_abandon_ms,
+                    interruptible: cost % 3 == 0,
                     anonymous_visitors: cost % 2 == 0,
                 }
             },

@@ -41,7 +41,7 @@ use crate::cell::limits::active_limits;
 use crate::error::{CodecError, check_format, check_machine_version};
 use crate::ids::{
     bad_enum, checkpoint_hashes, conversation as conversation_id, digest, name, narrow_u8, offer,
-    optional_conversation, request_id, required,
+    optional_conversation, optional_name, request_id, required,
 };
 use crate::routing_config::from_wire::{priority, wrap_up};
 use crate::routing_config::{agent_from_wire, queue_from_wire, residency};
@@ -218,6 +218,7 @@ fn queue_override(stored: &pb::QueueOverride) -> DecodeResult<Box<QueueOverride>
 
 pub(crate) fn queue_sort_key(stored: &pb::QueueSortKey) -> DecodeResult<QueueSortKey> {
     Ok(QueueSortKey {
+        asynchronous: stored.asynchronous,
         priority: priority(stored.priority)?,
         rank: stored.rank_ms,
         index: LogIndex(stored.index),
@@ -247,6 +248,9 @@ fn totals_row(stored: &pb::Totals) -> Totals {
         offers_declined: stored.offers_declined,
         offers_rescinded: stored.offers_rescinded,
         offers_cancelled: stored.offers_cancelled,
+        left_message: stored.left_message,
+        asynchronous_entered: stored.asynchronous_entered,
+        asynchronous_handled: stored.asynchronous_handled,
         ratings: stored.ratings,
         rating_sum: stored.rating_sum,
     }
@@ -435,6 +439,7 @@ fn customer(stored: &pb::CustomerRecord) -> DecodeResult<CustomerRecord> {
     Ok(CustomerRecord {
         account: name(&stored.account, "customer.account")?,
         customer: name(&stored.customer, "customer.customer")?,
+        thread: optional_name(stored.thread.as_ref(), "customer.thread")?,
         open: optional_conversation(stored.open.as_ref()),
         last: optional_conversation(stored.last.as_ref()),
         requests: stored.requests.iter().map(idempotency_record).collect::<DecodeResult<_>>()?,

@@ -160,6 +160,7 @@ pub(crate) fn queue_override(queue_override: &QueueOverride) -> pb::QueueOverrid
 
 pub(crate) fn queue_sort_key(key: QueueSortKey) -> pb::QueueSortKey {
     pb::QueueSortKey {
+        asynchronous: key.asynchronous,
         priority: priority(key.priority).into(),
         rank_ms: key.rank,
         index: key.index.0,
@@ -190,6 +191,9 @@ fn totals_row(site: &SiteId, totals: &Totals) -> pb::Totals {
         offers_declined: totals.offers_declined,
         offers_rescinded: totals.offers_rescinded,
         offers_cancelled: totals.offers_cancelled,
+        left_message: totals.left_message,
+        asynchronous_entered: totals.asynchronous_entered,
+        asynchronous_handled: totals.asynchronous_handled,
         ratings: totals.ratings,
         rating_sum: totals.rating_sum,
     }
@@ -360,6 +364,7 @@ fn customer(customer: &CustomerRecord) -> pb::CustomerRecord {
     pb::CustomerRecord {
         account: customer.account.to_string(),
         customer: customer.customer.to_string(),
+        thread: customer.thread.as_ref().map(ToString::to_string),
         open: customer.open.map(conversation_to_wire),
         last: customer.last.map(conversation_to_wire),
         requests: customer.requests.iter().map(idempotency_record).collect(),

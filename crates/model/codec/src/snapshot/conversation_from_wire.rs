@@ -29,6 +29,9 @@ use crate::ids::{
 use crate::routing_config::from_wire::{optional_priority, priority, requirements, wrap_up};
 
 pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversation> {
+    let items = items(&stored.items)?;
+    let has_customer_written = items.iter().any(|item| item.is_customer_message());
+    let skipped_agents = stored.agent_cooldowns.iter().map(skipped_agent);
     Ok(Conversation {
         id: conversation_id(stored.id.as_ref())?,
         tenant: name(&stored.tenant, "conversation.tenant")?,
@@ -43,6 +46,8 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         unclassified: stored.unclassified,
         synthetic: stored.synthetic,
         asynchronous: stored.asynchronous,
+        thread: optional_name(stored.thread.as_ref(), "conversation.thread")?,
+        left_message: stored.left_message,
         previous: optional_conversation(stored.previous.as_ref()),
         created_at: CellTime(stored.created_at_ms),
         created_wall_ms: stored.created_wall_ms,
@@ -68,12 +73,9 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         answered: stored.answered,
         first_response_at: stored.first_response_at_ms.map(CellTime),
         handled_ms: stored.handled_ms,
-        skipped_agents: stored
-            .agent_cooldowns
-            .iter()
-            .map(skipped_agent)
-            .collect::<DecodeResult<_>>()?,
-        items: items(&stored.items)?,
+        skipped_agents: skipped_agents.collect::<DecodeResult<_>>()?,
+        items,
+        has_customer_written,
         remarks: remarks(&stored.notes)?,
         messages: stored.messages,
         message_bytes: stored.message_bytes,

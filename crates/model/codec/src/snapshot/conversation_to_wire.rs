@@ -41,6 +41,8 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         unclassified: value.unclassified,
         synthetic: value.synthetic,
         asynchronous: value.asynchronous,
+        thread: value.thread.as_ref().map(ToString::to_string),
+        left_message: value.left_message,
         previous: value.previous.map(conversation_to_wire),
         created_at_ms: value.created_at.0,
         created_wall_ms: value.created_wall_ms,

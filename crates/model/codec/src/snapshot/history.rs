@@ -183,9 +183,11 @@ impl History {
                 },
                 prefer: None,
                 skipped_agents: Vec::new(),
-                queue_priority: pick
-                    .is_multiple_of(3)
-                    .then_some(RemoteQueuePriority { priority: found.priority, waited_ms: pick }),
+                queue_priority: pick.is_multiple_of(3).then_some(RemoteQueuePriority {
+                    asynchronous: found.asynchronous,
+                    priority: found.priority,
+                    waited_ms: pick,
+                }),
                 max_cost_ms: None,
             },
         }))

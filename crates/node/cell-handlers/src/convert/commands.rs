@@ -7,14 +7,14 @@ use std::str::FromStr;
 
 use acd::command::{
     Accept, Actor, AgentStatus, AgentTarget, ClientInstance, Close, Command, Decline, HandOff,
-    KeepWaiting, LogIn, LogOut, Note, OfferRef, Open, OwnerAction, PostNotice, Rate, Send,
+    KeepWaiting, LogIn, LogOut, Note, OfferRef, Open, OwnerAction, Pick, PostNotice, Rate, Send,
     SetStatus, Transfer, TransferTarget,
 };
 use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::{
     CloseRequest, EndConversationRequest, KeepWaitingRequest, LogInRequest, OpenRequest,
-    PostNoticeRequest, RateRequest, Refusal, SendRequest, TransferConversationRequest,
-    transfer_conversation_request,
+    PickConversationRequest, PostNoticeRequest, RateRequest, Refusal, SendRequest,
+    TransferConversationRequest, transfer_conversation_request,
 };
 use proto_internal::raft::v1::{BotActionRequest, bot_action_request};
 use requests::errors::field_invalid;
@@ -85,7 +85,7 @@ pub fn bot_action(request: &BotActionRequest) -> Result<Command, Refusal> {
     })
 }
 
-fn message_body(text: &str, attachments: &[proto_api::v1::Attachment]) -> Body {
+pub(crate) fn message_body(text: &str, attachments: &[proto_api::v1::Attachment]) -> Body {
     let attachments = attachments.iter().map(|file| Attachment {
         id: file.id.as_str().into(),
         name: file.name.as_str().into(),
@@ -107,6 +107,7 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         request_id: validate::parse_request_id(&request.request_id)?,
         account: parse_field("account", &request.account)?,
         customer: parse_field("customer", &request.customer)?,
+        thread: parse_optional("thread", &request.thread)?,
         display_name: request.display_name,
         site: parse_field::<SiteId>("site", site)?,
         queue: parse_optional("queue", &request.queue)?,
@@ -200,6 +201,17 @@ pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
         reason: request.reason,
         wrap_up: false,
     }))
+}
+
+/// Builds the command for an agent picking a conversation, as if the agent were local.
+pub fn pick(request: &PickConversationRequest) -> Result<Pick, Refusal> {
+    Ok(Pick {
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        agent: agent_name(&request.agent)?,
+        session: (request.session != 0).then_some(Session(request.session)),
+        cell: None,
+    })
 }
 
 /// Builds the command for a customer rating a conversation.

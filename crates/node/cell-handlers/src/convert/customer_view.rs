@@ -80,6 +80,7 @@ pub(crate) fn customer_summary(summary: ConversationSummary) -> CustomerConversa
         wait_estimate: summary.wait_estimate,
         rating_comment: summary.rating_comment,
         callback_offered: summary.callback_offered,
+        asynchronous: summary.asynchronous,
     }
 }
 

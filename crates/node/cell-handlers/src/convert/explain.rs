@@ -100,6 +100,7 @@ fn wait_cause(state: StateAt<'_>, cause: &WaitCause<'_>) -> api::WaitCause {
             ..of(Kind::PausedBySupervisor)
         },
         WaitCause::PausedByConfig => of(Kind::PausedByConfig),
+        WaitCause::PickOnly => of(Kind::PickOnly),
         WaitCause::ExclusiveTo(agent, until) => api::WaitCause {
             duration_ms: until.since_ms(state.now()),
             ..about(Kind::PreferredAgent, agent)
@@ -237,6 +238,7 @@ fn waiting_work(state: StateAt<'_>, waiting_work: &WaitingWork<'_>) -> api::Wait
             (IneligibleReason::MissingRequirement, None, Some(requirement(missing_requirement)))
         }
         NotOfferedReason::Paused => (IneligibleReason::QueuePaused, None, None),
+        NotOfferedReason::PickOnly => (IneligibleReason::PickOnly, None, None),
         NotOfferedReason::Excluded(why, until) => (ineligible_reason(why), until, None),
         NotOfferedReason::Declined(until) => (IneligibleReason::Declined, Some(until), None),
         NotOfferedReason::ExclusiveToOthers => (IneligibleReason::WaitingForOtherAgent, None, None),

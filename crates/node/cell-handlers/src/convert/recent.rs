@@ -19,6 +19,7 @@ pub(super) fn recent(totals: &Totals, objective: &ServiceLevel) -> RecentStats {
         abandoned: totals.abandoned,
         abandoned_in_threshold: totals.abandoned_in,
         abandoned_short: totals.abandoned_short,
+        left_message: totals.left_message,
         service_level: Some(service_level(totals, objective)),
         wait_ms_mean: mean(totals.answer_wait_ms, totals.answered),
         handle_ms_mean: mean(totals.handle_ms, totals.worked_on()),
@@ -40,6 +41,7 @@ pub(super) fn merge_recent(ours: RecentStats, theirs: &RecentStats) -> RecentSta
             .abandoned_in_threshold
             .saturating_add(theirs.abandoned_in_threshold),
         abandoned_short: ours.abandoned_short.saturating_add(theirs.abandoned_short),
+        left_message: ours.left_message.saturating_add(theirs.left_message),
         wait_ms_mean: weighted_mean(
             (ours.wait_ms_mean, ours.answered),
             (theirs.wait_ms_mean, theirs.answered),
@@ -57,6 +59,7 @@ pub(super) fn merge_recent(ours: RecentStats, theirs: &RecentStats) -> RecentSta
         abandoned: sum.abandoned,
         abandoned_in: sum.abandoned_in_threshold,
         abandoned_short: sum.abandoned_short,
+        left_message: sum.left_message,
         ..Totals::default()
     };
     recompute_service_level(&mut sum.service_level, &totals);

@@ -55,6 +55,7 @@ fn queue_stats(
         queue: name.to_string(),
         paused: view.paused,
         waiting: count(gauges.waiting),
+        waiting_asynchronous: count(gauges.waiting_asynchronous),
         offered: count(gauges.offered),
         active: count(gauges.active),
         on_hold: count(gauges.on_hold),
@@ -69,6 +70,9 @@ fn queue_stats(
         abandoned_in_threshold: totals.abandoned_in,
         abandoned_short: totals.abandoned_short,
         closed: totals.handled,
+        left_message: totals.left_message,
+        asynchronous_opened: totals.asynchronous_entered,
+        asynchronous_closed: totals.asynchronous_handled,
         service_level: Some(service_level(&totals, &queue_config.service_level)),
         wait_ms_mean: mean(totals.answer_wait_ms, totals.answered),
         first_response_ms_mean: mean(totals.first_response_ms, totals.first_responses),
@@ -219,6 +223,7 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
     add_staffing(sum, more);
     for (ours, theirs) in [
         (&mut sum.waiting, more.waiting),
+        (&mut sum.waiting_asynchronous, more.waiting_asynchronous),
         (&mut sum.offered, more.offered),
         (&mut sum.active, more.active),
         (&mut sum.on_hold, more.on_hold),
@@ -236,6 +241,9 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
         (&mut sum.abandoned_in_threshold, more.abandoned_in_threshold),
         (&mut sum.abandoned_short, more.abandoned_short),
         (&mut sum.closed, more.closed),
+        (&mut sum.left_message, more.left_message),
+        (&mut sum.asynchronous_opened, more.asynchronous_opened),
+        (&mut sum.asynchronous_closed, more.asynchronous_closed),
         (&mut sum.handle_count, more.handle_count),
         (&mut sum.first_responses, more.first_responses),
     ] {
@@ -262,6 +270,7 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
         abandoned: sum.abandoned,
         abandoned_in: sum.abandoned_in_threshold,
         abandoned_short: sum.abandoned_short,
+        left_message: sum.left_message,
         ..Totals::default()
     };
     recompute_service_level(&mut sum.service_level, &totals);
@@ -293,6 +302,7 @@ pub fn merge_report(cells: impl IntoIterator<Item = Vec<ReportRow>>) -> Vec<Repo
             answered: sum.answered + row.answered,
             abandoned: sum.abandoned + row.abandoned,
             abandoned_short: sum.abandoned_short + row.abandoned_short,
+            left_message: sum.left_message + row.left_message,
             answered_wait_ms: sum.answered_wait_ms + row.answered_wait_ms,
             abandoned_wait_ms: sum.abandoned_wait_ms + row.abandoned_wait_ms,
             handle_ms: sum.handle_ms + row.handle_ms,
@@ -329,6 +339,7 @@ fn past_service_level(
         abandoned: row.abandoned,
         abandoned_in: within.abandoned,
         abandoned_short: row.abandoned_short,
+        left_message: row.left_message,
         ..Totals::default()
     });
     service_level(&totals.unwrap_or_default(), objective)
@@ -352,6 +363,7 @@ pub fn merge_stats(mut cells: Vec<RealtimeStats>) -> RealtimeStats {
         site.agents_suspect += view.agents_suspect;
         site.conversations += view.conversations;
         site.waiting += view.waiting;
+        site.waiting_asynchronous += view.waiting_asynchronous;
         if let Some(figures) = view.kpis {
             site.kpis = Some(merge_kpis(site.kpis.take(), figures));
         }
@@ -439,8 +451,10 @@ fn site_totals(state: StateAt<'_>, views: &[QueueView]) -> BTreeMap<SiteId, (Sit
             let (view, _) = sites.entry(site.clone()).or_default();
             let open =
                 gauges.with_bot + gauges.waiting + gauges.offered + gauges.active + gauges.on_hold;
-            view.conversations += count(open + gauges.wrap_up + gauges.quarantined);
+            view.conversations +=
+                count(open + gauges.waiting_asynchronous + gauges.wrap_up + gauges.quarantined);
             view.waiting += count(gauges.waiting);
+            view.waiting_asynchronous += count(gauges.waiting_asynchronous);
         }
         for (site, since) in state.oldest_waiting_by_site(&queue.name) {
             let (_, sums) = sites.entry(site).or_default();

@@ -16,6 +16,9 @@ use types::ids::{AgentId, ConversationId, QueueId};
 
 use super::StateAt;
 
+/// Maximum length of the question in an offer, in bytes.
+const QUESTION_BYTES_MAX: usize = 300;
+
 /// Returns the summary of a conversation, including its exact queue position. That takes time in
 /// proportion to the position, so use `QueuePositions::summary` for requests of customers.
 pub(crate) fn conversation_summary(
@@ -58,14 +61,14 @@ pub(crate) fn conversation_summaries(
     let found = ids.iter().filter_map(|id| state.conversation(*id));
     let mut waiting: BTreeMap<&QueueId, BTreeSet<ConversationId>> = BTreeMap::new();
     for conversation in found.clone() {
-        if matches!(conversation.phase, Phase::Queued(_)) {
+        if matches!(conversation.phase, Phase::Queued(_)) && !conversation.is_behind_live_chats() {
             let of_queue = waiting.entry(&conversation.queue).or_default();
             of_queue.insert(conversation.id);
         }
     }
     let mut positions = BTreeMap::new();
     for (queue, wanted) in waiting {
-        let line = (1..).zip(state.queued_conversations(queue));
+        let line = (1..).zip(state.queued_live_chats(queue));
         let ranks = line.filter(|(_, id)| wanted.contains(id));
         positions.extend(ranks.take(wanted.len()).map(|(rank, id)| (id, rank)));
     }
@@ -123,7 +126,25 @@ pub(crate) fn summary_at(
         close_reason: found.close_reason().map(String::from).unwrap_or_default(),
         asynchronous: found.asynchronous,
         callback_offered: state.is_callback_offered(found),
+        thread: found.thread.as_ref().map(ToString::to_string).unwrap_or_default(),
+        customer_left_wall_ms: found.customer_left_wall_ms().unwrap_or(0),
+        left_message: found.left_message,
     }
+}
+
+/// Returns the start of the customer's first message, or the name of its first file if it has no
+/// text. Returns an empty string if they have not written, or if the text is encrypted.
+pub(crate) fn question(found: &Conversation) -> String {
+    let first = found.first_customer_message();
+    let body = first.as_ref().and_then(|item| item.message()).map(|message| &message.body);
+    let Some(body) = body.filter(|body| body.key_id == 0) else {
+        return String::new();
+    };
+    let text = match (std::str::from_utf8(&body.bytes), body.attachments.first()) {
+        (Ok(""), Some(file)) => &*file.name,
+        (text, _) => text.unwrap_or_default(),
+    };
+    text[..text.floor_char_boundary(QUESTION_BYTES_MAX)].to_owned()
 }
 
 /// Converts a conversation phase into its API state.
@@ -179,7 +200,7 @@ pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentS
         status: Some(agent_status(&agent.status)),
         next_status: agent.next_status.as_ref().map(agent_status),
         lease: lease(agent.session.is_some(), agent.lease).into(),
-        used_units: view.load.used,
+        used_units: state.units_used(name),
         capacity: profile.capacity,
         conversations: u32::try_from(
             view.conversations.len() + view.remote_conversations + agent.wrap_ups.len(),

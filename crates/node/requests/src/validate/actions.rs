@@ -87,7 +87,8 @@ pub fn action(request: &Request) -> Result<(), Refusal> {
     required("owner_epoch", owner_epoch)
 }
 
-/// Validates an agent action in a unary call, which must name its agent and session.
+/// Validates an agent action in a unary call, which must name its agent and session. A reply and a
+/// close may omit the session, because the owner epoch also fences them.
 pub fn unary_action(request: &Request) -> Result<(), Refusal> {
     action(request)?;
     let fields = action_fields(request);
@@ -95,7 +96,7 @@ pub fn unary_action(request: &Request) -> Result<(), Refusal> {
         return Err(field_invalid("agent", "is required"));
     }
     match request {
-        Request::Hello(_) => Ok(()),
+        Request::Hello(_) | Request::Reply(_) | Request::Close(_) => Ok(()),
         _ => required("session", fields.session),
     }
 }

@@ -4,7 +4,7 @@ use proto_api::v1::{
     CloseRequest, ErrorReason, OpenRequest, PostNoticeRequest, RateRequest, Refusal, SendRequest,
 };
 use text::normalize_tag;
-use types::ids::NOTICE_BYTES_MAX;
+use types::ids::{NOTICE_BYTES_MAX, THREAD_BYTES_MAX};
 use types::routing_config::BUILT_IN_ATTRIBUTES;
 
 use super::{
@@ -19,6 +19,10 @@ pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
     request_id(&request.request_id)?;
     name("account", &request.account)?;
     customer_id(&request.customer)?;
+    max_bytes("thread", &request.thread, THREAD_BYTES_MAX)?;
+    if !request.thread.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return Err(field_invalid("thread", "must have only printable ASCII characters"));
+    }
     max_bytes("display_name", &request.display_name, limits::SHORT_BYTES_MAX)?;
     name_or_empty("queue", &request.queue)?;
     name_or_empty("agent", &request.agent)?;

@@ -53,7 +53,7 @@ pub fn transfer(
     conversation(&request.conversation_id)
 }
 
-/// Validates a whisper or a barge and returns the conversation ID.
+/// Validates a whisper and returns the conversation ID.
 pub fn message(conversation_id: &str, id: &str, text: &str) -> Result<ConversationId, Refusal> {
     request_id(id)?;
     super::text(text)?;

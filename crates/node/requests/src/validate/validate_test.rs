@@ -352,7 +352,9 @@ fn missing_owner_epoch_or_session_names_the_field() {
     assert_eq!(action(&reply(0, 2)), Ok(()), "a stream knows its session");
     let invalid = |field: &str| (ErrorReason::FieldInvalid, field.to_owned());
     assert_eq!(refused(action(&reply(5, 0))), invalid("owner_epoch"));
-    assert_eq!(refused(unary_action(&reply(0, 2))), invalid("session"));
+    assert_eq!(unary_action(&reply(0, 2)), Ok(()), "a reply may use the current session");
+    let heartbeat = proto_api::v1::HeartbeatRequest { agent: "ana".into(), session: 0 };
+    assert_eq!(refused(unary_action(&Request::Heartbeat(heartbeat))), invalid("session"));
 }
 
 #[test]

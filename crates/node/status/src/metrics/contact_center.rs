@@ -46,6 +46,10 @@ cell_metrics! {
         "Conversations that the customer abandoned while waiting, including short abandons.";
     ABANDONED_SHORT, "antiphon_conversations_abandoned_short_total", Counter, ["cell", "queue", "site"],
         "Conversations abandoned before the short-abandon threshold.";
+    LEFT_MESSAGE, "antiphon_conversations_left_message_total", Counter, ["cell", "queue", "site"],
+        "Live chats whose customer wrote and left before an agent answered.";
+    ASYNCHRONOUS, "antiphon_conversations_asynchronous_total", Counter, ["cell", "queue", "site", "event"],
+        "Asynchronous conversations that `entered` a queue or were `handled`. The other conversation counters omit them.";
     MOVED, "antiphon_conversations_rerouted_total", Counter, ["cell", "queue", "site", "reason"],
         "Conversations that left their assigned agent, by reason: requeued, or transferred to \
          another queue or agent.";
@@ -66,9 +70,11 @@ cell_metrics! {
     SLA_THRESHOLD, "antiphon_sla_threshold_seconds", Gauge, ["cell", "queue"],
         "Service level threshold: the longest wait that counts as answered in time.";
     WAITING, "antiphon_queue_waiting", Gauge, ["cell", "queue", "site"],
-        "Conversations waiting in the queue, by the customer's site.";
+        "Live chats waiting in the queue, by the customer's site.";
+    WAITING_ASYNCHRONOUS, "antiphon_queue_waiting_asynchronous", Gauge, ["cell", "queue", "site"],
+        "Asynchronous conversations waiting behind the live chats, by the customer's site.";
     OLDEST, "antiphon_queue_oldest_seconds", Gauge, ["cell", "queue"],
-        "Wait time of the longest-waiting conversation in the queue, or 0 if the queue is empty.";
+        "Wait time of the longest-waiting live chat in the queue, or 0 if none waits.";
     QUEUE_AGENTS, "antiphon_queue_agents", Gauge, ["cell", "queue", "state"],
         "Signed-in agents of this cell who can serve the queue at any overflow step, by state. \
          Sum the ready state over all cells to get the agents available to the queue. The other \
@@ -214,6 +220,10 @@ pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
     write_by_site(page, &ANSWERED, cells, |totals| totals.answered);
     write_by_site(page, &ABANDONED, cells, |totals| totals.abandoned);
     write_by_site(page, &ABANDONED_SHORT, cells, |totals| totals.abandoned_short);
+    write_by_site(page, &LEFT_MESSAGE, cells, |totals| totals.left_message);
+    write_by_site_and_label(page, &ASYNCHRONOUS, cells, |totals| {
+        [("entered", totals.asynchronous_entered), ("handled", totals.asynchronous_handled)]
+    });
     write_by_site_and_label(page, &MOVED, cells, |totals| {
         [("requeued", totals.requeued), ("transferred", totals.transferred)]
     });
@@ -242,6 +252,10 @@ pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
     let mut waiting = page.metric(&WAITING);
     for_each_site(cells, |labels, (_, gauges)| {
         waiting.sample(&labels, gauges.waiting);
+    });
+    let mut backlog = page.metric(&WAITING_ASYNCHRONOUS);
+    for_each_site(cells, |labels, (_, gauges)| {
+        backlog.sample(&labels, gauges.waiting_asynchronous);
     });
     write_by_queue(page, &OLDEST, cells, |queue| Some(queue.oldest_ms as f64 / SECOND_MS));
     write_staffing(page, cells);

@@ -18,16 +18,18 @@ pub struct HistoryRows<T> {
     pub has_sample: bool,
 }
 
-/// The conversations that were offered to one queue in one UTC half hour.
+/// The conversations that needed a place among the chats of one queue's agents in one UTC half hour.
+/// Mail needs none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QueueDemand {
     /// The queue.
     pub queue: String,
     /// The start of the half hour.
     pub start_wall_ms: u64,
-    /// The number of conversations that entered the queue.
+    /// The number of live chats that entered the queue, and of messenger conversations in which an
+    /// agent replied.
     pub offered: u32,
-    /// The number of those that an agent accepted.
+    /// The number of those that an agent handled.
     pub answered: u32,
     /// The total handle time of the answered ones, including wrap-up.
     pub handle_ms: u64,
@@ -40,11 +42,11 @@ pub struct RegionWaits {
     pub region: String,
     /// The queue.
     pub queue: String,
-    /// The number of conversations that entered the queue, except those on asynchronous channels.
+    /// The number of live chats that entered the queue.
     pub offered: u64,
-    /// The number of those that the customer abandoned.
+    /// The number of those whose customer stopped waiting, whether or not they left a message.
     pub abandoned: u64,
-    /// The total wait of all of them, whether answered or abandoned.
+    /// The total wait of all of them, until the answer or until the customer left.
     pub wait_ms: u64,
 }
 

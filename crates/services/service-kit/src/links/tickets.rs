@@ -1,8 +1,11 @@
-//! How other services create, read and comment on tickets.
+//! How other services create, read and comment on tickets, and how channels reach their threads.
 
-use proto_api::v1::Refusal;
+use std::collections::BTreeMap;
 
-use super::Address;
+use proto_api::v1::{Attachment, Message, Principal, Refusal};
+
+use super::{Address, MessageFile};
+use crate::Transaction;
 
 /// Why a service creates a ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,9 +32,9 @@ pub struct NewTicket {
     pub language: String,
     /// The conversation to link. May be empty.
     pub conversation_id: String,
-    /// The subject, which is shortened if necessary.
+    /// The subject, which is shortened if necessary. A bot's conversation has one already.
     pub subject: String,
-    /// The description, which is shortened if necessary.
+    /// The description, which is shortened if necessary. May be empty.
     pub description: String,
 }
 
@@ -46,6 +49,192 @@ pub struct TicketSummary {
     pub language: String,
     /// The user name of the assignee. May be empty.
     pub assignee: String,
+    /// The queue. May be empty.
+    pub queue: String,
+    /// The site that received the request. May be empty.
+    pub site: String,
+    /// The latest conversations, oldest first.
+    pub conversation_ids: Vec<String>,
+    /// True if the status is resolved. A merged ticket is not.
+    pub is_resolved: bool,
+    /// True if staff have answered the customer, and have not undone that.
+    pub has_staff_reply: bool,
+    /// True if the customer's latest message is bulk mail, or has a doubtful sender.
+    pub refuses_automatic_mail: bool,
+}
+
+/// What a ticket's customer has written and received, across its conversations.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Dialogue {
+    /// The customer's channel account.
+    pub account: String,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The messages by sequence number, with only their text and the kind of their author.
+    pub messages: BTreeMap<u64, Message>,
+}
+
+/// Reads timelines without their notes, private mails and other customers' entries.
+#[async_trait::async_trait]
+pub trait Dialogues: Send + Sync {
+    /// Returns the messages among the latest 200 entries of a ticket. `id` is the ID of the ticket or
+    /// of one of its conversations.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND` if there is no such ticket, or the caller may not see it.
+    async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal>;
+}
+
+/// A ticket as the destination of a customer's message.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Thread {
+    /// The ticket's ID.
+    pub ticket_id: String,
+    /// The ticket's cell.
+    pub cell: u32,
+    /// The ticket's customer, who has its conversations and owns its files.
+    pub customer: Address,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The `OpenRequest.thread` with which a new conversation joins the ticket.
+    pub key: String,
+    /// The latest conversation. May be empty.
+    pub conversation_id: String,
+    /// True if that conversation was open when the ticket last saw it.
+    pub is_conversation_open: bool,
+    /// The queue for a new conversation. May be empty, or no longer exist.
+    pub queue: String,
+    /// The assignee's agent, who is preferred for a new conversation. May be empty.
+    pub agent: String,
+    /// The mail addresses that staff have written to, or that a participant has put in copy.
+    pub participants: Vec<String>,
+    /// True unless the ticket is resolved.
+    pub is_active: bool,
+}
+
+/// A mail address with a name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MailAddress {
+    /// The address, in lowercase.
+    pub address: String,
+    /// The name. May be empty.
+    pub name: String,
+}
+
+/// Why a mail may not be from the person that it names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SenderDoubt {
+    /// It failed the sender checks.
+    FailedChecks,
+    /// Its customer was taken from the `Reply-To` of a contact form.
+    ContactForm,
+    /// It has a ticket's token, and its sender was not a participant.
+    NewParticipant,
+}
+
+/// The headers and the stored bodies of an inbound mail.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MailEnvelope {
+    /// The sender.
+    pub from: MailAddress,
+    /// The recipients.
+    pub to: Vec<MailAddress>,
+    /// The recipients of copies.
+    pub cc: Vec<MailAddress>,
+    /// The address in `Reply-To`, if it differs from the sender's. It is the sender's own if the
+    /// mail's author is unknown.
+    pub reply_to: Option<MailAddress>,
+    /// The subject.
+    pub subject: String,
+    /// The Message-ID without angle brackets. May be empty.
+    pub message_id: String,
+    /// The Message-IDs that it refers to, oldest first.
+    pub references: Vec<String>,
+    /// The sanitized HTML, if the text does not have everything.
+    pub html: Option<Attachment>,
+    /// The original mail.
+    pub original: Option<Attachment>,
+    /// Why the sender is in doubt.
+    pub doubt: Option<SenderDoubt>,
+    /// True if it must get no automatic answer.
+    pub is_bulk: bool,
+}
+
+/// A message that another one refers to.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct EarlierMessage {
+    /// The request ID under which a customer's message entered its conversation. May be empty.
+    pub message_id: String,
+    /// The ticket and the entry of a message that the outbox has sent.
+    pub entry: Option<(String, u32)>,
+    /// The earlier text, if the provider repeats it.
+    pub excerpt: String,
+}
+
+/// What a customer's message does to an earlier one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MessageRelation {
+    /// It answers the earlier message.
+    Quote(EarlierMessage),
+    /// Its text replaces that of the earlier message.
+    Edit(EarlierMessage),
+    /// The customer has deleted the earlier message.
+    Deletion(EarlierMessage),
+    /// Its text is an emoji on the earlier message.
+    Reaction(EarlierMessage),
+}
+
+/// The form in which a timeline shows an inbound message. A transcript holds only a plain version.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Envelope {
+    /// The message's request ID in its conversation.
+    pub message_id: String,
+    /// The text, at most 64 KiB.
+    pub text: String,
+    /// All files, at most 100.
+    pub files: Vec<MessageFile>,
+    /// The rest of a mail.
+    pub mail: Option<MailEnvelope>,
+    /// What the message does to an earlier one.
+    pub relation: Option<MessageRelation>,
+}
+
+/// What became of a ticket's message in the outbox.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Delivery {
+    /// The channel does not take it now, for this reason.
+    Held(String),
+    /// The customer reads the ticket in the widget, so nothing was sent.
+    InWidget,
+    /// The provider has accepted it.
+    Sent,
+    /// The provider has accepted a mail, but some of its copies will never arrive, for this reason.
+    CopiesFailed(String),
+    /// It reached the customer.
+    Delivered,
+    /// The customer read it.
+    Read,
+    /// It will never arrive, for this reason.
+    Failed(String),
+    /// It was automatic, and was left out for this reason.
+    Skipped(String),
+}
+
+/// A change of the channel on which a ticket's replies go out.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChannelChange {
+    /// The number of changes so far. One that the ticket has seen is ignored.
+    pub version: u32,
+    /// The name of the previous channel.
+    pub from: String,
+    /// The name of the new channel.
+    pub to: String,
+    /// The new channel's account, or an empty string for the widget.
+    pub to_account: String,
+    /// `failover`, `failback`, `staff` or `customer`.
+    pub cause: &'static str,
+    /// The display name of the user who moved the ticket. May be empty.
+    pub by: String,
 }
 
 /// Acts on tickets without an access check.
@@ -60,6 +249,57 @@ pub trait Tickets: Send + Sync {
     /// Adds an internal comment. `request_id` is the idempotency key.
     ///
     /// # Errors
-    /// Returns `NOT_FOUND` if the ticket does not exist, and `NOT_ALLOWED` if it is closed.
+    /// Returns `NOT_FOUND` if the ticket does not exist, and `NOT_ALLOWED` if it is merged.
     async fn comment(&self, request_id: &str, id: &str, text: &str) -> Result<(), Refusal>;
+
+    /// Returns the thread in which a ticket's customer continues, after any merges, or `None` if the
+    /// ticket does not exist.
+    async fn thread(&self, id: &str) -> Result<Option<Thread>, Refusal>;
+
+    /// Brings a conversation's ticket up to date, and returns its thread. Returns `None` for test
+    /// traffic and for an erased customer.
+    async fn thread_of_conversation(&self, id: &str) -> Result<Option<Thread>, Refusal>;
+
+    /// Returns the thread that a message on a messenger joins: the customer's latest ticket, unless
+    /// that was resolved over seven days ago.
+    async fn latest_thread(&self, customer: &Address) -> Result<Option<Thread>, Refusal>;
+
+    /// Returns the thread that has a mail with one of these Message-IDs, if the sender is its
+    /// customer or a participant, and it has the residency of the sender's account.
+    async fn thread_of_mail(
+        &self,
+        sender: &Address,
+        message_ids: &[String],
+    ) -> Result<Option<Thread>, Refusal>;
+
+    /// Adds a message's envelope to the transaction that commits with the message in its
+    /// conversation. `customer` is the customer of that conversation.
+    fn attach_envelope(&self, writes: &mut Transaction, customer: &Address, envelope: &Envelope);
+
+    /// Adds a customer's message that asks for nothing, such as an out-of-office reply or a
+    /// reaction. It does not reopen the ticket. This is idempotent by the message's ID.
+    async fn add_quietly(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal>;
+
+    /// Adds a staff user's message that the caller sends itself, such as a template, and returns its
+    /// sequence number. This is idempotent by `message_id`.
+    async fn add_sent(
+        &self,
+        id: &str,
+        message_id: &str,
+        user: &str,
+        text: &str,
+    ) -> Result<u32, Refusal>;
+
+    /// Records what became of a message. A report that is older than the recorded one is ignored,
+    /// and so is one about a ticket that does not exist. A person's failed reply reopens the ticket.
+    async fn report_delivery(
+        &self,
+        id: &str,
+        sequence: u32,
+        delivery: &Delivery,
+    ) -> Result<(), Refusal>;
+
+    /// Records that replies go to another channel. A chat's replies enter the outbox only while they
+    /// go to an external channel.
+    async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal>;
 }

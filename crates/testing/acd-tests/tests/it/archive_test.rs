@@ -46,7 +46,7 @@ fn customer_is_evicted_with_last_conversation_and_next_open_links_to_it() {
     acd.wait_ms(IDEMPOTENCY_TTL_MS);
     let found = acd.conversation(id).clone();
     archive(&mut acd);
-    let customer_of = |state: &State| state.customer(&found.account, &found.customer).cloned();
+    let customer_of = |state: &State| state.customer_of(&found).cloned();
     assert_eq!(customer_of(acd.state()), None);
     let mut open = acd.open_command("zoe");
     open.previous = Some(id);

@@ -49,21 +49,20 @@ fn closed_queue_acknowledges_mail_and_keeps_it_without_timers() {
 }
 
 #[test]
-fn paused_queue_holds_mail_until_it_resumes_but_full_queue_refuses_it() {
+fn paused_queue_holds_mail_until_it_resumes_and_is_never_full_for_it() {
     let mut acd = TestAcd::with(|config| sales(config).waiting_max = 1);
     acd.log_in("ana");
     acd.pause("sales").unwrap();
     let (first, second) = (mail(&mut acd, "zoe"), mail(&mut acd, "yan"));
     let id = acd.opened(first).conversation;
     assert_eq!(acd.offered_to(id), None);
-    let refused = acd.submit(Command::Open(second));
-    assert!(matches!(refused, Err(Refusal::QueueFull { .. })));
+    acd.opened(second);
     acd.resume_queue("sales").unwrap();
     assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
 }
 
 #[test]
-fn upgraded_conversation_outlives_its_stream_and_is_abandoned_by_a_close() {
+fn upgraded_conversation_outlives_its_stream_and_is_ended_by_a_close() {
     for by_open in [false, true] {
         let mut acd = TestAcd::new();
         let id = acd.open("zoe");
@@ -80,8 +79,9 @@ fn upgraded_conversation_outlives_its_stream_and_is_abandoned_by_a_close() {
         acd.wait_ms(DAY_MS);
         assert!(acd.conversation(id).is_waiting());
         acd.close_by(id, Actor::Customer).unwrap();
-        let abandoned = Ending::Abandoned { short: false };
-        assert!(matches!(acd.phase(id), Phase::Closed(Closed { how, .. }) if *how == abandoned));
+        assert!(matches!(acd.phase(id), Phase::Closed(Closed { how: Ending::Closed, .. })));
+        let totals = acd.state().totals(&queue("sales"));
+        assert_eq!((totals.left_message, totals.abandoned), (1, 0));
     }
 }
 

@@ -79,7 +79,7 @@ fn only_message_ids_are_deduplicated_ten_minutes_after_close() {
     acd.close_by(id, Actor::Customer).unwrap();
     let records = |acd: &TestAcd| {
         let found = acd.conversation(id);
-        let customer = acd.state().customer(&found.account, &found.customer);
+        let customer = acd.state().customer_of(found);
         (found.requests.len(), customer.unwrap().requests.len())
     };
     acd.wait_ms(IDEMPOTENCY_TTL_MS - 1);
@@ -128,7 +128,7 @@ fn greetings(cell: &Cell, id: ConversationId) -> Vec<*const u8> {
         ItemKind::Notice { text, .. } => Some(text.as_ptr()),
         _ => None,
     });
-    let customer = cell.state().customer(&found.account, &found.customer);
+    let customer = cell.state().customer_of(found);
     let records = customer.unwrap().requests.iter();
     let answers = records.filter_map(|row| match &row.result {
         CommandResult::Opened(opened) => Some(opened.text.as_ptr()),
@@ -179,7 +179,7 @@ fn restored_cell_interns_names_and_greetings() {
     let (known, rules) = config.queues.get_key_value(&queue("sales")).unwrap();
     let found = restored.conversation(id).unwrap();
     assert_eq!(found.queue.as_str().as_ptr(), known.as_str().as_ptr());
-    let customer = restored.state().customer(&found.account, &found.customer);
+    let customer = restored.state().customer_of(found);
     let customer = customer.unwrap().customer.as_str().as_ptr();
     assert_eq!(found.customer.as_str().as_ptr(), customer);
     assert_eq!(greetings(&restored, id)[0], rules.texts.greeting.as_ptr());

@@ -49,7 +49,11 @@ fn open_for_unowned_bucket_is_refused_with_retry_hint() {
 
 fn take_region(customers: &[&str], is_last_batch: bool) -> Command {
     let web = AccountId::new("web").unwrap();
-    let named = |name: &&str| (web.clone(), CustomerKey::new(name).unwrap());
+    let named = |name: &&str| CustomerThread {
+        account: web.clone(),
+        customer: CustomerKey::new(name).unwrap(),
+        thread: None,
+    };
     Command::TakeRegion(Arc::new(TakeRegion {
         region: site("fra"),
         from: CellId(7),
@@ -72,7 +76,7 @@ fn cell_that_handed_over_region_serves_only_open_conversations() {
     assert!(is_wrong_cell(&mut acd, "yan"), "a stale assignment must be ignored");
     let shards = 0..acd.state().customer_shard_count();
     let active = shards.flat_map(|part| acd.state().active_customers(part, &site("fra")));
-    let active: Vec<String> = active.map(|(_, customer)| customer.to_string()).collect();
+    let active: Vec<String> = active.map(|named| named.customer.to_string()).collect();
     assert_eq!(active, ["zoe"]);
 }
 
@@ -166,4 +170,14 @@ fn assigning_owned_buckets_is_a_no_op() {
     let before = acd.state().meta().buckets.clone();
     assert!(acd.apply(assign_buckets(&["zoe"])).events.is_empty());
     assert_eq!(acd.state().meta().buckets, before);
+}
+
+#[test]
+fn only_the_migrated_thread_waits_for_the_previous_cell() {
+    let mut acd = TestAcd::new();
+    acd.apply(assign_buckets(&[]));
+    acd.apply(take_region(&["zoe"], true));
+    let other = Open { thread: Some("mail:1".parse().unwrap()), ..acd.open_command("zoe") };
+    acd.opened(other);
+    assert!(is_wrong_cell(&mut acd, "zoe"));
 }

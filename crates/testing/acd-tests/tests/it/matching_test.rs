@@ -93,6 +93,20 @@ fn intake_rule_boost_overtakes_by_at_most_its_amount() {
 }
 
 #[test]
+fn reopened_ticket_keeps_boost_of_intake_rule() {
+    let mut acd = with_boosts(30_000, 0);
+    let older = acd.open("a");
+    acd.wait_ms(1_000);
+    let mut open = acd.open_command("b");
+    open.topics = vec!["flights".into()];
+    open.queue = Some(queue("sales"));
+    open.thread = Some("ticket:T1-1001".parse().unwrap());
+    let reopened = acd.opened(open).conversation;
+    acd.log_in("ana");
+    assert_eq!([reopened, older].map(|id| acd.offered_to(id).is_some()), [true, false]);
+}
+
+#[test]
 fn configured_boosts_overtake_only_within_their_difference() {
     for (apart_ms, swapped) in [(19_999, true), (20_000, false)] {
         let mut acd = with_boosts(30_000, 10_000);

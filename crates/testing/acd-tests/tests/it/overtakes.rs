@@ -145,6 +145,10 @@ fn paused(state: &State, conversation: &Conversation) -> bool {
 }
 
 fn check_pair(winner: &Conversation, other: &Conversation) {
+    if winner.is_behind_live_chats() != other.is_behind_live_chats() {
+        assert!(other.is_behind_live_chats(), "live chat {} was overtaken by a backlog", other.id);
+        return;
+    }
     assert!(
         winner.priority <= other.priority,
         "{} is waiting although lower-priority {} was offered",

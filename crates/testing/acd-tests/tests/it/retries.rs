@@ -21,6 +21,10 @@ impl OriginalRequest {
     /// Records the entry for a later retry. Returns `None` if the command has no request ID or was
     /// refused.
     pub(super) fn from_entry(entry: &Entry, applied: &Applied, state: &State) -> Option<Self> {
+        // A pick by the owner changes nothing, and so records no reply.
+        if matches!(entry.command, Command::RaiseVersion(_) | Command::Pick(_)) {
+            return None;
+        }
         let has_id = !matches!(
             entry.command,
             Command::LeaderStarted(_)

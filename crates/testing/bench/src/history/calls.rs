@@ -79,13 +79,13 @@ impl Caller {
         Ok(latency)
     }
 
-    fn random_closed(&self) -> u64 {
+    fn random_old(&self) -> u64 {
         RECENT + self.random.below(self.loaded.tickets - RECENT)
     }
 
     async fn read(&self, number: u64) -> anyhow::Result<(Ticket, Duration)> {
         let id = data::ticket_id(self.loaded.cell, number);
-        let request = GetTicketRequest { ticket_id: id.clone(), before_sequence: 0 };
+        let request = GetTicketRequest { ticket_id: id.clone(), ..Default::default() };
         let (found, latency) = self.call(request).await?;
         let ticket = found.ticket.unwrap_or_default();
         ensure!(ticket.subject == data::subject(number), "{id} has the wrong subject");
@@ -106,7 +106,7 @@ impl Caller {
 
     /// Reads the first page of one of eight lists, which take turns.
     pub async fn view(&self, round: u64) -> anyhow::Result<Duration> {
-        let number = self.random_closed();
+        let number = self.random_old();
         match round % 8 {
             0 => self.list(view("active"), PAGE, &is_active).await,
             1 => self.list(view("unassigned"), PAGE, &|ticket| ticket.assignee.is_empty()).await,
@@ -141,7 +141,7 @@ impl Caller {
 
     /// Runs one of six searches, which take turns. They match between one ticket and almost all.
     pub async fn search(&self, round: u64) -> anyhow::Result<Duration> {
-        let number = self.random_closed();
+        let number = self.random_old();
         let topic = data::topic(number);
         let has_topic = |ticket: &Ticket| ticket.subject.contains(topic);
         match round % 6 {
@@ -195,7 +195,8 @@ impl Caller {
 
     /// Checks that an acknowledged update is still stored.
     pub async fn check_stored(&self, updated: &Ticket) -> anyhow::Result<()> {
-        let request = GetTicketRequest { ticket_id: updated.ticket_id.clone(), before_sequence: 0 };
+        let request =
+            GetTicketRequest { ticket_id: updated.ticket_id.clone(), ..Default::default() };
         let stored = self.call(request).await?.0.ticket.unwrap_or_default();
         ensure!(stored.revision >= updated.revision, "{} has lost an update", updated.ticket_id);
         Ok(())

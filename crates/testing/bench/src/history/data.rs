@@ -2,7 +2,7 @@
 //!
 //! Tickets are numbered from 0. What a check needs, such as the ID, the customer and the subject,
 //! follows from the number alone, so a directory can be reused and extended. The first [`ACTIVE`]
-//! tickets are active, the next are resolved, and all from [`RECENT`] on are closed.
+//! tickets are active, and the others are resolved. Those from [`RECENT`] on are old.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -54,12 +54,12 @@ const FREQUENT_WORDS: &str = "the to I you and a please for your we is of my it 
     service request waiting within because before update working possible regards charged wrong";
 /// The number of different words.
 const VOCABULARY: usize = 50_000;
-/// The bytes of a comment. With six of them, a closed ticket counts 7.6 KB against the quota.
+/// The bytes of a comment. With six of them, a resolved ticket counts about 8 KB against the quota.
 const COMMENT_BYTES: Range<u64> = 200..600;
 const SENTENCE_WORDS: usize = 14;
 /// The time between two steps of the work on a ticket, which is within every default SLA target.
 const STEP_MS: u64 = 20 * MINUTE_MS;
-/// Closed tickets are spread over this time, which ends before any retention of a year.
+/// Old tickets are spread over this time, which ends before any retention of a year.
 const HISTORY_MS: u64 = 300 * DAY_MS;
 
 /// Returns a number below `bound` that looks random, and is the same for a ticket and a `purpose`.
@@ -68,7 +68,7 @@ fn scatter(number: u64, purpose: u64, bound: u64) -> u64 {
     ((mixed ^ (mixed >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 24) % bound
 }
 
-/// Returns a ticket's ID. IDs are spread over their whole range, like those that a node draws.
+/// Returns a ticket's ID. IDs are far above the serial numbers that a node issues.
 pub fn ticket_id(cell: u32, number: u64) -> String {
     // The factor is coprime to the modulus, so no two tickets have the same ID.
     format!("T{cell}-{}", 10_000_000 + number * 55_623_059 % 90_000_000)
@@ -107,7 +107,7 @@ pub fn subject(number: u64) -> String {
 
 /// Returns the number of timeline entries that a ticket has at least.
 pub fn entries_min(number: u64) -> usize {
-    if number < RECENT { 2 } else { 12 }
+    if number < RECENT { 2 } else { 11 }
 }
 
 /// Returns a different word for each rank. No topic has this form.
@@ -256,12 +256,9 @@ impl Generator {
             step(3, principal(Role::Customer, customer(number)), reply(), unchanged()),
             step(4, staff(), note(), unchanged()),
             step(5, staff(), reply(), status(TicketStatus::Resolved)),
-            step(5 + 7 * DAY_MS / STEP_MS, None, None, status(TicketStatus::Closed)),
         ];
         if number < ACTIVE {
             steps.truncate(1 + (number % 4) as usize);
-        } else if number < RECENT {
-            steps.pop();
         }
         steps
     }
@@ -276,7 +273,7 @@ mod tests {
     use crate::reports::call;
 
     #[tokio::test]
-    async fn closed_ticket_has_the_size_and_the_timeline_of_a_worked_one() {
+    async fn old_ticket_has_the_size_and_the_timeline_of_a_worked_one() {
         let context = testing::context(platform::memory::env(1), config::Config::default()).0;
         let mut registry = Registry::default();
         tickets::register(&context, &mut registry, Arc::new(Agents));
@@ -284,13 +281,13 @@ mod tests {
         let mut generator = Generator::new(&context, 1, numbers.clone(), 20_000 * DAY_MS).unwrap();
         let batch = generator.batch(numbers).unwrap();
         let bytes_each = batch.bytes() / 64;
-        assert!((7_200..8_000).contains(&bytes_each), "{bytes_each}");
+        assert!((7_000..9_000).contains(&bytes_each), "{bytes_each}");
 
         context.store.commit(1, batch).await.unwrap();
-        let request = GetTicketRequest { ticket_id: ticket_id(1, RECENT), before_sequence: 0 };
+        let request = GetTicketRequest { ticket_id: ticket_id(1, RECENT), ..Default::default() };
         let found = call(&registry.methods, &request).await.unwrap();
         let ticket = found.ticket.unwrap();
-        assert_eq!(ticket.status(), TicketStatus::Closed);
+        assert_eq!(ticket.status(), TicketStatus::Resolved);
         assert_eq!(ticket.assignee, agent(RECENT));
         assert_eq!(found.entries.len(), entries_min(RECENT));
     }

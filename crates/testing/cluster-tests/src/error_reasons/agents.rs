@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::{AgentLogin, AgentSession, AgentSessionEvent, Client};
 use proto_api::v1::{
     AcceptOfferRequest, AcceptOfferResponse, AgentStatus, AssignConversationRequest,
-    AssignConversationResponse, CloseConversationRequest, CloseRequest, ErrorReason as R,
+    AssignConversationResponse, CloseConversationRequest, EndConversationRequest, ErrorReason as R,
     FinishWrapUpRequest, LogInRequest, LogInResponse, Offer, ReplyRequest, ReplyResponse,
 };
 use tokio::time::{sleep, timeout};
@@ -218,9 +218,13 @@ async fn expired_offer(node: &mut Stubs, observed: &mut ObservedReasons, ana: &m
     let metadata = observed.expect_refusal(R::OfferEnded, accepted(node, late).await);
     assert_eq!(metadata["outcome"], "expired");
     assert_ne!(metadata["lateMs"], "0");
-    let close =
-        CloseRequest { conversation_id: id, request_id: node.id(), ..CloseRequest::default() };
-    node.customers.close(close).await.unwrap();
+    let end = EndConversationRequest {
+        conversation_id: id,
+        request_id: node.id(),
+        supervisor: "mia".to_owned(),
+        reason: "done".to_owned(),
+    };
+    node.supervisor.end_conversation(end).await.unwrap();
 }
 
 /// Fills the capacity of the test agent Ben with one conversation, then tries to finish its wrap-up

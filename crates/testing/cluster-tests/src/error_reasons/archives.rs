@@ -89,7 +89,13 @@ async fn read(
 /// Fills and closes conversations until they exceed the size of the archive backlog.
 async fn fill_archive_backlog(node: &mut Stubs, observed: &mut ObservedReasons) {
     for number in 0..ENDED_BYTES_MAX.div_ceil((TEXTS * TEXT_BYTES) as u64) {
-        let id = node.open_conversation(&format!("bob{number}")).await;
+        // Test traffic has no ticket, which would store every message a second time.
+        let open = OpenRequest {
+            request_id: node.id(),
+            synthetic: true,
+            ..opening(&format!("bob{number}"))
+        };
+        let id = node.customers.open(open).await.unwrap().into_inner().conversation_id;
         fill_conversation(&node.channel, &id).await;
         let one_more = SendRequest {
             conversation_id: id.clone(),

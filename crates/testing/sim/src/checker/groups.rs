@@ -13,6 +13,7 @@ use acd::invariants::ViolationSubject;
 use acd::transcript::ItemKind;
 use acd::{Cell, State};
 use server::{RuleViolation, Verifier};
+use service_kit::Address;
 use storage::{ChainHash, LogRecord};
 use topology::ControlState;
 use types::ids::CellId;
@@ -27,11 +28,14 @@ use crate::invariants::leader_completeness::LastAppliedByTerm;
 use crate::invariants::log_matching::LogChains;
 use crate::invariants::remote_capacity_reserved::MissingReservations;
 use crate::invariants::remote_requests_kept::OpenRemoteRequests;
+use crate::invariants::requests_answered::StoredMessages;
 use crate::invariants::restart_durability::AppliedWatermarks;
 use crate::invariants::stats_match_state::{
     self, AgentUnits, CellHistory, CellStats, QueueCounts, StatsHistory,
 };
-use crate::invariants::{self, CheckResult, no_gap, no_panics, single_cell};
+use crate::invariants::{
+    self, CheckResult, handover_list_complete, no_gap, no_panics, single_cell,
+};
 
 /// Raft group ID of the control group.
 pub(super) const CONTROL: u32 = 0;
@@ -115,6 +119,7 @@ struct GroupTracker {
     clock: CellTimeChecker,
     stats_history: StatsHistory,
     open_requests: OpenRemoteRequests,
+    stored_messages: StoredMessages,
 }
 
 impl GroupTracker {
@@ -137,6 +142,7 @@ impl GroupTracker {
             clock: CellTimeChecker::default(),
             stats_history: StatsHistory::default(),
             open_requests: OpenRemoteRequests::default(),
+            stored_messages: StoredMessages::default(),
         }
     }
 
@@ -169,7 +175,9 @@ fn queues_of(state: &State) -> impl Iterator<Item = (&str, QueueCounts)> {
     state.queues().map(move |queue| {
         let gauges = state.gauges(&queue.name).map(|(_, gauges)| gauges);
         let all = gauges.fold(Gauges::default(), |sum, site| sum.plus(site));
-        let numbers = [all.waiting, all.offered, all.active, all.on_hold, all.wrap_up];
+        let asynchronous = all.waiting_asynchronous;
+        let numbers =
+            [all.waiting, asynchronous, all.offered, all.active, all.on_hold, all.wrap_up];
         (queue.name.as_str(), numbers)
     })
 }
@@ -330,6 +338,7 @@ impl GroupChecker {
                 sound = no_panics::check(&applied.events);
                 stored.extend(messages(&applied.events));
                 tracker.open_requests.record_events(&applied.events);
+                tracker.stored_messages.record_events(&applied.events);
                 cross_cell.record_events(&applied.events);
             });
         let shown = tracker.record_state().and_then(|()| tracker.check_remote_requests());
@@ -346,6 +355,12 @@ impl GroupChecker {
     /// been moved to the archive.
     pub fn has_message(&self, id: &str) -> bool {
         self.messages.contains(id)
+    }
+
+    /// Returns the text and the customer of every message that needs a ticket, in all cells.
+    pub fn stored_messages(&self) -> Vec<(String, Address)> {
+        let all = self.groups.values().flat_map(|tracker| &tracker.stored_messages.messages);
+        all.map(|(text, customer)| (text.clone(), customer.clone())).collect()
     }
 
     /// Checks a node's state hash for a cell at `index`.
@@ -564,6 +579,7 @@ impl GroupChecker {
         let states: Vec<&State> = cells.map(Cell::state).collect();
         single_cell::check(states.iter().copied())
             .and_then(|()| self.missing_reservations.check(&states))
+            .and_then(|()| states.iter().copied().try_for_each(handover_list_complete::check))
             .map_err(|(who, (rule, detail))| ViolationReport::new(rule, who.to_string(), detail))?;
         self.swept = applied;
         Ok(())

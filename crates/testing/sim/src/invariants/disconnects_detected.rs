@@ -1,5 +1,5 @@
 //! Invariant: when a customer's last stream closes, the leader records the disconnect in the state
-//! machine. Otherwise the conversation would never be marked as abandoned.
+//! machine. Otherwise the conversation would never be abandoned or become asynchronous.
 
 use std::collections::BTreeMap;
 

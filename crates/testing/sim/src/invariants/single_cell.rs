@@ -1,5 +1,5 @@
 //! Invariant: across all cells, a customer has at most one open conversation per channel account
-//! and an agent has at most one session.
+//! and thread, and an agent has at most one session.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,8 @@ pub fn check<'s>(
         let cell = state.meta().cell;
         let open = state.conversations().filter(|found| !found.phase.is_over());
         for found in open {
-            let earlier = customers.insert((&found.account, &found.customer), found.id);
+            let thread = (&found.account, &found.customer, &found.thread);
+            let earlier = customers.insert(thread, found.id);
             if let Some(earlier) = earlier.filter(|earlier| earlier.cell != cell) {
                 let detail =
                     format!("one customer has two open conversations: {earlier} and {}", found.id);

@@ -22,8 +22,9 @@ const EXTRA_ENTRIES_MAX: u64 = 24;
 /// entries applied during one call, so a sum that omits a cell is recognizably too small.
 const START_INDEX_MIN: u64 = 8 * EXTRA_ENTRIES_MAX;
 
-/// A queue's conversation counts: waiting, offered, active, on hold and in wrap-up.
-pub type QueueCounts = [u64; 5];
+/// A queue's conversation counts: waiting live, waiting asynchronously, offered, active, on hold and in
+/// wrap-up.
+pub type QueueCounts = [u64; 6];
 /// An agent's capacity units: (in use, total).
 pub type AgentUnits = (u64, u64);
 
@@ -204,7 +205,7 @@ mod tests {
 
     fn stats(used: u64) -> CellStats {
         CellStats {
-            queues: BTreeMap::from([("desk".to_owned(), [1, 0, 2, 0, 0])]),
+            queues: BTreeMap::from([("desk".to_owned(), [1, 0, 0, 2, 0, 0])]),
             agents: BTreeMap::from([("ana".to_owned(), (used, 75))]),
         }
     }
@@ -228,7 +229,7 @@ mod tests {
         assert_eq!(expected(&mut history, 7, stats(25)), Ok(()));
         assert_eq!(history.check(7, stats(50)).unwrap_err().0, RULE);
         let mut queue = stats(25);
-        queue.queues.insert("desk".to_owned(), [2, 0, 2, 0, 0]);
+        queue.queues.insert("desk".to_owned(), [1, 1, 0, 2, 0, 0]);
         assert_eq!(history.check(7, queue).unwrap_err().0, RULE);
         let mut unknown = stats(25);
         unknown.agents.insert("ben".to_owned(), (0, 25));
@@ -257,7 +258,7 @@ mod tests {
         assert_eq!(check_sum(&cells, 410, &stats(25)).unwrap_err().0, RULE);
         assert_eq!(check_sum(&cells, 411, &stats(50)).unwrap_err().0, RULE);
         let twice = CellStats {
-            queues: BTreeMap::from([("desk".to_owned(), [2, 0, 4, 0, 0])]),
+            queues: BTreeMap::from([("desk".to_owned(), [2, 0, 0, 4, 0, 0])]),
             ..CellStats::default()
         };
         assert_eq!(check_sum(&cells, 411, &twice).unwrap_err().0, RULE);

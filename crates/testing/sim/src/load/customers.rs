@@ -18,6 +18,7 @@ use super::{ClientCtx, outcome_of, readers, single_attempt};
 use crate::checker::history::Outcome;
 use crate::invariants::customer_attributes::Attributes;
 use crate::invariants::idempotent_requests;
+use crate::invariants::requests_answered::is_indirect;
 use crate::invariants::waiting_served::CustomerWait;
 
 /// Maximum number of send actions in one conversation of a simulated customer.
@@ -28,6 +29,8 @@ const ATTRIBUTES: [(&str, &str); 4] =
     [("level", "gold"), ("orders", "7"), ("level", "wood"), ("mood", "fine")];
 /// Number of leading entries in `ATTRIBUTES` that the routing configuration declares.
 const DECLARED: usize = 2;
+/// One in this many one-time customers is not test traffic, and so gets a ticket.
+const TICKET_ONE_IN: u64 = 8;
 
 /// Simulates a returning customer who has one conversation after another. Never returns.
 pub(super) async fn run(ctx: ClientCtx, site: String) {
@@ -47,7 +50,8 @@ pub(super) async fn run(ctx: ClientCtx, site: String) {
 /// While that site is isolated, it spools their messages.
 ///
 /// Each visit uses a new customer ID, because one customer may open at most 64 conversations in ten
-/// minutes.
+/// minutes. Most visits are test traffic, because the ticket of an unanswered message opens another
+/// conversation, and that much work would crowd out the rest of the load.
 pub(super) async fn run_one_time(ctx: ClientCtx, site: String) {
     for visit in 1_u64.. {
         ctx.pause().await;
@@ -56,6 +60,7 @@ pub(super) async fn run_one_time(ctx: ClientCtx, site: String) {
         }
         let mut request = open_request(&ctx, &site);
         request.customer = format!("{}-{visit}", ctx.name);
+        request.synthetic = !ctx.one_in(TICKET_ONE_IN);
         if let Some(opened) = open(&ctx, request).await {
             close(&ctx, &opened.conversation_id).await;
         }
@@ -113,7 +118,9 @@ pub async fn open(ctx: &ClientCtx, request: OpenRequest) -> Option<OpenResponse>
     let args = json!({ "id": request_id });
     for attempt in 1..=ctx.attempts_max {
         let answer = ctx.client.customer().open(request.clone()).await;
-        if let Err(error) = &answer {
+        if let Err(error) = &answer
+            && !request.text.is_empty()
+        {
             ctx.record_if_spooled(&request_id, error);
         }
         match answer {
@@ -151,6 +158,8 @@ pub struct StreamPosition {
     pub cursor: u64,
     /// The most recently reported state of the conversation.
     state: ConversationState,
+    /// Whether the conversation was asynchronous in that report.
+    is_asynchronous: bool,
 }
 
 impl StreamPosition {
@@ -160,6 +169,7 @@ impl StreamPosition {
             id: opened.conversation_id.clone(),
             cursor: 0,
             state: ConversationState::Unspecified,
+            is_asynchronous: false,
         }
     }
 
@@ -168,7 +178,10 @@ impl StreamPosition {
             ConversationEvent::Item(item) => {
                 self.cursor = readers::item(ctx, &self.id, self.cursor, &item)
             }
-            ConversationEvent::Summary(summary) => self.state = summary.state(),
+            ConversationEvent::Summary(summary) => {
+                self.state = summary.state();
+                self.is_asynchronous = summary.asynchronous;
+            }
             _ => {}
         }
     }
@@ -228,7 +241,7 @@ async fn wait_for_agent(ctx: &ClientCtx, mut position: StreamPosition) {
     position.state = ConversationState::Unspecified;
     let mut conversation = ctx.client.customer().stream_conversation(&position.id, position.cursor);
     let mut seen = CustomerWait::default();
-    while !seen.is_over(position.state) {
+    while !seen.is_over(position.state, position.is_asynchronous) {
         match conversation.next().await {
             Some(event) => position.follow(ctx, event),
             // A refused stream does not reconnect by itself, so reopen it as a person would.
@@ -449,10 +462,13 @@ pub(super) fn error_value(error: &CallError) -> Value {
     json!({ "reason": error.reason_name(), "message": error.message })
 }
 
-/// Returns the (sequence number, request ID) pairs of the messages in a transcript.
+/// Returns the (sequence number, request ID) pairs of the messages that clients have sent to a
+/// transcript themselves.
 pub(super) fn messages(items: &[client::api::TranscriptItem]) -> Vec<(u64, String)> {
     let message = |item: &client::api::TranscriptItem| match &item.content {
-        Some(Content::Message(message)) if !message.request_id.is_empty() => {
+        Some(Content::Message(message))
+            if !message.request_id.is_empty() && !is_indirect(&message.text) =>
+        {
             Some((item.sequence, message.request_id.clone()))
         }
         _ => None,

@@ -18,6 +18,7 @@ use super::customers::messages;
 use super::{ClientCtx, ClientProfile, WorkloadState};
 use crate::checker::history::Outcome;
 use crate::invariants::customer_attributes::Attributes;
+use crate::invariants::requests_answered::is_indirect;
 use crate::invariants::{acknowledged_present, no_duplicates, stream_contiguous};
 
 /// Call timeout of a reader that is pinned to one node. It is shorter than the timeout that closes
@@ -181,6 +182,7 @@ pub(super) fn item(ctx: &ClientCtx, id: &str, cursor: u64, item: &CustomerTransc
     ctx.check(id, stream_contiguous::check(&ctx.name, cursor, item.sequence));
     if let Some(customer_transcript_item::Content::Message(message)) = &item.content
         && !message.request_id.is_empty()
+        && !is_indirect(&message.text)
     {
         observed_message(ctx, id, item.sequence, &message.request_id);
     }

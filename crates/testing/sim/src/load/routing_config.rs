@@ -8,11 +8,16 @@ use platform::Random;
 
 use super::SITES;
 use crate::params::RunParams;
+use crate::provider::{MAILBOX, MESSENGER};
 
 /// Number of agents per site.
 pub(super) const AGENTS: usize = 2;
 /// Names of the queues.
 pub(super) const QUEUES: [&str; 2] = ["desk", "fast"];
+/// Number of clerks, who work in the inbox. They are at the first sites, one at each.
+pub(super) const CLERKS: usize = 2;
+/// Name of the mailbox's queue, which makes no offers.
+pub(super) const MAIL_QUEUE: &str = "mail";
 /// Capacity units that one conversation uses.
 const COST: usize = 25;
 /// Concurrent conversations per agent in a crowded run, which has far more customers than agents.
@@ -117,13 +122,45 @@ pub fn agent_name(site: &str, number: usize) -> String {
     format!("{site}-{number}")
 }
 
-/// Renders the initial routing configuration as TOML.
-pub fn render_routing_config(params: &RoutingParams<'_>) -> String {
-    render_with_changes(params, &RoutingChanges::default())
+/// Returns the name of clerk `number`, both as an agent and as a user.
+pub(super) fn clerk_name(number: usize) -> String {
+    format!("clerk-{number}")
 }
 
-/// Renders the routing configuration as TOML, with `changes` applied.
+/// Renders a routing configuration with only web chat as TOML.
+pub fn render_routing_config(params: &RoutingParams<'_>) -> String {
+    render_chat(params, &RoutingChanges::default())
+}
+
+/// Renders the simulation's routing configuration as TOML, with `changes` applied.
 pub(super) fn render_with_changes(params: &RoutingParams<'_>, changes: &RoutingChanges) -> String {
+    render_chat(params, changes) + &render_inbox(params.sites)
+}
+
+/// Renders the provider's channel accounts and the clerks, who can serve every queue. The messenger is
+/// at the last site, whose customers move to another cell if it joins late. Its queue spools.
+fn render_inbox(sites: &[&str]) -> String {
+    let mut toml = String::from(include_str!("inbox.toml"));
+    for (account, channel, site, queue) in [
+        (MAILBOX, "email", sites[0], MAIL_QUEUE),
+        (MESSENGER, "messenger", sites[sites.len() - 1], QUEUES[0]),
+    ] {
+        toml.push_str(&format!(
+            "\n[channel_account.{account}]\nchannel = \"{channel}\"\nsite = \"{site}\"\n\
+             queue = \"{queue}\"\n",
+        ));
+    }
+    for (number, site) in sites.iter().enumerate().take(CLERKS) {
+        let name = clerk_name(number);
+        toml.push_str(&format!(
+            "\n[agent.{name}]\nname = \"{name}\"\nsite = \"{site}\"\ncapacity = 100\n\
+             skills = {{ help = 3 }}\nlanguages = {{ de = 5 }}\nteam = \"tests\"\n",
+        ));
+    }
+    toml
+}
+
+fn render_chat(params: &RoutingParams<'_>, changes: &RoutingChanges) -> String {
     let mut toml = String::from(include_str!("routing.toml"));
     if !changes.one_queue {
         toml.push_str(include_str!("fast.toml"));

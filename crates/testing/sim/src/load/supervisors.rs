@@ -87,7 +87,14 @@ async fn check_lists(ctx: &ClientCtx, supervisor: &Supervisor) {
 
 fn queues_of(listed: &ListQueuesResponse) -> CellStats {
     let queues = listed.queues.iter().map(|queue| {
-        let numbers = [queue.waiting, queue.offered, queue.active, queue.on_hold, queue.wrap_up];
+        let numbers = [
+            queue.waiting,
+            queue.waiting_asynchronous,
+            queue.offered,
+            queue.active,
+            queue.on_hold,
+            queue.wrap_up,
+        ];
         (queue.queue.clone(), numbers.map(u64::from))
     });
     CellStats { queues: queues.collect(), ..CellStats::default() }

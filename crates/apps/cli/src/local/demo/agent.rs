@@ -1,7 +1,8 @@
 //! A simulated agent, who takes breaks, accepts offers and plays the dialogues.
 //!
 //! The agent accepts simulated customers, and visitors that a person has transferred from the demo
-//! page's queue. Other offers expire, which leaves them to the agents that people sign in as.
+//! page's queue. A chat whose customer has left gets one answer, because it would otherwise wait
+//! forever. Other offers expire, which leaves them to the agents that people sign in as.
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use futures::{FutureExt as _, StreamExt as _};
 use platform::Random;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::model::{BREAK_PERIOD, Member};
-use super::sample::{DemoSpeaker, TRANSFERRED_VISITOR, Turn};
+use super::model::{BREAK_PERIOD, FLOWS, Member};
+use super::sample::{DemoSpeaker, TRANSFERRED_VISITOR, Turn, late_answer};
 use super::{MAIL_ACCOUNT, MESSENGER_ACCOUNT, VISITOR_ACCOUNT, customer};
 
 /// The average time to accept an offer.
@@ -22,6 +23,9 @@ const TURN_PAUSE: Duration = Duration::from_secs(16);
 /// The average pause in an agent's first conversation. It is short, so that handle times and ratings
 /// appear soon after the start.
 const QUICK_TURN_PAUSE: Duration = Duration::from_secs(2);
+/// The shortest pause after a customer's turn. If a chat is closed sooner, the message counts as
+/// unseen, and the ticket stays open.
+const READING_PAUSE: Duration = Duration::from_secs(3);
 /// The average time in wrap-up.
 const WRAP_UP_PAUSE: Duration = Duration::from_secs(4);
 /// The delay before an agent whose session has ended signs in again.
@@ -102,6 +106,9 @@ fn remaining_turns(summary: &api::ConversationSummary) -> Option<&'static [Turn]
     if [VISITOR_ACCOUNT, MESSENGER_ACCOUNT, MAIL_ACCOUNT].contains(&summary.account.as_str()) {
         return Some(TRANSFERRED_VISITOR);
     }
+    if summary.asynchronous && FLOWS.iter().any(|flow| flow.account == summary.account) {
+        return Some(late_answer(&summary.language));
+    }
     let turns = customer::dialogue_of(&summary.customer)?.turns;
     let played = summary.last_sequence.saturating_sub(ITEMS_BEFORE_TURNS);
     Some(turns.get(usize::try_from(played).ok()?..).unwrap_or_default())
@@ -141,7 +148,9 @@ async fn serve(
         if !is_sent {
             break;
         }
-        sleep(random.jitter(pause, SPREAD)).await;
+        let pause = random.jitter(pause, SPREAD);
+        let is_customer = speaker == DemoSpeaker::Customer;
+        sleep(if is_customer { pause.max(READING_PAUSE) } else { pause }).await;
     }
     finish(handle, id, epoch, random.jitter(WRAP_UP_PAUSE, SPREAD)).await;
 }
@@ -175,6 +184,19 @@ mod tests {
         assert_eq!(turns("web-cn", "demo-0-a", 2), Some(all));
         assert_eq!(turns("web-cn", "demo-0-a", 5), Some(&all[2..]));
         assert_eq!(turns("web-cn", "demo-0-a", 99), Some(&all[..0]));
+    }
+
+    #[test]
+    fn chat_whose_customer_has_left_gets_one_answer_and_real_mail_gets_none() {
+        let mut summary = api::ConversationSummary {
+            account: "web-de".to_owned(),
+            language: "de".to_owned(),
+            asynchronous: true,
+            ..Default::default()
+        };
+        assert_eq!(remaining_turns(&summary), Some(late_answer("de")));
+        summary.account = "mail-de".to_owned();
+        assert_eq!(remaining_turns(&summary), None);
     }
 
     #[test]

@@ -55,6 +55,7 @@ mod tests {
 
     use super::super::model::{FLOWS, ROSTER};
     use super::super::sample::DIALOGUES;
+    use super::super::{CARE_QUEUE, MAIL_ACCOUNT};
     use super::*;
 
     fn config() -> toml::Table {
@@ -77,6 +78,16 @@ mod tests {
         assert_eq!(first.len(), 2, "the channel is the only criterion");
         assert_eq!(first["channel"], config["channel_account"]["demo"]["channel"]);
         assert_eq!(first["queue"].as_str(), Some("concierge"));
+    }
+
+    #[test]
+    fn sample_mail_is_offered_to_no_agent() {
+        let config = config();
+        let channel = &config["channel_account"][MAIL_ACCOUNT]["channel"];
+        let rules = config["intake"].as_array().unwrap();
+        let rule = rules.iter().find(|rule| rule.get("channel") == Some(channel)).unwrap();
+        assert_eq!(rule["queue"].as_str(), Some(CARE_QUEUE));
+        assert_eq!(config["queue"][CARE_QUEUE]["distribution"].as_str(), Some("pick"));
     }
 
     #[test]

@@ -203,6 +203,15 @@ pub const TRANSFERRED_VISITOR: &[Turn] = &[
     (Agent, "I will close this chat now. Start a new one to reach Mia or Noah again."),
 ];
 
+/// Returns what a simulated agent writes to a customer who gave up waiting.
+pub fn late_answer(language: &str) -> &'static [Turn] {
+    match language {
+        "zh" => &[(Agent, "抱歉让您久等了。如果仍需要帮助，请随时回复。")],
+        "de" => &[(Agent, "Entschuldigen Sie die Wartezeit. Brauchen Sie noch Hilfe?")],
+        _ => &[(Agent, "I am sorry that we missed you. Please write back if you still need help.")],
+    }
+}
+
 /// Returns common given names and family names for a language.
 pub fn names(language: &str) -> (&'static [&'static str], &'static [&'static str]) {
     match language {

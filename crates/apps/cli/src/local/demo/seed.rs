@@ -1,5 +1,5 @@
 //! The demo's sample data: the widget, canned replies, suggested tags and team chat messages.
-//! `seed_channels` has the rest.
+//! The other `seed_` modules have the rest.
 //!
 //! The data is written only while the demo's widget has no stored settings, so a restart with
 //! `--data` neither repeats it nor undoes changes to it.
@@ -11,7 +11,8 @@ use client::Client;
 use futures::future::join4;
 
 use super::{
-    VISITOR_ACCOUNT, routing, seed_bots, seed_channels, seed_knowledge, seed_surveys, seed_tickets,
+    VISITOR_ACCOUNT, routing, seed_bots, seed_channels, seed_inbox, seed_knowledge, seed_surveys,
+    seed_tickets,
 };
 
 const COMPANY: &str = "Meridian Travel";
@@ -23,15 +24,15 @@ const WIDGET_TEXTS: [(&str, &str, &str); 4] = [
     (
         "en",
         "Hello! How can we help with your trip?",
-        "We are closed right now. Please write to us when we are back.",
+        "We are closed right now. Leave a message, and we will answer when we are back.",
     ),
     (
         "de",
         "Guten Tag! Wie können wir Ihnen bei Ihrer Reise helfen?",
-        "Wir haben gerade geschlossen. Bitte schreiben Sie uns, wenn wir wieder da sind.",
+        "Wir haben gerade geschlossen. Hinterlassen Sie uns gern eine Nachricht.",
     ),
-    ("zh-Hans", "您好！您的行程需要什么帮助？", "现在是非服务时间，请在服务时间内联系我们。"),
-    ("zh-Hant", "您好！您的行程需要什麼協助？", "目前為非服務時間，請於服務時間內與我們聯絡。"),
+    ("zh-Hans", "您好！您的行程需要什么帮助？", "现在是非服务时间，请留言，我们会尽快回复。"),
+    ("zh-Hant", "您好！您的行程需要什麼協助？", "目前為非服務時間，請留言，我們會盡快回覆。"),
 ];
 
 /// The shortcut and text of each shared canned reply.
@@ -74,7 +75,7 @@ const TEAM_MESSAGES: [(&str, &str, &str); 5] = [
     (
         "supervisor",
         "all",
-        "Type / in a conversation to use the new canned replies, such as /rebook and /refund.",
+        "Type / in a reply to use the new canned replies, such as /rebook and /refund.",
     ),
     (
         "noah",
@@ -119,6 +120,7 @@ pub async fn prepare(admin: &Client, backup_dir: &Path) -> bool {
     )
     .await;
     let results = [
+        seed_inbox::store(admin).await.context("cannot fill the inbox with samples"),
         articles.context("cannot store the sample articles"),
         tickets.context("cannot store the sample tickets"),
         bot.context("cannot set up the sample bot"),

@@ -1,22 +1,17 @@
 //! The demo's simulated channels, customer profiles, playbooks and past incident.
 
-use std::time::Duration;
-
 use anyhow::Context as _;
 use channels::v1::{ChannelSettings, SetChannelRequest};
 use client::Client;
-use client::api::ErrorReason;
 use customers::v1::{CreateCustomerRequest, CustomerDetails, Identity};
 use futures::future::{join4, try_join, try_join_all};
 use incidents::v1::{IncidentDetails, IncidentKind, IncidentScope, Playbook, Severity};
-use tokio::time::{Instant, sleep};
 
 use super::{MAIL_ACCOUNT, MESSENGER_ACCOUNT, VISITOR_ACCOUNT};
 
 /// A number from the range that is reserved for fiction.
 const HOTLINE: &str = "+1 202 555 0142";
 const REPLY_WINDOW_MS: u64 = 48 * 3_600_000;
-const REPLICATION_WAIT: Duration = Duration::from_secs(2);
 
 struct Profile {
     name: &'static str,
@@ -110,28 +105,15 @@ async fn connect_accounts(admin: &Client) -> anyhow::Result<()> {
     offer_callbacks(admin).await
 }
 
-/// Lets visitors ask for a call or leave a message. A node refuses this until its own replica has
-/// the mailbox's adapter.
+/// Lets visitors ask for a call.
 async fn offer_callbacks(admin: &Client) -> anyhow::Result<()> {
     let offer = callbacks::v1::SetCallbackSettingsRequest {
         account: VISITOR_ACCOUNT.to_owned(),
-        settings: Some(callbacks::v1::CallbackSettings {
-            phone: true,
-            email_account: MAIL_ACCOUNT.to_owned(),
-        }),
+        settings: Some(callbacks::v1::CallbackSettings { phone: true }),
         ..Default::default()
     };
-    let deadline = Instant::now() + REPLICATION_WAIT;
-    loop {
-        match admin.call(offer.clone()).await {
-            Err(error)
-                if error.reason == ErrorReason::FieldInvalid && Instant::now() < deadline =>
-            {
-                sleep(Duration::from_millis(20)).await;
-            }
-            result => return Ok(result.map(drop)?),
-        }
-    }
+    admin.call(offer).await?;
+    Ok(())
 }
 
 impl Profile {

@@ -1,7 +1,7 @@
 //! The demo's first survey answers. The simulated customers add more.
 
 use client::Client;
-use client::api::{CloseRequest, OpenRequest};
+use client::api::{BargeRequest, CloseRequest, OpenRequest};
 use futures::future::try_join_all;
 use surveys::v1::{AnswerSurveyRequest, SurveyAnswers};
 
@@ -51,6 +51,17 @@ async fn answer(
         ..OpenRequest::default()
     };
     let survey_id = admin.customer().open(open).await?.conversation_id;
+    // Without a reply, the ticket would stay open.
+    let text = match language {
+        "zh" => "您好！详情已发送到您的邮箱。",
+        _ => "Hello! I have sent you the details by email.",
+    };
+    let reply = BargeRequest {
+        conversation_id: survey_id.clone(),
+        text: text.to_owned(),
+        ..BargeRequest::default()
+    };
+    admin.call(reply).await?;
     let close = CloseRequest { conversation_id: survey_id.clone(), ..CloseRequest::default() };
     admin.customer().close(close).await?;
     let [score, speed, resolution, attitude] = scores;

@@ -1,10 +1,11 @@
 // The list of requests with their answers, and the count of those that await the user.
 
+import { onTopic } from "../../app/changes.js";
 import { icon } from "../../components/icon.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toastError } from "../../components/toast.js";
-import { connection, newId, sleep } from "../../lib/connection.js";
+import { connection, newId } from "../../lib/connection.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { html, signal } from "../../lib/preact.js";
 import { t } from "./messages.js";
@@ -13,17 +14,14 @@ import { span } from "./time.js";
 /** The number of requests that await the user's answer. */
 export const badge = signal(0);
 
-const countAwaiting = () =>
-  connection.call("IntradayService/ListShiftRequests", { awaitingOnly: true }).then(
-    ({ awaiting }) => (badge.value = awaiting),
-    () => {},
-  );
+async function countAwaiting() {
+  const { awaiting } = await connection.call("IntradayService/ListShiftRequests", { awaitingOnly: true });
+  badge.value = awaiting;
+}
 
-export async function start() {
-  for (;;) {
-    await countAwaiting();
-    await sleep(30_000);
-  }
+/** Keeps the count current on every screen. */
+export function start() {
+  onTopic("INBOX_TOPIC_SHIFT_REQUESTS", countAwaiting);
 }
 
 /** Makes a request. @param {Omit<Parameters<typeof connection.call<"IntradayService/CreateShiftRequest">>[1], "requestId">} request */
@@ -35,7 +33,7 @@ export function useRequests(ownOnly) {
   return useQuery(
     async (signal) => {
       const listed = await connection.call("IntradayService/ListShiftRequests", { ownOnly }, { signal });
-      if (listed.awaiting !== badge.peek()) void countAwaiting();
+      if (listed.awaiting !== badge.peek()) countAwaiting().catch(() => {});
       return listed;
     },
     [ownOnly],

@@ -45,12 +45,13 @@ const TYPES = {
 
 async function load() {
   const { settings, revision } = await connection.call("AttachmentService/GetAttachmentSettings", {});
-  return { revision, settings: { ...settings, sizeMib: Number(settings?.sizeBytesMax ?? 0) / MIB } };
+  const sizeMib = Number(settings?.sizeBytesMax ?? 0) / MIB;
+  return { revision, settings: { ...settings, sizeMib, isRestricted: !!settings?.allowedTypes.length } };
 }
 
 /** @param {Awaited<ReturnType<typeof load>>["settings"]} form @param {Int64} revision */
-function save({ sizeMib, ...rest }, revision) {
-  const settings = { ...rest, sizeBytesMax: Math.round(sizeMib * MIB) };
+function save({ sizeMib, isRestricted, allowedTypes, ...rest }, revision) {
+  const settings = { ...rest, allowedTypes: isRestricted ? allowedTypes : [], sizeBytesMax: Math.round(sizeMib * MIB) };
   return connection.call("AttachmentService/SetAttachmentSettings", { requestId: newId(), settings, revision });
 }
 
@@ -69,7 +70,15 @@ export function Attachments() {
     {
       title: t("fileTypes"),
       text: t("fileTypesText"),
-      fields: [field("allowedTypes", t("allowedTypes"), { kind: "checks", options: Object.entries(TYPES) })],
+      fields: [
+        field("isRestricted", t("restrictTypes"), { kind: "flag" }),
+        field("allowedTypes", t("allowedTypes"), {
+          kind: "checks",
+          options: Object.entries(TYPES),
+          hint: t("allowedTypesHint"),
+          when: (values) => Object(values).isRestricted,
+        }),
+      ],
     },
   ];
   return html`<${Page} title=${t("attachments")} text=${t("attachmentsText")}>

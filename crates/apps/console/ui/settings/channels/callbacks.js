@@ -1,10 +1,10 @@
 // What each channel account offers to customers who do not want to wait.
 
-import { field, named } from "../../components/draft.js";
+import { field } from "../../components/draft.js";
 import { badge, list } from "../../components/list.js";
 import { Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
-import { refreshAccounts } from "../../desk/channels.js";
+import { refreshAccounts } from "../../inbox/channels.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
@@ -16,26 +16,13 @@ const PATH = "/settings/callbacks";
 /** @param {string} account */
 const loadSettings = (account) => connection.call("CallbackService/GetCallbackSettings", { account });
 
-/** @param {channels.Channel[]} accounts @returns {import("../../components/page.js").FieldGroup[]} */
-function callbackGroups(accounts) {
-  const mailboxes = accounts.filter(
-    ({ adapter, channel }) => adapter === "email" || (adapter && channel.includes("mail")),
-  );
+/** @returns {import("../../components/page.js").FieldGroup[]} */
+function callbackGroups() {
   return [
     {
       title: t("phoneCallback"),
       text: t("phoneCallbackText"),
       fields: [field("phone", t("offerPhone"), { kind: "flag" })],
-    },
-    {
-      title: t("leaveMessage"),
-      text: t("leaveMessageText"),
-      fields: [
-        field("emailAccount", t("replyMailbox"), {
-          hint: mailboxes.length === 0 ? t("noMailbox") : undefined,
-          options: [["", shared("off")], ...named(mailboxes.map(({ account }) => account))],
-        }),
-      ],
     },
   ];
 }
@@ -46,12 +33,11 @@ function CallbackPage({ account }) {
   /** @param {callbacks.CallbackSettings} settings @param {Int64} revision */
   const save = (settings, revision) =>
     connection.call("CallbackService/SetCallbackSettings", { requestId: newId(), account, settings, revision });
-  const query = useQuery((signal) => Promise.all([load(), refreshAccounts(signal)]), [account]);
+  const query = useQuery(load, [account]);
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("callbacks") }}>
     ${whenLoaded(
       query,
-      ([initial, accounts]) =>
-        html`<${RevisionForm} groups=${callbackGroups(accounts)} initial=${initial} load=${load} save=${save} />`,
+      (initial) => html`<${RevisionForm} groups=${callbackGroups()} initial=${initial} load=${load} save=${save} />`,
     )}
   <//>`;
 }
@@ -73,11 +59,6 @@ function CallbackList() {
         columns: [
           [shared("channelAccount"), ({ account }) => account],
           [t("phoneCallback"), ({ settings }) => (settings?.phone ? badge(shared("on"), "ok") : badge(shared("off")))],
-          [
-            t("leaveMessage"),
-            ({ settings }) => (settings?.emailAccount ? badge(shared("on"), "ok") : badge(shared("off"))),
-          ],
-          [t("replyMailbox"), ({ settings }) => settings?.emailAccount ?? ""],
         ],
         empty: { icon: "phone-outgoing", title: shared("nothingYet"), text: shared("noWidgetsText") },
       }),

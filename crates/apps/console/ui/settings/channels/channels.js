@@ -1,5 +1,6 @@
 // The channel accounts with their health, and the page that connects one to its provider.
 
+import { t as app } from "../../app/messages.js";
 import { navigate } from "../../app/router.js";
 import { Copyable, confirmAction } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
@@ -8,7 +9,7 @@ import { Menu } from "../../components/menu.js";
 import { t as common } from "../../components/messages.js";
 import { AddButton, Page, Panel, RevisionForm } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
-import { refreshAccounts } from "../../desk/channels.js";
+import { refreshAccounts } from "../../inbox/channels.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
@@ -43,9 +44,9 @@ function connectedActions(channel, reload) {
       onSelect: () => toggleChannel(channel, reload),
     },
     {
-      label: t("rejected"),
+      label: app("suspended"),
       icon: "mail-warning",
-      onSelect: () => navigate(`/settings/rejected/${encodeURIComponent(channel.account)}`),
+      onSelect: () => navigate(`/inbox/suspended?account=${encodeURIComponent(channel.account)}`),
     },
     { label: t("disconnect"), icon: "unplug", onSelect: () => disconnect(channel.account, reload) },
   ];

@@ -7,7 +7,7 @@ import { t as common } from "../../components/messages.js";
 import { AddButton, Page } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
-import { refreshAccounts } from "../../desk/channels.js";
+import { refreshAccounts } from "../../inbox/channels.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { number } from "../../lib/format.js";

@@ -80,6 +80,26 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
   };
 }
 
+/** The lists of senders, which only a mailbox has. @param {channels.GetChannelResponse} stored */
+function sendersGroup({ channel }) {
+  /** @param {"formSenders" | "allowedSenders"} name @param {string} placeholder */
+  const addresses = (name, placeholder) =>
+    field(name, t(name), { kind: "lines", hint: t(`${name}Hint`), attributes: { placeholder, spellcheck: false } });
+  const fields = [addresses("formSenders", "noreply@example.com"), addresses("allowedSenders", "orders@example.com")];
+  return { title: t("senders"), text: t("sendersText"), fields: channel?.email ? fields : [] };
+}
+
+/** A mailbox has no reply window, so it needs no reopening template. @param {channels.GetChannelResponse} stored */
+function reopeningFields({ channel, settings }) {
+  const usable = (settings?.templates ?? []).filter(({ text }) => !text.includes("{{")).map(({ name }) => name);
+  const options = named([...new Set(usable)]);
+  const select = field("reopeningTemplate", t("reopeningTemplate"), {
+    options: [["", t("noReopeningTemplate")], ...options],
+    hint: t("reopeningTemplateHint"),
+  });
+  return channel?.email ? [] : [select];
+}
+
 /**
  * @param {channels.GetChannelResponse} stored @param {channels.AdapterInfo[]} adapters @param {string[]} otherAccounts
  * @returns {import("../../components/page.js").FieldGroup[]}
@@ -115,6 +135,7 @@ export function channelGroups(stored, adapters, otherAccounts) {
         field("hotline", t("hotlineNumber"), { attributes: { type: "tel" } }),
       ],
     },
+    sendersGroup(stored),
     {
       title: t("failover"),
       text: t("failoverText"),
@@ -136,6 +157,7 @@ export function channelGroups(stored, adapters, otherAccounts) {
           hint: t("templatesHint", { example: "{{1}}" }),
           rows: { columns: template, addLabel: t("addTemplate"), max: 32 },
         }),
+        ...reopeningFields(stored),
       ],
     },
   ];

@@ -32,6 +32,7 @@ const WRAP_UPS = /** @type {const} */ ([
   "time-boxed-without-exit",
   "on-request",
 ]);
+const DISTRIBUTIONS = /** @type {const} */ (["both", "push", "pick"]);
 const PRIORITIES = /** @type {const} */ (["normal", "emergency", "background"]);
 const POOLS = /** @type {const} */ (["frontline", "reserve", "back-office", "outsourcer"]);
 /** The configuration's fixed values, which have translations. @type {readonly string[]} */
@@ -114,6 +115,7 @@ function queueGroups(config, queue) {
       title: t("routing"),
       text: t("routingText"),
       fields: [
+        keyword(queue, "distribution", "distribution", DISTRIBUTIONS),
         keyword(queue, "strategy", "strategy", STRATEGIES),
         keyword(queue, "priority", "priority", PRIORITIES),
         reference(config, "hours", "hours", "alwaysOpen"),
@@ -168,11 +170,14 @@ function agentGroups(config, agent) {
   ];
 }
 
-/** The default depends on the channel's name, so the field has three values. @param {unknown} channel */
-function anonymousVisitors(channel) {
-  const path = ["anonymous_visitors"];
-  return field(path, t("anonymousVisitors"), {
-    hint: t("anonymousHint"),
+/**
+ * The default of a channel's flag depends on the channel's name, so the field has three values.
+ * @param {unknown} channel @param {string} key @param {Key} label @param {Key} hint
+ */
+function channelFlag(channel, key, label, hint) {
+  const path = [key];
+  return field(path, t(label), {
+    hint: t(hint),
     options: [
       ["", t("byDefault")],
       ["true", t("allowed")],
@@ -262,7 +267,8 @@ export const SCHEMAS = {
       details(
         integer("cost", "cost", "", { hint: t("costHint") }),
         integer("count_max", "countMax", ""),
-        anonymousVisitors(channel),
+        channelFlag(channel, "interruptible", "interruptible", "interruptibleHint"),
+        channelFlag(channel, "anonymous_visitors", "anonymousVisitors", "anonymousHint"),
       ),
   },
   accounts: {

@@ -10,9 +10,9 @@ import { toast, toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { catalog, refreshCatalog, write } from "../../tickets/data.js";
-import { staffOptions } from "../../tickets/fields.js";
-import { minorUnits } from "../../tickets/labels.js";
+import { catalog, refreshCatalog, write } from "../../inbox/ticket/data.js";
+import { staffOptions } from "../../inbox/ticket/fields.js";
+import { minorUnits } from "../../inbox/ticket/labels.js";
 import { t as shared } from "../messages.js";
 import { LISTS } from "./lists.js";
 import { t } from "./messages.js";
@@ -122,8 +122,6 @@ function saveLimits({ limit, ...settings }, revision) {
 }
 
 function Limits() {
-  /** @param {"closeAfterDays"} name @param {number} max */
-  const days = (name, max) => field(name, t(name), { kind: "number", attributes: { required: true, min: 1, max } });
   const groups = () => [
     {
       title: t("compensation"),
@@ -142,7 +140,6 @@ function Limits() {
       fields: [field("productTeam", t("members"), { kind: "checks", options: staffOptions() })],
     },
     { title: t("levels"), text: t("levelsText"), fields: [field("levelAttribute", t("levelAttribute"))] },
-    { title: t("lifetime"), fields: [days("closeAfterDays", 365)] },
   ];
   return html`<${Page} title=${t("limits")}>
     ${whenLoaded(useQuery(loadLimits, []), (initial) => html`<${RevisionForm} groups=${groups()} initial=${initial} load=${loadLimits} save=${saveLimits} />`)}

@@ -1,10 +1,10 @@
 // The lists in the settings of tickets: the columns of each table, and the fields of each form.
 
 import { field, named } from "../../components/draft.js";
-import { catalog } from "../../tickets/data.js";
-import { REQUIRED, changeFields, conditionFields, listField, staffOptions } from "../../tickets/fields.js";
-import { label, nameIn, userName } from "../../tickets/labels.js";
-import { t as tickets } from "../../tickets/messages.js";
+import { catalog } from "../../inbox/ticket/data.js";
+import { REQUIRED, changeFields, conditionFields, listField, staffOptions } from "../../inbox/ticket/fields.js";
+import { label, nameIn, userName } from "../../inbox/ticket/labels.js";
+import { t as tickets } from "../../inbox/ticket/messages.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
@@ -32,7 +32,6 @@ const RULE_TRIGGERS = /** @type {const} */ ([
   "RULE_TRIGGER_SLA_BREACHED",
 ]);
 const CONVERSATION_TRIGGERS = /** @type {const} */ ([
-  "CONVERSATION_TRIGGER_OFFLINE_MESSAGE",
   "CONVERSATION_TRIGGER_CALLBACK",
   "CONVERSATION_TRIGGER_TAGGED",
   "CONVERSATION_TRIGGER_DISPOSITION",
@@ -103,7 +102,9 @@ function conditionsText({ conditions }) {
         [tickets("type"), conditions.types.map((key) => nameIn("types", key))],
         [tickets("department"), conditions.departments.map((key) => nameIn("departments", key))],
         [tickets("source"), conditions.sources.map((value) => label(value))],
+        [t("channels"), conditions.channels.map((value) => label(value))],
         [tickets("account"), conditions.accounts],
+        [t("queues"), conditions.queues],
         [tickets("customerLevel"), conditions.customerLevels],
         [tickets("tags"), conditions.tags],
       ])) ||
@@ -209,7 +210,7 @@ const hasValue = (trigger) =>
 
 /** @type {ListSpec<tickets.ConversationRule>} */
 const conversationRules = {
-  blank: { trigger: "CONVERSATION_TRIGGER_OFFLINE_MESSAGE" },
+  blank: { trigger: "CONVERSATION_TRIGGER_TAGGED" },
   columns: () => [
     [t("trigger"), (rule) => [optionName(CONVERSATION_TRIGGERS, rule.trigger), rule.value].filter(Boolean).join(": ")],
     [t("queues"), (rule) => rule.queues.join(", ") || shared("any")],

@@ -1,4 +1,4 @@
-// The form that asks for a phone call or leaves a message.
+// The form that asks for a phone call.
 
 import { Field } from "../../components/field.js";
 import { connection, newId } from "../../lib/connection.js";
@@ -15,7 +15,6 @@ const PROBLEMS = {
   NOT_ALLOWED: "callbackWithdrawn",
   CONVERSATION_CLOSED: "callbackEnded",
 };
-const CONTROLS = { phone: { type: "tel", autocomplete: "tel" }, email: { type: "email", autocomplete: "email" } };
 
 /** Removes a number's punctuation, and accepts `00` and full-width digits. @param {string} text */
 const internationalNumber = (text) =>
@@ -32,8 +31,8 @@ function showOpened({ conversation, draft, outbox }, id) {
   });
 }
 
-/** @param {{session: Session, conversationId: string, method: "phone" | "email", onDone: () => void, onCancel: () => void}} props */
-export function CallbackForm({ session, conversationId, method, onDone, onCancel }) {
+/** @param {{session: Session, conversationId: string, onDone: () => void, onCancel: () => void}} props */
+export function CallbackForm({ session, conversationId, onDone, onCancel }) {
   const action = useAction();
   const form = useRef(/** @type {HTMLFormElement | null} */ (null));
   /** Submitting the same values again completes the earlier request. */
@@ -49,10 +48,9 @@ export function CallbackForm({ session, conversationId, method, onDone, onCancel
     const values = new FormData(event.currentTarget);
     const value = (/** @type {string} */ name) => String(values.get(name) ?? "").trim();
     const { displayName, language } = session.introduction();
-    const address = method === "phone" ? { phone: internationalNumber(value("address")) } : { email: value("address") };
     const request = {
       conversationId,
-      ...address,
+      phone: internationalNumber(value("phone")),
       text: value("text"),
       displayName: displayName || value("name"),
       language,
@@ -76,11 +74,10 @@ export function CallbackForm({ session, conversationId, method, onDone, onCancel
     event.stopPropagation();
     onCancel();
   }
-  const isInvalid = action.error?.reason === "FIELD_INVALID" && /phone|email/.test(action.error.metadata.field ?? "");
+  const isInvalid = action.error?.reason === "FIELD_INVALID" && action.error.metadata.field === "phone";
   return html`<form ref=${form} class="box lift stack" aria-labelledby="callback" onSubmit=${submit} onKeyDown=${cancelOnEscape}>
-    <h2 id="callback">${t(`${method}Title`)}</h2>
-    <${Field} label=${t(`${method}Label`)} name="address" required maxlength="254" dir="ltr" ...${CONTROLS[method]}
-      defaultValue=${method === "email" ? session.email : ""} hint=${method === "phone" ? t("phoneHint") : undefined}
+    <h2 id="callback">${t("phoneTitle")}</h2>
+    <${Field} label=${t("phoneLabel")} name="phone" type="tel" autocomplete="tel" required maxlength="254" dir="ltr" hint=${t("phoneHint")}
       aria-invalid=${isInvalid ? "true" : undefined} />
     ${!conversationId && !session.name && html`<${Field} label=${t("name")} name="name" maxlength="40" autocomplete="name" dir="auto" />`}
     ${
@@ -88,9 +85,9 @@ export function CallbackForm({ session, conversationId, method, onDone, onCancel
       html`<${Field} label=${t("question")} as="textarea" name="text" required rows="3" maxlength="10000" dir="auto"
         defaultValue=${session.draft.peek()} />`
     }
-    ${action.error && html`<${Problem} text=${t(isInvalid ? `${method}Invalid` : (PROBLEMS[action.error.reason] ?? "actionFailed"))} />`}
+    ${action.error && html`<${Problem} text=${t(isInvalid ? "phoneInvalid" : (PROBLEMS[action.error.reason] ?? "actionFailed"))} />`}
     <div class="row">
-      <button class="btn big grow primary" aria-busy=${action.busy}>${t(`${method}Submit`)}</button>
+      <button class="btn big grow primary" aria-busy=${action.busy}>${t("phoneSubmit")}</button>
       <button type="button" class="btn big ghost" onClick=${onCancel}>${t("cancel")}</button>
     </div>
   </form>`;

@@ -1,13 +1,23 @@
 // Ending a chat, and what follows it: the survey, and a new chat.
 
+import { connection, newId } from "../../lib/connection.js";
 import { useAction } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
 import { Problem, authorName, catchFocus, icon } from "../parts.js";
+import { shownTicket } from "./history.js";
 import { t } from "./messages.js";
 import { focus } from "./parts.js";
 import { Survey } from "./survey.js";
 
 /** @typedef {import("../conversation.js").Conversation} Conversation */
+
+/** Ends a chat, which also withdraws a request that has no answer. @param {Conversation} conversation */
+async function end({ id }) {
+  const request = { conversationId: id.peek(), requestId: newId() };
+  await connection.call("ConversationService/Close", request).catch((error) => {
+    if (error.reason !== "CONVERSATION_CLOSED") throw error;
+  });
+}
 
 /** @param {{conversation: Conversation, onCancel: () => void}} props */
 export function ConfirmEnd({ conversation, onCancel }) {
@@ -19,29 +29,33 @@ export function ConfirmEnd({ conversation, onCancel }) {
     onCancel();
   }
   return html`<div class="box lift stack" role="group" aria-labelledby="confirm-end" onKeyDown=${cancelOnEscape}>
-    <h2 id="confirm-end">${t(conversation.isWaiting.value ? "confirmLeave" : "confirmEnd")}</h2>
+    <h2 id="confirm-end">${t(conversation.isWaiting.value ? "confirmWithdraw" : "confirmEnd")}</h2>
+    ${conversation.isWaiting.value && html`<p class="soft">${t("withdrawText")}</p>`}
     ${action.error && html`<${Problem} text=${t("actionFailed")} />`}
     <div class="row">
       <button type="button" class="btn big grow" ref=${focus} onClick=${onCancel}>${t("keepChatting")}</button>
-      <button type="button" class="btn big grow danger" aria-busy=${action.busy} onClick=${() => action.run(() => conversation.end())}>
+      <button type="button" class="btn big grow danger" aria-busy=${action.busy} onClick=${() => action.run(() => end(conversation))}>
         ${t("endNow")}
       </button>
     </div>
   </div>`;
 }
 
-/** @param {{conversation: Conversation, onRestart?: () => void}} props */
+/** Shows nothing until the chat has ended. @param {{conversation: Conversation, onRestart?: () => void}} props */
 export function Ended({ conversation, onRestart }) {
   const [items, { id, answeredMs, isSurveySkipped }] = [conversation.items.value, conversation.shared.value];
+  if (!conversation.hasEnded.value) return null;
   if (Number(items.at(-1)?.sequence ?? 0) < Number(conversation.summary.value?.lastSequence)) return null;
   const bot = items.find((item) => item.message?.author?.kind === "KIND_BOT")?.message?.author;
-  const helper = !isSurveySkipped && (conversation.agent.value ?? bot);
+  const ticket = shownTicket(conversation)?.ticket;
+  const continues = !!ticket && ticket.status !== "TICKET_STATUS_RESOLVED";
+  const helper = !isSurveySkipped && !continues && (conversation.agent.value ?? bot);
   return html`<div class="stack after" tabindex="-1" ref=${helper ? undefined : catchFocus}>
     ${
       helper &&
       html`<${Survey} surveyId=${id} name=${authorName(helper)} version=${answeredMs} onSkip=${() => conversation.update({ isSurveySkipped: true })}
         onAnswered=${() => id === conversation.id.peek() && conversation.update({ answeredMs: Date.now() })} />`
     }
-    ${onRestart && html`<button type="button" class="btn big ${helper ? "" : "primary"}" onClick=${onRestart}>${icon("message-square")}${t("newChat")}</button>`}
+    ${onRestart && html`<button type="button" class="btn big ${helper || continues ? "" : "primary"}" onClick=${onRestart}>${icon("message-square")}${t("newChat")}</button>`}
   </div>`;
 }

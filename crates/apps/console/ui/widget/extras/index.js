@@ -4,9 +4,9 @@
 
 export { Ended, ConfirmEnd } from "./ending.js";
 export { Help } from "./help.js";
+export { History, hasOtherNews, historyParts, unreadTickets } from "./history.js";
 export { Notices } from "./notices.js";
 export { Offers } from "./offers.js";
 export { SentFile } from "./sent-file.js";
-export { Tickets, openTicket } from "./tickets.js";
 export { AttachButton, Tray } from "./tray.js";
 export { takeFiles } from "./uploads.js";

@@ -20,12 +20,10 @@ export function Offers({ session, onOpened }) {
   if ((conversationId && !conversation.hasEnded.value) || outbox.entries.value.length > 0) return null;
   // Asking for the offer creates a visitor, so the widget asks only if it has a reason.
   const hasReason =
-    widget.value?.availability === "AVAILABILITY_CLOSED" ||
-    outbox.refusal.value?.reason.startsWith("QUEUE_") ||
-    notices.value.some((notice) => notice.offerCallback);
+    widget.value?.availability === "AVAILABILITY_CLOSED" || notices.value.some((notice) => notice.offerCallback);
   return html`${options.value.identity && html`<${Moved} session=${session} />`}
     ${
-      (onOpened || !conversationId) &&
+      (onOpened || !(conversationId || conversation.ticketId.value)) &&
       html`<${Callback} session=${session} conversationId="" isIdle=${!hasReason} onOpened=${onOpened} />`
     }`;
 }

@@ -4,9 +4,14 @@ import { fetchAttachment, isImage } from "../../lib/attachments.js";
 import { useEffect, useRef, useState } from "../../lib/preact.js";
 
 /** @typedef {import("../session.js").Session} Session */
+/** A file outside the current conversation has its own way to `load` it. @typedef {api.Attachment & {load?: (signal?: AbortSignal) => Promise<Blob>}} MessageFile */
 
 /** The object URLs by attachment ID. @type {WeakMap<Session, Map<string, string>>} */
 const previews = new WeakMap();
+
+/** Returns a file's content. @param {Session} session @param {MessageFile} file */
+export const loadFile = ({ conversation, signal }, file) =>
+  file.load ? file.load(signal) : fetchAttachment(conversation.id.peek(), file.id, signal);
 
 /** @param {Session} session @param {api.Attachment} attachment @param {Blob} content */
 export function rememberPreview(session, { id, contentType }, content) {
@@ -20,7 +25,7 @@ export function rememberPreview(session, { id, contentType }, content) {
 
 /**
  * Loads an image when the element with `ref` comes into view. `isShown` is false for other files and after a failure.
- * @param {Session | undefined} session @param {api.Attachment | undefined} attachment
+ * @param {Session | undefined} session @param {MessageFile | undefined} attachment
  */
 export function usePreview(session, attachment) {
   const ref = useRef(/** @type {HTMLElement | null} */ (null));
@@ -29,11 +34,12 @@ export function usePreview(session, attachment) {
   const isShown = !!attachment && isImage(attachment) && outcome !== "failed";
   const [conversationId, onError] = [session?.conversation.id.value, () => setOutcome("failed")];
   useEffect(() => {
-    if (!session || !attachment || !conversationId || !isShown || url || !ref.current) return undefined;
+    if (!session || !attachment || !(conversationId || attachment.load) || !isShown || url || !ref.current)
+      return undefined;
     const observer = new IntersectionObserver((entries) => {
       if (!entries.some((entry) => entry.isIntersecting)) return;
       observer.disconnect();
-      fetchAttachment(conversationId, attachment.id, session.signal).then((content) => {
+      loadFile(session, attachment).then((content) => {
         rememberPreview(session, attachment, content);
         setOutcome("loaded");
       }, onError);

@@ -1,20 +1,21 @@
 // A file in a message: its preview if it is an image, and its download.
 
 import { plain } from "../../components/text.js";
-import { fileSize, saveAttachment } from "../../lib/attachments.js";
+import { fileSize, saveFile } from "../../lib/attachments.js";
 import { useAction } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
 import { session } from "../session.js";
 import { t } from "./messages.js";
 import { extraIcon } from "./parts.js";
-import { usePreview } from "./previews.js";
+import { loadFile, usePreview } from "./previews.js";
 
-/** @param {{attachment: api.Attachment}} props */
+/** @param {{attachment: import("./previews.js").MessageFile}} props */
 export function SentFile({ attachment }) {
   const [action, preview] = [useAction(), usePreview(session.value, attachment)];
-  const [conversationId, size] = [session.value?.conversation.id.value ?? "", fileSize(attachment.sizeBytes)];
-  return html`<button type="button" class="sent-file" ref=${preview.ref} disabled=${!conversationId} aria-busy=${action.busy}
-    aria-label=${t("download", { name: attachment.name, size })} onClick=${() => action.run(() => saveAttachment(conversationId, attachment))}>
+  const [current, size] = [session.value, fileSize(attachment.sizeBytes)];
+  const save = async () => current && saveFile(await loadFile(current, attachment), attachment.name);
+  return html`<button type="button" class="sent-file" ref=${preview.ref} disabled=${!current?.conversation.id.value && !attachment.load} aria-busy=${action.busy}
+    aria-label=${t("download", { name: attachment.name, size })} onClick=${() => action.run(save)}>
     ${preview.isShown && html`<span class="picture">${preview.url && html`<img src=${preview.url} alt="" onError=${preview.onError} />`}</span>`}
     <span class="row">
       ${!preview.isShown && html`<span class="tile accent">${extraIcon("file-text")}</span>`}

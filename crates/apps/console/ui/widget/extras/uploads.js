@@ -31,7 +31,8 @@ export async function startUpload(session, upload) {
   try {
     await session.authorize();
     const onProgress = (/** @type {number} */ fraction) => (upload.progress.value = fraction);
-    const attachment = await uploadAttachment(session.conversation.id.peek(), upload.file, { signal, onProgress });
+    const { id, hasEnded } = session.conversation;
+    const attachment = await uploadAttachment(hasEnded.peek() ? "" : id.peek(), upload.file, { signal, onProgress });
     if (isImage(attachment)) rememberPreview(session, attachment, upload.file);
     show({ attachment });
   } catch (error) {

@@ -76,7 +76,7 @@ export function Search({ session, popular }) {
   useLayoutEffect(() => void (results && reveal(box.current)), [results]);
   useLayoutEffect(() => void (opened || afterClosing.current()), [opened]);
 
-  /** Uses the home view's form, which asks for a name or an address if the company requires one, and is absent outside opening hours. */
+  /** Uses the home view's form, which asks for a name or an address if the company requires one. */
   function startChat() {
     const form = document.querySelector("form#start");
     if (form instanceof HTMLFormElement) form.requestSubmit();

@@ -20,6 +20,7 @@ pub(super) struct TimerEffects {
     item_added: bool,
     warned: bool,
     presence: bool,
+    made_asynchronous: bool,
     exclusions_changed: bool,
     entered: bool,
     overflowed: bool,
@@ -38,7 +39,8 @@ impl TimerEffects {
             Event::OfferEnded { .. } => self.offer_ended = true,
             Event::ItemAdded { .. } => self.item_added = true,
             Event::Warned { .. } => self.warned = true,
-            Event::CustomerPresence { .. } | Event::MadeAsynchronous { .. } => self.presence = true,
+            Event::CustomerPresence { .. } => self.presence = true,
+            Event::MadeAsynchronous { .. } => self.made_asynchronous = true,
             Event::AgentSkipped { .. } | Event::SkipsExpired { .. } => {
                 self.exclusions_changed = true
             }
@@ -79,7 +81,7 @@ pub(super) fn cancels_timer(causes: &TimerEffects, timer: Timer) -> bool {
         Timer::HoldTimeout | Timer::WrapUpTimeout => causes.phase_changed,
         Timer::Seal => causes.sealed || causes.request_recorded,
     };
-    by_kind || causes.quarantine_changed || causes.config_changed
+    by_kind || causes.made_asynchronous || causes.quarantine_changed || causes.config_changed
 }
 
 /// Returns the conversation that an event changes and the timers that can produce this event during
@@ -96,6 +98,7 @@ pub(super) fn triggering_timers(event: &Event) -> Option<(ConversationId, &'stat
         }
         Event::SkipsExpired { conversation, .. } => (*conversation, &[Timer::SkipEnds]),
         Event::Overflowed { conversation, .. } => (*conversation, &[Timer::Overflow]),
+        Event::MadeAsynchronous { conversation, .. } => (*conversation, &[Timer::AbandonTimeout]),
         Event::PhaseChanged { conversation, phase, .. } => {
             (*conversation, timers_leading_to(phase)?)
         }
@@ -106,9 +109,13 @@ pub(super) fn triggering_timers(event: &Event) -> Option<(ConversationId, &'stat
 /// Returns the timers that can move a conversation into this phase.
 fn timers_leading_to(phase: &Phase) -> Option<&'static [Timer]> {
     Some(match phase {
-        Phase::Queued(_) => {
-            &[Timer::OfferExpiry, Timer::FirstReplyReclaim, Timer::OwnerLost, Timer::PreferenceEnds]
-        }
+        Phase::Queued(_) => &[
+            Timer::OfferExpiry,
+            Timer::FirstReplyReclaim,
+            Timer::OwnerLost,
+            Timer::PreferenceEnds,
+            Timer::AbandonTimeout,
+        ],
         Phase::OnHold(hold) => match hold.reason {
             HoldReason::AgentLost => &[Timer::OwnerLost],
             _ => &[Timer::SilenceHold],
@@ -136,7 +143,7 @@ pub(super) fn conversation_of(event: &Event) -> Option<ConversationId> {
         | Event::CustomerPresence { conversation, .. }
         | Event::Warned { conversation, .. }
         | Event::Quarantined { conversation, .. }
-        | Event::MadeAsynchronous { conversation }
+        | Event::MadeAsynchronous { conversation, .. }
         | Event::Unquarantined { conversation } => Some(*conversation),
         _ => None,
     }

@@ -1,0 +1,79 @@
+//! A simulated supervisor, who resolves the tickets that follow up on bad ratings.
+//!
+//! The latest few stay open for a newcomer to see, and so do those of real customers.
+
+use std::time::Duration;
+
+use client::{CallError, Client};
+use tickets::v1 as api;
+use tokio::time::sleep;
+
+use super::customer;
+
+/// The pause between two rounds.
+const ROUND_PAUSE: Duration = Duration::from_secs(60);
+/// The number of follow-ups that stay open.
+const FOLLOW_UPS_KEPT: usize = 3;
+
+/// Resolves follow-ups until the future is dropped.
+pub async fn work(client: &Client) {
+    loop {
+        sleep(ROUND_PAUSE).await;
+        if let Err(error) = resolve_follow_ups(client).await {
+            tracing::info!(%error, "cannot resolve the follow-ups of simulated customers");
+        }
+    }
+}
+
+async fn resolve_follow_ups(client: &Client) -> Result<(), CallError> {
+    let conditions = api::TicketConditions {
+        statuses: vec![api::TicketStatus::New.into(), api::TicketStatus::Open.into()],
+        sources: vec![api::TicketSource::Survey.into()],
+        ..Default::default()
+    };
+    let list = api::ListTicketsRequest {
+        filter: Some(api::TicketFilter { conditions: Some(conditions), ..Default::default() }),
+        ..Default::default()
+    };
+    let tickets = older_follow_ups(client.call(list).await?.tickets);
+    if tickets.is_empty() {
+        return Ok(());
+    }
+    let resolve = api::BulkUpdateTicketsRequest {
+        tickets,
+        changes: Some(api::TicketChanges {
+            status: api::TicketStatus::Resolved.into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    client.call(resolve).await.map(drop)
+}
+
+/// Selects the follow-ups to resolve from a list that starts with the latest.
+fn older_follow_ups(mut tickets: Vec<api::Ticket>) -> Vec<api::TicketRevision> {
+    tickets.retain(|ticket| customer::dialogue_of(&ticket.customer).is_some());
+    let name = |ticket: api::Ticket| api::TicketRevision {
+        ticket_id: ticket.ticket_id,
+        revision: ticket.revision,
+    };
+    tickets.into_iter().skip(FOLLOW_UPS_KEPT).map(name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latest_follow_ups_and_those_of_real_customers_stay_open() {
+        let customers = ["demo-0-a", "demo-0-b", "demo-0-c", "ann", "demo-0-d"];
+        let tickets = customers.map(|customer| api::Ticket {
+            ticket_id: format!("of {customer}"),
+            customer: customer.to_owned(),
+            ..Default::default()
+        });
+        let resolved = older_follow_ups(tickets.into());
+        assert_eq!(resolved.len(), 1);
+        assert_eq!(resolved[0].ticket_id, "of demo-0-d");
+    }
+}

@@ -1,0 +1,194 @@
+// The stream of changes, which replaces polling on every screen.
+//
+// Without TLS, a browser opens at most six connections to a host, so a user's tabs share one stream. The tab that was
+// used last holds it, and passes its responses on to the others.
+//
+// Invariant: every new stream starts with a reset, so a change between two streams is not missed.
+
+import { ApiError, toApiError, unary } from "../lib/connect.js";
+import { connection, newId } from "../lib/connection.js";
+import { batch, effect, signal, untracked } from "../lib/preact.js";
+import { storedSignal } from "../lib/storage.js";
+import { PresenceReporter } from "./presence.js";
+import { Refresher } from "./refresher.js";
+import { me } from "./session.js";
+
+/** A stream responds at least every 15 seconds. After two missing responses, it is replaced. */
+const SILENCE_MAX_MS = 35_000;
+const PRESENCE_TIMEOUT_MS = 4_000;
+
+/** The user's views with their counts. Empty until the stream has answered. */
+export const views = signal(/** @type {tickets.TicketView[]} */ ([]));
+/** The colleagues who have the same ticket open. */
+export const viewers = signal(/** @type {tickets.Viewer[]} */ ([]));
+/** The cells whose changes do not arrive at the moment. */
+export const missingCells = signal(/** @type {string[]} */ ([]));
+
+/** @type {Set<{topic: tickets.InboxTopic, refresher: Refresher}>} */
+const topicListeners = new Set();
+/** @type {Set<(updates: tickets.TicketUpdate[]) => unknown>} */
+const updateListeners = new Set();
+/** @type {Set<() => unknown>} */
+const resetListeners = new Set();
+
+const tabId = newId();
+const presence = new PresenceReporter(sendPresence);
+/** The ID of the tab that holds the stream. @type {import("../lib/preact.js").Signal<string> | undefined} */
+let holder;
+/** Carries the stream's responses to the user's other tabs. @type {BroadcastChannel | undefined} */
+let otherTabs;
+/** This tab's stream. `id` is empty until it has answered. @type {{controller: AbortController, url: string, id: string} | undefined} */
+let stream;
+let watchdog = 0;
+
+/** @template T @param {Set<T>} listeners @param {T} listener @returns {() => void} */
+function subscribe(listeners, listener) {
+  listeners.add(listener);
+  return () => void listeners.delete(listener);
+}
+
+/**
+ * Calls `listener` now, and whenever the topic may have changed. Calls never overlap, and one that rejects is repeated.
+ * Returns a function that unsubscribes.
+ * @param {tickets.InboxTopic} topic @param {() => unknown} listener
+ */
+export function onTopic(topic, listener) {
+  const refresher = new Refresher(listener);
+  const unsubscribe = subscribe(topicListeners, { topic, refresher });
+  refresher.refresh();
+  return () => {
+    unsubscribe();
+    refresher.stop();
+  };
+}
+
+/**
+ * Calls `listener` with the tickets that have changed. Returns a function that unsubscribes.
+ * @param {(updates: tickets.TicketUpdate[]) => unknown} listener
+ */
+export function onTicketUpdates(listener) {
+  return subscribe(updateListeners, listener);
+}
+
+/** Calls `listener` when changes may have been missed. Returns a function that unsubscribes. @param {() => unknown} listener */
+export function onReset(listener) {
+  return subscribe(resetListeners, listener);
+}
+
+/**
+ * Tells colleagues which ticket the user has open, or none if `ticketId` is empty. Call it for every keystroke.
+ * @param {string} ticketId
+ */
+export function setPresence(ticketId, typing = false) {
+  const isOtherTicket = ticketId !== presence.ticketId;
+  if (isOtherTicket) viewers.value = [];
+  presence.set(ticketId, typing);
+  if (ticketId && (isOtherTicket || typing) && !document.hidden) takeStream();
+}
+
+/** Only the node that has the stream knows its ID, so the call does not fail over. @param {import("./presence.js").Presence} current */
+async function sendPresence(current) {
+  if (!stream?.id) return;
+  const options = { token: connection.token, timeoutMs: PRESENCE_TIMEOUT_MS };
+  await unary(stream.url, "InboxService/SetPresence", { streamId: stream.id, ...current }, options).catch((error) => {
+    // The stream has ended, and its successor repeats the presence.
+    if (error instanceof ApiError && error.reason === "NOT_FOUND") return;
+    throw toApiError(error);
+  });
+}
+
+/** Keeps one listener's bug from stopping the others. @param {() => unknown} call */
+function guarded(call) {
+  try {
+    call();
+  } catch (bug) {
+    reportError(bug);
+  }
+}
+
+/** Applies a response of this tab's stream or of another's. @param {tickets.WatchInboxResponse} response */
+function apply(response) {
+  restartWatchdog();
+  batch(() => {
+    if (response.views.length > 0) views.value = response.views;
+    if (response.missingCells.join() !== missingCells.peek().join()) missingCells.value = response.missingCells;
+    if (response.reset) for (const listener of [...resetListeners]) guarded(listener);
+    if (response.updates.length > 0)
+      for (const listener of [...updateListeners]) guarded(() => listener(response.updates));
+  });
+  for (const { topic, refresher } of topicListeners)
+    if (response.reset || response.topics.includes(topic)) refresher.refresh();
+}
+
+function closeStream() {
+  stream?.controller.abort();
+  stream = undefined;
+  viewers.value = [];
+}
+
+function openStream() {
+  closeStream();
+  restartWatchdog();
+  const opened = { controller: new AbortController(), url: "", id: "" };
+  stream = opened;
+  function request() {
+    opened.url = connection.url.peek();
+    opened.id = "";
+    viewers.value = [];
+    return {};
+  }
+  /** @param {tickets.WatchInboxResponse} response */
+  function onResponse(response) {
+    if (response.streamId) {
+      opened.id = response.streamId;
+      presence.repeat();
+    }
+    if (response.presence?.ticketId === presence.ticketId) viewers.value = response.presence.viewers;
+    otherTabs?.postMessage(response);
+    apply(response);
+  }
+  // After a refusal, the watchdog tries again.
+  connection.stream("InboxService/WatchInbox", request, onResponse, opened.controller.signal).catch(() => {});
+}
+
+/** Makes this tab the one that holds the stream. */
+function takeStream() {
+  if (holder) holder.value = tabId;
+}
+
+/** Replaces a silent stream. If it is another tab's, that tab has crashed or the browser has frozen it. */
+function restartWatchdog() {
+  clearTimeout(watchdog);
+  watchdog = setTimeout(() => (stream ? openStream() : takeStream()), SILENCE_MAX_MS);
+}
+
+/** Starts following the signed-in user's changes, for as long as the page is open. */
+export function startChanges() {
+  if (holder) return;
+  const current = storedSignal(`changes.${me().name}`, "");
+  holder = current;
+  otherTabs = new BroadcastChannel(`antiphon.changes.${me().name}`);
+  otherTabs.onmessage = ({ data }) => stream || apply(data);
+  let isLeaving = false;
+  const takeIfVisible = () => document.hidden || takeStream();
+  takeIfVisible();
+  restartWatchdog();
+  effect(() => {
+    const id = current.value;
+    untracked(() => {
+      if (id === tabId) openStream();
+      else if (id || isLeaving) closeStream();
+      else queueMicrotask(takeStream);
+    });
+  });
+  addEventListener("focus", takeIfVisible);
+  document.addEventListener("visibilitychange", takeIfVisible);
+  addEventListener("pagehide", () => {
+    isLeaving = true;
+    if (stream) current.value = "";
+  });
+  addEventListener("pageshow", () => {
+    isLeaving = false;
+    takeIfVisible();
+  });
+}

@@ -1,0 +1,196 @@
+// What the agent does with offers, conversations and their status.
+
+import { navigate } from "../../app/router.js";
+import { me } from "../../app/session.js";
+import { ApiError } from "../../lib/connect.js";
+import { connection, newId } from "../../lib/connection.js";
+import { batch, effect, signal, untracked } from "../../lib/preact.js";
+import { askForNotifications } from "../alerts.js";
+import { settings } from "../catalog.js";
+import { withinBytes } from "../composer/completion.js";
+import { drained, enqueue, setRefusal, toConversation, unsentIn } from "../composer/outbox.js";
+import { invitations, isConsultation, refreshInvitations } from "../invitations.js";
+import { t } from "../messages.js";
+import { currentView, isOpenItem, itemPath, minePath, openNext } from "../paths.js";
+import { addToDraft, forgetSaved, hasOutcome, saved, setSaved } from "../saved.js";
+import { act, requireSession } from "./session.js";
+import { conversations, findWork, offers, until, workIn } from "./store.js";
+import { byRisk, hasEnded, hasLeftovers, stageOf } from "./work.js";
+
+/** @typedef {import("./work.js").Work} Work */
+/** @typedef {{toAgent?: string, toQueue?: string, toSite?: string, wait?: boolean, note?: string}} Transfer */
+
+const QUESTION_BYTES_MAX = 512;
+
+/** Asks a ticket's composer or wrap-up form to take the focus. Only the agent's own actions set it. */
+export const focusRequest = signal(
+  /** @type {{id: string, mode?: "reply" | "forward", sequence?: number} | undefined} */ (undefined),
+);
+
+/** Adds a text to the draft of the reply, and shows it. @param {string} id @param {string} text */
+export function appendToReply(id, text) {
+  addToDraft(id, "reply", { text }, "after");
+  focusRequest.value = { id, mode: "reply" };
+}
+
+/** @param {Work} work */
+const asOwner = ({ id, summary }) => ({ requestId: newId(), conversationId: id, ownerEpoch: summary.ownerEpoch });
+
+/** @param {api.AgentStatus} status */
+export function setStatus(status) {
+  if (status.ready) askForNotifications();
+  return act("AgentService/SetStatus", { requestId: newId(), status });
+}
+
+/** Sets or cancels the status that follows the current conversations. @param {api.AgentStatus} [status] */
+export function setNextStatus(status) {
+  return act("AgentService/SetNextStatus", { requestId: newId(), status });
+}
+
+/** Accepts an offer, and opens its conversation. @param {api.Offer} offer */
+export async function accept({ offerId, ownerEpoch }) {
+  const { conversationId: id } = await act("AgentService/AcceptOffer", { requestId: newId(), offerId, ownerEpoch });
+  await until(() => findWork(id) && findWork(id)?.removal === undefined);
+  navigate(minePath(id));
+  focusRequest.value = { id };
+  // This completes a warm transfer, after which the previous agent can no longer end the consultation.
+  const isConsulted = invitations.value.some((item) => item.conversationId === id && isConsultation(item));
+  if (isConsulted) endConsultation(id, me().name).then(refreshInvitations, () => {});
+}
+
+/** @param {api.Offer} offer */
+export function decline({ offerId }) {
+  return act("AgentService/DeclineOffer", { requestId: newId(), offerId });
+}
+
+/**
+ * Makes the user, a supervisor or an admin with an agent, the owner of a conversation, and opens it in the inbox.
+ * @param {string} conversationId @param {string} reason @throws {ApiError}
+ */
+export async function takeOver(conversationId, reason) {
+  if (!me().agent) throw new ApiError({ message: t("noAgentText") });
+  await requireSession();
+  await connection.call("SupervisorService/TakeOver", { requestId: newId(), conversationId, reason });
+  const offer = await until(() =>
+    offers.value.find(({ conversation }) => conversation?.conversationId === conversationId),
+  );
+  if (!offer) throw new ApiError({ message: t("OFFER_ENDED") });
+  await accept(offer);
+}
+
+/** @param {Work} work */
+export async function toggleHold(work) {
+  await drained(work.id);
+  await act(
+    stageOf(work) === "onHold" ? "AgentService/ResumeConversation" : "AgentService/HoldConversation",
+    asOwner(work),
+  );
+  setRefusal(work.id);
+}
+
+/** Takes a removed conversation off the list. @param {string} id */
+function forget(id) {
+  conversations.value = conversations.value.filter((work) => work.id !== id);
+  forgetSaved(id);
+}
+
+/** Closes a removed conversation, and opens the agent's most urgent one, or else the next row, in its place. @param {string} id */
+export function dismiss(id) {
+  batch(() => {
+    forget(id);
+    if (!isOpenItem(id)) return;
+    const next = currentView() === "mine" ? byRisk(conversations.value)[0] : undefined;
+    if (next || !openNext()) navigate(itemPath(next?.id), { replace: true });
+  });
+}
+
+/** Waits until the agent can no longer write in a conversation, and then moves them on. @param {string} id */
+export async function moveOn(id) {
+  const work = await until(() =>
+    conversations.value.find((other) => other.id === id && ["wrapUp", "removed"].includes(stageOf(other))),
+  );
+  if (work && stageOf(work) === "wrapUp") focusRequest.value = { id };
+  else if (work && !hasLeftovers(work)) dismiss(id);
+}
+
+/** @param {Work} work @param {boolean} wrapUp Asks for wrap-up in a queue that grants it on request. */
+export async function resolve(work, wrapUp = false) {
+  await drained(work.id);
+  await act("AgentService/CloseConversation", { ...asOwner(work), wrapUp });
+  await moveOn(work.id);
+}
+
+/** @param {Work} work @param {Transfer} target */
+export async function transfer(work, target) {
+  await drained(work.id);
+  // The stream can report the removal before the call returns.
+  setSaved(work.id, "isTransferred", true);
+  await act("AgentService/TransferConversation", { ...asOwner(work), ...target }).catch((error) => {
+    setSaved(work.id, "isTransferred", false);
+    throw error;
+  });
+  setSaved(work.id, "warmTransfer", null);
+  void moveOn(work.id);
+}
+
+/** @param {Work} work @param {import("../saved.js").WarmTransfer} warm */
+export function completeWarmTransfer(work, { agent, queue }) {
+  return transfer(work, { toAgent: agent, wait: true }).catch((error) => {
+    // A colleague who does not serve the conversation's current queue can receive it only through their own.
+    if (queue && error.reason === "AGENT_NOT_ELIGIBLE") return transfer(work, { toQueue: queue });
+    throw error;
+  });
+}
+
+/** Invites a colleague, and keeps the question as a note. @param {Work} work @param {string} user @param {string} question */
+export async function consult(work, user, question) {
+  const text = withinBytes(question, QUESTION_BYTES_MAX);
+  await connection.call("DeskService/StartConsultation", { requestId: newId(), conversationId: work.id, user, text });
+  if (question) enqueue(toConversation(work, "note", question));
+}
+
+/** @param {string} conversationId @param {string} user */
+export async function endConsultation(conversationId, user) {
+  await connection.call("DeskService/EndConsultation", { requestId: newId(), conversationId, user });
+  if (saved(conversationId, "warmTransfer")?.user === user) setSaved(conversationId, "warmTransfer", null);
+}
+
+/** Records the outcome, which also works after the time for wrap-up has run out, and frees the agent. @param {Work} work */
+export async function finishWrapUp(work) {
+  const { id } = work;
+  const outcome = { disposition: saved(id, "disposition"), summary: saved(id, "summary").trim() };
+  if (outcome.disposition && hasEnded(work)) {
+    await connection.call("DeskService/SetDisposition", { requestId: newId(), conversationId: id, ...outcome });
+  }
+  if (findWork(id)?.removal === undefined) await act("AgentService/FinishWrapUp", asOwner(work));
+  if (await until(() => findWork(id)?.removal !== undefined || !findWork(id))) dismiss(id);
+}
+
+/** Stores what brings a conversation back after a reload, for as long as it is needed. @param {Work} work @param {boolean} isNeeded */
+function keep({ id, summary, removal }, isNeeded) {
+  const kept = saved(id, "kept");
+  if (isNeeded && (!kept || kept.removal !== removal))
+    setSaved(id, "kept", { summary: { ...summary, attributes: [] }, removal });
+  else if (!isNeeded && kept) setSaved(id, "kept", null);
+}
+
+/** A removed conversation stays in the list only while it is open, has text that was not sent, or needs an outcome. */
+export function startTidying() {
+  effect(() => {
+    const inWrapUp = settings.value?.dispositions.length
+      ? conversations.value.filter((work) => stageOf(work) === "wrapUp")
+      : [];
+    untracked(() => {
+      for (const { id } of inWrapUp.filter(hasEnded)) setSaved(id, "needsOutcome", true);
+    });
+  });
+  effect(() => {
+    for (const work of conversations.value) {
+      const isUnfinished = hasLeftovers(work) || unsentIn(work.id).length > 0;
+      const isReplaced = workIn(work.id) !== work && !hasOutcome(work.id);
+      if (work.removal !== undefined && (isReplaced || (!isOpenItem(work.id) && !isUnfinished)))
+        untracked(() => forget(work.id));
+      else untracked(() => keep(work, isUnfinished));
+    }
+  });
+}

@@ -1,0 +1,97 @@
+// The agent's status: its menu, their capacity, and notices about changes that the agent did not make.
+
+import { Dialog } from "../../components/dialog.js";
+import { Field } from "../../components/field.js";
+import { icon } from "../../components/icon.js";
+import { Menu } from "../../components/menu.js";
+import { errorText } from "../../components/states.js";
+import { toastError } from "../../components/toast.js";
+import { html, useState } from "../../lib/preact.js";
+import { setNextStatus, setStatus } from "./actions.js";
+import { settings, statusLabel } from "../catalog.js";
+import { t } from "../messages.js";
+import { useActions } from "../shortcuts.js";
+import { logIn, sessionError } from "./session.js";
+import { agent, conversations } from "./store.js";
+import { excerpt, stageOf } from "./work.js";
+
+const READY = { ready: true, reason: "" };
+
+function notReadyStatuses() {
+  const reasons = settings.value?.notReadyReasons.map(({ code }) => code) ?? [];
+  return [...reasons, ""].map((reason) => ({ ready: false, reason }));
+}
+
+/** @param {{onClose: () => void}} props */
+function NextStatusDialog({ onClose }) {
+  const submit = (/** @type {Record<string, string>} */ { reason = "" }) => setNextStatus({ ready: false, reason });
+  return html`<${Dialog} title=${t("afterCurrent")} description=${t("afterCurrentText")} onSubmit=${submit} onClose=${onClose}>
+    <${Field} as="select" name="reason" label=${t("nextStatus")}>
+      ${notReadyStatuses().map((status) => html`<option value=${status.reason}>${statusLabel(status)}</option>`)}
+    <//>
+  <//>`;
+}
+
+/** @param {api.AgentStatus} status */
+const statusCommand = (status) => ({
+  label: t("status", { status: statusLabel(status) }),
+  onSelect: () => setStatus(status).catch(toastError),
+});
+
+function StatusMenu() {
+  const [isChoosingNext, setChoosingNext] = useState(false);
+  useActions([READY, ...notReadyStatuses()].map(statusCommand));
+  if (!agent.value) return null;
+  const { status, notRespondingChannels } = agent.value;
+  const isNotResponding = status?.ready && notRespondingChannels.length > 0;
+  const label = isNotResponding ? t("notResponding") : statusLabel(status);
+  const choices = [READY, ...notReadyStatuses()].map((choice) => ({
+    label: html`<span class="dot ${choice.ready ? "ok" : "warn"}" />${excerpt(statusLabel(choice), 40)}`,
+    checked:
+      !isNotResponding && (choice.ready ? !!status?.ready : !status?.ready && choice.reason === (status?.reason ?? "")),
+    onSelect: () => setStatus(choice).catch(toastError),
+  }));
+  const canWait = status?.ready && conversations.value.some((work) => stageOf(work) !== "removed");
+  /** @type {import("../../components/menu.js").MenuItems[number]} */
+  const later = canWait && { label: `${t("afterCurrent")}…`, icon: "clock", onSelect: () => setChoosingNext(true) };
+  return html`<${Menu} class="btn status" label=${t("status", { status: label })} items=${[...choices, later]}>
+      <span class="dot ${isNotResponding ? "bad" : status?.ready ? "ok" : "warn"}" /><span class="clip">${label}</span>${icon("chevron-down")}
+    <//>
+    ${isChoosingNext && html`<${NextStatusDialog} onClose=${() => setChoosingNext(false)} />`}`;
+}
+
+export function StatusFooter() {
+  if (!agent.value) return null;
+  const { usedUnits, capacity } = agent.value;
+  const count = conversations.value.filter((work) => ["active", "wrapUp"].includes(stageOf(work))).length;
+  return html`<footer class="load">
+    <${StatusMenu} />
+    <p class="row soft">
+      <span class="clip">${t("conversationCount", { count })}</span>
+      <span class="sr">${t("capacity")}</span><span class="end num">${usedUnits} / ${capacity}</span>
+    </p>
+    <span class="meter accent" style=${{ "--value": `${Math.min(100, (100 * usedUnits) / Math.max(1, capacity))}%` }} />
+  </footer>`;
+}
+
+/** @param {string} tone @param {string} text @param {string} [label] @param {() => void} [onClick] */
+function notice(tone, text, label, onClick) {
+  return html`<div class="banner ${tone}">
+    <p class="wrap">${text}</p>${label && html`<button type="button" class="btn small" onClick=${onClick}>${label}</button>`}
+  </div>`;
+}
+
+export function StatusNotices() {
+  const error = sessionError.value;
+  const { status, nextStatus, statusSetBy: name, statusSetReason: reason, notRespondingChannels } = agent.value ?? {};
+  const isNotResponding = status?.ready && !!notRespondingChannels?.length;
+  const setBy = name && t("statusSetBy", { name, status: statusLabel(status) });
+  const problem = error && (error.reason === "STALE_SESSION" ? t("sessionEnded") : errorText(error));
+  const undo = () => setNextStatus().catch(toastError);
+  return html`<div class="notices" role="status">
+    ${problem && notice("bad", problem, t("logInAgain"), () => logIn())}
+    ${isNotResponding && notice("bad", t("notRespondingText"), t("imBack"), () => setStatus(READY).catch(toastError))}
+    ${setBy && notice("warn", reason ? `${setBy} ${t("reason", { reason: excerpt(reason, 200) })}` : setBy)}
+    ${nextStatus && notice("accent", t("nextStatusIs", { status: statusLabel(nextStatus) }), t("undo"), undo)}
+  </div>`;
+}

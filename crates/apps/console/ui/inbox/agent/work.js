@@ -1,0 +1,126 @@
+// A conversation that the agent handles, and what can be derived from it.
+
+import { staffName } from "../../components/staff-names.js";
+import { splitQuote } from "../../components/text.js";
+import { t } from "../messages.js";
+import { draftKey, hasDraft, hasOutcome, saved } from "../saved.js";
+
+/**
+ * @typedef {object} Work
+ * @property {string} id
+ * @property {api.ConversationSummary} summary
+ * @property {api.TranscriptItem[]} items
+ * @property {api.InternalNote[]} notes
+ * @property {boolean} [isTyping] Whether the customer is typing.
+ * @property {api.ConversationWarning_Warning} [warning] A timer that is about to expire.
+ * @property {string} [removal] The cluster's explanation, once the conversation is no longer the agent's.
+ */
+
+const STAGES = /** @type {const} */ (["active", "wrapUp", "onHold", "removed"]);
+/** The supervisor's name under which a ticket ends or moves its conversation. */
+const SYSTEM = "system";
+
+/** @typedef {(typeof STAGES)[number]} Stage */
+
+/** @param {Work} work @returns {Stage} */
+export function stageOf({ summary: { state }, removal }) {
+  if (removal !== undefined) return "removed";
+  return state === "CONVERSATION_STATE_ACTIVE"
+    ? "active"
+    : state === "CONVERSATION_STATE_ON_HOLD"
+      ? "onHold"
+      : "wrapUp";
+}
+
+/** The stage that the agent sees, in which wrap-up lasts until its form is saved or dismissed. @param {Work} work @returns {Stage} */
+export function shownStage(work) {
+  return saved(work.id, "needsOutcome") ? "wrapUp" : stageOf(work);
+}
+
+/** Returns true while the agent can write in a conversation. @param {Work | undefined} work */
+export function isOpen(work) {
+  return !!work && ["active", "onHold"].includes(shownStage(work));
+}
+
+/** Returns true if a conversation has left the agent with something that only its own row leads back to. @param {Work} work */
+export function hasLeftovers({ id, removal }) {
+  // The ticket of a conversation that has ended still takes the drafts.
+  const isHandedOver = draftKey(id) !== id && (removal?.startsWith("closed") || saved(id, "isFinished"));
+  return hasOutcome(id) || (!isHandedOver && (hasDraft(id, "reply") || hasDraft(id, "note")));
+}
+
+/** @param {{customerDisplayName: string} | undefined} conversation */
+export function customerName(conversation) {
+  return conversation?.customerDisplayName || t("visitor");
+}
+
+/** @param {api.TranscriptItem} item */
+export function isFromCustomer(item) {
+  return item.message?.author?.kind === "KIND_CUSTOMER";
+}
+
+/** Returns the new part of a message's text, or the names of its files. @param {api.Message | undefined} message */
+export function gist(message) {
+  return splitQuote(message?.text ?? "").own || (message?.attachments.map(({ name }) => name).join(", ") ?? "");
+}
+
+/** Returns the customer's messages after the last reply from a person. @param {Work} work */
+export function unanswered({ items }) {
+  const lastReply = items.findLastIndex(({ message }) =>
+    ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? ""),
+  );
+  return items.slice(lastReply + 1).filter(isFromCustomer);
+}
+
+/** Returns when the customer started to wait for a reply, or undefined if they are not waiting. @param {Work} work */
+export function waitingSinceMs(work) {
+  const first = unanswered(work)[0];
+  if (first) return Number(first.wallMs);
+  return work.items.some(({ message }) => message?.author?.kind === "KIND_AGENT")
+    ? undefined
+    : Number(work.summary.openedWallMs);
+}
+
+/** Sorts by stage, then by the longest wait for a reply, and then by age. @param {Work[]} list */
+export function byRisk(list) {
+  const since = (/** @type {Work} */ work) => waitingSinceMs(work) ?? Number.MAX_SAFE_INTEGER;
+  return list.toSorted(
+    (a, b) =>
+      STAGES.indexOf(stageOf(a)) - STAGES.indexOf(stageOf(b)) ||
+      since(a) - since(b) ||
+      Number(a.summary.openedWallMs) - Number(b.summary.openedWallMs),
+  );
+}
+
+/** Returns false during the wrap-up after a transfer, when the outcome is for the next agent to record. @param {Work} work */
+export function hasEnded({ id, items, summary }) {
+  if (saved(id, "needsOutcome")) return true;
+  return Number(summary.endedWallMs) > 0 || items.some(({ change }) => change?.kind === "KIND_CLOSED");
+}
+
+/** @param {string} outcome @param {boolean} isBySupervisor */
+function outcomeText(outcome, isBySupervisor) {
+  const queue = /^transferred to queue (.*)/.exec(outcome)?.[1];
+  if (queue) return t("transferredTo", { name: queue });
+  if (outcome === "closed") return t("removedClosed");
+  if (outcome === "assigned to another agent") return t("removedAssigned");
+  // A conversation that waits for the supervisor who takes it over is also reported as requeued.
+  return t(outcome === "requeued" && !isBySupervisor ? "removedRequeued" : "removedOther");
+}
+
+/** Returns true if a conversation ended because its ticket was put aside. @param {string} removal */
+export const isEndedByTicket = (removal) => removal.startsWith(`closed: by supervisor ${SYSTEM},`);
+
+/** Translates the explanation in `ConversationRemoved`. @param {string} id @param {string} removal */
+export function removalText(id, removal) {
+  if (saved(id, "isTransferred")) return t("transferred");
+  const [, outcome = "", supervisor, reason] = /^(.*?)(?:: by supervisor ([^,]*)(?:, (.*))?)?$/s.exec(removal) ?? [];
+  const text = outcomeText(outcome, !!supervisor);
+  if (!supervisor || supervisor === SYSTEM) return text;
+  return `${text} ${t(reason ? "changedByWithReason" : "changedBy", { name: staffName(supervisor), reason: reason ?? "" })}`;
+}
+
+/** Shortens outside text for a place that cannot clip it, such as a toast or an accessible name. @param {string} text */
+export function excerpt(text, length = 80) {
+  return text.length > length ? `${text.slice(0, length).replace(/[\ud800-\udbff]$/, "")}…` : text;
+}

@@ -1,0 +1,125 @@
+// Sounds, desktop notifications and toasts that draw the agent's attention.
+
+import { preferences } from "../app/preferences.js";
+import { navigate } from "../app/router.js";
+import { toast } from "../components/toast.js";
+import { stripBidiControls } from "../lib/i18n.js";
+import { statusLabel } from "./catalog.js";
+import { t } from "./messages.js";
+import { isInboxShown, isOpenItem, minePath, viewPath } from "./paths.js";
+import { saved } from "./saved.js";
+import { customerName, excerpt, gist, isEndedByTicket, removalText, stageOf } from "./agent/work.js";
+
+/** @typedef {import("./agent/work.js").Work} Work */
+
+/** The pitches of each sound, in hertz. */
+const SOUNDS = { offer: [659, 784, 1047], message: [880] };
+const NOTE_SECONDS = 0.14;
+
+/** @type {AudioContext | undefined} */
+let audio;
+let quietUntilMs = 0;
+
+/** @param {keyof typeof SOUNDS} sound */
+function play(sound) {
+  // Browsers allow sound only after the user has interacted with the page.
+  if (!preferences.sound.peek() || !navigator.userActivation?.hasBeenActive) return;
+  if (sound === "message" && Date.now() < quietUntilMs) return;
+  quietUntilMs = Date.now() + 1_000;
+  audio ??= new AudioContext();
+  const context = audio;
+  void context.resume();
+  SOUNDS[sound].forEach((frequency, at) => {
+    const [tone, volume] = [new OscillatorNode(context, { frequency }), new GainNode(context)];
+    const start = context.currentTime + at * NOTE_SECONDS;
+    volume.gain.setValueAtTime(0.12, start).exponentialRampToValueAtTime(0.001, start + 3 * NOTE_SECONDS);
+    tone.connect(volume).connect(context.destination);
+    tone.start(start);
+    tone.stop(start + 3 * NOTE_SECONDS);
+  });
+}
+
+/**
+ * Shows a desktop notification if the agent is in another window.
+ * @param {string} title @param {string} body @param {string} path
+ */
+function notify(title, body, path) {
+  if (document.hasFocus() || !("Notification" in window) || Notification.permission !== "granted") return;
+  try {
+    // The tag makes the notifications of two tabs replace each other.
+    const notification = new Notification(stripBidiControls(title), {
+      body: stripBidiControls(excerpt(body, 200)),
+      tag: path,
+    });
+    notification.onclick = () => {
+      focus();
+      navigate(path);
+      notification.close();
+    };
+  } catch {
+    // Mobile browsers allow notifications only from a service worker.
+  }
+}
+
+/** Asks for permission to show desktop notifications. Call it in response to a click or a key. */
+export function askForNotifications() {
+  if ("Notification" in window && Notification.permission === "default") void Notification.requestPermission();
+}
+
+/** @param {Work} work */
+const nameOf = (work) => excerpt(customerName(work.summary));
+
+/** @param {api.Offer} offer */
+export function alertOffer({ conversation, question }) {
+  const title = t("offerFrom", { name: excerpt(customerName(conversation)) });
+  play("offer");
+  notify(title, question || (conversation?.queue ?? ""), viewPath("mine"));
+  if (!isInboxShown()) toast(title, "accent");
+}
+
+/** @param {Work} work @param {api.TranscriptItem} item */
+export function alertMessage(work, item) {
+  if (!isOpenItem(work.id) || !document.hasFocus()) play("message");
+  notify(nameOf(work), gist(item.message), minePath(work.id));
+}
+
+/**
+ * Announces that a colleague has mentioned the user, or consults them.
+ * @param {"mentionedBy" | "consultedBy"} kind @param {string} name @param {string} text @param {string} id A ticket's or a conversation's.
+ */
+export function alertColleague(kind, name, text, id) {
+  const title = t(kind, { name: excerpt(name) });
+  play("message");
+  notify(title, text, `${viewPath("mentions")}/${id}`);
+  toast(title, "accent");
+}
+
+/** @param {Work} work */
+export function alertWarning(work) {
+  if (work.warning !== "WARNING_FIRST_REPLY") return;
+  play("offer");
+  notify(nameOf(work), t(work.warning), minePath(work.id));
+  if (!isOpenItem(work.id)) toast(t("about", { name: nameOf(work), text: t(work.warning) }), "bad");
+}
+
+/** @param {Work} work The conversation before its removal. @param {string} removal */
+export function alertRemoval(work, removal) {
+  // A reply from the list takes the conversation for a moment, and a bulk action can end several.
+  const isExpected = stageOf(work) === "wrapUp" || saved(work.id, "isFinished") || isEndedByTicket(removal);
+  if (!isOpenItem(work.id) && !isExpected)
+    toast(t("about", { name: nameOf(work), text: removalText(work.id, removal) }), "accent");
+}
+
+/** @param {api.AgentSummary} before @param {api.AgentSummary} after */
+export function alertStatus(before, after) {
+  const isChanged = statusLabel(before.status) !== statusLabel(after.status);
+  const text =
+    after.notRespondingChannels.length > before.notRespondingChannels.length
+      ? t("notRespondingText")
+      : after.statusSetBy &&
+        isChanged &&
+        t("statusSetBy", { name: after.statusSetBy, status: statusLabel(after.status) });
+  if (!text) return;
+  notify(t("inbox"), text, viewPath("mine"));
+  if (!isInboxShown()) toast(text, "accent");
+}

@@ -1,0 +1,135 @@
+// What an agent can do about a ticket's channel: move it, create a link to the web chat, or send a template.
+
+import { routeName } from "../components/delivery.js";
+import { Dialog } from "../components/dialog.js";
+import { Field } from "../components/field.js";
+import { Copyable } from "../components/form-dialogs.js";
+import { Empty, whenLoaded } from "../components/states.js";
+import { MessageText, plain } from "../components/text.js";
+import { connection, newId } from "../lib/connection.js";
+import { time } from "../lib/format.js";
+import { useQuery } from "../lib/hooks.js";
+import { html, useMemo, useState } from "../lib/preact.js";
+import { t } from "./channel-messages.js";
+import { accounts, isOut, refreshAccounts } from "./channels.js";
+import { obstacle } from "./delivery.js";
+import { drained } from "./composer/outbox.js";
+
+/** @typedef {import("./shortcuts.js").Action} Action */
+/** `conversationId` is the agent's own conversation, or empty. */
+/** @typedef {{target: import("./delivery.js").Target, conversationId: string, delivery?: channels.GetDeliveryResponse, onClose: () => void}} Props */
+
+const PLACEHOLDER = /\{\{([1-9]\d?)\}\}/g;
+/** The longest value that fits in 1 KiB in any script. */
+const VALUE_CHARACTERS_MAX = 340;
+
+/** @param {channels.Route} route @param {boolean} isSelected @param {() => void} onSelect */
+function routeOption(route, isSelected, onSelect) {
+  const health = accounts.value.find(({ account }) => account === route.account)?.health;
+  const isBlocked = !route.isWidget && !!health && isOut(health);
+  return html`<label class="target">
+    <input type="radio" name="route" checked=${isSelected} disabled=${isBlocked} onChange=${onSelect} />
+    <span class="clip medium">${routeName(route)}</span> <span class="clip grow muted sm">${plain(route.address)}</span>
+    ${isBlocked && html` <span class="badge bad">${t(health)}</span>`}
+  </label>`;
+}
+
+/** The choices are loaded once, so that they hold still. @param {Props} props */
+function MoveDialog({ target, conversationId, onClose }) {
+  const query = useQuery(async (signal) => {
+    const loading = connection.call("DeliveryService/GetDelivery", target, { signal });
+    return (await Promise.all([loading, refreshAccounts(signal)]))[0].alternatives;
+  }, []);
+  const [chosen, setChosen] = useState(/** @type {channels.Route | undefined} */ (undefined));
+  const requestId = useMemo(newId, [chosen]);
+  async function move() {
+    await drained(conversationId);
+    await connection.call("DeliveryService/MoveConversation", {
+      requestId,
+      ...target,
+      account: chosen?.account,
+      address: chosen?.address,
+    });
+  }
+  /** @param {channels.Route[]} routes */
+  const choices = (routes) =>
+    routes.length === 0
+      ? html`<${Empty} icon="route" tone="neutral" title=${t("noAlternatives")} />`
+      : html`<div role="radiogroup" aria-label=${t("channel")}>
+        ${routes.map((route) => routeOption(route, route === chosen, () => setChosen(route)))}
+      </div>`;
+  return html`<${Dialog} title=${t("moveTitle")} description=${t("moveText")} submitLabel=${t("move")} disabled=${!chosen}
+    onSubmit=${move} onClose=${onClose}>${whenLoaded(query, choices)}<//>`;
+}
+
+/** @param {Props} props */
+function LinkDialog({ target, onClose }) {
+  const requestId = useMemo(newId, []);
+  const query = useQuery(
+    (signal) => connection.call("DeliveryService/CreateResumeLink", { requestId, ...target }, { signal }),
+    [],
+  );
+  return html`<${Dialog} title=${t("linkTitle")} description=${t("linkText")} onClose=${onClose}>
+    ${whenLoaded(query, ({ url, expiresWallMs }) =>
+      url
+        ? html`<${Copyable} label=${t("link")} text=${url} /><p class="muted sm">${t("linkExpires", { time: time(expiresWallMs) })}</p>`
+        : html`<${Empty} icon="unplug" tone="neutral" title=${t("noPublicUrl")} />`,
+    )}
+  <//>`;
+}
+
+/** @param {Props} props */
+function TemplateDialog({ target, delivery, onClose }) {
+  const [templates] = useState(delivery?.templates ?? []);
+  const [{ index, values }, setDraft] = useState({ index: 0, values: /** @type {Record<number, string>} */ ({}) });
+  const requestId = useMemo(newId, [index, values]);
+  const { name = "", language = "", text = "" } = templates[index] ?? {};
+  const count = Math.max(0, ...[...text.matchAll(PLACEHOLDER)].map(([, number]) => Number(number)));
+  const parameters = Array.from({ length: count }, (_, at) => values[at] ?? "");
+  const preview = text.replace(PLACEHOLDER, (placeholder, number) => parameters[number - 1] || placeholder);
+  const send = () =>
+    connection.call("DeliveryService/SendTemplate", { requestId, ...target, name, language, parameters });
+  /** @param {string} value @param {number} at */
+  const valueField = (
+    value,
+    at,
+  ) => html`<${Field} key=${at} label=${t("value", { number: at + 1 })} value=${value} required dir="auto"
+    maxlength=${VALUE_CHARACTERS_MAX} autocomplete="off"
+    onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => setDraft({ index, values: { ...values, [at]: event.currentTarget.value } })} />`;
+  return html`<${Dialog} title=${t("sendTemplate")} description=${t("templateText")} submitLabel=${t("send")} onSubmit=${send} onClose=${onClose}>
+    <${Field} as="select" label=${t("template")} value=${index}
+      onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setDraft({ index: event.currentTarget.selectedIndex, values: {} })}>
+      ${templates.map((choice, at) => html`<option value=${at}>${choice.name} · ${choice.language}</option>`)}
+    <//>
+    ${parameters.map(valueField)}
+    <div class="template-preview" role="group" aria-label=${t("preview")}><${MessageText} text=${preview} lang=${language.replace("_", "-")} /></div>
+  <//>`;
+}
+
+/** @type {Record<string, (props: Props) => import("../lib/preact.js").Children>} */
+const DIALOGS = { move: MoveDialog, link: LinkDialog, template: TemplateDialog };
+
+/** Shows the dialog that one of `channelActions` has opened, or nothing. @param {Props & {name: string}} props */
+export function ChannelDialog({ name, ...props }) {
+  const Current = DIALOGS[name];
+  return Current ? html`<${Current} ...${props} />` : null;
+}
+
+/**
+ * Returns the actions for the ticket's menu, and those that get around the channel's current problem.
+ * @param {string} customer @param {boolean} mayLink True if there is an open conversation that the customer is not in.
+ * @param {channels.GetDeliveryResponse | undefined} delivery @param {(name: string) => void} open Opens a dialog.
+ */
+export function channelActions(customer, mayLink, delivery, open) {
+  /** @param {unknown} isOffered @param {string} name @param {Action["icon"]} icon @param {string} label @returns {Action[]} */
+  const action = (isOffered, name, icon, label) => (isOffered ? [{ label, icon, onSelect: () => open(name) }] : []);
+  // Without a delivery, the alternatives are not known until the dialog loads them.
+  const mayMove = delivery
+    ? delivery.alternatives.length > 0
+    : customer && !customer.startsWith("anonymous:") && accounts.value.some(({ adapter }) => adapter);
+  const move = action(mayMove, "move", "route", t("moveTitle"));
+  const template = action(delivery?.templates.length, "template", "file-text", t("sendTemplate"));
+  const link = action(mayLink, "link", "link", t("linkTitle"));
+  const isLimited = obstacle(delivery) === "windowClosed" || obstacle(delivery) === "quotaUsed";
+  return { menu: [...move, ...template, ...link], remedies: [...(isLimited ? template : []), ...move] };
+}

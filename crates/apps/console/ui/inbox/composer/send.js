@@ -1,0 +1,126 @@
+// Where a draft and its files go: into the agent's own chat, which needs no ticket, or into the ticket.
+
+import { navigate } from "../../app/router.js";
+import { me } from "../../app/session.js";
+import { toastError } from "../../components/toast.js";
+import { uploadAttachment } from "../../lib/attachments.js";
+import { newId } from "../../lib/connection.js";
+import { batch } from "../../lib/preact.js";
+import { uploadTicketFile } from "../../lib/ticket-files.js";
+import { isOpen } from "../agent/work.js";
+import { signature } from "../catalog.js";
+import { t } from "../messages.js";
+import { NEW_MAIL, isOpenItem, itemPath } from "../paths.js";
+import { draftFiles, saved, setDraft, setDraftFiles, setEnvelope } from "../saved.js";
+import { leave, setStatus, streamSequence } from "../ticket/actions.js";
+import { changeTicket } from "../ticket/data.js";
+import { currentEnvelope } from "./envelope.js";
+import { inlineImageIds, isAddress, textToHtml, toMailHtml } from "./mail.js";
+import { enqueue, setRefusal, toConversation, translationIn } from "./outbox.js";
+import { dismissProblems, problemsOf, uploadsOf } from "./uploads.js";
+
+/** @typedef {import("./outbox.js").Entry} Entry */
+/** @typedef {{item: import("../ticket/page.js").Item, mode: import("../saved.js").Mode, isMail: boolean, isConsulting?: boolean}} Draft */
+/** The status that the ticket gets with a message. @typedef {{status?: tickets.TicketStatus, snoozedUntilWallMs?: number}} Outcome */
+
+/** Returns whose files those of a new mail are. @param {Draft} draft */
+function firstRecipient({ item }) {
+  const { account, to } = currentEnvelope(item);
+  return { account, customer: to[0] ?? "" };
+}
+
+/** Returns how to store a draft's files, or why it cannot have any. @param {Draft} draft @returns {import("./uploads.js").Store | string} */
+export function fileStore(draft) {
+  const { item, mode, isMail } = draft;
+  const { id, ticket, work } = item;
+  if (id === NEW_MAIL) {
+    const owner = firstRecipient(draft);
+    if (!isAddress(owner.customer)) return t("recipientBeforeFiles");
+    return async (file, options) => ({
+      ...(await uploadTicketFile(owner, file, options)),
+      recipient: JSON.stringify(owner),
+    });
+  }
+  if (work && isOpen(work) && mode === "reply" && !isMail)
+    return (file, options) => uploadAttachment(work.id, file, options);
+  return ticket ? (file, options) => uploadTicketFile({ ticketId: ticket.ticketId }, file, options) : t("needsTicket");
+}
+
+/** Returns why a draft cannot be sent yet, if there is a reason. @param {Draft} draft */
+export function obstacleOf(draft) {
+  const { item, mode, isMail } = draft;
+  if (uploadsOf(item.id, mode).length > 0) return t("stillUploading");
+  if (!isMail) return undefined;
+  if (!item.ticket && item.id !== NEW_MAIL) return t("needsTicket");
+  const { to, cc, bcc, subject } = currentEnvelope(item);
+  const invalid = [...to, ...cc, ...bcc].find((address) => !isAddress(address));
+  if (invalid) return t("invalidAddress", { address: invalid });
+  if (to.length === 0) return t("recipientMissing");
+  if (item.id !== NEW_MAIL) return undefined;
+  const foreign = draftFiles(item.id, mode).find(
+    ({ recipient }) => recipient !== JSON.stringify(firstRecipient(draft)),
+  );
+  if (foreign) return t("attachAgain", { name: foreign.name });
+  return subject.trim() ? undefined : t("subjectMissing");
+}
+
+/** @param {Draft} draft */
+function clearDraft({ item: { id }, mode }) {
+  batch(() => {
+    setDraft(id, mode, "");
+    setDraftFiles(id, mode, []);
+    if (mode === "reply") setEnvelope(id, null);
+    dismissProblems(problemsOf(id));
+    setRefusal(id);
+  });
+}
+
+/** Adds a mail's recipients and formatting to an entry. @param {Entry} entry @param {Draft} draft @returns {Entry} */
+function asMail(entry, { item }) {
+  const { kind, sequence, account, to, cc, bcc, subject } = currentEnvelope(item);
+  const html = saved(item.id, "html") || textToHtml(entry.text);
+  const attachmentIds = [...new Set([...entry.files.map(({ id }) => id), ...inlineImageIds(html)])];
+  // A translation has no formatting, and the cluster adds the signature to it.
+  const body = entry.translation ? "" : toMailHtml(html, signature.value ?? me().displayName);
+  const mail = { to, cc, bcc, subject: subject.trim(), html: body, forwardSequence: kind === "forward" ? sequence : 0 };
+  const envelope = { kind, sequence, account, to, cc, bcc, subject };
+  return { ...entry, html, envelope, request: { ...entry.request, text: "", attachmentIds, mail } };
+}
+
+/** Puts a draft into the outbox, and sets the status once it is stored. @param {Draft} draft @param {Outcome} outcome */
+export function sendDraft(draft, { status, snoozedUntilWallMs }) {
+  const { item, mode, isMail, isConsulting } = draft;
+  const { id, ticket } = item;
+  const work = isOpen(item.work) ? item.work : undefined;
+  const text = saved(id, mode).trim();
+  const files = draftFiles(id, mode);
+  const requestId = saved(id, `${mode}Id`) || newId();
+  // A note goes where colleagues read it at once. Only a ticket's note can have files.
+  const isLiveNote = !ticket || (files.length === 0 && (isConsulting || !work?.summary.asynchronous));
+  const isForward = isMail && currentEnvelope(item).kind === "forward";
+  /** @type {Entry} */
+  let entry;
+  if (work && (mode === "note" ? isLiveNote : !isMail)) {
+    entry = toConversation(work, mode, text, requestId, files);
+    if (status) entry.onSent = () => void setStatus(item, status, snoozedUntilWallMs).catch(toastError);
+  } else {
+    const seen = { seenSequence: ticket?.lastSequence, seenConversationSequence: streamSequence(item) };
+    const request = { text, attachmentIds: files.map((file) => file.id), status, snoozedUntilWallMs, ...seen };
+    const isTranslatable = mode === "reply" && text && !isForward;
+    const translation = isTranslatable ? translationIn(work?.id ?? ticket?.ticketId ?? id) : undefined;
+    entry = { id: ticket?.ticketId ?? id, requestId, mode, text, files, translation, request };
+    if (status) entry.onSent = (updated) => leave(item, updated);
+    if (id === NEW_MAIL)
+      entry.onSent = (created) =>
+        void (isOpenItem(id) && !saved(id, "replyId") && navigate(itemPath(created?.ticketId)));
+  }
+  enqueue(isMail ? asMail(entry, draft) : entry);
+  clearDraft(draft);
+}
+
+/** Resolves a problem, and sends the draft to the customers of its tickets. @param {Draft} draft @param {tickets.Ticket} problem */
+export async function sendResolution(draft, problem) {
+  const comment = { text: saved(draft.item.id, "reply").trim(), public: true };
+  await changeTicket(problem, { status: "TICKET_STATUS_RESOLVED" }, { comment });
+  clearDraft(draft);
+}

@@ -1,0 +1,74 @@
+// Files on their way into a draft. An upload continues while the agent works on another ticket.
+
+import { errorText } from "../../components/states.js";
+import { FILES_MAX, fileSize, uploadProblem } from "../../lib/attachments.js";
+import { toApiError } from "../../lib/connect.js";
+import { batch, signal } from "../../lib/preact.js";
+import { excerpt } from "../agent/work.js";
+import { t } from "../messages.js";
+import { draftFiles, draftKey, setDraftFiles } from "../saved.js";
+import { refusalOf, setRefusal } from "./outbox.js";
+
+/** @typedef {import("../saved.js").Mode} Mode */
+/** @typedef {{id: string, mode: Mode, name: string, progress: import("../../lib/preact.js").Signal<number>, controller: AbortController}} Upload */
+/** @typedef {{id: string, text: string}} Problem */
+/** Stores a file where its message will go. @typedef {(file: File, options: import("../../lib/attachments.js").UploadOptions) => Promise<import("../saved.js").DraftFile>} Store */
+/** Shows a stored image in the text. Returns false if it must be attached instead. @typedef {(stored: api.Attachment, content: File) => boolean} Inline */
+
+const uploads = signal(/** @type {Upload[]} */ ([]));
+const problems = signal(/** @type {Problem[]} */ ([]));
+
+/** Returns a draft's unfinished uploads. @param {string} id @param {Mode} mode */
+export const uploadsOf = (id, mode) =>
+  uploads.value.filter((upload) => draftKey(upload.id) === draftKey(id) && upload.mode === mode);
+/** Returns why files were not attached. @param {string} id */
+export const problemsOf = (id) => problems.value.filter((problem) => draftKey(problem.id) === draftKey(id));
+
+/** @param {Problem[]} dismissed */
+export function dismissProblems(dismissed) {
+  problems.value = problems.value.filter((problem) => !dismissed.includes(problem));
+}
+
+/** @param {string} name @param {import("../../lib/connect.js").ApiError} error */
+function problemText(name, error) {
+  const keys = /** @type {const} */ ({
+    size: "uploadSize",
+    type: "uploadType",
+    empty: "uploadEmpty",
+    disabled: "uploadDisabled",
+    quota: "uploadQuota",
+    other: "uploadFailed",
+  });
+  const values = {
+    name: excerpt(name, 60),
+    limit: fileSize(Number(error.metadata.limitBytes ?? 0)),
+    reason: errorText(error),
+  };
+  return t(keys[uploadProblem(error)], values);
+}
+
+/** @param {string} id @param {Mode} mode @param {File} file @param {Store} store @param {Inline} [inline] */
+async function upload(id, mode, file, store, inline) {
+  const entry = { id, mode, name: file.name, progress: signal(0), controller: new AbortController() };
+  const options = {
+    signal: entry.controller.signal,
+    onProgress: (/** @type {number} */ done) => (entry.progress.value = done),
+  };
+  uploads.value = [...uploads.value, entry];
+  const result = await store(file, options).catch(toApiError);
+  batch(() => {
+    uploads.value = uploads.value.filter((other) => other !== entry);
+    if (uploadsOf(id, mode).length === 0 && refusalOf(id)?.text === t("stillUploading")) setRefusal(id);
+    if (options.signal.aborted) return;
+    if (result instanceof Error) problems.value = [...problems.value, { id, text: problemText(file.name, result) }];
+    else if (!inline?.(result, file)) setDraftFiles(id, mode, [...draftFiles(id, mode), result]);
+  });
+}
+
+/** Uploads files, and adds them to a draft. @param {string} id @param {Mode} mode @param {File[]} files @param {Store} store @param {Inline} [inline] */
+export function attach(id, mode, files, store, inline) {
+  const room = Math.max(0, FILES_MAX - draftFiles(id, mode).length - uploadsOf(id, mode).length);
+  dismissProblems(problemsOf(id));
+  if (files.length > room) problems.value = [...problems.value, { id, text: t("tooManyFiles", { count: FILES_MAX }) }];
+  for (const file of files.slice(0, room)) void upload(id, mode, file, store, inline);
+}

@@ -1,0 +1,169 @@
+// The bar above the timeline: what is open, who else is there, and the actions on it.
+
+import { viewers } from "../app/changes.js";
+import { me } from "../app/session.js";
+import { Dialog } from "../components/dialog.js";
+import { showDialog } from "../components/form-dialogs.js";
+import { icon } from "../components/icon.js";
+import { Menu } from "../components/menu.js";
+import { plain } from "../components/text.js";
+import { toastError } from "../components/toast.js";
+import { connection } from "../lib/connection.js";
+import { duration } from "../lib/format.js";
+import { useAction, useTick } from "../lib/hooks.js";
+import { language } from "../lib/i18n.js";
+import { html, useState } from "../lib/preact.js";
+import { resolve, toggleHold } from "./agent/actions.js";
+import { ConsultDialog } from "./agent/consult.js";
+import { TransferDialog } from "./agent/transfer.js";
+import { customerName, excerpt, isOpen, shownStage, stageOf } from "./agent/work.js";
+import { t } from "./messages.js";
+import { useActions, useShortcuts } from "./shortcuts.js";
+import { pick, setStatus } from "./ticket/actions.js";
+import { changeTicket } from "./ticket/data.js";
+import { askForAssignee, askForMerge, askForSnooze } from "./ticket/dialogs.js";
+import { customerOf, isActive, isMerged, isWorkable, marks, stateBadge } from "./ticket/labels.js";
+import { t as tickets } from "./ticket/messages.js";
+import { reportProblem } from "./ticket/related.js";
+
+/** @typedef {import("./ticket/page.js").Item} Item */
+/** An action that `isButton` is in the bar, and any other in its menu. @typedef {import("./shortcuts.js").Action & {isButton?: boolean}} Action */
+/** Makes a handler that runs a step unless one is running, and reports its failure. @typedef {(step: () => Promise<unknown>) => () => void} Run */
+
+function Viewers() {
+  const typing = viewers.value.filter((viewer) => viewer.typing);
+  const shown = typing.length > 0 ? typing : viewers.value;
+  const names = new Intl.ListFormat(language.value).format(shown.map(({ displayName, user }) => displayName || user));
+  return html`<span class="viewers clip ${typing.length > 0 ? "warn" : "teal"}" role="status">
+    ${shown.length > 0 && [icon(typing.length > 0 ? "pencil" : "eye", "s"), t(typing.length > 0 ? "alsoTyping" : "alsoViewing", { names, count: shown.length })]}
+  </span>`;
+}
+
+/** @param {{item: Item, channel: string, isChat: boolean}} props */
+export function Title({ item: { ticket, work }, channel, isChat }) {
+  useTick();
+  const summary = work?.summary;
+  const name = summary ? customerName(summary) : ticket && customerOf(ticket);
+  const title = (isChat && name) || ticket?.subject || name || "";
+  const stage = work && shownStage(work);
+  const isLive = summary && isChat && isOpen(work);
+  const facts = [
+    ticket?.ticketId,
+    channel,
+    summary?.queue ?? ticket?.queue,
+    isLive && connection.siteName(summary.site),
+    isLive && t("openFor", { time: duration(connection.now() - Number(summary.openedWallMs)) }),
+  ];
+  return html`<div class="grow">
+    <div class="row">
+      <h2 class="clip" title=${title}>${plain(title)}</h2>
+      ${stage && stage !== "active" && html`<span class="badge">${t(stage)}</span>`}
+      ${ticket && !isWorkable(ticket) && stateBadge(ticket.status)}${ticket && marks(ticket)}
+    </div>
+    <p class="row tight muted sm"><span class="clip">${facts.filter(Boolean).join(" · ")}</span><${Viewers} /></p>
+  </div>`;
+}
+
+/**
+ * Confirms the shortcut, because one stray key must not end a chat. The dialog closes at once, because the wrap-up form
+ * could not take the focus behind it.
+ * @param {string} name @param {() => void} onConfirm
+ */
+function confirmResolve(name, onConfirm) {
+  showDialog(
+    (onClose) => html`<${Dialog} title=${t("resolveTitle")} submitLabel=${t("resolve")}
+      onSubmit=${async () => void onConfirm()} onClose=${onClose}>
+      <p class="soft wrap">${t("resolveText", { name: excerpt(name) })}</p>
+    <//>`,
+  );
+}
+
+/**
+ * @param {import("./agent/work.js").Work} work @param {boolean} isChat @param {Run} run @param {(dialog: string) => void} open
+ * @returns {Action[]}
+ */
+function conversationActions(work, isChat, run, open) {
+  const isHeld = stageOf(work) === "onHold";
+  return [
+    {
+      label: t(isHeld ? "resume" : "hold"),
+      icon: isHeld ? "play" : "pause",
+      key: "h",
+      isButton: isChat || isHeld,
+      onSelect: run(() => toggleHold(work)),
+    },
+    { label: t("transfer"), icon: "arrow-right-left", key: "t", isButton: isChat, onSelect: () => open("transfer") },
+    { label: t("consult"), icon: "users", key: "c", onSelect: () => open("consult") },
+    { label: t("resolveWithWrapUp"), icon: "pencil", onSelect: run(() => resolve(work, true)) },
+  ];
+}
+
+/** @param {Item} item @param {tickets.Ticket} ticket @param {boolean} isInChat @param {Run} run @returns {(Action | false)[]} */
+function ticketActions(item, ticket, isInChat, run) {
+  const { status, assignee, problem } = ticket;
+  const mayPick = isWorkable(ticket) && !assignee && !isOpen(item.work);
+  const change = (/** @type {tickets.TicketStatus} */ next) => run(() => setStatus(item, next));
+  const snooze = () => askForSnooze((untilMs) => setStatus(item, "TICKET_STATUS_SNOOZED", untilMs));
+  const assignToMe = run(() => changeTicket(ticket, { assignee: me().name }));
+  return [
+    mayPick && { label: t("pick"), icon: "hand", key: "p", isButton: true, onSelect: run(() => pick(ticket)) },
+    problem &&
+      isActive(ticket) && {
+        label: tickets("reportProblem"),
+        icon: "megaphone",
+        isButton: true,
+        onSelect: () => reportProblem(ticket),
+      },
+    !isWorkable(ticket) && {
+      label: t("reopen"),
+      icon: "rotate-ccw",
+      key: "o",
+      isButton: true,
+      onSelect: change("TICKET_STATUS_OPEN"),
+    },
+    isActive(ticket) && { label: t("snooze"), icon: "alarm-clock", key: "s", isButton: !isInChat, onSelect: snooze },
+    isActive(ticket) &&
+      status !== "TICKET_STATUS_PENDING" && {
+        label: t("waitForCustomer"),
+        icon: "hourglass",
+        key: "w",
+        onSelect: change("TICKET_STATUS_PENDING"),
+      },
+    { label: t("assign"), icon: "user-plus", key: "a", onSelect: () => askForAssignee(ticket) },
+    !mayPick && assignee !== me().name && { label: tickets("assignToMe"), icon: "user-check", onSelect: assignToMe },
+    !problem && !ticket.parentId && { label: t("merge"), icon: "merge", key: "m", onSelect: () => askForMerge(ticket) },
+  ];
+}
+
+/** @param {{item: Item, isChat: boolean, channelItems: Action[], onConsulted: () => void}} props */
+export function Actions({ item, isChat, channelItems, onConsulted }) {
+  const { ticket } = item;
+  const work = isOpen(item.work) ? item.work : undefined;
+  const [dialog, setDialog] = useState("");
+  const action = useAction();
+  /** @type {Run} */
+  const run = (step) => () => action.run(() => step().catch(toastError));
+  const mayResolve = !!work || (!!ticket && isActive(ticket));
+  const resolveNow = run(() => setStatus(item, "TICKET_STATUS_RESOLVED"));
+  const chatName = work ? isChat && customerName(work.summary) : ticket?.live && customerOf(ticket);
+  useShortcuts({ e: mayResolve && (chatName ? () => confirmResolve(chatName, resolveNow) : resolveNow) });
+  /** @type {(Action | false)[]} */
+  const offered = [
+    ...(ticket && !isMerged(ticket) ? ticketActions(item, ticket, !!work && isChat, run) : []),
+    ...(work ? conversationActions(work, isChat, run, setDialog) : []),
+    ...channelItems,
+    mayResolve && { label: t("resolve"), icon: "circle-check", isButton: true, onSelect: resolveNow },
+  ];
+  const actions = /** @type {Action[]} */ (useActions(offered));
+  const more = actions.filter(({ isButton }) => !isButton);
+  /** @param {Action} shown */
+  const button = ({ label, icon: name, key, onSelect }) => html`<button key=${key ?? label} type="button"
+    class="btn ${key === "p" ? "primary" : key ? "ghost" : ""}" title=${label} aria-busy=${action.busy} onClick=${onSelect}>
+    ${name && icon(name)}<span class="label">${label}</span>
+  </button>`;
+  const shared = work && { work, onConsulted, onClose: () => setDialog("") };
+  return html`${actions.filter(({ isButton }) => isButton).map(button)}
+    ${more.length > 0 && html`<${Menu} class="btn square ghost" label=${t("more")} items=${more}>${icon("ellipsis")}<//>`}
+    ${shared && dialog === "transfer" && html`<${TransferDialog} ...${shared} />`}
+    ${shared && dialog === "consult" && html`<${ConsultDialog} ...${shared} />`}`;
+}

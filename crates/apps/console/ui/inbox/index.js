@@ -1,0 +1,99 @@
+// The inbox for chats, mail, messengers and tickets: `/inbox`, `/inbox/VIEW` and `/inbox/VIEW/ID`.
+
+import { onTicketUpdates, onTopic } from "../app/changes.js";
+import { beforeSignOut, hasRole, me } from "../app/session.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
+import { Empty, Loading } from "../components/states.js";
+import { toastError } from "../components/toast.js";
+import { computed, html, useEffect, useLayoutEffect } from "../lib/preact.js";
+import { SuspendedPanes } from "../suspended/index.js";
+import { setStatus, startTidying } from "./agent/actions.js";
+import { Offers } from "./agent/offer.js";
+import { logIn, logOut, sessionError } from "./agent/session.js";
+import { StatusNotices } from "./agent/status.js";
+import { agent, conversations, findWork, missingCells, offers, unreadCount } from "./agent/store.js";
+import { refreshLists } from "./catalog.js";
+import { refreshAccounts } from "./channels.js";
+import { NewMail } from "./composer/new-mail.js";
+import { startOutbox } from "./composer/outbox.js";
+import { invitationCount, loadInvitations } from "./invitations.js";
+import { TicketList } from "./list/index.js";
+import { Notifications } from "./list/notifications.js";
+import { Views } from "./list/views.js";
+import { t } from "./messages.js";
+import { NEW_MAIL, currentView, openId } from "./paths.js";
+import { linkTicket, startSaved } from "./saved.js";
+import { Thread } from "./thread.js";
+import { refreshCatalog, refreshNotifications, unreadCount as unreadNotifications } from "./ticket/data.js";
+
+export const badge = computed(
+  () =>
+    offers.value.length +
+    conversations.value.filter(unreadCount).length +
+    invitationCount.value +
+    unreadNotifications.value,
+);
+
+/** Starts the work that continues on other screens. A supervisor's agent logs in only when it is needed. */
+export function start() {
+  startSaved();
+  startOutbox();
+  startTidying();
+  beforeSignOut.add(logOut);
+  if (me().agent && !hasRole("ROLE_SUPERVISOR")) logIn();
+  onTopic("INBOX_TOPIC_CONSULTATIONS", loadInvitations);
+  onTopic("INBOX_TOPIC_NOTIFICATIONS", refreshNotifications);
+  onTopic("INBOX_TOPIC_CHANNELS", () => refreshAccounts());
+  onTopic("INBOX_TOPIC_SETTINGS", () => Promise.all([refreshLists(), refreshCatalog()]));
+  onTicketUpdates((updates) => {
+    for (const { ticketId, ticket } of updates)
+      if (ticket && findWork(ticket.conversationId)) linkTicket(ticket.conversationId, ticketId);
+  });
+}
+
+/** Explains why nothing is open, and offers the next step. */
+function Placeholder() {
+  if (!me().agent) {
+    return html`<${Empty} icon="inbox" tone="neutral" title=${t("choose")} text=${t("ticketsOnlyText")}>
+      ${hasRole("ROLE_ADMIN") && html`<a class="btn" href="/settings/users">${t("openUsers")}</a>`}
+    <//>`;
+  }
+  if (sessionError.value)
+    return html`<${Empty} icon="log-out" tone="neutral" title=${t("offline")} text=${t("offlineText")} />`;
+  if (!missingCells.value || !agent.value) return html`<${Loading} />`;
+  if (conversations.value.length > 0 || currentView() !== "mine")
+    return html`<${Empty} icon="messages-square" title=${t("choose")} text=${t("chooseText")} />`;
+  if (agent.value.status?.ready)
+    return html`<${Empty} icon="inbox" tone="ok" title=${t("waiting")} text=${t("waitingText")} />`;
+  const goReady = () => setStatus({ ready: true, reason: "" }).catch(toastError);
+  return html`<${Empty} icon="coffee" title=${t("youAreNotReady")} text=${t("youAreNotReadyText")}>
+    <button type="button" class="btn primary" onClick=${goReady}>${t("goReady")}</button>
+  <//>`;
+}
+
+function Selection() {
+  const id = openId();
+  if (id === NEW_MAIL) return html`<${NewMail} />`;
+  return id ? html`<${Thread} key=${id} id=${id} />` : html`<div class="placeholder"><${Placeholder} /></div>`;
+}
+
+export function Screen() {
+  const viewId = currentView();
+  useEffect(() => void (me().agent && !sessionError.value && logIn()), [me().agent]);
+  // A dialog acts on what was open when it appeared.
+  useLayoutEffect(() => () => showDialog(), [openId()]);
+  const urgent = html`<${StatusNotices} /><${Offers} />`;
+  const list =
+    viewId === "notifications"
+      ? html`<${Notifications}>${urgent}<//>`
+      : html`<${TicketList} key=${viewId} viewId=${viewId}>${urgent}<//>`;
+  return html`<main class="inbox">
+    <${Views} viewId=${viewId} />
+    ${
+      viewId === "suspended"
+        ? html`<${SuspendedPanes} /><div class="floating">${urgent}</div>`
+        : html`${list}<div class="selection-pane"><${Selection} /></div>`
+    }
+    <${CurrentDialog} />
+  </main>`;
+}

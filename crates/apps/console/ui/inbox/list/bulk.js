@@ -1,0 +1,134 @@
+// One update for all selected tickets, and the report of those that it did not change.
+
+import { me } from "../../app/session.js";
+import { Dialog } from "../../components/dialog.js";
+import { field } from "../../components/draft.js";
+import { Checkbox } from "../../components/field.js";
+import { icon } from "../../components/icon.js";
+import { Menu } from "../../components/menu.js";
+import { showDialog, showForm } from "../../components/form-dialogs.js";
+import { errorText } from "../../components/states.js";
+import { plain } from "../../components/text.js";
+import { toast, toastError } from "../../components/toast.js";
+import { ApiError } from "../../lib/connect.js";
+import { useAction } from "../../lib/hooks.js";
+import { html, useRef, useState } from "../../lib/preact.js";
+import { cannedReplies } from "../catalog.js";
+import { t as inbox } from "../messages.js";
+import { write } from "../ticket/data.js";
+import { askForSnooze } from "../ticket/dialogs.js";
+import { isMerged } from "../ticket/labels.js";
+import { changeFields } from "../ticket/fields.js";
+import { t } from "../ticket/messages.js";
+import { problemOptions } from "../ticket/related.js";
+
+/** @typedef {Input<{changes: tickets.TicketChanges, comment: tickets.NewComment}>} Update */
+
+const BULK_MAX = 100;
+
+/**
+ * Tracks which listed tickets are selected. Each is kept as it was when it was selected, so that a bulk action does not
+ * apply to a change that the user has not seen.
+ * @param {tickets.Ticket[]} listed
+ */
+export function useSelection(listed) {
+  const [selected, setSelected] = useState(/** @type {tickets.Ticket[]} */ ([]));
+  /** @param {tickets.Ticket[]} list @param {tickets.Ticket} ticket */
+  const contains = (list, { ticketId }) => list.some((other) => other.ticketId === ticketId);
+  const chosen = selected.filter((ticket) => contains(listed, ticket));
+  const has = (/** @type {tickets.Ticket} */ ticket) => contains(chosen, ticket);
+  const set = (/** @type {tickets.Ticket[]} */ list) =>
+    setSelected(list.filter((ticket) => !isMerged(ticket)).slice(0, BULK_MAX));
+  const toggle = (/** @type {tickets.Ticket} */ ticket) =>
+    set(has(ticket) ? chosen.filter(({ ticketId }) => ticketId !== ticket.ticketId) : [...chosen, ticket]);
+  return { chosen, has, set, toggle };
+}
+
+/** @param {tickets.Ticket[]} chosen @param {tickets.BulkUpdateTicketsResponse} outcome */
+function showFailures(chosen, { updated, failures }) {
+  showDialog(
+    (
+      onClose,
+    ) => html`<${Dialog} title=${t("bulkFailed", { count: failures.length })} description=${t("bulkUpdated", { count: updated })}
+      onClose=${onClose}>
+      ${failures.map(
+        (failure) => html`<div class="wrap">
+          <b>${failure.ticketId} · ${plain(chosen.find(({ ticketId }) => ticketId === failure.ticketId)?.subject ?? "")}</b>
+          <p class="soft">${failure.reason === "CONFLICT" ? t("bulkConflict") : errorText(new ApiError(failure))}</p>
+        </div>`,
+      )}
+    <//>`,
+  );
+}
+
+/** Returns the field that offers the canned replies without variables, which differ between tickets. */
+function cannedReplyFields() {
+  const usable = cannedReplies.value.filter(({ text }) => !text.includes("{{"));
+  const options = usable.map(({ text, shortcut }) => /** @type {[string, string]} */ ([text, `/${shortcut}`]));
+  return options.length > 0 ? [field("canned", inbox("cannedReplies"), { options: [["", "–"], ...options] })] : [];
+}
+
+/** Puts the chosen canned reply in front of the typed comment. @param {Update & {canned?: string}} values @returns {Update} */
+function withCannedReply({ canned, ...update }) {
+  const text = [canned, update.comment?.text].filter(Boolean).join("\n\n");
+  return { ...update, comment: { ...update.comment, text } };
+}
+
+/** The tickets that were not changed stay selected. @param {{listed: tickets.Ticket[], selection: ReturnType<typeof useSelection>, onDone: () => void}} props */
+export function BulkActions({ listed, selection: { chosen, set }, onDone }) {
+  const latest = useRef(listed);
+  latest.current = listed;
+  const action = useAction();
+  /** @param {Update} update */
+  async function apply({ changes, comment }) {
+    if (!changes && !comment?.text) throw new ApiError({ message: t("nothingToChange") });
+    const revisions = chosen.map(({ ticketId, revision }) => ({ ticketId, revision }));
+    const outcome = await write("TicketService/BulkUpdateTickets", {
+      tickets: revisions,
+      changes,
+      comment: comment?.text ? comment : undefined,
+    });
+    set(latest.current.filter(({ ticketId }) => outcome.failures.some((failure) => failure.ticketId === ticketId)));
+    onDone();
+    if (outcome.failures.length > 0) showFailures(chosen, outcome);
+    else toast(t("bulkUpdated", { count: outcome.updated }));
+  }
+  async function edit() {
+    const options = [/** @type {[string, string]} */ (["", t("unchanged")]), ...(await problemOptions())];
+    showForm({
+      title: t("bulkEdit", { count: chosen.length }),
+      wide: true,
+      initial: /** @type {Update} */ ({}),
+      submit: (values) => apply(withCannedReply(values)),
+      fields: [
+        ...Object.values(changeFields(t("unchanged"))),
+        field("changes.problemId", t("problem"), { options }),
+        ...cannedReplyFields(),
+        field("comment.text", t("comment"), { kind: "textarea" }),
+        field("comment.public", t("sendToCustomers"), { kind: "flag" }),
+      ],
+    });
+  }
+  /** @param {() => Promise<unknown>} step */
+  const run = (step) => () => action.run(() => step().catch(toastError));
+  const snooze = () =>
+    askForSnooze((snoozedUntilWallMs) => apply({ changes: { status: "TICKET_STATUS_SNOOZED", snoozedUntilWallMs } }));
+  /** @type {import("../../components/menu.js").MenuItems} */
+  const more = [
+    { label: t("assignToMe"), icon: "user-check", onSelect: run(() => apply({ changes: { assignee: me().name } })) },
+    { label: t("snooze"), icon: "alarm-clock", onSelect: snooze },
+    { label: t("clearSelection"), icon: "x", onSelect: () => set([]) },
+  ];
+  const hasAll = chosen.length >= Math.min(BULK_MAX, listed.filter((ticket) => !isMerged(ticket)).length);
+  return html`<footer class="bulk" role="group" aria-label=${t("bulkEdit", { count: chosen.length })}>
+    <div class="row">
+      <${Checkbox} label=${t("selectAll")} checked=${hasAll} onChange=${() => set(hasAll ? [] : listed)} />
+    </div>
+    <div class="row tight">
+      <span class="grow clip soft" role="status">${t("selectedCount", { count: chosen.length })}</span>
+      <button type="button" class="btn small" onClick=${run(() => apply({ changes: { status: "TICKET_STATUS_RESOLVED" } }))}>${t("resolve")}</button>
+      <button type="button" class="btn small primary" aria-busy=${action.busy} onClick=${run(edit)}>${t("editSelected")}</button>
+      <${Menu} class="btn small square ghost" label=${t("selectionActions")} items=${more}>${icon("ellipsis")}<//>
+    </div>
+  </footer>`;
+}

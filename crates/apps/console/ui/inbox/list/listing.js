@@ -1,0 +1,107 @@
+// Loads a view's tickets once, and then applies the changes that are pushed.
+
+import { onReset, onTicketUpdates } from "../../app/changes.js";
+import { Refresher } from "../../app/refresher.js";
+import { ApiError } from "../../lib/connect.js";
+import { connection, sleep } from "../../lib/connection.js";
+import { signal, useEffect, useMemo } from "../../lib/preact.js";
+import { isMissing } from "../ticket/data.js";
+import { applyUpdates, comparing, conditionsOf } from "./model.js";
+
+/** @typedef {import("./model.js").Listing} Listing */
+/** @typedef {import("./model.js").Selection} Selection */
+
+export const PAGE_SIZE = 50;
+const PAGE_SIZE_MAX = 100;
+/** With a selective filter, a page can be empty. This many are read for each page that is shown. */
+const REQUESTS_PER_PAGE_MAX = 10;
+const TYPING_MS = 200;
+
+/** @param {Selection} selection @returns {Promise<Listing>} */
+async function load({ viewId, filter, order, isSearch, limit }) {
+  const base = { query: filter.query, conditions: conditionsOf(filter) };
+  // The order by deadline omits the tickets that have none, so those follow.
+  const byOrder = { due: [{ byDueTime: true }, { oldestFirst: true }], oldest: [{ oldestFirst: true }], newest: [{}] };
+  /** @type {Map<string, tickets.Ticket>} */
+  const found = new Map();
+  /** @type {Set<string>} */
+  const missingCells = new Set();
+  let hasMore = false;
+  for (const sorting of isSearch ? [{}] : byOrder[order]) {
+    const request = {
+      viewId,
+      filter: { ...base, ...sorting },
+      pageSize: Math.min(limit, PAGE_SIZE_MAX),
+      pageToken: "",
+    };
+    let requestsLeft = (REQUESTS_PER_PAGE_MAX * limit) / PAGE_SIZE;
+    do {
+      const page = await connection.call("TicketService/ListTickets", request);
+      for (const ticket of page.tickets) found.set(ticket.ticketId, ticket);
+      for (const cell of page.missingCells) missingCells.add(cell);
+      request.pageToken = page.nextPageToken;
+    } while (request.pageToken && found.size < limit && --requestsLeft > 0);
+    hasMore ||= !!request.pageToken;
+  }
+  const tickets = isSearch ? [...found.values()] : [...found.values()].sort(comparing(order));
+  return {
+    tickets: tickets.slice(0, limit),
+    hasMore: hasMore || tickets.length > limit,
+    missingCells: [...missingCells],
+  };
+}
+
+/** @param {Omit<Selection, "limit">} wanted */
+function follow(wanted) {
+  const selection = { ...wanted, limit: PAGE_SIZE };
+  const state = signal(/** @type {{data?: Listing, error?: ApiError}} */ ({}));
+  /** The changes that arrive during a read, which may not have them. @type {Map<string, tickets.TicketUpdate> | undefined} */
+  let meanwhile;
+  const refresher = new Refresher(async () => {
+    meanwhile = new Map();
+    try {
+      const listing = await load(selection);
+      state.value = { data: applyUpdates(listing, [...meanwhile.values()], selection) };
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      state.value = { data: state.peek().data, error };
+      if (!isMissing(error)) throw error;
+    } finally {
+      meanwhile = undefined;
+    }
+  });
+  /** @param {tickets.TicketUpdate[]} updates */
+  function apply(updates) {
+    for (const update of updates) meanwhile?.set(update.ticketId, update);
+    const { data: before, error } = state.peek();
+    if (!before) return;
+    const data = applyUpdates(before, updates, selection);
+    state.value = { data, error };
+    const { length } = data.tickets;
+    if (data.hasMore && length < before.tickets.length && length < selection.limit / 2) refresher.refresh();
+  }
+  return { selection, state, refresher, apply };
+}
+
+/** @param {Omit<Selection, "limit">} wanted @param {unknown} version Loads again when it changes, such as a saved view's revision. */
+export function useListing(wanted, version) {
+  const list = useMemo(() => follow(wanted), [JSON.stringify([wanted, version])]);
+  const reload = () => list.refresher.refresh();
+  useEffect(() => {
+    const stopUpdates = onTicketUpdates(list.apply);
+    const stopResets = onReset(reload);
+    const { query, queue, tag } = wanted.filter;
+    void sleep(query || queue || tag ? TYPING_MS : 0).then(reload);
+    return () => {
+      stopUpdates();
+      stopResets();
+      list.refresher.stop();
+    };
+  }, [list]);
+  function showMore() {
+    list.selection.limit += PAGE_SIZE;
+    reload();
+  }
+  const { data, error } = list.state.value;
+  return { data, error, reload, showMore };
+}

@@ -1,0 +1,197 @@
+// The first column: the standard and saved views with their counts, what starts something new, and the agent's status.
+
+import { missingCells, views } from "../../app/changes.js";
+import { openPalette } from "../../app/commands.js";
+import { t as app } from "../../app/messages.js";
+import { navigate } from "../../app/router.js";
+import { hasRole, me } from "../../app/session.js";
+import { field } from "../../components/draft.js";
+import { confirmAction, showDialog, showForm } from "../../components/form-dialogs.js";
+import { icon } from "../../components/icon.js";
+import { Menu } from "../../components/menu.js";
+import { plain } from "../../components/text.js";
+import { number } from "../../lib/format.js";
+import { html, useState } from "../../lib/preact.js";
+import { suspendedCount } from "../../suspended/index.js";
+import { StatusFooter } from "../agent/status.js";
+import { conversations } from "../agent/store.js";
+import { stageOf } from "../agent/work.js";
+import { accounts, mailboxes } from "../channels.js";
+import { t as channels } from "../channel-messages.js";
+import { undoAction } from "../composer/undo.js";
+import { invitationCount, invitations, isConsultation } from "../invitations.js";
+import { t as inbox } from "../messages.js";
+import { OutboundDialog } from "../outbound.js";
+import { NEW_MAIL, itemPath, openNeighbor, viewPath } from "../paths.js";
+import { ShortcutsDialog, useActions, useShortcuts } from "../shortcuts.js";
+import { CreateDialog } from "../ticket/create.js";
+import { catalog, unreadCount, write } from "../ticket/data.js";
+import { REQUIRED, UNASSIGNED, conditionFields, staffOptions } from "../ticket/fields.js";
+import { label, viewName } from "../ticket/labels.js";
+import { t } from "../ticket/messages.js";
+
+/** @typedef {{viewId: string, name: string, icon?: import("../../components/icon.js").IconName, count: number, isPartial?: boolean}} Entry */
+
+export const QUERY_BYTES_MAX = 256;
+/** The count at which the suspended messages are no longer counted. */
+const SUSPENDED_COUNT_MAX = 100;
+
+/** The standard views that are always shown, with their icons. The others are under "More". */
+const MAIN_VIEWS = /** @type {const} */ ([
+  ["mine", "user"],
+  ["unassigned", "inbox"],
+  ["mentions", "at-sign"],
+  ["snoozed", "alarm-clock"],
+  ["pending", "hourglass"],
+  ["active", "layers"],
+]);
+
+/** Opens the form for a saved view, which is new if it has no ID. @param {Input<tickets.TicketView>} view */
+export function editView(view) {
+  const { assignee, conditions } = view.filter ?? {};
+  const flags = /** @type {const} */ (["mine", "breached", "escalated", "awaitingApproval", "problems", "byDueTime"]);
+  showForm({
+    title: t(view.viewId ? "editView" : "newView"),
+    description: t("conditionsText"),
+    wide: true,
+    initial: view,
+    fields: [
+      field("name", t("name"), { attributes: { ...REQUIRED, maxlength: 128 } }),
+      field("filter.query", t("containsWords"), { attributes: { maxlength: QUERY_BYTES_MAX } }),
+      field("shared", t("shareView"), { kind: "flag", when: () => !view.viewId && hasRole("ROLE_SUPERVISOR") }),
+      ...Object.values(conditionFields("filter.conditions", conditions)),
+      field("filter.assignee", t("assignee"), {
+        options: [["", t("any")], [UNASSIGNED, t("unassigned")], ...staffOptions()],
+        read: () => (assignee === "" ? UNASSIGNED : assignee),
+        write: (user) => [{ path: ["filter", "assignee"], value: user === UNASSIGNED ? "" : user }],
+      }),
+      ...flags.map((name) => field(`filter.${name}`, t(`only-${name}`), { kind: "flag" })),
+    ],
+    submit: async (edited) =>
+      navigate(viewPath((await write("TicketService/SaveTicketView", { view: edited })).view?.viewId ?? "")),
+  });
+}
+
+/** @param {tickets.TicketView} view */
+export function deleteView({ viewId, name, shared }) {
+  confirmAction(
+    t("deleteQuestion", { name }),
+    t(shared ? "deleteSharedViewText" : "deleteViewText"),
+    t("deleteView"),
+    async () => {
+      await write("TicketService/DeleteTicketView", { viewId });
+      navigate("/inbox");
+    },
+  );
+}
+
+/** @param {tickets.TicketView} view @returns {Entry} */
+function entryOf(view) {
+  const isPartial = view.hasMore || missingCells.value.length > 0;
+  return { viewId: view.viewId, name: viewName(view), count: view.count, isPartial };
+}
+
+/** The agent's conversations and invitations count before their tickets do. @param {string} viewId @param {number} tickets */
+function countWithOwn(viewId, tickets) {
+  if (viewId === "mine")
+    return Math.max(tickets, conversations.value.filter((work) => stageOf(work) !== "removed").length);
+  if (viewId !== "mentions") return tickets;
+  return Math.max(tickets + invitations.value.filter(isConsultation).length, invitationCount.value);
+}
+
+/** These do not wait for the stream, so the agent's own conversations are always within reach. @returns {Entry[]} */
+function mainEntries() {
+  const standard = MAIN_VIEWS.map(([viewId, name]) => {
+    const view = views.value.find((candidate) => candidate.viewId === viewId);
+    const count = countWithOwn(viewId, view?.count ?? 0);
+    return { ...(view && entryOf(view)), viewId, name: label(`view-${viewId}`), icon: name, count };
+  });
+  const suspended = suspendedCount.value;
+  return [
+    ...standard,
+    {
+      viewId: "suspended",
+      name: app("suspended"),
+      icon: "shield-alert",
+      count: suspended,
+      isPartial: suspended >= SUSPENDED_COUNT_MAX,
+    },
+    { viewId: "notifications", name: t("notifications"), icon: "bell", count: unreadCount.value },
+  ];
+}
+
+/** @param {string} title @param {Entry[]} entries @param {string} currentId */
+function links(title, entries, currentId) {
+  return html`<ul aria-label=${title}>${entries.map(
+    ({ viewId, name, icon: symbol = "list-filter", count, isPartial }) => html`<li key=${viewId}>
+      <a href=${viewPath(viewId)} aria-current=${viewId === currentId ? "page" : undefined}>
+        ${icon(symbol)}<span class="grow clip">${plain(name)}</span>
+        ${count > 0 && html` <span class="num sm">${number(count)}${isPartial && "+"}</span>`}
+      </a>
+    </li>`,
+  )}</ul>`;
+}
+
+/** @returns {(import("../shortcuts.js").Action | false)[]} */
+function startActions() {
+  const hasMessenger = !!me().agent && accounts.value.some(({ adapter, email }) => adapter && !email);
+  const messenger = accounts.value.find(({ adapter, email }) => adapter && !email)?.account;
+  return [
+    mailboxes().length > 0 && { label: inbox("newMail"), icon: "mail", onSelect: () => navigate(itemPath(NEW_MAIL)) },
+    hasMessenger && {
+      label: channels("newConversation"),
+      icon: "message-circle",
+      onSelect: () => showDialog((onClose) => html`<${OutboundDialog} account=${messenger} onClose=${onClose} />`),
+    },
+    {
+      label: t("newTicket"),
+      icon: "ticket",
+      onSelect: () => showDialog((onClose) => html`<${CreateDialog} onClose=${onClose} />`),
+    },
+  ];
+}
+
+const showShortcuts = () => showDialog((onClose) => html`<${ShortcutsDialog} onClose=${onClose} />`);
+
+/** @param {{viewId: string}} props */
+export function Views({ viewId }) {
+  const [wantsMore, setWantsMore] = useState(false);
+  const main = mainEntries();
+  const more = views.value
+    .filter((view) => view.standard && !main.some((entry) => entry.viewId === view.viewId))
+    .map(entryOf);
+  const saved = views.value.filter((view) => !view.standard).map(entryOf);
+  const starts = useActions(startActions());
+  useShortcuts({ j: () => openNeighbor(1), k: () => openNeighbor(-1) });
+  useActions([
+    undoAction(),
+    { label: inbox("shortcuts"), key: "?", onSelect: showShortcuts },
+    ...[...main, ...more, ...saved].map(({ viewId: id, name }) => ({
+      label: inbox("openView", { name }),
+      onSelect: () => navigate(viewPath(id)),
+    })),
+  ]);
+  return html`<nav class="views" aria-label=${t("views")}>
+    <header class="bar">
+      <h1 class="grow clip">${inbox("inbox")}</h1>
+      <button type="button" class="btn square ghost" aria-label=${inbox("shortcuts")} title=${inbox("shortcuts")} onClick=${showShortcuts}>
+        ${icon("keyboard")}
+      </button>
+      <${Menu} class="btn square" label=${inbox("new")} items=${starts}>${icon("square-pen")}<//>
+    </header>
+    <button type="button" class="find" aria-keyshortcuts="Control+K" onClick=${openPalette}>
+      ${icon("search", "s")}${inbox("search")}<kbd class="end" aria-hidden="true">Ctrl K</kbd>
+    </button>
+    <div class="scroll">
+      ${links(t("views"), main, viewId)}
+      <button type="button" aria-expanded=${wantsMore} onClick=${() => setWantsMore(!wantsMore)}>
+        ${icon(wantsMore ? "chevron-up" : "chevron-down")}${t("moreViews")}
+      </button>
+      ${links(t("moreViews"), wantsMore ? more : more.filter((entry) => entry.viewId === viewId), viewId)}
+      <h2 class="group">${t("savedViews")}</h2>
+      ${links(t("savedViews"), saved, viewId)}
+      ${catalog.value && html`<button type="button" onClick=${() => editView({})}>${icon("plus")}${t("newView")}</button>`}
+    </div>
+    <${StatusFooter} />
+  </nav>`;
+}

@@ -1,0 +1,220 @@
+// The open ticket or conversation: its actions, timeline and composer, and the details beside them.
+//
+// Invariant: the agent's own chat needs nothing from its ticket, which may not exist yet or not answer.
+
+import { setPresence } from "../app/changes.js";
+import { hasRole, me } from "../app/session.js";
+import { useOptions } from "../assist/options.js";
+import { externalRoute } from "../components/delivery.js";
+import { icon } from "../components/icon.js";
+import { t as common } from "../components/messages.js";
+import { Empty, Loading, errorText, whenLoaded } from "../components/states.js";
+import { ObservedConversation } from "../conversations/observed.js";
+import { hasAdapter } from "../customers/summary.js";
+import { IncidentScripts } from "../incidents/banner.js";
+import { html, signal, useEffect, useLayoutEffect, useMemo, useState } from "../lib/preact.js";
+import { appendToReply, dismiss } from "./agent/actions.js";
+import { Consultations, useConsultations } from "./agent/consult.js";
+import { indicate, sessionError } from "./agent/session.js";
+import { missingCells, workIn } from "./agent/store.js";
+import { isFromCustomer, isOpen, removalText, shownStage, stageOf } from "./agent/work.js";
+import { Removed, WrapUp } from "./agent/wrap-up.js";
+import { CallbackCard } from "./callback.js";
+import { ChannelDialog, channelActions } from "./channel-dialogs.js";
+import { isMailbox } from "./channels.js";
+import { Composer } from "./composer/index.js";
+import { ChannelWarning, VisitorLeft, currentChannel, useDelivery } from "./delivery.js";
+import { Actions, Title } from "./header.js";
+import { invitations, isConsultation, markMentionRead } from "./invitations.js";
+import { t } from "./messages.js";
+import { isConversationId, itemPath } from "./paths.js";
+import { hasOutcome, linkTicket, saved, setSaved } from "./saved.js";
+import { isMissing, markRead, notifications } from "./ticket/data.js";
+import { TicketDetails } from "./ticket/details.js";
+import { isActive, isMerged } from "./ticket/labels.js";
+import { t as tickets } from "./ticket/messages.js";
+import { useTicketPage } from "./ticket/page.js";
+import { Timeline } from "./timeline/index.js";
+import { mergeRows } from "./timeline/rows.js";
+
+/** @typedef {import("./ticket/page.js").Item} Item */
+/** @typedef {ReturnType<typeof useTicketPage>} PageQuery */
+
+const isPageVisible = signal(!document.hidden);
+document.addEventListener("visibilitychange", () => (isPageVisible.value = !document.hidden));
+
+/** Marks the customer's messages, the user's notifications and their mentions as read while they are on the screen. @param {Item} item */
+function useReadMarks({ id, ticket, work }) {
+  const isVisible = isPageVisible.value;
+  const newest = Number(work?.items.findLast(isFromCustomer)?.sequence ?? 0);
+  useEffect(() => {
+    if (!work || !isVisible || newest <= saved(work.id, "agentRead")) return;
+    setSaved(work.id, "agentRead", newest);
+    indicate(work.id, false, newest);
+  }, [work?.id, newest, isVisible]);
+  const unread = notifications.value.data?.notifications.find(
+    ({ ticketId, read }) => ticketId === ticket?.ticketId && !read,
+  );
+  useEffect(() => {
+    if (unread && isVisible) markRead(unread.ticketId).catch(() => {});
+  }, [unread?.notificationId, isVisible]);
+  const mention = invitations.value.find(
+    (invitation) =>
+      !isConsultation(invitation) &&
+      !invitation.read &&
+      [id, work?.id, ...(ticket?.conversationIds ?? [])].includes(invitation.conversationId),
+  );
+  useEffect(() => void (mention && markMentionRead(mention.conversationId)), [mention?.wallMs]);
+}
+
+/** @param {Item} item @returns {import("./composer/index.js").Medium} */
+function mediumOf({ ticket, work }) {
+  if (ticket ? ticket.channel === "TICKET_CHANNEL_EMAIL" : isMailbox(work?.summary.account)) return "mail";
+  return work || ticket?.channel !== "TICKET_CHANNEL_UNSPECIFIED" ? "chat" : "text";
+}
+
+/** Returns true if a colleague is in a live chat with the customer. @param {Item} item */
+function isColleaguesChat({ ticket, work }) {
+  return !!ticket?.live && !!ticket.assignee && ticket.assignee !== me().name && !isOpen(work);
+}
+
+/** @param {Item} item */
+function canReply(item) {
+  const { ticket, work } = item;
+  if (isOpen(work)) return true;
+  if (!ticket || isMerged(ticket) || isColleaguesChat(item)) return false;
+  return ticket.problem ? isActive(ticket) : !ticket.internal;
+}
+
+/** @param {string} tone @param {import("../components/icon.js").IconName} name @param {string} text @param {import("../lib/preact.js").Children} [action] */
+function strip(tone, name, text, action) {
+  return html`<div class="banner strip ${tone}" role=${tone === "neutral" ? "status" : "alert"}>${icon(name)}<p class="grow wrap">${text}</p>${action}</div>`;
+}
+
+/** @param {{item: Item, query: PageQuery}} props */
+function Notices({ item, query: { error, reload } }) {
+  const { ticket, work } = item;
+  const warning = isOpen(work) && work?.warning;
+  const isWarned =
+    warning === "WARNING_FIRST_REPLY" || (warning === "WARNING_CUSTOMER_IDLE" && work && stageOf(work) === "active");
+  const retry = html`<button type="button" class="btn small" onClick=${reload}>${common("retry")}</button>`;
+  const monitor =
+    hasRole("ROLE_SUPERVISOR") &&
+    html`<a class="btn small" href="/conversations/${ticket?.conversationId}">${t("monitor")}</a>`;
+  const remove =
+    work && html`<button type="button" class="btn small" onClick=${() => dismiss(work.id)}>${t("dismiss")}</button>`;
+  return html`${isWarned && strip("warn", "alarm-clock", t(warning))}
+    ${error && !isMissing(error) && strip("warn", "unplug", work && !ticket ? t("ticketUnavailable") : errorText(error), retry)}
+    ${ticket && isColleaguesChat(item) && strip("neutral", "messages-square", t("colleaguesChat", { name: ticket.assigneeName || ticket.assignee }), monitor)}
+    ${ticket?.withBot && strip("neutral", "bot", t("withBot"), monitor)}
+    ${work && shownStage(work) === "removed" && canReply(item) && strip("accent", "info", removalText(work.id, work.removal ?? ""), remove)}`;
+}
+
+/** The composer, or what replaces it. @param {Parameters<typeof Composer>[0]} props */
+function Footer(props) {
+  const { ticket, work } = props.item;
+  if (work && !isOpen(work)) {
+    if (stageOf(work) === "wrapUp" || hasOutcome(work.id)) return html`<${WrapUp} work=${work} />`;
+    if (!props.canReply) return html`<${Removed} work=${work} />`;
+  }
+  if (!ticket || !isMerged(ticket)) return html`<${Composer} ...${props} />`;
+  return html`<p class="observed-ended muted sm">
+    ${icon("merge", "s")}<a class="link" href=${itemPath(ticket.mergedInto)}>${tickets("mergedInto", { id: ticket.mergedInto })}</a>
+  </p>`;
+}
+
+/** Returns where replies go, whether the customer is there to read them, and the actions that change the channel. @param {Item} item */
+function useChannel({ ticket, work, page }) {
+  const [dialog, setDialog] = useState("");
+  const summary = isOpen(work) ? work?.summary : undefined;
+  const { account = "", customer = "" } = ticket ?? work?.summary ?? {};
+  const target = ticket ? { ticketId: ticket.ticketId } : { conversationId: work?.id };
+  const isAway = summary ? summary.asynchronous : !ticket?.live;
+  const query = useDelivery(customer && (isAway || ticket?.channelName) ? target : undefined, page);
+  const delivery = query.data;
+  const isExternal = delivery ? !!externalRoute(delivery) : !!ticket?.channelName || hasAdapter(account);
+  const mayLink = isAway && !isMailbox(account) && !!(summary || ticket?.conversationId);
+  const isChangeable = !!summary || (!!ticket && !isMerged(ticket) && !ticket.internal && !ticket.live);
+  const actions = isChangeable ? channelActions(customer, mayLink, delivery, setDialog) : { menu: [], remedies: [] };
+  function close() {
+    setDialog("");
+    query.reload();
+  }
+  return {
+    ...actions,
+    query,
+    isExternal,
+    hasLeft: !isExternal && (isAway || Number(summary?.customerLeftWallMs) > 0),
+    name: ticket?.channelName || currentChannel({ account }, delivery),
+    dialog: html`<${ChannelDialog} name=${dialog} target=${target} conversationId=${work?.id ?? ""} delivery=${delivery} onClose=${close} />`,
+  };
+}
+
+/** @param {{item: Item, query: PageQuery}} props */
+function Panes({ item, query }) {
+  const { id, page, ticket, work } = item;
+  // A narrow window has no room for the details next to the timeline, so a button shows them.
+  const [showsDetails, setShowsDetails] = useState(false);
+  const own = isOpen(work) ? work : undefined;
+  const consultations = useConsultations(own);
+  const channel = useChannel(item);
+  const rows = useMemo(() => mergeRows(page, work), [page, work?.id, work?.items, work?.notes]);
+  useReadMarks(item);
+  useOptions(work?.id ?? (ticket?.customer && !ticket.internal ? ticket.ticketId : ""));
+  // This also has the node push the ticket's consultations, and the messages of a live chat that is not the user's.
+  useLayoutEffect(() => {
+    setPresence(ticket?.ticketId ?? "");
+    return () => setPresence("");
+  }, [ticket?.ticketId]);
+  const medium = mediumOf(item);
+  const mayReply = canReply(item);
+  const origin = work?.summary ?? ticket;
+  const insert = mayReply ? (/** @type {string} */ text) => appendToReply(id, text) : undefined;
+  const conversationId = work?.id ?? ticket?.conversationId;
+  return html`<section class="thread" aria-label=${t("conversation")}>
+      <div class="bar">
+        <${Title} item=${item} channel=${channel.name} isChat=${medium === "chat" && (!!work || !!ticket?.live)} />
+        <${Actions} item=${item} isChat=${medium === "chat"} channelItems=${channel.menu} onConsulted=${consultations.reload} />
+        <button type="button" class="btn square ghost toggle-details" aria-label=${t("details")} aria-expanded=${showsDetails}
+          onClick=${() => setShowsDetails(!showsDetails)}>${icon("panel-right")}</button>
+      </div>
+      ${insert && origin?.customer && html`<${IncidentScripts} conversation=${origin} onInsert=${insert} />`}
+      <${Notices} item=${item} query=${query} />
+      ${own && html`<${Consultations} work=${own} consultations=${consultations} />`}
+      ${conversationId && medium === "chat" && channel.hasLeft && html`<${CallbackCard} conversationId=${conversationId} earlierIds=${ticket?.conversationIds} version=${rows.length} />`}
+      <${Timeline} key=${work?.id ?? id} item=${item} rows=${rows} isExternal=${channel.isExternal} hasLeft=${channel.hasLeft}
+        canReply=${mayReply} onShowEarlier=${query.showEarlier} />
+      ${mayReply && html`<${ChannelWarning} query=${channel.query} entries=${page?.entries ?? []} remedies=${channel.remedies} />`}
+      ${mayReply && channel.hasLeft && html`<${VisitorLeft} ticket=${ticket} />`}
+      <${Footer} item=${item} medium=${medium} canReply=${mayReply} delivery=${channel.query.data} isConsulting=${consultations.open.length > 0} />
+      ${channel.dialog}
+    </section>
+    <div class="details-pane ${showsDetails ? "shown" : ""}"><${TicketDetails} item=${item} rows=${rows} onInsert=${insert} /></div>`;
+}
+
+/** @param {{id: string}} props The ID of a ticket or of a conversation. */
+export function Thread({ id }) {
+  const query = useTicketPage(id);
+  const page = query.data;
+  const ticket = page?.ticket;
+  const work = workIn(id, ticket);
+  useLayoutEffect(() => {
+    if (ticket && isConversationId(id)) linkTicket(id, ticket.ticketId);
+    if (ticket && work) linkTicket(work.id, ticket.ticketId);
+  }, [ticket?.ticketId, work?.id]);
+  // A colleague who is invited into a running conversation follows it, and answers in it.
+  const isInvited = invitations.value.some(
+    (invitation) => invitation.conversationId === id && (isConsultation(invitation) || ticket?.conversationId === id),
+  );
+  const isSessionKnown = !me().agent || missingCells.value || sessionError.value;
+  if (work || (ticket && !isInvited)) return html`<${Panes} item=${{ id, page, ticket, work }} query=${query} />`;
+  if (isConversationId(id) && (isInvited || query.error))
+    return isSessionKnown
+      ? html`<${ObservedConversation} id=${id} />`
+      : html`<div class="placeholder"><${Loading} /></div>`;
+  return html`<div class="placeholder">${
+    isMissing(query.error)
+      ? html`<${Empty} icon="search" tone="neutral" title=${tickets("notFound")} text=${tickets("notFoundText")} />`
+      : whenLoaded(query, () => null)
+  }</div>`;
+}

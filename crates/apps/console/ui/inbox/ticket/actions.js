@@ -1,0 +1,67 @@
+// What staff do with the open ticket: set its status, or take it.
+
+import { navigate } from "../../app/router.js";
+import { me } from "../../app/session.js";
+import { toast } from "../../components/toast.js";
+import { focusRequest, moveOn, resolve } from "../agent/actions.js";
+import { explained, requireSession } from "../agent/session.js";
+import { isOpen } from "../agent/work.js";
+import { drained } from "../composer/outbox.js";
+import { isOpenItem, minePath, openNext } from "../paths.js";
+import { setSaved } from "../saved.js";
+import { changeTicket, write } from "./data.js";
+import { isWorkable, label } from "./labels.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("./page.js").Item} Item */
+
+/** Returns the last item of the open conversation that the agent has on their screen. @param {Item} item */
+export function streamSequence({ ticket, work }) {
+  return work && work.id === ticket?.conversationId ? Number(work.items.at(-1)?.sequence ?? 0) : 0;
+}
+
+/** Moves the agent on after they have put a ticket aside, unless it has stayed open. @param {Item} item @param {tickets.Ticket | undefined} updated */
+export function leave({ id, work }, updated) {
+  if (!updated || updated.problem) return;
+  if (isWorkable(updated)) return toast(t("staysOpen"), "accent");
+  toast(t("statusSet", { id: updated.ticketId, status: label(updated.status) }));
+  if (work && isOpen(work)) {
+    setSaved(work.id, "isFinished", true);
+    void moveOn(work.id);
+  } else if (isOpenItem(id)) openNext();
+}
+
+/**
+ * Sets a ticket's status, after the replies that are on their way. A live chat is resolved without its ticket, which may
+ * not exist yet or not answer.
+ * @param {Item} item @param {tickets.TicketStatus} status @param {number} [snoozedUntilWallMs]
+ */
+export async function setStatus(item, status, snoozedUntilWallMs) {
+  const { ticket, work } = item;
+  const isChat = work && isOpen(work) && (!ticket || !work.summary.asynchronous);
+  if (isChat && status === "TICKET_STATUS_RESOLVED") return resolve(work);
+  if (!ticket) return;
+  await drained(work?.id ?? "");
+  await drained(ticket.ticketId);
+  const seen = { seenConversationSequence: streamSequence(item) };
+  const updated = await changeTicket(ticket, { status, snoozedUntilWallMs }, seen).catch((error) => {
+    if (error.reason === "CONFLICT") Object.assign(error, { reason: "", message: t("statusConflict") });
+    throw error;
+  });
+  if (status !== "TICKET_STATUS_OPEN") leave(item, updated);
+}
+
+/** Assigns a waiting ticket to the user, with its conversation if they have an agent. @param {tickets.Ticket} ticket */
+export async function pick(ticket) {
+  const { ticketId } = ticket;
+  if (me().agent) {
+    await requireSession();
+    await write("TicketService/PickTicket", { ticketId }).catch((error) => {
+      if (error.reason === "NOT_OWNER") Object.assign(error, { reason: "", message: t("pickedByColleague") });
+      throw explained(error);
+    });
+  } else await changeTicket(ticket, { assignee: me().name });
+  // A live chat must not be out of sight when the customer writes again.
+  if (ticket.live && isOpenItem(ticketId)) navigate(minePath(ticketId));
+  focusRequest.value = { id: ticketId };
+}

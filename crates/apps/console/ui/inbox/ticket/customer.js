@@ -1,0 +1,64 @@
+// A customer's tickets, beside a conversation and on their profile.
+
+import { icon } from "../../components/icon.js";
+import { PartialBanner } from "../../components/states.js";
+import { Section, sectionBody } from "../../conversations/section.js";
+import { connection } from "../../lib/connection.js";
+import { html, useState } from "../../lib/preact.js";
+import { CreateDialog } from "./create.js";
+import { catalog, refreshCatalog, useLiveQuery } from "./data.js";
+import { TicketLinks } from "./labels.js";
+import { t } from "./messages.js";
+
+const ROWS_STEP = 5;
+
+/** Lists the tickets that match any of some filters, most recently updated first. @param {Input<tickets.TicketFilter>[]} filters */
+async function listAll(filters) {
+  const pages = await Promise.all(
+    filters.map((filter) => connection.call("TicketService/ListTickets", { filter, pageSize: 100 })),
+  );
+  const rows = pages.flatMap((page) => page.tickets).sort((a, b) => Number(b.updatedWallMs) - Number(a.updatedWallMs));
+  // Without the settings, a row shows its department's key.
+  if (rows.length > 0 && !catalog.peek()) await refreshCatalog().catch(() => {});
+  return { rows, missingCells: [...new Set(pages.flatMap((page) => page.missingCells))] };
+}
+
+/**
+ * Lists the tickets of a conversation's customer or of a profile, except the open one. A new ticket is linked to the
+ * conversation, if there is one.
+ * @param {{conversation?: api.ConversationSummary, profile?: customers.Customer, exceptId?: string}} props
+ */
+export function CustomerTickets({ conversation, profile, exceptId }) {
+  const [isCreating, setCreating] = useState(false);
+  const [limit, setLimit] = useState(ROWS_STEP);
+  const conversationId = conversation?.conversationId;
+  const identities = conversation
+    ? [conversation]
+    : (profile?.identities ?? []).map(({ account, address }) => ({ account, customer: address }));
+  const filters = conversationId
+    ? [{ conversationId }]
+    : identities.map(({ account, customer }) => ({ account, customer }));
+  const query = useLiveQuery(
+    () => listAll(filters),
+    [filters],
+    ({ ticketId, ticket }, listed) =>
+      ticketId !== exceptId &&
+      (listed?.rows.some((row) => row.ticketId === ticketId) ||
+        identities.some(({ account, customer }) => account === ticket?.account && customer === ticket.customer)),
+  );
+  const rows = query.data?.rows.filter(({ ticketId }) => ticketId !== exceptId) ?? [];
+  const create =
+    filters.length > 0 &&
+    html`<button type="button" class="btn small" onClick=${() => setCreating(true)}>
+      ${icon("plus")}${t("createTicket")}
+    </button>`;
+  return html`<${Section} title=${t("tickets")} aside=${create}>
+    ${sectionBody(
+      query,
+      ({ missingCells }) => html`<${PartialBanner} cells=${missingCells} />
+        ${rows.length > 0 ? html`<${TicketLinks} rows=${rows.slice(0, limit)} />` : missingCells.length === 0 && html`<p class="muted sm">${t(exceptId ? "noOtherTickets" : "noTickets")}</p>`}
+        ${rows.length > limit && html`<button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${t("moreTickets")}</button>`}`,
+    )}
+    ${isCreating && html`<${CreateDialog} conversationId=${conversationId} profile=${profile} variables=${conversation} onClose=${() => setCreating(false)} />`}
+  <//>`;
+}

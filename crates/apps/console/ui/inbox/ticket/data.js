@@ -1,0 +1,144 @@
+// What all views of tickets share: the settings, the user's notifications, and writes.
+
+import { onReset, onTicketUpdates } from "../../app/changes.js";
+import { Refresher } from "../../app/refresher.js";
+import { ApiError } from "../../lib/connect.js";
+import { connection, newId } from "../../lib/connection.js";
+import { computed, signal, useEffect, useMemo, useRef } from "../../lib/preact.js";
+import { alertColleague } from "../alerts.js";
+import { isContested } from "./conflicts.js";
+
+const ATTEMPTS_MAX = 3;
+
+/** The settings and the staff users, as they were last loaded. */
+export const catalog = signal(/** @type {tickets.GetTicketSettingsResponse | undefined} */ (undefined));
+/** The user's notifications, and why the last read failed. */
+export const notifications = signal(
+  /** @type {{data?: tickets.ListTicketNotificationsResponse, error?: ApiError}} */ ({}),
+);
+export const unreadCount = computed(() => notifications.value.data?.unreadCount ?? 0);
+
+/** Called after each of this page's writes, which must show even while the stream does not work. @type {Set<() => void>} */
+const writeListeners = new Set();
+/** Settles when this page's changes so far have. @type {Promise<unknown>} */
+let changing = Promise.resolve();
+
+/** @param {AbortSignal} [signal] */
+export async function refreshCatalog(signal) {
+  const loaded = await connection.call("TicketService/GetTicketSettings", {}, { signal });
+  catalog.value = loaded;
+  return loaded;
+}
+
+/** Loads the notifications, and announces new mentions. @throws {ApiError} */
+export async function refreshNotifications() {
+  const before = notifications.peek().data;
+  const data = await connection.call("TicketService/ListTicketNotifications", {}).catch((error) => {
+    notifications.value = { data: before, error };
+    throw error;
+  });
+  const known = notifications.peek().data?.notifications.map(({ notificationId }) => notificationId);
+  for (const { notificationId, kind, read, actorName, subject, ticketId } of data.notifications)
+    if (kind === "NOTIFICATION_KIND_MENTION" && !read && known && !known.includes(notificationId))
+      alertColleague("mentionedBy", actorName, subject, ticketId);
+  notifications.value = { data };
+}
+
+/** Marks the notifications about one ticket as read, or all of them. */
+export async function markRead(ticketId = "") {
+  await connection.call("TicketService/MarkTicketNotificationsRead", { ticketId });
+  await refreshNotifications();
+}
+
+/**
+ * Sends a write, with a new request ID unless it has one. Queries load again even after a failure, which can be a conflict.
+ * @template {keyof Calls} Method @param {Method} method @param {Input<Calls[Method]["request"]>} request
+ * @param {{patienceMs?: number}} [options]
+ */
+export function write(method, request, options) {
+  return connection
+    .call(method, /** @type {CallRequest<Method>} */ ({ requestId: newId(), ...Object(request) }), options)
+    .finally(() => {
+      for (const listener of writeListeners) listener();
+    });
+}
+
+/** Waits until the changes that the user has made so far are saved or refused. */
+export const changesSettled = () => changing;
+
+/**
+ * Changes a ticket after this page's earlier changes, and returns it. A stale revision does not matter unless the user
+ * would overwrite something that they have not seen.
+ * @param {tickets.Ticket} seen The ticket as the user saw it. @param {Input<tickets.TicketChanges>} changes
+ * @param {{comment?: Input<tickets.NewComment>, seenConversationSequence?: number}} [rest]
+ * @throws {ApiError} With the reason `CONFLICT` if they would.
+ */
+export function changeTicket(seen, changes, rest = {}) {
+  const { ticketId } = seen;
+  async function send() {
+    let { revision } = seen;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return (await write("TicketService/UpdateTicket", { ticketId, revision, changes, ...rest })).ticket;
+      } catch (error) {
+        if (!(error instanceof ApiError && error.reason === "CONFLICT") || attempt === ATTEMPTS_MAX) throw error;
+        const { ticket, entries } = await connection.call("TicketService/GetTicket", { ticketId });
+        if (!ticket || isContested(seen, ticket, entries, changes, rest.seenConversationSequence)) throw error;
+        revision = ticket.revision;
+      }
+    }
+  }
+  const sent = changing.then(send);
+  changing = sent.catch(() => {});
+  return sent;
+}
+
+/** @template T @typedef {{data?: T, error?: ApiError}} State */
+
+/**
+ * Loads data about tickets, and again after each of this page's writes and each pushed change that `affects` it. A
+ * failure keeps the old data and is retried, unless the data does not exist.
+ * @template T
+ * @param {() => Promise<T>} load @param {unknown[]} inputs
+ * @param {(update: tickets.TicketUpdate, data: T | undefined) => unknown} affects
+ * @returns {import("../../lib/hooks.js").Query<T>}
+ */
+export function useLiveQuery(load, inputs, affects) {
+  const latest = useRef(affects);
+  latest.current = affects;
+  const live = useMemo(() => {
+    const state = signal(/** @type {State<T>} */ ({}));
+    const refresher = new Refresher(async () => {
+      try {
+        state.value = { data: await load() };
+      } catch (error) {
+        if (!(error instanceof ApiError)) throw error;
+        state.value = { data: isMissing(error) ? undefined : state.peek().data, error };
+        if (!isMissing(error)) throw error;
+      }
+    });
+    return { state, refresher, reload: () => refresher.refresh() };
+  }, [JSON.stringify(inputs)]);
+  useEffect(() => {
+    const { state, refresher, reload } = live;
+    const stopUpdates = onTicketUpdates((updates) => {
+      if (updates.some((update) => latest.current(update, state.peek().data))) reload();
+    });
+    const stopResets = onReset(reload);
+    writeListeners.add(reload);
+    reload();
+    return () => {
+      stopUpdates();
+      stopResets();
+      writeListeners.delete(reload);
+      refresher.stop();
+    };
+  }, [live]);
+  const { data, error } = live.state.value;
+  return { data, error, reload: live.reload };
+}
+
+/** Returns true if a ticket does not exist, or if the user may not see it. @param {ApiError | undefined} error */
+export function isMissing(error) {
+  return ["NOT_FOUND", "CONVERSATION_NOT_FOUND", "FIELD_INVALID"].includes(error?.reason ?? "");
+}

@@ -1,0 +1,178 @@
+// The dialogs that snooze, assign, move, merge and split a ticket.
+
+import { navigate } from "../../app/router.js";
+import { me } from "../../app/session.js";
+import { Dialog } from "../../components/dialog.js";
+import { field } from "../../components/draft.js";
+import { Field } from "../../components/field.js";
+import { showDialog, showForm } from "../../components/form-dialogs.js";
+import { icon } from "../../components/icon.js";
+import { whenLoaded } from "../../components/states.js";
+import { plain } from "../../components/text.js";
+import { toast } from "../../components/toast.js";
+import { ApiError } from "../../lib/connect.js";
+import { connection, newId, sleep } from "../../lib/connection.js";
+import { dateTime } from "../../lib/format.js";
+import { useQuery } from "../../lib/hooks.js";
+import { html, useMemo, useState } from "../../lib/preact.js";
+import { excerpt } from "../agent/work.js";
+import { SEARCH_DELAY_MS } from "../composer/suggestions.js";
+import { TargetPicker } from "../directory.js";
+import { itemPath } from "../paths.js";
+import { changeTicket, write } from "./data.js";
+import { staffOptions } from "./fields.js";
+import { customerOf, isMerged, label } from "./labels.js";
+import { t } from "./messages.js";
+import { snoozeTimes } from "./snooze.js";
+
+/** @typedef {{value: string, name: string, detail?: string}} Choice */
+/** @typedef {{ticket: tickets.Ticket, onClose: () => void}} Props */
+
+const CHOICES_MAX = 50;
+
+/** @param {{label: string, choices: Choice[], value: string | undefined, onChange: (value: string) => void}} props */
+function Choices({ label: name, choices, value, onChange }) {
+  if (choices.length === 0) return html`<p class="none muted" role="status">${t("noChoices")}</p>`;
+  return html`<div role="radiogroup" aria-label=${name}>${choices.map(
+    (choice) => html`<label key=${choice.value} class="target">
+      <input type="radio" name="choice" checked=${choice.value === value} onChange=${() => onChange(choice.value)} />
+      <span class="clip medium">${plain(choice.name)}</span> <span class="clip grow muted sm">${plain(choice.detail ?? "")}</span>
+    </label>`,
+  )}</div>`;
+}
+
+/** @param {string} value @param {(value: string) => void} onChange */
+function searchField(value, onChange) {
+  return html`<${Field} label=${t("find")} type="search" maxlength="64" autocomplete="off" autofocus value=${value}
+    onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => onChange(event.currentTarget.value)} />`;
+}
+
+/** @param {{onChoose: (untilMs: number) => Promise<unknown>, onClose: () => void}} props */
+function SnoozeDialog({ onChoose, onClose }) {
+  const times = useMemo(() => snoozeTimes(connection.now()), []);
+  const [chosen, setChosen] = useState("tomorrow");
+  const choices = times.map(([key, ms]) => ({ value: key, name: t(key), detail: dateTime(ms, { weekday: "short" }) }));
+  /** @param {Record<string, string>} values */
+  async function submit({ until = "" }) {
+    const untilMs = times.find(([key]) => key === chosen)?.[1] ?? Date.parse(until);
+    if (!(untilMs > connection.now())) throw new ApiError({ message: t("timeInPast") });
+    await onChoose(Math.round(untilMs));
+  }
+  return html`<${Dialog} title=${t("snoozeUntil")} description=${t("snoozeText")} submitLabel=${t("snooze")} onSubmit=${submit} onClose=${onClose}>
+    <${Choices} label=${t("snoozeUntil")} choices=${[...choices, { value: "other", name: t("otherTime") }]} value=${chosen} onChange=${setChosen} />
+    ${
+      chosen === "other" &&
+      html`<${Field} label=${t("due")} hint=${Intl.DateTimeFormat().resolvedOptions().timeZone} name="until" type="datetime-local" required />`
+    }
+  <//>`;
+}
+
+/** @param {(untilMs: number) => Promise<unknown>} onChoose */
+export function askForSnooze(onChoose) {
+  showDialog((onClose) => html`<${SnoozeDialog} onChoose=${onChoose} onClose=${onClose} />`);
+}
+
+/** The first match is chosen until the user chooses another, so that a name and Enter suffice. @param {Props} props */
+function AssignDialog({ ticket, onClose }) {
+  const [query, setQuery] = useState("");
+  const [chosen, setChosen] = useState(/** @type {string | undefined} */ (undefined));
+  const staff = staffOptions().map(([value, name]) => ({ value, name, detail: `@${value}` }));
+  const choices = [
+    ...staff.filter(({ value }) => value === me().name),
+    { value: "", name: t("unassigned") },
+    ...staff.filter(({ value }) => value !== me().name),
+  ]
+    .filter(({ value, name }) => `${value}\n${name}`.toLowerCase().includes(query.trim().toLowerCase()))
+    .slice(0, CHOICES_MAX);
+  const assignee = (choices.find(({ value }) => value === chosen) ?? choices[0])?.value;
+  return html`<${Dialog} title=${t("assignTitle")} submitLabel=${t("assign")} disabled=${assignee === undefined}
+    onSubmit=${() => changeTicket(ticket, { assignee })} onClose=${onClose}>
+    ${searchField(query, setQuery)}
+    <div class="targets"><${Choices} label=${t("assignee")} choices=${choices} value=${assignee} onChange=${setChosen} /></div>
+  <//>`;
+}
+
+/** @param {tickets.Ticket} ticket */
+export function askForAssignee(ticket) {
+  showDialog((onClose) => html`<${AssignDialog} ticket=${ticket} onClose=${onClose} />`);
+}
+
+/** @param {Props} props */
+function QueueDialog({ ticket, onClose }) {
+  const [target, setTarget] = useState(/** @type {import("../directory.js").Target | undefined} */ (undefined));
+  return html`<${Dialog} title=${t("queueTitle")} description=${t("queueText")} disabled=${!target}
+    onSubmit=${() => changeTicket(ticket, { queue: target?.id })} onClose=${onClose}>
+    <${TargetPicker} kind="queue" selected=${target} onSelect=${setTarget} />
+  <//>`;
+}
+
+/** @param {tickets.Ticket} ticket */
+export function askForQueue(ticket) {
+  showDialog((onClose) => html`<${QueueDialog} ticket=${ticket} onClose=${onClose} />`);
+}
+
+/** It lists the customer's other tickets until the user searches. @param {Props} props */
+function MergeDialog({ ticket, onClose }) {
+  const { ticketId, account, customer } = ticket;
+  const [text, setText] = useState("");
+  const [chosen, setChosen] = useState("");
+  const requestId = useMemo(newId, [chosen]);
+  const query = text.trim();
+  const found = useQuery(
+    async (signal) => {
+      if (query) await sleep(SEARCH_DELAY_MS, signal);
+      const request = { filter: query ? { query } : { account, customer }, pageSize: CHOICES_MAX };
+      const { tickets } = await connection.call("TicketService/ListTickets", request, { signal });
+      return tickets.filter((other) => other.ticketId !== ticketId && other.customer && !isMerged(other));
+    },
+    [query],
+  );
+  const into = found.data?.find((other) => other.ticketId === chosen);
+  async function merge() {
+    await write("TicketService/MergeTickets", { requestId, ticketId, intoTicketId: chosen });
+    toast(t("mergedInto", { id: chosen }));
+    navigate(itemPath(chosen), { replace: true });
+  }
+  /** @param {tickets.Ticket} other */
+  const choice = (other) => ({
+    value: other.ticketId,
+    name: other.subject,
+    detail: [other.ticketId, customerOf(other), label(other.status)].join(" · "),
+  });
+  return html`<${Dialog} wide title=${t("mergeTitle", { id: ticketId })} description=${t("mergeText")} submitLabel=${t("merge")}
+    disabled=${!into} onSubmit=${merge} onClose=${onClose}>
+    <div class="full">${searchField(text, setText)}</div>
+    <div class="targets full">
+      ${whenLoaded(found, (others) => html`<${Choices} label=${t("tickets")} choices=${others.map(choice)} value=${chosen} onChange=${setChosen} />`)}
+    </div>
+    ${
+      into &&
+      (into.account !== account || into.customer !== customer) &&
+      html`<div class="banner warn" role="alert">${icon("triangle-alert")}
+        <p class="wrap">${t("mergeOtherCustomer", { name: customerOf(into) })}</p></div>`
+    }
+  <//>`;
+}
+
+/** @param {tickets.Ticket} ticket */
+export function askForMerge(ticket) {
+  showDialog((onClose) => html`<${MergeDialog} ticket=${ticket} onClose=${onClose} />`);
+}
+
+/** Starts a new ticket from one of the customer's messages. @param {string} ticketId @param {tickets.TicketEntry} entry */
+export function askForSplit(ticketId, { sequence, text }) {
+  const requestId = newId();
+  showForm({
+    title: t("split"),
+    description: t("splitText"),
+    intro: html`<p class="soft wrap"><q>${plain(excerpt(text, 200))}</q></p>`,
+    submitLabel: t("create"),
+    initial: { subject: "" },
+    fields: [field("subject", t("subject"), { hint: t("splitHint"), attributes: { maxlength: 256, dir: "auto" } })],
+    async submit({ subject }) {
+      const { ticket } = await write("TicketService/SplitTicket", { requestId, ticketId, sequence, subject });
+      toast(t("ticketCreated", { id: ticket?.ticketId ?? "" }));
+      navigate(itemPath(ticket?.ticketId));
+    },
+  });
+}

@@ -1,0 +1,108 @@
+// The form fields for a ticket's values and for conditions on them, shared by tickets, views and rules.
+
+import { field, named } from "../../components/draft.js";
+import { catalog } from "./data.js";
+import { label } from "./labels.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+
+/** Stands for an empty assignee in a select whose empty value means no choice. No user name contains a space. */
+export const UNASSIGNED = "no assignee";
+export const REQUIRED = { required: true, pattern: ".*\\S.*" };
+
+/** @param {string} prefix @param {string[]} names @returns {Option[]} */
+export function enumOptions(prefix, names) {
+  return names.map((name) => [`${prefix}_${name}`, label(`${prefix}_${name}`)]);
+}
+
+/** The statuses that a change can set without a time. */
+export const statusOptions = () => enumOptions("TICKET_STATUS", ["OPEN", "PENDING", "RESOLVED"]);
+export const channelOptions = () => enumOptions("TICKET_CHANNEL", ["CHAT", "EMAIL", "MESSENGER"]);
+export const priorityOptions = () => enumOptions("TICKET_PRIORITY", ["LOW", "NORMAL", "HIGH", "URGENT"]);
+/** @param {"departments" | "types"} list @returns {Option[]} */
+export const optionsIn = (list) => catalog.value?.settings?.[list].map(({ key, name }) => [key, name]) ?? [];
+/** @returns {Option[]} */
+export const staffOptions = () =>
+  catalog.value?.staff.map(({ user, displayName }) => [user, displayName || user]) ?? [];
+
+/** Splits a list that is separated by commas. @param {unknown} text */
+export function splitList(text) {
+  return [
+    ...new Set(
+      String(text ?? "")
+        .split(/[,，、]/)
+        .map((item) => item.trim())
+        .filter(Boolean),
+    ),
+  ];
+}
+
+/** A text field for a list of short values. @param {string} path @param {string} title @param {string[]} [stored] */
+export function listField(path, title, stored = []) {
+  const write = (/** @type {unknown} */ text) => [{ path: path.split("."), value: splitList(text) }];
+  return field(path, title, { hint: t("commas"), read: () => stored.join(", "), write });
+}
+
+/** The fields that set the values under `changes`. An empty one sets nothing. @param {string} blank @param {Input<tickets.TicketChanges>} [stored] */
+export function changeFields(blank, stored = {}) {
+  /** @param {"status" | "priority" | "type" | "department"} name @param {Option[]} options */
+  const select = (name, options) =>
+    field(`changes.${name}`, t(name), {
+      options: [["", blank], ...options],
+      read: () => stored[name]?.replace(/^TICKET_.*_UNSPECIFIED$/, ""),
+    });
+  return {
+    status: select("status", statusOptions()),
+    priority: select("priority", priorityOptions()),
+    type: select("type", optionsIn("types")),
+    department: select("department", optionsIn("departments")),
+    assignee: field("changes.assignee", t("assignee"), {
+      options: [["", blank], [UNASSIGNED, t("unassigned")], ...staffOptions()],
+      read: () => (stored.assignee === "" ? UNASSIGNED : stored.assignee),
+      write: (user) => [{ path: ["changes", "assignee"], value: user === UNASSIGNED ? "" : user }],
+    }),
+    addTags: listField("changes.addTags", t("addTags"), stored.addTags),
+    removeTags: listField("changes.removeTags", t("removeTags"), stored.removeTags),
+  };
+}
+
+/** The fields of the conditions at `path`. @param {string} path @param {Input<tickets.TicketConditions>} [stored] */
+export function conditionFields(path, stored = {}) {
+  /** @param {string} name @param {string} title @param {Option[]} options */
+  const checks = (name, title, options) => field(`${path}.${name}`, title, { kind: "checks", options });
+  const sources = enumOptions("TICKET_SOURCE", ["CONVERSATION", "MANUAL", "RULE", "BOT", "OFFLINE_MESSAGE", "SURVEY"]);
+  return {
+    statuses: checks(
+      "statuses",
+      t("status"),
+      enumOptions("TICKET_STATUS", ["NEW", "OPEN", "PENDING", "SNOOZED", "RESOLVED"]),
+    ),
+    priorities: checks("priorities", t("priority"), priorityOptions()),
+    types: checks("types", t("type"), optionsIn("types")),
+    departments: checks("departments", t("department"), optionsIn("departments")),
+    sources: checks("sources", t("source"), sources),
+    accounts: checks("accounts", t("account"), named(catalog.value?.accounts ?? [])),
+    channels: checks("channels", t("channel"), channelOptions()),
+    queues: listField(`${path}.queues`, t("queue"), stored.queues),
+    customerLevels: listField(`${path}.customerLevels`, t("customerLevel"), stored.customerLevels),
+    tags: listField(`${path}.tags`, t("tags"), stored.tags),
+  };
+}
+
+/** The custom fields, whose values are in the map at `path`. @param {string[]} path @returns {FieldSpec[]} */
+export function customFields(path) {
+  return (catalog.value?.settings?.fields ?? []).map(({ key, name, kind, options, required }) =>
+    field([...path, key], name, {
+      hint: required ? t("requiredToResolve") : undefined,
+      options: kind === "FIELD_KIND_CHOICE" ? [["", "–"], ...named(options)] : undefined,
+      attributes:
+        kind === "FIELD_KIND_DATE"
+          ? { type: "date" }
+          : kind === "FIELD_KIND_NUMBER"
+            ? { type: "number", step: "any" }
+            : { maxlength: 512 },
+    }),
+  );
+}

@@ -1,0 +1,86 @@
+// A ticket's history in words: its changes, warnings, merges and channels.
+
+import { routeChangeText } from "../../components/delivery.js";
+import { icon } from "../../components/icon.js";
+import { MessageText, plain } from "../../components/text.js";
+import { RouteRow, timestamp } from "../../components/transcript-rows.js";
+import { language, stripBidiControls } from "../../lib/i18n.js";
+import { html } from "../../lib/preact.js";
+import { itemPath } from "../paths.js";
+import { customerOf, label, money, nameIn, userName } from "../ticket/labels.js";
+import { t } from "../ticket/messages.js";
+
+/** @typedef {{ticket: tickets.Ticket, entry: tickets.TicketEntry}} Props */
+
+/** The entries that draw attention. @type {Partial<Record<tickets.EntryKind, string>>} */
+const TONES = {
+  ENTRY_KIND_SLA_WARNING: "warn",
+  ENTRY_KIND_ESCALATED: "warn",
+  ENTRY_KIND_SLA_BREACHED: "bad",
+};
+
+/** @param {tickets.TicketEntry} entry */
+export function actorName({ actorKind, actorName: name, actor }, customer = t("customer")) {
+  if (actorKind === "ACTOR_KIND_RULE") return t("ruleNamed", { name });
+  return name || actor || (actorKind === "ACTOR_KIND_CUSTOMER" ? customer : "Antiphon");
+}
+
+/** @param {string} field @param {string} value @param {tickets.EntryKind} kind */
+function valueText(field, value, kind) {
+  const prefix = {
+    status: "TICKET_STATUS",
+    priority: "TICKET_PRIORITY",
+    state: `${kind.replace("ENTRY_KIND_", "")}_STATE`,
+  }[field];
+  if (!value) return "–";
+  if (prefix) return label(`${prefix}_${value.toUpperCase()}`, {}, value);
+  if (field === "tags") return new Intl.ListFormat(language.value).format(value.split(","));
+  if (field === "type" || field === "department") return nameIn(`${field}s`, value);
+  return field === "assignee" ? userName(value) : value;
+}
+
+/** Describes one changed value, such as `Priority: Normal → High`. @param {tickets.FieldChange} change @param {tickets.TicketEntry} entry */
+export function changeText({ field, from, to }, { kind }) {
+  if (field === "state") return valueText(field, to, kind);
+  if (field === "with_supervisor") return t(to === "true" ? "withSupervisor" : "leftSupervisor");
+  const key = field.replace(/_(\w)/g, (_, letter) => letter.toUpperCase());
+  const name = field.startsWith("fields.") ? nameIn("fields", field.slice("fields.".length)) : label(key);
+  return stripBidiControls(`${name}: ${from ? `${valueText(field, from, kind)} → ` : ""}${valueText(field, to, kind)}`);
+}
+
+/** @param {tickets.TicketEntry} entry */
+function channelChange(entry) {
+  const { text, changes, wallMs } = entry;
+  const route = (displayName = "") => ({ displayName, isWidget: !displayName });
+  const cause = /** @type {channels.RouteChangeCause} */ (`ROUTE_CHANGE_CAUSE_${text.toUpperCase()}`);
+  const change = { from: route(changes[0]?.from), to: route(changes[0]?.to), cause, by: actorName(entry) };
+  return html`<${RouteRow} text=${routeChangeText(change)} isFailover=${text === "failover"} wallMs=${wallMs} />`;
+}
+
+/** @param {Props} props */
+export function HistoryEntry({ ticket, entry }) {
+  const { kind, text, changes, number } = entry;
+  if (kind === "ENTRY_KIND_CHANNEL_CHANGED") return channelChange(entry);
+  const compensation =
+    kind === "ENTRY_KIND_COMPENSATION" && ticket.compensations.find((candidate) => candidate.number === number);
+  const move = changes.find(({ field }) => field === "ticket_id");
+  const values = {
+    target: label(text),
+    amount: compensation ? money(compensation.amountMinor, compensation.currency) : "",
+    from: move?.from ?? "",
+    to: move?.to ?? "",
+  };
+  const parts = [
+    kind !== "ENTRY_KIND_CHANGED" && label(kind, values),
+    ...changes.filter((change) => change !== move).map((change) => changeText(change, entry)),
+  ];
+  const otherId = kind === "ENTRY_KIND_SUBTASK_RESOLVED" ? text : move?.to === ticket.ticketId ? move.from : move?.to;
+  return html`<div class="history ${TONES[kind] ? `toned ${TONES[kind]}` : "muted"}">
+    ${icon(TONES[kind] ? "triangle-alert" : "history", "s")}
+    <div class="grow">
+      <b>${plain(actorName(entry, customerOf(ticket)))}</b> · ${parts.filter(Boolean).join(" · ")}
+      ${otherId ? html` · <a href=${itemPath(otherId)}>${t("openTicket", { id: otherId })}</a>` : text && !kind.includes("_SLA_") && html`<${MessageText} text=${text} />`}
+    </div>
+    ${timestamp(entry.wallMs)}
+  </div>`;
+}

@@ -1,0 +1,130 @@
+// The offers to receive a ticket's unread answers, or its transcript, by email.
+
+import { Field } from "../../components/field.js";
+import { connection, newId } from "../../lib/connection.js";
+import { useAction, useQuery } from "../../lib/hooks.js";
+import { language } from "../../lib/i18n.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../../lib/preact.js";
+import { t as extras } from "../extras/messages.js";
+import { extraIcon, useIsVisible } from "../extras/parts.js";
+import { t as main } from "../messages.js";
+import { Problem } from "../parts.js";
+import { t } from "./messages.js";
+
+/** @typedef {import("../session.js").Session} Session */
+
+/** How often the widget looks whether the link was followed. */
+const CONFIRMATION_POLL_MS = 5_000;
+
+/** @param {import("../../lib/connect.js").ApiError} error */
+function problemText({ reason }) {
+  if (reason === "FIELD_INVALID") return t("emailInvalid");
+  return reason === "RATE_LIMITED" ? t("emailLimit") : extras("actionFailed");
+}
+
+/** @param {{known: string, canRemove: boolean, onSave: (address: string) => Promise<void>, onCancel: () => void}} props */
+function AddressForm({ known, canRemove, onSave, onCancel }) {
+  const action = useAction();
+  const form = useRef(/** @type {HTMLFormElement | null} */ (null));
+  useLayoutEffect(() => {
+    form.current?.querySelector("input")?.focus();
+    form.current?.scrollIntoView({ block: "nearest" });
+  }, []);
+  /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
+  function submit(event) {
+    event.preventDefault();
+    const address = String(new FormData(event.currentTarget).get("address"));
+    void action.run(() => onSave(address));
+  }
+  /** @param {KeyboardEvent} event */
+  function cancelOnEscape(event) {
+    if (event.key !== "Escape" || event.isComposing) return;
+    event.stopPropagation();
+    onCancel();
+  }
+  return html`<form ref=${form} class="box lift stack" onSubmit=${submit} onKeyDown=${cancelOnEscape}>
+    <${Field} label=${main("email")} name="address" type="email" autocomplete="email" required maxlength="254" dir="ltr"
+      defaultValue=${known} hint=${t("emailHint")} />
+    ${action.error && html`<${Problem} text=${problemText(action.error)} />`}
+    <div class="row">
+      <button class="btn big grow primary" aria-busy=${action.busy}>${t("sendLink")}</button>
+      <button type="button" class="btn big ghost" onClick=${onCancel}>${extras("cancel")}</button>
+    </div>
+    ${canRemove && html`<button type="button" class="btn ghost" onClick=${() => action.run(() => onSave(""))}>${t("stopEmail")}</button>`}
+  </form>`;
+}
+
+/** @param {{email: tickets.CustomerEmail, onChange: () => void}} props */
+function AddressState({ email: { address, confirmed, linkWithheld }, onChange }) {
+  const text = confirmed ? "emailConfirmed" : linkWithheld ? "linkWithheld" : "linkSent";
+  return html`<div class="banner confirmation ${confirmed ? "ok" : "warn"}">
+    ${extraIcon("mail")}<p class="grow wrap">${t(text, { address })}</p>
+    <button type="button" class="btn small" onClick=${onChange}>${extras("change")}</button>
+  </div>`;
+}
+
+/** Loads the customer's address, and again until it is confirmed. @param {Session} session */
+function useEmail(session) {
+  const [email, setEmail] = useState(/** @type {tickets.CustomerEmail | undefined} */ (undefined));
+  const isVisible = useIsVisible();
+  const isAwaited = !!email?.address && !email.confirmed && isVisible;
+  const { data, reload } = useQuery(
+    async (signal) => (session.isResumed ? undefined : connection.call("TicketService/GetMyEmail", {}, { signal })),
+    [],
+    isAwaited ? CONFIRMATION_POLL_MS : 0,
+  );
+  useEffect(() => setEmail(data?.email), [data]);
+  /** @param {string} address */
+  async function save(address) {
+    const request = { requestId: newId(), address, language: language.peek() };
+    setEmail((await connection.call("TicketService/SetMyEmail", request, { signal: session.signal })).email);
+    reload();
+  }
+  return { email, save };
+}
+
+/** Shows nothing if no mailbox can send. @param {{session: Session, ticket: tickets.CustomerTicket, offersTranscript: boolean}} props */
+export function ByEmail({ session, ticket, offersTranscript }) {
+  const { email, save } = useEmail(session);
+  const [purpose, setPurpose] = useState(/** @type {"" | "answers" | "transcript"} */ (""));
+  const [hasAsked, setAsked] = useState(false);
+  const action = useAction();
+  const root = useRef(/** @type {HTMLElement | null} */ (null));
+  if (!email?.available) return null;
+
+  /** The control that has the focus is about to disappear. @param {typeof purpose} next */
+  function go(next) {
+    root.current?.focus();
+    setPurpose(next);
+  }
+  async function askForTranscript() {
+    const request = { requestId: newId(), ticketId: ticket.ticketId };
+    await connection.call("TicketService/EmailMyTranscript", request, { signal: session.signal });
+    root.current?.focus();
+    setAsked(true);
+  }
+  /** @param {string} address */
+  async function finish(address) {
+    await save(address);
+    if (!address) setAsked(false);
+    else if (purpose === "transcript") await askForTranscript();
+    go("");
+  }
+  if (purpose) {
+    return html`<div ref=${root} class="stack by-email" tabindex="-1">
+      <${AddressForm} known=${email.address || session.email} canRemove=${!!email.address} onSave=${finish} onCancel=${() => go("")} />
+    </div>`;
+  }
+  const awaitsAnswer = ticket.inWidget && ticket.status !== "TICKET_STATUS_RESOLVED";
+  const showsAddress = !!email.address && (awaitsAnswer || (hasAsked && !email.confirmed));
+  const onTranscript = () => (email.address ? action.run(askForTranscript) : go("transcript"));
+  return html`<div ref=${root} class="stack by-email" tabindex="-1">
+    <div class="stack" aria-live="polite">
+      ${showsAddress && html`<${AddressState} email=${email} onChange=${() => go("answers")} />`}
+      ${hasAsked && html`<p class="event wrap">${t(email.confirmed ? "transcriptSent" : "transcriptWaits", { address: email.address })}</p>`}
+    </div>
+    ${awaitsAnswer && !email.address && html`<button type="button" class="btn" onClick=${() => go("answers")}>${extraIcon("mail")}${t("offerEmail")}</button>`}
+    ${offersTranscript && !hasAsked && html`<button type="button" class="btn ghost" aria-busy=${action.busy} onClick=${onTranscript}>${t("offerTranscript")}</button>`}
+    ${action.error && !hasAsked && html`<${Problem} text=${problemText(action.error)} />`}
+  </div>`;
+}

@@ -1,0 +1,289 @@
+//! Stores the files of an inbound message, and a mail's original and formatted body.
+//!
+//! Invariant: every file is stored, held until it can be, or named in a remark.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use channel_adapter::{FileContent, InboundFile, InboundMessage, ProviderError};
+use prost::Message as _;
+use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use requests::limits::SHORT_BYTES_MAX;
+use service_kit::{Address, RetryPolicy, is_transient, truncate};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::compose::KEPT_BYTES_MAX;
+use crate::inbound::has_no_leader;
+use crate::relay::from_refusal;
+use crate::service::Service;
+use crate::stored::peer_request::Action;
+use crate::stored::{Download, FileReference, Incoming};
+
+/// The most files of one message that are stored. One more can hold the whole of a long text.
+const FILES_MAX: usize = 99;
+/// The time for downloading all files of one message.
+const DOWNLOADS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The attempts after which a file is held.
+const ATTEMPTS: RetryPolicy = RetryPolicy::fixed(500).with_attempts(3);
+pub(crate) const NOT_DOWNLOADED: &str = "the provider does not return a file";
+pub(crate) const ORIGINAL_NAME: &str = "mail.eml";
+
+/// A file of a message that has just arrived.
+pub(crate) struct NewFile<'a> {
+    /// The position among the message's files.
+    pub(crate) index: usize,
+    pub(crate) file: &'a InboundFile,
+    /// See [`InboundMessage::files_reference`].
+    pub(crate) files_reference: &'a str,
+    /// True if it is a form of the message itself, and not an attachment.
+    pub(crate) is_mail: bool,
+}
+
+/// Why a file is not part of its message.
+pub(crate) enum FileFailure {
+    /// It will never be accepted.
+    Refused(String),
+    /// It cannot be stored at the moment. The reason may be unknown.
+    NotStored(Option<String>),
+    /// The provider did not return it.
+    NotDownloaded,
+}
+
+impl From<Refusal> for FileFailure {
+    fn from(refused: Refusal) -> Self {
+        match from_refusal(refused) {
+            ProviderError::Refused(reason) | ProviderError::CopiesRefused { reason, .. } => {
+                Self::Refused(reason)
+            }
+            other => Self::NotStored(Some(other.to_string())),
+        }
+    }
+}
+
+/// Returns a file's name as a remark shows it.
+pub(crate) fn shown_name(name: &str) -> String {
+    truncate(name, SHORT_BYTES_MAX).replace(char::is_control, " ")
+}
+
+/// Returns the remark about a file that will never be stored.
+pub(crate) fn refusal_remark(name: &str, reason: &str) -> String {
+    let name = shown_name(name);
+    let reason = truncate(reason, 256);
+    format!("The file {name} was not accepted: {reason}")
+}
+
+/// Returns the forms of a message that become files: the original, the HTML, and a text that is too
+/// long and is in neither of them.
+fn bodies(message: &InboundMessage) -> [Bytes; 3] {
+    let mail = message.mail.as_deref();
+    let original = mail.map(|mail| mail.original.clone()).unwrap_or_default();
+    let html = mail.map(|mail| Bytes::from(mail.html.clone())).unwrap_or_default();
+    let needs_text = message.text.len() > KEPT_BYTES_MAX && original.is_empty() && html.is_empty();
+    let text = if needs_text { Bytes::from(message.text.clone()) } else { Bytes::new() };
+    [original, html, text]
+}
+
+impl Service {
+    /// Stores a message's files for its owner, and adds them or a remark about each to `incoming`.
+    pub(crate) async fn store_files(
+        &self,
+        incoming: &mut Incoming,
+        message: &InboundMessage,
+    ) -> Result<(), Refusal> {
+        self.store_bodies(incoming, message).await?;
+        let deadline = Instant::now() + DOWNLOADS_TIMEOUT;
+        let files_reference = message.files_reference.as_str();
+        for (index, file) in message.files.iter().enumerate().take(FILES_MAX) {
+            let stored = self.store_file(incoming, file, false, deadline).await;
+            let new = NewFile { index, file, files_reference, is_mail: false };
+            let stored = self.settle_file(incoming, &new, stored).await?;
+            incoming.files.extend(stored);
+        }
+        if message.files.len() > FILES_MAX {
+            let count = message.files.len() - FILES_MAX;
+            incoming.remarks.push(format!("{count} more files were not accepted."));
+        }
+        Ok(())
+    }
+
+    async fn store_bodies(
+        &self,
+        incoming: &mut Incoming,
+        message: &InboundMessage,
+    ) -> Result<(), Refusal> {
+        let owner = incoming.owner();
+        let [original, html, text] = bodies(message);
+        let (original, html, text) = futures::try_join!(
+            self.store_body(&owner, ORIGINAL_NAME, original),
+            self.store_body(&owner, "mail.html", html),
+            self.store_body(&owner, "message.txt", text),
+        )?;
+        // An original that follows later has the HTML too.
+        let is_late = |body: &Body| matches!(body.stored, Err(FileFailure::NotStored(_)));
+        let is_original_late = original.as_ref().is_some_and(is_late);
+        let html = html.filter(|html| !(is_original_late && is_late(html)));
+        let original = self.settle_body(incoming, FILES_MAX, original).await?;
+        let html = self.settle_body(incoming, FILES_MAX + 1, html).await?;
+        let text = self.settle_body(incoming, FILES_MAX + 2, text).await?;
+        incoming.files.extend(text);
+        if let Some(mail) = &mut incoming.mail {
+            mail.original = original;
+            mail.html = html;
+        }
+        Ok(())
+    }
+
+    /// Stores a body unless it is empty. A mail is hard to read without it, so this outlasts a short
+    /// failure, and leaves the mail at its provider during an election.
+    async fn store_body(
+        &self,
+        owner: &Address,
+        name: &str,
+        bytes: Bytes,
+    ) -> Result<Option<Body>, Refusal> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let files = self.context.links.files.get()?;
+        let mut failures = 0;
+        let stored = loop {
+            let stored = files.put_mail(owner, name, bytes.clone()).await;
+            failures += 1;
+            match stored {
+                Err(refused) if has_no_leader(&refused) => return Err(refused),
+                Err(refused) if is_transient(&refused) && !ATTEMPTS.is_exhausted(failures) => {
+                    sleep(ATTEMPTS.delay(failures)).await;
+                }
+                stored => break stored.map_err(FileFailure::from),
+            }
+        };
+        let content = FileContent::Inline(bytes);
+        let file = InboundFile { name: name.to_owned(), content, content_id: String::new() };
+        Ok(Some(Body { file, stored }))
+    }
+
+    async fn settle_body(
+        &self,
+        incoming: &mut Incoming,
+        index: usize,
+        body: Option<Body>,
+    ) -> Result<Option<FileReference>, Refusal> {
+        let Some(Body { file, stored }) = body else {
+            return Ok(None);
+        };
+        let new = NewFile { index, file: &file, files_reference: "", is_mail: true };
+        self.settle_file(incoming, &new, stored).await
+    }
+
+    /// Returns a file that was stored. For any other, adds a remark, and holds it if it can follow.
+    async fn settle_file(
+        &self,
+        incoming: &mut Incoming,
+        new: &NewFile<'_>,
+        stored: Result<Attachment, FileFailure>,
+    ) -> Result<Option<FileReference>, Refusal> {
+        let file = new.file;
+        let reason = match stored {
+            Ok(attachment) => return Ok(Some(FileReference::new(attachment, &file.content_id))),
+            Err(FileFailure::Refused(reason)) => {
+                incoming.remarks.push(refusal_remark(&file.name, &reason));
+                return Ok(None);
+            }
+            Err(FileFailure::NotStored(reason)) => reason,
+            Err(FileFailure::NotDownloaded) => Some(NOT_DOWNLOADED.to_owned()),
+        };
+        let reason = reason.as_deref().unwrap_or("a file cannot be stored");
+        self.hold_file(incoming, new, reason).await?;
+        let name = shown_name(&file.name);
+        incoming.remarks.push(format!("The file {name} is delayed and will follow."));
+        Ok(None)
+    }
+
+    /// Stores a file for the owner of a message's files.
+    pub(crate) async fn store_file(
+        &self,
+        incoming: &Incoming,
+        file: &InboundFile,
+        is_mail: bool,
+        deadline: Instant,
+    ) -> Result<Attachment, FileFailure> {
+        let owner = incoming.owner();
+        let store = self.context.links.files.get()?;
+        if !is_mail && store.size_bytes_max() == 0 {
+            return Err(FileFailure::Refused("attachments are disabled".to_owned()));
+        }
+        let reference = match &file.content {
+            FileContent::Remote(reference) => reference.clone(),
+            FileContent::Inline(bytes) if bytes.is_empty() => {
+                return Err(FileFailure::Refused("the file is empty".to_owned()));
+            }
+            FileContent::Inline(bytes) if is_mail => {
+                return Ok(store.put_mail(&owner, &file.name, bytes.clone()).await?);
+            }
+            FileContent::Inline(bytes) => {
+                return Ok(store.put(&owner, &file.name, bytes.clone()).await?);
+            }
+        };
+        let download = Download {
+            reference,
+            name: file.name.clone(),
+            owner_account: owner.account,
+            owner_customer: owner.customer,
+            is_mail,
+        };
+        // Some providers redeliver for only a few seconds, so the text does not wait for a file.
+        for attempt in 0..ATTEMPTS.attempts_max {
+            let action = Action::Download(download.clone());
+            match timeout_at(deadline, self.call_provider(&incoming.account, action, attempt)).await
+            {
+                Ok(Ok(encoded)) => {
+                    return Attachment::decode(&*encoded).map_err(|_| FileFailure::NotDownloaded);
+                }
+                Ok(Err(ProviderError::Refused(reason))) => {
+                    return Err(FileFailure::Refused(reason));
+                }
+                Ok(Err(ProviderError::RetryAfter(_))) => return Err(FileFailure::NotStored(None)),
+                Ok(Err(_)) if Instant::now() < deadline => sleep(ATTEMPTS.delay(1)).await,
+                _ => break,
+            }
+        }
+        Err(FileFailure::NotDownloaded)
+    }
+
+    /// Makes `owner` the owner of a message's files, by giving them a copy of each one.
+    pub(crate) async fn transfer_files(
+        &self,
+        incoming: &mut Incoming,
+        owner: Address,
+    ) -> Result<(), Refusal> {
+        let first_owner = incoming.owner();
+        if owner == first_owner {
+            return Ok(());
+        }
+        let mut all = incoming.files.clone();
+        if let Some(mail) = &incoming.mail {
+            all.extend(mail.html.clone());
+            all.extend(mail.original.clone());
+        }
+        for file in all {
+            let files = self.context.links.files.get()?;
+            let bytes = match files.get(&first_owner, &file.id).await {
+                Ok((_, bytes)) => bytes,
+                // The file has expired, as it would have in the ticket.
+                Err(refused) if refused.reason() == ErrorReason::NotFound => continue,
+                Err(refused) => return Err(refused),
+            };
+            // The settings for attachments have accepted the file once, or do not apply to it.
+            files.put_mail(&owner, &file.name, bytes).await?;
+        }
+        incoming.owner_account = owner.account;
+        incoming.owner_customer = owner.customer;
+        Ok(())
+    }
+}
+
+/// A form of a message, and the result of storing it.
+struct Body {
+    file: InboundFile,
+    stored: Result<Attachment, FileFailure>,
+}

@@ -1,0 +1,157 @@
+//! Delivers the suspended messages that a person has released.
+//!
+//! A timer does this, because a large mail takes longer to download than a call may last.
+//!
+//! Invariant: a released message keeps its record until it is delivered, held or suspended again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use channel_adapter::ProviderError;
+use prost::Message as _;
+use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use records::Record;
+use requests::errors::{internal, refusal};
+use service_kit::{
+    Address, Entity as _, RetryPolicy, Stored, Timer, Transaction, not_allowed, truncate,
+};
+
+use crate::inbound::is_permanent;
+use crate::inbound_files::ORIGINAL_NAME;
+use crate::model::identity;
+use crate::reports::REASON_BYTES_MAX;
+use crate::rules::RETRY;
+use crate::service::Service;
+use crate::stored::peer_request::Action;
+use crate::stored::{Download, Incoming, SuspendedBody};
+use crate::v1::{SuspendedMessage, SuspensionCause};
+
+/// The attempts, over about two minutes, after which a message is suspended again.
+const RELEASE_RETRY: RetryPolicy = RETRY.with_attempts(8);
+/// The releases of one cell that run at the same time. Each can have a whole mail in memory.
+const RELEASES_IN_FLIGHT: usize = 4;
+
+impl Service {
+    /// Returns a file's bytes, or `None` if there is no such file.
+    async fn file_bytes(&self, owner: &Address, id: &str) -> Result<Option<Bytes>, Refusal> {
+        if id.is_empty() {
+            return Ok(None);
+        }
+        let files = self.context.links.files.get()?;
+        match files.get(owner, id).await {
+            Ok((_, bytes)) => Ok(Some(bytes)),
+            Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(None),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    /// Returns as much of the suspended data as the cluster or its provider still has.
+    async fn suspended_data(&self, body: &SuspendedBody) -> Result<Bytes, Refusal> {
+        let entry = body.entry();
+        let owner = identity(&entry.account, &entry.sender);
+        let kept = self.file_bytes(&owner, &body.file_id).await?;
+        let kept = kept.unwrap_or_else(|| body.raw.clone());
+        if kept.len() as u64 >= entry.size_bytes || body.reference.is_empty() {
+            return Ok(kept);
+        }
+        let download = Download {
+            reference: body.reference.clone(),
+            name: ORIGINAL_NAME.to_owned(),
+            owner_account: owner.account.clone(),
+            owner_customer: owner.customer.clone(),
+            is_mail: true,
+        };
+        match self.call_provider(&entry.account, Action::Download(download), body.attempts).await {
+            Ok(encoded) => {
+                let file = Attachment::decode(&*encoded);
+                let file =
+                    file.map_err(|_| internal("the relaying node's response is malformed"))?;
+                Ok(self.file_bytes(&owner, &file.id).await?.unwrap_or(kept))
+            }
+            // It is gone, or is too large to store.
+            Err(ProviderError::Refused(_)) => Ok(kept),
+            Err(error) => Err(refusal(ErrorReason::ResourceExhausted, error.to_string())),
+        }
+    }
+
+    async fn deliver_data(&self, body: &SuspendedBody) -> Result<(), Refusal> {
+        let entry = body.entry();
+        let data = self.suspended_data(body).await?;
+        let bytes = data.len();
+        let read = self.read_suspended(&entry.account, data, entry.cause()).await?;
+        let mut message = read.ok_or_else(|| not_allowed("the message has no usable sender"))?;
+        if (bytes as u64) < entry.size_bytes {
+            let size = entry.size_bytes;
+            let remark = format!("[Only the first {bytes} of {size} bytes could be read.]");
+            message.text = format!("{remark}\n{}", message.text);
+        }
+        self.accept(&entry.account, &message).await
+    }
+
+    async fn deliver_incoming(&self, mut incoming: Incoming) -> Result<(), Refusal> {
+        if self.is_seen(&incoming).await? {
+            return Ok(());
+        }
+        if let Some(mail) = &mut incoming.mail {
+            mail.is_bulk |= incoming.is_automatic;
+        }
+        incoming.is_automatic = false;
+        let thread = self.place(&mut incoming).await?;
+        self.deliver(&incoming, thread.as_ref()).await
+    }
+}
+
+pub(crate) struct ReleaseTimer(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for ReleaseTimer {
+    fn kind(&self) -> &'static str {
+        SuspendedBody::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RELEASE_RETRY.delay_ms_max)
+    }
+
+    /// A restored cluster cannot download mail until it is resumed.
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
+    fn admits(&self, _due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
+        running.count() < RELEASES_IN_FLIGHT
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let service = &*self.0;
+        let due = Stored::<SuspendedBody>::decode(due)?;
+        let mut body = due.value.clone();
+        let delivered = match body.message.clone() {
+            Some(incoming) => Box::pin(service.deliver_incoming(incoming)).await,
+            None => Box::pin(service.deliver_data(&body)).await,
+        };
+        body.attempts += 1;
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&due).use_reserve();
+        match delivered {
+            Ok(()) => writes.delete::<SuspendedBody>(&body.id()),
+            Err(refused) if is_permanent(&refused) || RELEASE_RETRY.is_exhausted(body.attempts) => {
+                let reason = format!("it could not be released: {}", refused.message);
+                let reason = truncate(&reason, REASON_BYTES_MAX).to_owned();
+                let mut entry = SuspendedMessage { reason, ..body.entry() };
+                if entry.cause() == SuspensionCause::Automatic {
+                    // A person has decided that it is a request, so it must not expire.
+                    entry.set_cause(SuspensionCause::Refused);
+                }
+                writes.put(&entry);
+                writes.put(&SuspendedBody { entry: Some(entry), release_wall_ms: 0, ..body })
+            }
+            Err(_) => {
+                body.release_wall_ms =
+                    RELEASE_RETRY.due_ms(body.attempts, service.context.now_ms());
+                writes.put(&body)
+            }
+        };
+        service.context.store.commit(cell, writes).await.map(drop)
+    }
+}

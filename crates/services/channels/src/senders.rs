@@ -1,0 +1,244 @@
+//! Decides which customer has written a message, and records what it says about their address.
+//!
+//! A customer can have several addresses on a messenger, write through a contact form, or write to
+//! several mailboxes.
+//!
+//! Invariant: a mail that failed the sender checks or came through a form links no identities.
+
+use std::sync::Arc;
+
+use channel_adapter::{Consent, InboundMessage, Mailbox};
+use proto_api::v1::Refusal;
+use requests::validate;
+use service_kit::{Address, Entity as _, Stored, Thread, Timer, Transaction, is_transient};
+use tokio::time::timeout;
+
+use crate::failover::SKEW_MS;
+use crate::model::{RETENTION_MS, identity, identity_id};
+use crate::rules;
+use crate::service::{LEADER_WAIT, Service};
+use crate::settings::is_listed;
+use crate::stored::{Contact, Incoming, OptOut, Synonym};
+
+/// Returns the user of a contact form, if a mail comes from one of the listed senders.
+pub(crate) fn form_user<'a>(
+    message: &'a InboundMessage,
+    form_senders: &[String],
+) -> Option<&'a Mailbox> {
+    let reply_to = message.mail.as_ref()?.reply_to.as_ref()?;
+    let names_user = reply_to.address != message.sender;
+    (names_user && is_listed(form_senders, &message.sender)).then_some(reply_to)
+}
+
+impl Service {
+    /// Returns a message as one of its customer's.
+    ///
+    /// # Errors
+    /// Returns `FIELD_INVALID` if it has no usable sender.
+    pub(crate) async fn identify(
+        &self,
+        account: &str,
+        message: &InboundMessage,
+    ) -> Result<Incoming, Refusal> {
+        let form_senders = self.settings(account).form_senders;
+        let user = form_user(message, &form_senders);
+        let mut sender = identity(account, user.map_or(&message.sender, |user| &user.address));
+        validate::customer_id(&sender.customer)?;
+        if message.mail.is_none() {
+            sender = self.customer_of(sender, &message.sender_alias).await?;
+        }
+        let mut incoming = Incoming::new(message, sender);
+        if let Some(user) = user {
+            incoming.attribute_to_form_user(&user.name);
+        } else if is_listed(&form_senders, &message.sender) {
+            incoming.mark_anonymous();
+        }
+        Ok(incoming)
+    }
+
+    async fn synonym(&self, address: &Address) -> Result<Option<Synonym>, Refusal> {
+        self.get_near(address, &identity_id(address)).await
+    }
+
+    /// Returns true if an address has written before, as far as that can be found out now.
+    async fn is_known(&self, address: &Address) -> bool {
+        let contact = self.get_near::<Contact>(address, &identity_id(address)).await;
+        if contact.is_ok_and(|contact| contact.is_some()) {
+            return true;
+        }
+        let profile = timeout(LEADER_WAIT, self.profile(address)).await;
+        matches!(profile, Ok(Ok(profile)) if !profile.id.is_empty())
+    }
+
+    /// Returns the address under which a messenger's sender first became a customer, and remembers
+    /// that their other addresses stand for it.
+    async fn customer_of(&self, sender: Address, alias: &str) -> Result<Address, Refusal> {
+        let other = identity(&sender.account, alias);
+        if other == sender || validate::customer_id(&other.customer).is_err() {
+            let Some(known) = self.synonym(&sender).await? else {
+                return Ok(sender);
+            };
+            let customer = identity(&sender.account, &known.customer);
+            self.note_synonym(&sender, Some(&known), &customer).await;
+            return Ok(customer);
+        }
+        let (of_sender, of_other) =
+            futures::try_join!(self.synonym(&sender), self.synonym(&other))?;
+        let customer = if let Some(known) = of_sender.as_ref().or(of_other.as_ref()) {
+            identity(&sender.account, &known.customer)
+        } else if self.is_known(&other).await && !self.is_known(&sender).await {
+            other.clone()
+        } else {
+            sender.clone()
+        };
+        self.note_synonym(&sender, of_sender.as_ref(), &customer).await;
+        self.note_synonym(&other, of_other.as_ref(), &customer).await;
+        Ok(customer)
+    }
+
+    /// Stores or renews a synonym. If that fails, the next message with both addresses repeats it.
+    async fn note_synonym(&self, address: &Address, known: Option<&Synonym>, customer: &Address) {
+        let wall_ms = self.context.now_ms();
+        let is_current = known.is_some_and(|known| wall_ms < known.wall_ms + RETENTION_MS);
+        if address == customer || is_current {
+            return;
+        }
+        let mut writes = Transaction::default();
+        writes.put(&Synonym {
+            id: identity_id(address),
+            account: customer.account.clone(),
+            customer: customer.customer.clone(),
+            wall_ms,
+        });
+        if let Ok(cell) = self.cell_of(address) {
+            timeout(LEADER_WAIT, self.commit(cell, writes)).await.ok();
+        }
+    }
+
+    /// Records that a messenger's customer wants no more messages, or allows them again. A block
+    /// also ends when they write, because the provider's notice of its end can be lost.
+    pub(crate) async fn record_consent(
+        &self,
+        incoming: &Incoming,
+        consent: Option<Consent>,
+    ) -> Result<(), Refusal> {
+        let sender = incoming.identity();
+        let id = identity_id(&sender);
+        if consent == Some(Consent::Withdrawn) {
+            let wall_ms = self.context.now_ms();
+            let mut writes = Transaction::default();
+            writes.put(&OptOut { id, wall_ms, is_block: incoming.is_automatic }).use_reserve();
+            return self.commit(self.cell_of(&sender)?, writes).await.map(drop);
+        }
+        let is_given = consent == Some(Consent::Given);
+        for cell in self.cells_of(&sender)? {
+            if let Some(opt_out) = self.get_available::<OptOut>(cell, &id).await?
+                && (is_given || (opt_out.is_block && !incoming.is_automatic))
+            {
+                let mut writes = Transaction::default();
+                writes.delete::<OptOut>(&id);
+                self.commit(cell, writes).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends replies to the new address in a provider's notice, which opens no reply window.
+    pub(crate) async fn record_new_address(&self, notice: &Incoming) -> Result<(), Refusal> {
+        let sender = notice.identity();
+        let cell = self.cell_of(&sender)?;
+        let Some(stored) = self.context.store.get::<Contact>(cell, &identity_id(&sender)).await?
+        else {
+            return Ok(());
+        };
+        let reply_address = notice.reply_address.clone();
+        let mut writes = Transaction::default();
+        writes.update(&stored, &Contact { reply_address, ..stored.value.clone() });
+        self.commit(cell, writes).await.map(drop)
+    }
+
+    /// Returns when a message's sender last wrote. A delayed message can arrive after a later one,
+    /// whose reply window it must not shorten.
+    pub(crate) async fn last_contact_ms(
+        &self,
+        incoming: &Incoming,
+        thread: Option<&Thread>,
+    ) -> u64 {
+        let now_ms = self.context.now_ms();
+        if incoming.mail.is_some() {
+            return now_ms;
+        }
+        let written_ms = rules::written_ms(incoming.sent_ms, now_ms);
+        if now_ms < written_ms + SKEW_MS {
+            return written_ms;
+        }
+        let sender = incoming.identity();
+        let id = identity_id(&sender);
+        let known = match thread {
+            Some(thread) => self.get_available::<Contact>(thread.cell, &id).await,
+            None => self.get_near::<Contact>(&sender, &id).await,
+        };
+        known.ok().flatten().map_or(written_ms, |known| known.wall_ms.max(written_ms))
+    }
+
+    /// Returns the record of the sender's last message, which they wrote at `wall_ms`.
+    pub(crate) fn contact_of(&self, incoming: &Incoming, wall_ms: u64) -> Contact {
+        let is_mailbox = incoming.mail.is_some();
+        let may_link = is_mailbox && !self.other_mailboxes(&incoming.account).is_empty();
+        let ticket_id = if incoming.is_from_customer() { incoming.ticket_id.as_str() } else { "" };
+        Contact {
+            id: identity_id(&incoming.identity()),
+            wall_ms,
+            thread: incoming.adapter_state.clone(),
+            account: incoming.account.clone(),
+            address: incoming.sender.clone(),
+            reply_address: incoming.reply_address.clone(),
+            ticket_id: ticket_id.to_owned(),
+            is_mailbox,
+            link_wall_ms: if may_link { wall_ms } else { 0 },
+        }
+    }
+
+    /// Makes one customer of an address that has written to several mailboxes of one residency.
+    async fn link_mailboxes(&self, contact: &Contact) -> Result<(), Refusal> {
+        let mut identities = Vec::new();
+        for account in self.other_mailboxes(&contact.account) {
+            let other = identity(&account, &contact.address);
+            if self.get_near::<Contact>(&other, &identity_id(&other)).await?.is_some() {
+                identities.push(other);
+            }
+        }
+        if identities.is_empty() {
+            return Ok(());
+        }
+        identities.push(identity(&contact.account, &contact.address));
+        self.context.links.customers.get()?.link_mailboxes(&identities).await
+    }
+}
+
+/// Links a mail's sender after the mail is stored, so that a burst of mail does not wait for that.
+pub(crate) struct LinkTimer(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for LinkTimer {
+    fn kind(&self) -> &'static str {
+        Contact::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(0)
+    }
+
+    async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
+        let due = Stored::<Contact>::decode(due)?;
+        // Any other refusal means that staff have put the identities in different profiles.
+        if let Err(refused) = self.0.link_mailboxes(&due.value).await
+            && is_transient(&refused)
+        {
+            return Err(refused);
+        }
+        let mut writes = Transaction::default();
+        writes.update(&due, &Contact { link_wall_ms: 0, ..due.value.clone() }).use_reserve();
+        self.0.context.store.commit(cell, writes).await.map(drop)
+    }
+}

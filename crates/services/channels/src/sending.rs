@@ -1,0 +1,415 @@
+//! Sends one message of the outbox, and records what became of it.
+//!
+//! Invariants: a message is marked as started before a provider sees it, so it cannot be canceled
+//! afterward. One part is in flight at a time, and its progress commits before the next is sent.
+//! Every attempt of a part has the same idempotency key.
+
+use channel_adapter::{DeliveryReport, DeliveryStatus, ProviderError};
+use mutants::mutant;
+use proto_api::v1::Refusal;
+use service_kit::{
+    Delivery, Entity as _, HOUR_MS, MINUTE_MS, RetryPolicy, Stored, Transaction, locales, truncate,
+};
+
+use crate::model::{hash, identity_id};
+use crate::reports::{REASON_BYTES_MAX, failure_event, recipient_hash};
+use crate::rules::{self, Allowance, Obstacle, RETRY, millis};
+use crate::service::Service;
+use crate::stored::peer_request::Action;
+use crate::stored::{Outgoing, Purpose, Queued, Report, Sent, Template};
+use crate::tokens;
+use crate::v1::Route;
+
+/// How often a held message looks for a new fallback identity, if nothing wakes it.
+const RECHECK: RetryPolicy = RetryPolicy::growing(MINUTE_MS, 15 * MINUTE_MS);
+/// How long failed attempts last before their message is shown as held.
+const RETRY_SHOWN_MS: u64 = MINUTE_MS;
+
+/// What a message waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Awaited {
+    /// The time of its next attempt.
+    Retry,
+    /// The end of an outage.
+    Channel,
+    /// A message from the customer.
+    Customer,
+}
+
+/// Why a message stays in the outbox.
+#[derive(Debug, Clone)]
+pub(crate) struct Wait {
+    awaited: Awaited,
+    reason: String,
+    /// When to look at it again.
+    pub(crate) until_ms: u64,
+}
+
+/// The result of an attempt.
+pub(crate) enum Outcome {
+    /// The message leaves the outbox in this state.
+    Ended(Delivery),
+    Waits(Wait),
+}
+
+impl Wait {
+    pub(crate) fn is_for_customer(&self) -> bool {
+        self.awaited == Awaited::Customer
+    }
+
+    /// Returns what happens to a later message for the same account, or `None` if it may overtake.
+    pub(crate) fn outcome_behind(&self, later: &Queued) -> Option<Outcome> {
+        let purpose = later.purpose();
+        if self.is_for_customer() && purpose == Purpose::Template {
+            None
+        } else if self.is_for_customer() && purpose.is_automatic() {
+            Some(Outcome::Ended(later.unsent(self.reason.clone())))
+        } else {
+            Some(Outcome::Waits(self.clone()))
+        }
+    }
+}
+
+/// A message that a run of the outbox is handling.
+pub(crate) struct Sending<'a> {
+    service: &'a Service,
+    cell: u32,
+    stored: Stored<Queued>,
+    /// The message with its uncommitted progress.
+    pub(crate) message: Queued,
+    /// The writes that commit with that progress.
+    writes: Transaction,
+}
+
+impl<'a> Sending<'a> {
+    pub(crate) fn new(service: &'a Service, cell: u32, stored: Stored<Queued>) -> Self {
+        let message = stored.value.clone();
+        Self { service, cell, stored, message, writes: Transaction::default() }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.service.context.now_ms()
+    }
+
+    /// Returns when the message could first have been sent.
+    fn due_since_ms(&self) -> u64 {
+        self.message.queued_wall_ms.max(self.message.not_before_wall_ms)
+    }
+
+    fn wait_for(&self, awaited: Awaited, reason: String) -> Outcome {
+        let until_ms = match awaited {
+            Awaited::Retry => self.message.retry_wall_ms,
+            _ => RECHECK.due_by_age_ms(self.due_since_ms(), self.now_ms()),
+        };
+        Outcome::Waits(Wait { awaited, reason, until_ms })
+    }
+
+    async fn save(&mut self) -> Result<(), Refusal> {
+        let mut writes = std::mem::take(&mut self.writes);
+        writes.update(&self.stored, &self.message).use_reserve();
+        let revision = self.service.commit(self.cell, writes).await?;
+        self.stored = Stored { value: self.message.clone(), revision };
+        Ok(())
+    }
+
+    async fn remove(&mut self) -> Result<(), Refusal> {
+        let mut writes = std::mem::take(&mut self.writes);
+        writes.require_unchanged(&self.stored).delete::<Queued>(&self.message.id()).use_reserve();
+        self.service.commit(self.cell, writes).await.map(drop)
+    }
+
+    fn report(&mut self, delivery: &Delivery) {
+        if self.message.is_entry() {
+            let report = Report {
+                ticket_id: self.message.thread.clone(),
+                sequence: self.message.sequence,
+                ..Report::new(delivery, self.now_ms())
+            };
+            self.writes.put(&report);
+        }
+    }
+
+    /// Removes the message from the outbox, and reports its state. If `account` is empty, the
+    /// customer's own stands for it.
+    pub(crate) async fn finish(
+        &mut self,
+        delivery: &Delivery,
+        account: &str,
+    ) -> Result<(), Refusal> {
+        let own = self.message.customer().account;
+        let account = if account.is_empty() { own.as_str() } else { account };
+        self.report(delivery);
+        if matches!(delivery, Delivery::Failed(_)) && self.message.is_entry() {
+            self.writes.event(failure_event(&self.message.thread, self.message.sequence, account));
+        }
+        self.remove().await?;
+        match delivery {
+            Delivery::Failed(_) => self.service.metrics.count_outbound(account, "failed"),
+            Delivery::Skipped(_) => self.service.metrics.count_outbound(account, "skipped"),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Ends a message that has waited too long.
+    pub(crate) async fn give_up(&mut self) -> Result<(), Refusal> {
+        let reason = match self.message.held_reason.as_str() {
+            "" => "it could not be sent in time".to_owned(),
+            cause => format!("it could not be sent in time: {cause}"),
+        };
+        let delivery = self.message.unsent(reason);
+        self.finish(&delivery, "").await
+    }
+
+    /// Keeps the message in the outbox, and reports it as held unless it is only being retried.
+    pub(crate) async fn hold(&mut self, wait: &Wait, account: &str) -> Result<(), Refusal> {
+        let is_shown =
+            wait.awaited != Awaited::Retry || self.due_since_ms() + RETRY_SHOWN_MS <= self.now_ms();
+        if is_shown && mutant!(OutboxForgetsHeld) {
+            return self.remove().await;
+        }
+        if is_shown && self.message.held_reason != wait.reason {
+            if self.message.held_reason.is_empty() {
+                self.service.metrics.count_outbound(account, "held");
+            }
+            self.message.held_reason.clone_from(&wait.reason);
+            self.report(&Delivery::Held(wait.reason.clone()));
+        }
+        if self.message == self.stored.value && self.writes.is_empty() {
+            return Ok(());
+        }
+        self.save().await
+    }
+
+    /// Sends the parts that are left. The caller commits the outcome. The first attempt begins only
+    /// if the preconditions in `guard` hold.
+    pub(crate) async fn attempt(
+        &mut self,
+        route: &Route,
+        guard: &Transaction,
+    ) -> Result<Outcome, Refusal> {
+        if route.is_widget {
+            let reason = "the channel is down, and the customer has not opened the widget yet";
+            return Ok(self.wait_for(Awaited::Channel, reason.to_owned()));
+        }
+        if !self.service.is_usable(&route.account) {
+            let reason = format!("the channel account {} is down or disabled", route.account);
+            return Ok(self.wait_for(Awaited::Channel, reason));
+        }
+        let route_id = identity_id(&route.identity());
+        if self.message.route_id != route_id {
+            self.message.route_id = route_id;
+            self.message.parts_sent = 0;
+            self.message.attempts = 0;
+            self.message.retry_wall_ms = 0;
+        }
+        // No wait is longer than an hour, unless the clock has stepped back.
+        let wait_ms = self.message.retry_wall_ms.saturating_sub(self.now_ms());
+        if (1..=HOUR_MS).contains(&wait_ms) {
+            return Ok(self.wait_for(Awaited::Retry, self.message.error.clone()));
+        }
+        let mut allowance = self.service.allowance(self.cell, &route.identity()).await?;
+        let parts = self.parts(route, &allowance);
+        if parts.is_empty() {
+            return Ok(Outcome::Ended(self.message.unsent("the message is empty")));
+        }
+        let count = parts.len();
+        let first = self.message.parts_sent as usize;
+        for (index, part) in parts.into_iter().enumerate().skip(first) {
+            let needed = if index == first { count - first } else { 1 };
+            let was_started = self.message.is_started;
+            if let Err(obstacle) = self.admit(&mut allowance, needed, guard) {
+                return Ok(self.obstructed(obstacle, route, allowance).await);
+            }
+            // Even without a change, this keeps a former leader whose attempt was delayed by the
+            // provider from marking the message as not started.
+            self.save().await?;
+            match self.call(route, part, &index.to_string()).await {
+                Ok(provider_id) => self.record_sent(route, &provider_id, &mut allowance),
+                Err(ProviderError::CopiesRefused { provider_id, recipients, reason }) => {
+                    self.record_sent(route, &provider_id, &mut allowance);
+                    let status = DeliveryStatus::Bounced { recipients, reason };
+                    let bounce = DeliveryReport { provider_id, status };
+                    self.writes.put(&self.service.to_report(&route.account, &bounce));
+                }
+                Err(error) => {
+                    // The provider has answered that it did not take the message.
+                    if matches!(error, ProviderError::RetryAfter(_))
+                        && !self.message.purpose().is_automatic()
+                    {
+                        self.message.is_started = was_started;
+                    }
+                    return Ok(self.handle_failure(route, &error));
+                }
+            }
+        }
+        Ok(Outcome::Ended(Delivery::Sent))
+    }
+
+    /// Returns the messages that the provider receives. A mail is always one.
+    fn parts(&self, route: &Route, allowance: &Allowance) -> Vec<Outgoing> {
+        let mut whole = Outgoing {
+            recipient: allowance.recipient(&route.address),
+            thread: allowance.contact.thread.clone(),
+            ..self.message.content.clone().unwrap_or_default()
+        };
+        if let Some(ticket_id) = self.message.continued_ticket() {
+            whole.reply_token = tokens::reply_token(&self.service.context, ticket_id);
+        }
+        match self.service.is_mailbox(&route.account) {
+            true => vec![whole],
+            false => rules::split(whole, &allowance.limits),
+        }
+    }
+
+    /// Checks that `count` parts may be sent, and marks the message as started. Automatic mail is
+    /// counted at the same time, so that concurrent threads cannot exceed the daily limit.
+    fn admit(
+        &mut self,
+        allowance: &mut Allowance,
+        count: usize,
+        guard: &Transaction,
+    ) -> Result<(), Obstacle> {
+        let purpose = self.message.purpose();
+        allowance.check(purpose, count, self.now_ms())?;
+        if !self.message.is_started {
+            let is_counted = allowance.spend_daily(purpose, self.now_ms())?;
+            self.writes = guard.clone();
+            if is_counted {
+                self.writes.create_or_update(allowance.stored_usage.as_ref(), &allowance.usage);
+            }
+            self.message.is_started = true;
+        }
+        Ok(())
+    }
+
+    /// Sends one part, and returns the provider's ID for it. `name` identifies it in its message.
+    async fn call(
+        &self,
+        route: &Route,
+        mut part: Outgoing,
+        name: &str,
+    ) -> Result<String, ProviderError> {
+        let service = self.service;
+        let message = &self.message;
+        // The time tells apart the messages that get the same number before and after a restore.
+        let place = format!("{}/{name}/{}", message.sequence, message.queued_wall_ms);
+        part.key = hash(&[&service.context.cluster_id, &message.thread, &place, &message.route_id]);
+        let sent = service.call_provider(&route.account, Action::Send(part), message.attempts);
+        let provider_id = sent.await?;
+        service.metrics.count_outbound(&route.account, "sent");
+        Ok(String::from_utf8_lossy(&provider_id).into_owned())
+    }
+
+    /// Returns the hashes of the recipients that a mail can miss and still count as sent.
+    fn copy_hashes(&self, route: &Route, sent_id: &str) -> Vec<String> {
+        let Some(mail) = self.message.content.as_ref().and_then(|content| content.mail.as_ref())
+        else {
+            return Vec::new();
+        };
+        let customer = self.message.customer().customer;
+        let all = mail.to.iter().chain(&mail.cc).chain(&mail.bcc);
+        let copies = all.filter(|address| **address != route.address && **address != customer);
+        copies.map(|address| recipient_hash(sent_id, address)).collect()
+    }
+
+    /// Counts a part that the provider accepted, and remembers its ID for reports and quotes.
+    fn record_sent(&mut self, route: &Route, provider_id: &str, allowance: &mut Allowance) {
+        let now_ms = self.now_ms();
+        if allowance.spend_quota(self.message.purpose(), now_ms) {
+            self.writes.put(&allowance.usage);
+        }
+        if self.message.is_entry() && !provider_id.is_empty() {
+            let id = hash(&[&route.account, provider_id]);
+            let copy_hashes = self.copy_hashes(route, &id);
+            self.writes.put(&Sent {
+                id,
+                copy_hashes,
+                ticket_id: self.message.thread.clone(),
+                entry_sequence: self.message.sequence,
+                wall_ms: now_ms,
+                has_failed: false,
+            });
+        }
+        self.message.parts_sent += 1;
+        self.message.attempts = 0;
+    }
+
+    fn handle_failure(&mut self, route: &Route, error: &ProviderError) -> Outcome {
+        let reason = truncate(&error.to_string(), REASON_BYTES_MAX).to_owned();
+        let delay_ms = match error {
+            ProviderError::Refused(_) | ProviderError::CopiesRefused { .. } => {
+                return Outcome::Ended(self.message.unsent(reason));
+            }
+            ProviderError::RetryAfter(delay) => millis(*delay).clamp(100, HOUR_MS),
+            ProviderError::Unavailable(_) => {
+                self.message.attempts = self.message.attempts.saturating_add(1);
+                millis(RETRY.delay(self.message.attempts))
+            }
+        };
+        if mutant!(OutboxSkipsAfterFailure) {
+            return Outcome::Ended(Delivery::Sent);
+        }
+        self.service.metrics.count_outbound(&route.account, "retrying");
+        self.message.retry_wall_ms = self.now_ms() + delay_ms;
+        self.message.error.clone_from(&reason);
+        self.wait_for(Awaited::Retry, reason)
+    }
+
+    /// Holds a reply until the customer writes again, and asks them to if the account has a template
+    /// for that. Ends any other message.
+    async fn obstructed(
+        &mut self,
+        obstacle: Obstacle,
+        route: &Route,
+        mut allowance: Allowance,
+    ) -> Outcome {
+        let reason = obstacle.reason();
+        if obstacle == Obstacle::OptedOut || self.message.purpose().is_automatic() {
+            return Outcome::Ended(self.message.unsent(reason));
+        }
+        let Some(template) = self.reopening_template(route, &allowance) else {
+            return self.wait_for(Awaited::Customer, reason.to_owned());
+        };
+        if allowance.needs_reopening(self.message.queued_wall_ms) {
+            let name = format!("reopening {}", allowance.contact.wall_ms);
+            let error = match self.call(route, template, &name).await {
+                Ok(_) => String::new(),
+                Err(ProviderError::Refused(error)) => truncate(&error, 256).to_owned(),
+                Err(error) => return self.handle_failure(route, &error),
+            };
+            allowance.note_reopening(error, self.now_ms());
+            self.writes.overwrite(&allowance.usage);
+        }
+        let reason = match allowance.usage.reopening_error.as_str() {
+            "" => format!("{reason}; a template has asked them to"),
+            error => format!("{reason}; the template that asks them to was refused: {error}"),
+        };
+        self.wait_for(Awaited::Customer, reason)
+    }
+
+    /// Returns the account's reopening template, in the language closest to the customer's.
+    fn reopening_template(&self, route: &Route, allowance: &Allowance) -> Option<Outgoing> {
+        if !allowance.limits.templates || !self.message.is_ticket {
+            return None;
+        }
+        let settings = self.service.settings(&route.account);
+        let mut templates = settings.templates;
+        templates.retain(|template| {
+            template.name == settings.reopening_template && !template.text.contains("{{")
+        });
+        let languages = templates.iter().map(|template| template.language.as_str());
+        let position = locales::best_match(&self.message.language, languages).unwrap_or(0);
+        let chosen = templates.into_iter().nth(position)?;
+        let template =
+            Template { name: chosen.name, language: chosen.language, parameters: Vec::new() };
+        Some(Outgoing {
+            recipient: allowance.recipient(&route.address),
+            text: chosen.text,
+            template: Some(template),
+            is_automatic: true,
+            thread: allowance.contact.thread.clone(),
+            ..Outgoing::default()
+        })
+    }
+}

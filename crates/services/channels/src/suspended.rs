@@ -1,0 +1,408 @@
+//! Inbound messages that wait for a person's decision, and the RPCs with which staff make it.
+//!
+//! Invariant: only automatic mail expires, and no entry is dropped to make room. If the store is
+//! full, the message stays at its provider.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use channel_adapter::{InboundMessage, Suspended};
+use proto_api::v1::{Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{not_found, permission_denied};
+use requests::{normalize, validate};
+use service_kit::{
+    Answers, Entity as _, Headroom, Order, Scan, Stored, Transaction, account_config,
+    agent_profile, allows, check_time_token, is_transient, is_unlimited, merge_runs, not_allowed,
+    principal, staffs, truncate,
+};
+use types::routing_config::RoutingConfig;
+
+use crate::compose::ID_BYTES_MAX;
+use crate::inbound_files::ORIGINAL_NAME;
+use crate::model::{hash, identity, suspended_prefix};
+use crate::reports::REASON_BYTES_MAX;
+use crate::senders::form_user;
+use crate::service::Service;
+use crate::settings::is_listed;
+use crate::stored::{Incoming, Seen, SuspendedBody};
+use crate::v1::{self, SuspendedMessage, SuspensionCause};
+
+const RAW_BYTES_MAX: usize = 192 * 1024;
+const TEXT_BYTES_MAX: usize = 16 * 1024;
+const SUBJECT_BYTES_MAX: usize = 256;
+const PAGE_SIZE: usize = 100;
+/// The pages of one cell that a listing reads to find entries that the caller may see.
+const PAGES_MAX: usize = 10;
+
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListSuspendedMessagesRequest => list(service, request, call).await,
+    v1::GetSuspendedMessageRequest => get(service, request, call).await,
+    v1::ReleaseSuspendedMessageRequest => release(service, request, call).await,
+    v1::DeleteSuspendedMessageRequest => delete(service, request, call).await,
+});
+
+pub(crate) fn remove(writes: &mut Transaction, id: &str) {
+    writes.delete::<SuspendedMessage>(id).delete::<SuspendedBody>(id);
+}
+
+fn to_cause(cause: channel_adapter::SuspensionCause) -> SuspensionCause {
+    match cause {
+        channel_adapter::SuspensionCause::Forged => SuspensionCause::Forged,
+        channel_adapter::SuspensionCause::Spam => SuspensionCause::Spam,
+        channel_adapter::SuspensionCause::TooLarge => SuspensionCause::TooLarge,
+        channel_adapter::SuspensionCause::Unreadable => SuspensionCause::Unreadable,
+        channel_adapter::SuspensionCause::Automatic => SuspensionCause::Automatic,
+        channel_adapter::SuspensionCause::PossiblyAutomatic => SuspensionCause::Refused,
+    }
+}
+
+impl Service {
+    /// Reads suspended data as a request, or returns `None` if it has no usable sender.
+    pub(crate) async fn read_suspended(
+        &self,
+        account: &str,
+        raw: Bytes,
+        cause: SuspensionCause,
+    ) -> Result<Option<InboundMessage>, Refusal> {
+        let adapter = self.connect(account).await?.adapter;
+        let Some(mut message) = self.context.env.compute.run(move || adapter.release(&raw)).await
+        else {
+            return Ok(None);
+        };
+        if let Some(mail) = &mut message.mail {
+            mail.fails_checks |= cause == SuspensionCause::Forged;
+            mail.is_bulk |= message.is_automatic;
+        }
+        message.is_automatic = false;
+        let has_sender = validate::customer_id(&normalize::customer(&message.sender)).is_ok();
+        Ok(has_sender.then_some(message))
+    }
+
+    /// Returns the address under which a message is listed, allowed, exported and erased: that of a
+    /// contact form's user, or else the sender's.
+    fn author_of<'a>(&self, account: &str, message: &'a InboundMessage) -> &'a str {
+        match form_user(message, &self.settings(account).form_senders) {
+            Some(user) => &user.address,
+            None => &message.sender,
+        }
+    }
+
+    /// Suspends what an adapter has doubts about, unless its sender is always allowed. A contact
+    /// form's mail is no automatic answer, whatever subject its user has chosen.
+    pub(crate) async fn accept_doubtful(
+        &self,
+        account: &str,
+        data: Suspended,
+    ) -> Result<(), Refusal> {
+        let cause = to_cause(data.cause);
+        let read = self.read_suspended(account, data.raw.clone(), cause).await?;
+        let is_whole = data.size_bytes <= data.raw.len() as u64;
+        let settings = self.settings(account);
+        let is_exempt = |message: &InboundMessage| match data.cause {
+            channel_adapter::SuspensionCause::Forged | channel_adapter::SuspensionCause::Spam => {
+                is_listed(&settings.allowed_senders, &message.sender)
+                    || is_listed(&settings.allowed_senders, self.author_of(account, message))
+            }
+            channel_adapter::SuspensionCause::PossiblyAutomatic => {
+                form_user(message, &settings.form_senders).is_some()
+            }
+            _ => false,
+        };
+        if let Some(message) = &read
+            && is_whole
+            && !self.is_own_mail(message)
+            && is_exempt(message)
+        {
+            return self.accept(account, message).await;
+        }
+        self.suspend_data(account, data, cause, read.as_ref()).await
+    }
+
+    /// Returns true if a mail says that one of the cluster's mailboxes has sent it. `From` does not
+    /// show that, because contact forms and forgers use the same address.
+    pub(crate) fn is_own_mail(&self, message: &InboundMessage) -> bool {
+        let mailbox = message.mail.as_ref().map_or("", |mail| mail.sending_mailbox.as_str());
+        !mailbox.is_empty() && self.is_own_address(mailbox)
+    }
+
+    /// Suspends a mail from one of the cluster's mailboxes, so that it opens and reopens nothing. A
+    /// copy is automatic mail. A mail to one of them may hand a request over, and so never expires.
+    pub(crate) async fn suspend_own_mail(
+        &self,
+        account: &str,
+        message: &InboundMessage,
+    ) -> Result<(), Refusal> {
+        let Some(mail) = &message.mail else {
+            return Ok(());
+        };
+        let cause = match mail.to.iter().any(|to| self.is_own_address(&to.address)) {
+            true => SuspensionCause::Refused,
+            false => SuspensionCause::Automatic,
+        };
+        let data = Suspended {
+            sender: message.sender.clone(),
+            reason: "one of your own mailboxes has sent the mail".to_owned(),
+            raw: mail.original.clone(),
+            size_bytes: mail.original.len() as u64,
+            reference: message.files_reference.clone(),
+            ..Suspended::default()
+        };
+        self.suspend_data(account, data, cause, Some(message)).await
+    }
+
+    /// Suspends a message that no customer can be found for.
+    pub(crate) async fn suspend_senderless(
+        &self,
+        account: &str,
+        message: &InboundMessage,
+        reason: String,
+    ) -> Result<(), Refusal> {
+        let original = message.mail.as_ref().map(|mail| mail.original.clone());
+        let original = original.filter(|original| !original.is_empty());
+        let raw = original.unwrap_or_else(|| Bytes::from(message.text.clone()));
+        let data = Suspended {
+            sender: message.sender.clone(),
+            reason,
+            size_bytes: raw.len() as u64,
+            raw,
+            ..Suspended::default()
+        };
+        self.suspend_data(account, data, SuspensionCause::Unreadable, None).await
+    }
+
+    /// Returns a new entry without its cause and its content. `key` is the same for a redelivery.
+    fn new_entry(
+        &self,
+        account: &str,
+        key: &str,
+        reason: &str,
+    ) -> Result<SuspendedMessage, Refusal> {
+        // An account that has left the routing configuration has no cell, and its data is refused.
+        let cell = self.account_cell(account)?;
+        Ok(SuspendedMessage {
+            id: format!("{cell}-{key}"),
+            account: account.to_owned(),
+            reason: truncate(reason, REASON_BYTES_MAX).to_owned(),
+            received_wall_ms: self.context.now_ms(),
+            ..SuspendedMessage::default()
+        })
+    }
+
+    /// Keeps data, with the message that it could become. A redelivery is ignored, even after a
+    /// person has decided about the first one.
+    async fn suspend_data(
+        &self,
+        account: &str,
+        data: Suspended,
+        cause: SuspensionCause,
+        read: Option<&InboundMessage>,
+    ) -> Result<(), Refusal> {
+        let start = data.raw.slice(..data.raw.len().min(RAW_BYTES_MAX));
+        let content = String::from_utf8_lossy(&start).into_owned();
+        let key = hash(&[account, &data.sender, &data.size_bytes.to_string(), &content]);
+        let sender = read.map_or(data.sender.as_str(), |message| self.author_of(account, message));
+        let mail = read.and_then(|message| message.mail.as_deref());
+        let entry = SuspendedMessage {
+            sender: truncate(sender, ID_BYTES_MAX).to_owned(),
+            size_bytes: data.size_bytes,
+            cause: cause.into(),
+            subject: mail.map_or("", |mail| truncate(&mail.subject, SUBJECT_BYTES_MAX)).to_owned(),
+            releasable: read.is_some(),
+            ..self.new_entry(account, &key, &data.reason)?
+        };
+        let mut file_id = String::new();
+        if start.len() < data.raw.len() {
+            let files = self.context.links.files.get()?;
+            let owner = identity(account, &entry.sender);
+            match files.put_mail(&owner, ORIGINAL_NAME, data.raw.clone()).await {
+                Ok(file) => file_id = file.id,
+                Err(refused) if is_transient(&refused) && data.reference.is_empty() => {
+                    return Err(refused);
+                }
+                // The provider keeps the rest, or it can never be stored.
+                Err(_) => {}
+            }
+        }
+        let mut writes = Transaction::default();
+        writes.create(&Seen { id: key, wall_ms: entry.received_wall_ms });
+        let body = SuspendedBody {
+            raw: start,
+            file_id,
+            reference: data.reference,
+            text: read.map_or("", |message| truncate(&message.text, TEXT_BYTES_MAX)).to_owned(),
+            ..SuspendedBody::default()
+        };
+        self.store_suspended(writes, entry, body).await
+    }
+
+    /// Keeps an automatic mail without a ticket, or a message that the cluster has refused.
+    pub(crate) async fn suspend_incoming(
+        &self,
+        incoming: &Incoming,
+        reason: &str,
+    ) -> Result<(), Refusal> {
+        let mail = incoming.mail.as_ref();
+        let original = mail.and_then(|mail| mail.original.as_ref());
+        let cause = match incoming.is_automatic {
+            true => SuspensionCause::Automatic,
+            false => SuspensionCause::Refused,
+        };
+        let entry = SuspendedMessage {
+            sender: incoming.sender.clone(),
+            size_bytes: original.map_or(incoming.text.len() as u64, |file| file.size_bytes),
+            cause: cause.into(),
+            subject: mail.map_or("", |mail| truncate(&mail.subject, SUBJECT_BYTES_MAX)).to_owned(),
+            releasable: true,
+            ..self.new_entry(&incoming.account, &incoming.id, reason)?
+        };
+        let body = SuspendedBody { message: Some(incoming.clone()), ..SuspendedBody::default() };
+        self.store_suspended(Transaction::default(), entry, body).await
+    }
+
+    /// Stores an entry, unless a precondition in `writes` shows that it is a redelivery.
+    async fn store_suspended(
+        &self,
+        mut writes: Transaction,
+        entry: SuspendedMessage,
+        mut body: SuspendedBody,
+    ) -> Result<(), Refusal> {
+        let account = entry.account.clone();
+        writes.put(&entry);
+        body.entry = Some(entry);
+        // A flood of spam must not use the room that replies and workers need.
+        writes.put(&body).use_headroom(Headroom::Traffic);
+        let committed = self.context.store.commit(self.account_cell(&account)?, writes).await?;
+        let result = if committed.is_some() { "suspended" } else { "duplicate" };
+        self.metrics.count_inbound(&account, result);
+        Ok(())
+    }
+}
+
+impl SuspendedBody {
+    /// Returns the start of the message's plain text.
+    pub(crate) fn plain_text(&self) -> String {
+        self.message.as_ref().map_or_else(|| self.text.clone(), |message| message.text.clone())
+    }
+}
+
+/// Returns true if the caller may serve an account's new customers.
+fn may_see(config: &RoutingConfig, caller: &Principal, account: &str) -> bool {
+    let account = account_config(config, account);
+    match caller.role() {
+        Role::Admin | Role::Integration => true,
+        Role::Supervisor => account.map_or(is_unlimited(caller), |account| {
+            allows(&caller.queues, account.queue.as_str())
+                && allows(&caller.sites, account.site.as_str())
+        }),
+        Role::Agent => {
+            account.zip(agent_profile(config, &caller.agent)).is_some_and(|(account, agent)| {
+                account.residency.allows(&agent.site)
+                    && staffs(config, agent, account.queue.as_str())
+            })
+        }
+        Role::Customer | Role::Unspecified => false,
+    }
+}
+
+async fn list(
+    service: &Service,
+    request: &v1::ListSuspendedMessagesRequest,
+    call: &ForwardCall,
+) -> Result<v1::ListSuspendedMessagesResponse, Refusal> {
+    check_time_token(&request.page_token)?;
+    let caller = principal(call)?;
+    let config = service.context.routing_config()?;
+    let prefix = suspended_prefix(&request.account, request.automatic);
+    let mut scan = Scan {
+        reverse: true,
+        limit: PAGE_SIZE as u32,
+        ..Scan::prefix(SuspendedMessage::KIND, Order::IndexKey, &prefix)
+    };
+    if !request.page_token.is_empty() {
+        scan.end = prefix + &request.page_token;
+    }
+    let store = &service.context.store;
+    let position = |entry: &SuspendedMessage| entry.position();
+    let select =
+        |entry: SuspendedMessage| may_see(&config, caller, &entry.account).then_some(entry);
+    let read = |cell| store.scan_run(cell, scan.clone(), PAGES_MAX, position, select);
+    let Answers { found, missing_cells, .. } = store.ask_cells(read).await;
+    let (messages, next_page_token) = merge_runs(found, PAGE_SIZE);
+    Ok(v1::ListSuspendedMessagesResponse { messages, next_page_token, missing_cells })
+}
+
+/// Returns the cell that an entry's ID names.
+fn cell_of(service: &Service, id: &str) -> Result<u32, Refusal> {
+    let cell = id.split_once('-').and_then(|(cell, _)| cell.parse().ok());
+    let cell = cell.filter(|cell| service.context.store.cells().contains(cell));
+    cell.ok_or_else(|| not_found(SuspendedMessage::KIND, id))
+}
+
+/// Returns a message that is still suspended, if the caller may see it.
+async fn visible(
+    service: &Service,
+    id: &str,
+    call: &ForwardCall,
+) -> Result<Stored<SuspendedBody>, Refusal> {
+    let caller = principal(call)?;
+    let config = service.context.routing_config()?;
+    let body = service.context.store.get::<SuspendedBody>(cell_of(service, id)?, id).await?;
+    let body = body.filter(|body| {
+        body.value.release_wall_ms == 0 && may_see(&config, caller, &body.value.entry().account)
+    });
+    body.ok_or_else(|| not_found(SuspendedMessage::KIND, id))
+}
+
+async fn get(
+    service: &Service,
+    request: &v1::GetSuspendedMessageRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetSuspendedMessageResponse, Refusal> {
+    let body = visible(service, &request.id, call).await?.value;
+    let text = body.plain_text();
+    let raw = if body.message.is_some() { Bytes::from(text.clone()) } else { body.raw };
+    Ok(v1::GetSuspendedMessageResponse { message: body.entry, raw, text })
+}
+
+async fn release(
+    service: &Service,
+    request: &v1::ReleaseSuspendedMessageRequest,
+    call: &ForwardCall,
+) -> Result<v1::ReleaseSuspendedMessageResponse, Refusal> {
+    if request.always_allow && principal(call)?.role() == Role::Agent {
+        return Err(permission_denied("only supervisors and admins can always allow a sender"));
+    }
+    let cell = cell_of(service, &request.id)?;
+    let rule = || async {
+        let body = visible(service, &request.id, call).await?;
+        let entry = body.value.entry();
+        if !entry.releasable {
+            return Err(not_allowed("the message has no usable sender, so it cannot be released"));
+        }
+        if request.always_allow {
+            service.allow_sender(&entry.account, &entry.sender).await?;
+        }
+        let release_wall_ms = service.context.now_ms();
+        let released = SuspendedBody { release_wall_ms, attempts: 0, ..body.value.clone() };
+        let mut writes = Transaction::default();
+        writes.update(&body, &released).delete::<SuspendedMessage>(&entry.id).use_reserve();
+        Ok((writes, v1::ReleaseSuspendedMessageResponse {}))
+    };
+    service.context.store.write(call, (cell, &request.request_id), rule).await
+}
+
+async fn delete(
+    service: &Service,
+    request: &v1::DeleteSuspendedMessageRequest,
+    call: &ForwardCall,
+) -> Result<v1::DeleteSuspendedMessageResponse, Refusal> {
+    let cell = cell_of(service, &request.id)?;
+    let rule = || async {
+        let body = visible(service, &request.id, call).await?;
+        let mut writes = Transaction::default();
+        remove(writes.require_unchanged(&body), &request.id);
+        Ok((writes, v1::DeleteSuspendedMessageResponse {}))
+    };
+    service.context.store.write(call, (cell, &request.request_id), rule).await
+}

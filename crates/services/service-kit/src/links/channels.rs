@@ -1,0 +1,138 @@
+//! How other services reach customers on external channels.
+
+use proto_api::v1::{Attachment, Refusal};
+
+use super::Address;
+use crate::Transaction;
+
+/// A channel account that has an adapter, as customers know it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChannelInfo {
+    /// The channel's name, such as `WeChat`.
+    pub display_name: String,
+    /// How customers reach the account. May be empty.
+    pub public_address: String,
+    /// The phone number to give to customers while the account is down. May be empty.
+    pub hotline: String,
+    /// The accounts to use instead, in order of preference.
+    pub fallback_accounts: Vec<String>,
+    /// True if the account's customers are email addresses.
+    pub is_email: bool,
+    /// True while no site reaches the provider, or while the account is disabled.
+    pub is_down: bool,
+}
+
+/// Why a message is sent, which decides the limits that apply to it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// A person wrote it, or the customer asked for it. It is held until it can be sent.
+    #[default]
+    Reply,
+    /// An automatic message that the customer needs, such as a bot's answer or a survey.
+    Announcement,
+    /// An automatic message that is left out to save a reply quota, such as a greeting.
+    Notice,
+}
+
+/// A stored file of a message.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MessageFile {
+    /// The file.
+    pub attachment: Attachment,
+    /// For an image that a mail's HTML shows, the ID in its `cid:` address. Otherwise empty.
+    pub content_id: String,
+}
+
+/// What a message has if it goes out as a mail. Every field may be empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OutboxMail {
+    /// The complete subject.
+    pub subject: String,
+    /// The recipients that staff have chosen. A message that has any never changes its channel.
+    pub to: Vec<String>,
+    /// The recipients of copies.
+    pub cc: Vec<String>,
+    /// The hidden recipients.
+    pub bcc: Vec<String>,
+    /// The Message-IDs of the thread without angle brackets, oldest first.
+    pub references: Vec<String>,
+    /// The ID of the file with the sanitized body.
+    pub html_file_id: String,
+    /// The line above the quoted or forwarded mail.
+    pub quote_heading: String,
+    /// The ID of the file with that mail's sanitized body.
+    pub quoted_html_file_id: String,
+    /// That mail's text, if it has no such file.
+    pub quoted_text: String,
+}
+
+/// A message for the outbox.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct OutboxMessage {
+    /// The ticket's ID, or else a key such as `survey/ID` of at most 128 bytes. The messages of one
+    /// thread are sent in order.
+    pub thread: String,
+    /// The position in the thread. For a ticket, it is the entry's sequence number.
+    pub sequence: u32,
+    /// True if `thread` is a ticket in the same cell. The message then follows the ticket's route,
+    /// carries a token with which answers find the ticket, and is reported to
+    /// [`Tickets::report_delivery`](super::Tickets::report_delivery).
+    pub is_ticket: bool,
+    /// The customer, who owns the files. Erasing them deletes the message.
+    pub customer: Address,
+    /// The one address to send to. If `None`, the message goes to the customer, or to one of their
+    /// verified identities if their own channel cannot take it.
+    pub recipient: Option<Address>,
+    /// Why it is sent.
+    pub purpose: Purpose,
+    /// The customer's language tag. May be empty.
+    pub language: String,
+    /// The name of the agent who wrote it. May be empty.
+    pub author_name: String,
+    /// The text, at most 192 KiB.
+    pub text: String,
+    /// The files.
+    pub files: Vec<MessageFile>,
+    /// What it has if it goes out as a mail.
+    pub mail: OutboxMail,
+    /// The earliest time to send it, in Unix milliseconds, or 0.
+    pub not_before_ms: u64,
+    /// When to give up, in Unix milliseconds, or 0 for seven days from now.
+    pub give_up_ms: u64,
+}
+
+/// Reaches customers on external channels.
+#[async_trait::async_trait]
+pub trait Channels: Send + Sync {
+    /// Describes an account from the local replica, or returns `None` if it has no adapter.
+    fn info(&self, account: &str) -> Option<ChannelInfo>;
+
+    /// Returns the mailbox that writes to an account's customers: the account itself, its first
+    /// fallback that is a mailbox, or else the first mailbox with the same residency.
+    fn mailbox_for(&self, account: &str) -> Option<String>;
+
+    /// Adds a message to the outbox as part of a cell's transaction. The outbox sends it at least
+    /// once after the commit. The caller must not commit the same thread and sequence twice.
+    fn enqueue(&self, writes: &mut Transaction, message: &OutboxMessage);
+
+    /// Adds the removal of a message from a cell's outbox to a transaction, which conflicts if the
+    /// outbox starts to send the message first.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if the message may have been sent.
+    async fn cancel(
+        &self,
+        writes: &mut Transaction,
+        cell: u32,
+        thread: &str,
+        sequence: u32,
+    ) -> Result<(), Refusal>;
+
+    /// Makes one attempt to send an automatic message for which a person is waiting, such as a
+    /// verification code. `key` identifies the message across attempts.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if the account has no adapter or the provider will never accept the
+    /// message, and a refusal with a retry hint if the provider is unavailable.
+    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal>;
+}

@@ -1,0 +1,187 @@
+//! Decides whether a customer is asked, and adds invitations and thanks to the outbox.
+//!
+//! Invariant: a ticket has at most one invitation, however often it is resolved.
+
+use proto_api::v1::Refusal;
+use service_kit::{
+    DAY_MS, HOUR_MS, OutboxMessage, Purpose, TicketSummary, Transaction, is_transient, locales,
+};
+
+use crate::model::{self, OPEN_MS};
+use crate::stored::{QuietPeriod, Step, Survey, Task};
+use crate::{Surveys, link};
+
+/// The delay of an invitation, so that it follows the last reply.
+pub(crate) const INVITATION_DELAY_MS: u64 = 3_000;
+/// The further delay of a mail, during which staff can undo the reply that resolved its ticket.
+pub(crate) const UNDO_MS: u64 = 10_000;
+
+/// Returns true if a ticket has a survey of its own.
+fn has_survey(ticket: &TicketSummary) -> bool {
+    ticket.is_resolved && ticket.has_staff_reply && !ticket.refuses_automatic_mail
+}
+
+impl Surveys {
+    /// Returns true if a survey about a ticket or one of its conversations has an answer.
+    async fn is_rated(&self, ticket_id: &str, ticket: &TicketSummary) -> Result<bool, Refusal> {
+        let store = &self.context.store;
+        let (cell, _) = model::locate(ticket_id)?;
+        let own = store.get::<Survey>(cell, ticket_id).await?;
+        let others = store.get_by_conversation::<Survey>(&ticket.conversation_ids).await?;
+        Ok(own.is_some_and(|own| own.value.is_answered())
+            || others.iter().any(|(_, other)| other.is_answered()))
+    }
+
+    /// Returns true if the customer should be asked for a survey that has no answer yet.
+    pub(crate) async fn is_due(&self, survey_id: &str) -> Result<bool, Refusal> {
+        let tickets = self.context.links.tickets.get()?;
+        let is_about_ticket = model::is_ticket(survey_id);
+        let ticket_id = match is_about_ticket {
+            true => Some(survey_id.to_owned()),
+            false => tickets.thread_of_conversation(survey_id).await?.map(|found| found.ticket_id),
+        };
+        let Some(ticket_id) = ticket_id else {
+            return Ok(false);
+        };
+        let Some(ticket) = tickets.get(&ticket_id).await? else {
+            return Ok(false);
+        };
+        // The widget also asks about a chat that only a bot has answered.
+        let is_over = if is_about_ticket { has_survey(&ticket) } else { ticket.is_resolved };
+        Ok(is_over && !self.is_rated(&ticket_id, &ticket).await?)
+    }
+
+    /// Opens a ticket's survey. A ticket that is resolved again before its survey has an answer starts
+    /// the 14 days again.
+    pub(crate) async fn open(&self, cell: u32, task: &Task) -> Result<Transaction, Refusal> {
+        let id = &task.survey_id;
+        let mut writes = Transaction::default();
+        // An earlier release also opened the surveys of conversations.
+        if !model::is_ticket(id) {
+            return Ok(writes);
+        }
+        let stored = self.context.store.get::<Survey>(cell, id).await?;
+        let ticket = self.context.links.tickets.get()?.get(id).await?;
+        let Some(ticket) = ticket.filter(has_survey) else {
+            return Ok(writes);
+        };
+        if self.is_rated(id, &ticket).await? {
+            return Ok(writes);
+        }
+        let Some(mut survey) = self.of_ticket(id, ticket).await? else {
+            return Ok(writes);
+        };
+        survey.closes_wall_ms = task.created_wall_ms + OPEN_MS;
+        survey.expires_wall_ms = survey.closes_wall_ms;
+        survey.is_invited = stored.as_ref().is_some_and(|stored| stored.value.is_invited);
+        writes.create_or_update(stored.as_ref(), &survey);
+        if !survey.is_invited && self.settings(&survey.account)?.invitations {
+            let channel = self.context.links.channels.get()?.info(&survey.account);
+            let undo_ms = if channel.is_some_and(|channel| channel.is_email) { UNDO_MS } else { 0 };
+            let due_ms = self.context.now_ms() + undo_ms + INVITATION_DELAY_MS;
+            writes.put(&Task::new(id, Step::Invite, due_ms));
+        }
+        Ok(writes)
+    }
+
+    /// Returns a new survey about a ticket, unless its account no longer exists.
+    async fn of_ticket(&self, id: &str, ticket: TicketSummary) -> Result<Option<Survey>, Refusal> {
+        let Some(account) = self.account(&ticket.customer.account)? else {
+            return Ok(None);
+        };
+        let agent = self.staff.get(&ticket.assignee)?.map(|user| user.agent);
+        let agent = agent.filter(|agent| !agent.is_empty()).unwrap_or(ticket.assignee);
+        let mut conversation_id = String::new();
+        if let Some(latest) = ticket.conversation_ids.last() {
+            match self.context.api.conversation_as_system(latest).await {
+                Ok(found) if found.agent == agent => conversation_id = found.conversation_id,
+                Err(refused) if is_transient(&refused) => return Err(refused),
+                _ => {}
+            }
+        }
+        Ok(Some(Survey {
+            id: id.to_owned(),
+            account: ticket.customer.account,
+            customer: ticket.customer.customer,
+            customer_name: ticket.customer_name,
+            language: ticket.language,
+            queue: if ticket.queue.is_empty() { account.queue.to_string() } else { ticket.queue },
+            site: if ticket.site.is_empty() { account.site.to_string() } else { ticket.site },
+            agent,
+            conversation_id,
+            ..Survey::default()
+        }))
+    }
+
+    /// Invites a survey's customer, unless the ticket was reopened or they had an invitation recently.
+    pub(crate) async fn invite(&self, cell: u32, id: &str) -> Result<Transaction, Refusal> {
+        let store = &self.context.store;
+        let mut writes = Transaction::default();
+        let Some(read) = store.get::<Survey>(cell, id).await? else {
+            return Ok(writes);
+        };
+        let survey = &read.value;
+        let settings = self.settings(&survey.account)?;
+        let Some(url) = link::url(self, survey) else {
+            return Ok(writes);
+        };
+        if !settings.invitations || survey.is_invited || !self.is_due(id).await? {
+            return Ok(writes);
+        }
+        let now_ms = self.context.now_ms();
+        let interval_ms = u64::from(settings.invitation_interval_hours) * HOUR_MS;
+        if interval_ms > 0 {
+            let key = survey.address().index_key();
+            let earlier = store.get::<QuietPeriod>(cell, &key).await?;
+            if earlier.as_ref().is_some_and(|earlier| now_ms < earlier.value.until_wall_ms) {
+                return Ok(writes);
+            }
+            let period = QuietPeriod { customer_key: key, until_wall_ms: now_ms + interval_ms };
+            writes.create_or_update(earlier.as_ref(), &period);
+        }
+        let mut message = self.message(survey, Step::Invite).await?;
+        let language = &message.language;
+        message.text = locales::format(language, "server.surveys.invitation", &[("url", &url)]);
+        message.mail.subject = locales::format(language, "server.surveys.subject", &[("id", id)]);
+        self.context.links.channels.get()?.enqueue(&mut writes, &message);
+        writes.update(&read, &Survey { is_invited: true, ..survey.clone() });
+        Ok(writes)
+    }
+
+    /// Thanks a survey's customer.
+    pub(crate) async fn thank(&self, cell: u32, id: &str) -> Result<Transaction, Refusal> {
+        let mut writes = Transaction::default();
+        if let Some(read) = self.context.store.get::<Survey>(cell, id).await?
+            && self.settings(&read.value.account)?.invitations
+        {
+            let mut message = self.message(&read.value, Step::Thank).await?;
+            let language = &message.language;
+            message.text = locales::text(language, "server.surveys.thanks").to_owned();
+            message.mail.subject = locales::text(language, "server.surveys.thanksSubject").into();
+            self.context.links.channels.get()?.enqueue(&mut writes, &message);
+            // The message must not outlast an erasure.
+            writes.require_unchanged(&read);
+        }
+        Ok(writes)
+    }
+
+    /// Returns a step's message without its text and its subject.
+    async fn message(&self, survey: &Survey, step: Step) -> Result<OutboxMessage, Refusal> {
+        let customer = survey.address();
+        let mut language = survey.language.clone();
+        if language.is_empty() {
+            let customers = self.context.links.customers.get()?;
+            language = customers.find(&customer).await?.unwrap_or_default().language;
+        }
+        Ok(OutboxMessage {
+            thread: format!("survey/{}", survey.id),
+            sequence: step as u32,
+            recipient: Some(customer.clone()),
+            customer,
+            purpose: Purpose::Announcement,
+            language,
+            give_up_ms: self.context.now_ms() + DAY_MS,
+            ..OutboxMessage::default()
+        })
+    }
+}

@@ -1,0 +1,370 @@
+//! Composes the mails of staff, starts a ticket with one, and shows a stored mail. The rules are in
+//! [`crate::mail`].
+
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{field_invalid, not_found, permission_denied};
+use requests::{limits, validate};
+use service_kit::{
+    Address, CONTROL_GROUP, Entity as _, Order, OutboxMail, Scan, Transaction, not_allowed,
+    principal, require, truncate,
+};
+use text::is_blank;
+
+use crate::create::from_identity;
+use crate::edit::{Actor, Edit};
+use crate::entities::parts_prefix;
+use crate::files::PATH_MS;
+use crate::mail::{
+    ComposedMail, Recipients, is_own, mailboxes, prefixed, quote_heading, quoted_mail,
+};
+use crate::messages::{Comment, UNDO_MS};
+use crate::model::{Policy, user_of};
+use crate::stored::{Attention, EntryRecord, MailParts, Signature, TicketRecord};
+use crate::v1::{
+    self, EntryKind, MailHeaders, Mailbox, NewComment, NewMail, Ticket, TicketChanges,
+    TicketChannel, TicketSource, TicketStatus,
+};
+use crate::{Service, Shared};
+
+/// The number of a ticket's latest entries among which a reply looks for a mail to quote.
+const QUOTABLE_ENTRIES: u32 = 50;
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::SendNewMailRequest => send_new(service, request, call).await,
+    v1::GetTicketMailRequest => get_mail(service, request, call).await,
+    v1::GetSignatureRequest => get_signature(service, call).await,
+    v1::SetSignatureRequest => set_signature(service, request, call).await,
+});
+
+/// Returns the subject of a mail that answers or forwards `earlier`.
+fn subject_of(record: &TicketRecord, mail: &NewMail, earlier: Option<&EntryRecord>) -> String {
+    let ticket = record.ticket();
+    let headers = earlier.and_then(|earlier| earlier.entry().mail.as_ref());
+    let quoted = headers.map(|headers| &headers.subject).filter(|subject| !is_blank(subject));
+    let is_private = earlier.is_some_and(|earlier| !earlier.entry().public);
+    match quoted {
+        _ if !mail.subject.is_empty() => mail.subject.clone(),
+        _ if mail.forward_sequence != 0 => prefixed("Fwd", quoted.unwrap_or(&ticket.subject)),
+        Some(subject) if is_private => prefixed("Re", subject),
+        _ => record.mail().reply_subject(&ticket.subject),
+    }
+}
+
+/// Adds the mail that a mail quotes or forwards.
+fn quote(comment: &mut Comment, mail: &mut ComposedMail, earlier: &EntryRecord, language: &str) {
+    let is_forward = mail.headers.forwarded;
+    let parts = earlier.mail.clone().unwrap_or_default();
+    mail.outbox.quote_heading = quote_heading(earlier, language, is_forward);
+    if parts.html_file_id.is_empty() {
+        mail.outbox.quoted_text.clone_from(&earlier.entry().text);
+    }
+    if mail.is_private && !is_forward {
+        mail.outbox.references = parts.answer_references();
+    }
+    mail.outbox.quoted_html_file_id = parts.html_file_id;
+    let mut files = earlier.entry().attachments.clone();
+    files.retain(|file| comment.attachments.iter().all(|own| own.id != file.id));
+    if is_forward {
+        comment.attachments.extend(files);
+    } else {
+        files.retain(|file| !file.content_id.is_empty());
+        mail.quoted_images = files;
+    }
+}
+
+impl Service {
+    /// Validates a message to a ticket's customer and keeps its files. On an email ticket, it
+    /// composes the mail.
+    pub(crate) async fn checked_reply(
+        &self,
+        record: &TicketRecord,
+        given: &NewComment,
+        mail: &NewMail,
+        caller: &Principal,
+    ) -> Result<Comment, Refusal> {
+        let ticket = record.ticket();
+        let is_email = ticket.channel() == TicketChannel::Email;
+        let has_recipients = !mail.to.is_empty() || !mail.cc.is_empty() || !mail.bcc.is_empty();
+        let is_forward = mail.forward_sequence != 0;
+        let problem = "can have recipients only on an email ticket";
+        require(is_email || !(has_recipients || is_forward), "mail", problem)?;
+        let (html, html_text) = self.render(&mail.html).await;
+        let text = match is_blank(&given.text) && !html.is_empty() {
+            true => truncate(&html_text, limits::TEXT_BYTES_MAX).to_owned(),
+            false => given.text.clone(),
+        };
+        if given.attachment_ids.is_empty() && !is_forward {
+            validate::text(&text)?;
+        }
+        let attachments = self.keep_files(ticket, &given.attachment_ids).await?;
+        let mut comment = Comment { text, is_public: true, attachments, ..Comment::default() };
+        if is_email {
+            let mut composed = self.compose(record, mail, &mut comment).await?;
+            self.attach_body(ticket, html, (&mut comment, &mut composed), caller).await?;
+            comment.mail = Some(composed);
+        }
+        Ok(comment)
+    }
+
+    /// Returns sanitized HTML and its text.
+    async fn render(&self, html: &str) -> (String, String) {
+        if html.is_empty() {
+            return (String::new(), String::new());
+        }
+        let html = html.to_owned();
+        let convert = move || {
+            let clean = channel_adapter::html::sanitize(&html);
+            let text = channel_adapter::html::to_text(&clean);
+            (clean, text)
+        };
+        self.context.env.compute.run(convert).await
+    }
+
+    /// Addresses a mail, and adds its subject and its history.
+    async fn compose(
+        &self,
+        record: &TicketRecord,
+        mail: &NewMail,
+        comment: &mut Comment,
+    ) -> Result<ComposedMail, Refusal> {
+        let ticket = record.ticket();
+        let thread = record.mail();
+        let own = self.own_address(&ticket.account)?;
+        let is_forward = mail.forward_sequence != 0;
+        let mut recipients = Recipients::parse(mail, &own)?;
+        let author = thread.author(&ticket.customer);
+        if recipients.to.is_empty() {
+            require(!is_forward, "mail.to", "is required to forward a mail")?;
+            let problem = "is required, because the customer's address may not reach the author";
+            require(!thread.needs_recipient, "mail.to", problem)?;
+            let problem = "is required, because the mail came from the mailbox's own address";
+            require(!is_own(author, &own), "mail.to", problem)?;
+        }
+        recipients.default_to(author);
+        let is_private = is_forward || thread.is_private(&ticket.customer, &recipients);
+        let earlier = match is_forward {
+            true => Some(self.forwarded(record, mail.forward_sequence).await?),
+            false => self.quoted(record, &recipients).await?,
+        };
+        let subject = subject_of(record, mail, earlier.as_ref());
+        let headers = MailHeaders {
+            from: (!own.is_empty()).then(|| Mailbox { address: own, name: String::new() }),
+            to: mailboxes(&recipients.to),
+            cc: mailboxes(&recipients.cc),
+            bcc: mailboxes(&recipients.bcc),
+            subject: subject.clone(),
+            forwarded: is_forward,
+            ..MailHeaders::default()
+        };
+        // Only a mail without chosen recipients can fail over to another channel.
+        if !is_private && recipients.all().all(|address| *address == ticket.customer) {
+            recipients = Recipients::default();
+        }
+        let Recipients { to, cc, bcc } = recipients;
+        let references = if is_private { Vec::new() } else { thread.references.clone() };
+        let outbox = OutboxMail { subject, to, cc, bcc, references, ..OutboxMail::default() };
+        let mut composed = ComposedMail { headers, outbox, is_private, ..ComposedMail::default() };
+        if let Some(earlier) = &earlier {
+            quote(comment, &mut composed, earlier, &ticket.language);
+        }
+        Ok(composed)
+    }
+
+    /// Stores a mail's HTML, or else adds the caller's signature to its text. The time to undo it
+    /// starts now.
+    async fn attach_body(
+        &self,
+        ticket: &Ticket,
+        html: String,
+        (comment, mail): (&mut Comment, &mut ComposedMail),
+        caller: &Principal,
+    ) -> Result<(), Refusal> {
+        if html.is_empty() {
+            let signature = self.signature(caller).await?;
+            if !is_blank(&signature) {
+                mail.signature = format!("\n\n{signature}");
+            }
+        } else {
+            for file in &mut comment.attachments {
+                if html.contains(&format!("cid:{}", file.id)) {
+                    file.content_id.clone_from(&file.id);
+                }
+            }
+            let links = &self.context.links;
+            let owner = ticket.identity();
+            let file = links.files.get()?.put_mail(&owner, "message.html", html.into()).await?;
+            links.kept_files.get()?.keep(&owner, &file.id, &ticket.ticket_id).await?;
+            mail.headers.has_html = true;
+            mail.outbox.html_file_id.clone_from(&file.id);
+            mail.parts = MailParts { html_file_id: file.id, ..MailParts::default() };
+        }
+        mail.undo_until_ms = self.context.now_ms() + UNDO_MS;
+        Ok(())
+    }
+
+    async fn forwarded(
+        &self,
+        record: &TicketRecord,
+        sequence: u32,
+    ) -> Result<EntryRecord, Refusal> {
+        let (cell, id) = self.locate(&record.id())?;
+        let found = self.entry(cell, &id, sequence).await?.map(|found| found.value);
+        let is_message = |content: &EntryRecord| {
+            let entry = content.entry();
+            entry.kind() == EntryKind::Comment && (entry.public || entry.mail.is_some())
+        };
+        let found = found.filter(|content| is_message(content) && content.owner.is_none());
+        let problem = "must be a message of this ticket's customer or to them, and not a note";
+        found.ok_or_else(|| field_invalid("mail.forward_sequence", problem))
+    }
+
+    /// Returns the latest mail that a reply to these recipients may quote.
+    async fn quoted(
+        &self,
+        record: &TicketRecord,
+        recipients: &Recipients,
+    ) -> Result<Option<EntryRecord>, Refusal> {
+        if record.last_sequence == 0 {
+            return Ok(None);
+        }
+        let (cell, id) = self.locate(&record.id())?;
+        let all = Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&id));
+        let scan = Scan { reverse: true, limit: QUOTABLE_ENTRIES, ..all };
+        let page = self.context.store.scan::<EntryRecord>(cell, scan).await?;
+        let customer = &record.ticket().customer;
+        Ok(quoted_mail(page.items.into_iter().map(|stored| stored.value), customer, recipients))
+    }
+
+    /// Returns a user's signature. An API key has none.
+    async fn signature(&self, caller: &Principal) -> Result<String, Refusal> {
+        let user = user_of(caller);
+        Ok(match self.context.store.get_or_local::<Signature>(&user).await? {
+            Some(found) => found.value.text,
+            None => self.staff.get(&user)?.map(|user| user.display_name).unwrap_or_default(),
+        })
+    }
+
+    /// Returns the record with which a new mail to `recipient` starts, without an ID.
+    pub(crate) fn new_mail_record(
+        &self,
+        policy: &Policy,
+        recipient: &Address,
+        caller: &Principal,
+    ) -> Result<TicketRecord, Refusal> {
+        self.context.channel_account(&recipient.account)?;
+        let channel = self.context.links.channels.get()?.info(&recipient.account);
+        if !channel.as_ref().is_some_and(|channel| channel.is_email) {
+            return Err(not_allowed("the channel account is not a mailbox"));
+        }
+        let mut ticket = from_identity(policy, recipient);
+        ticket.set_source(TicketSource::Manual);
+        ticket.connect(channel.as_ref(), TicketChannel::Email);
+        let record = TicketRecord {
+            ticket: Some(ticket),
+            attention: Some(Attention { is_routed: true, ..Attention::default() }),
+            ..TicketRecord::default()
+        };
+        match policy.shows(caller, &record) {
+            true => Ok(record),
+            false => Err(permission_denied("you cannot write to this mailbox's customers")),
+        }
+    }
+}
+
+async fn send_new(
+    service: &Service,
+    request: &v1::SendNewMailRequest,
+    call: &ForwardCall,
+) -> Result<v1::SendNewMailResponse, Refusal> {
+    let caller = principal(call)?;
+    let mail = request.mail.clone().unwrap_or_default();
+    require(!is_blank(&mail.subject), "mail.subject", "is required")?;
+    require(mail.forward_sequence == 0, "mail.forward_sequence", "must be 0 for a new mail")?;
+    let recipients = Recipients::parse(&mail, &service.own_address(&request.account)?)?;
+    let customer = recipients.to.into_iter().next();
+    let customer = customer.ok_or_else(|| field_invalid("mail.to", "is required"))?;
+    let recipient = Address { account: request.account.clone(), customer };
+    let policy = service.policy()?;
+    let mut template = service.new_mail_record(&policy, &recipient, caller)?;
+    let ticket = template.ticket.get_or_insert_default();
+    ticket.subject.clone_from(&mail.subject);
+    // The author is involved, so they need not serve the queue.
+    ticket.queue = service.context.channel_account(&recipient.account)?.queue.to_string();
+    service.personalize(ticket, "", "").await;
+    let cell =
+        service.context.cluster.cell_for_customer(&recipient.account, &recipient.customer)?;
+    let given = NewComment {
+        text: request.text.clone(),
+        public: true,
+        attachment_ids: request.attachment_ids.clone(),
+    };
+    let changes = TicketChanges {
+        status: TicketStatus::Pending.into(),
+        assignee: Some(user_of(caller)),
+        ..TicketChanges::default()
+    };
+    let rule = || async {
+        let mut record = template.clone();
+        record.ticket.get_or_insert_default().ticket_id = service.next_id(cell).await?;
+        let mut comment = service.checked_reply(&record, &given, &mail, caller).await?;
+        comment.message_id.clone_from(&request.request_id);
+        let mut edit = Edit::create(&policy, record, &changes, Actor::of(caller, &policy));
+        let sequence = edit.comment(&comment)?;
+        let (writes, ticket) = service.finish(edit)?;
+        let entry = Some(v1::TicketEntry { sequence, ..v1::TicketEntry::default() });
+        Ok((writes, v1::SendNewMailResponse { ticket: Some(ticket), entry }))
+    };
+    let mut response: v1::SendNewMailResponse =
+        service.context.store.write(call, (cell, &request.request_id), rule).await?;
+    response.entry = service.whole_entry(response.ticket.as_ref(), response.entry.as_ref()).await?;
+    Ok(response)
+}
+
+async fn get_mail(
+    service: &Service,
+    request: &v1::GetTicketMailRequest,
+    call: &ForwardCall,
+) -> Result<v1::GetTicketMailResponse, Refusal> {
+    let (cell, found) = service.visible(&request.ticket_id, principal(call)?).await?;
+    let read = service.entry(cell, &found.value.id(), request.sequence).await?;
+    let content = read.map(|read| read.value).filter(|content| content.entry().mail.is_some());
+    let content = content.ok_or_else(|| not_found("mail", &request.sequence.to_string()))?;
+    let owner = content.owner_in(found.value.ticket());
+    let parts = content.mail.clone().unwrap_or_default();
+    let files = service.context.links.files.get()?;
+    let mut response = v1::GetTicketMailResponse::default();
+    if !parts.original_file_id.is_empty() {
+        response.original_url = files.url(&owner, &parts.original_file_id, PATH_MS)?;
+    }
+    if !parts.html_file_id.is_empty() {
+        let (_, bytes) = files.get(&owner, &parts.html_file_id).await?;
+        response.html = String::from_utf8_lossy(&bytes).into_owned();
+    }
+    for file in content.entry().attachments.iter().filter(|file| !file.content_id.is_empty()) {
+        let url = files.url(&owner, &file.id, PATH_MS)?;
+        response.image_urls.insert(file.content_id.clone(), url);
+    }
+    Ok(response)
+}
+
+async fn get_signature(
+    service: &Service,
+    call: &ForwardCall,
+) -> Result<v1::GetSignatureResponse, Refusal> {
+    Ok(v1::GetSignatureResponse { text: service.signature(principal(call)?).await? })
+}
+
+async fn set_signature(
+    service: &Service,
+    request: &v1::SetSignatureRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetSignatureResponse, Refusal> {
+    let signature = Signature { user: user_of(principal(call)?), text: request.text.clone() };
+    let rule = || async {
+        let mut writes = Transaction::default();
+        writes.put(&signature);
+        Ok((writes, v1::SetSignatureResponse {}))
+    };
+    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+}

@@ -1,0 +1,525 @@
+//! The pure core of Sync: copies a part of a transcript into its ticket.
+//!
+//! Invariant: a copy is never refused, and a conversation's end resolves its ticket only after a
+//! person's decision or a bot's answer.
+
+use std::collections::BTreeMap;
+
+use mutants::mutant;
+use prost::Message as _;
+use proto_api::v1::author::Kind as AuthorKind;
+use proto_api::v1::conversation_change::Kind as ChangeKind;
+use proto_api::v1::transcript_item::Content;
+use proto_api::v1::{
+    Author, ConversationState, ConversationSummary, InternalNote,
+    SupervisorServiceGetTranscriptResponse, TranscriptItem,
+};
+use service_kit::{Purpose, has_ended};
+use text::is_blank;
+
+use crate::check::SUBJECT_BYTES_MAX;
+use crate::edit::{Actor, Edit};
+use crate::model::one_line;
+use crate::stored::{CopyCursor, EntryRecord, Observed, OpenConversation};
+use crate::v1::{ActorKind, TicketAttachment, TicketChannel, TicketSource, TicketStatus};
+
+/// The supervisor's name under which services act on conversations.
+pub(crate) const SYSTEM: &str = "system";
+/// The reason with which a ticket ends or transfers its conversation.
+pub(crate) const FOLLOW_REASON: &str = "The ticket has changed.";
+/// The subject of a ticket until its customer has written.
+pub(crate) const DEFAULT_SUBJECT: &str = "Request";
+/// The length of a subject that is taken from a message.
+const DERIVED_SUBJECT_BYTES: usize = 120;
+/// A message that arrives this shortly before staff close its conversation counts as unseen.
+const REACTION_MS: u64 = 2_000;
+/// The size of the entries in one transaction, whose outbox messages repeat their text.
+const BATCH_BYTES_MAX: usize = 256 * 1024;
+/// What an entry takes besides its content: its keys, and the fixed part of an outbox message.
+const ENTRY_OVERHEAD_BYTES: usize = 600;
+
+/// What an item or a note means for a ticket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum PieceKind {
+    Message,
+    Note,
+    Notice,
+    Joined,
+    Resumed,
+    /// The agent has stopped working on the conversation, at least for now.
+    Left,
+    Ended,
+    Ignored,
+}
+
+/// A transcript item or a note.
+#[derive(Debug, Clone)]
+pub(crate) struct Piece {
+    kind: PieceKind,
+    /// The item's sequence number, or that of the item before a note.
+    sequence: u64,
+    /// The note's number, or 0 for an item.
+    note: u64,
+    wall_ms: u64,
+    author: Author,
+    /// The entry to add. An envelope can replace it.
+    pub(crate) content: EntryRecord,
+    pub(crate) has_envelope: bool,
+    /// True for a message that reached the ticket before, by another way.
+    is_repeat: bool,
+}
+
+impl Piece {
+    fn from_item(item: TranscriptItem) -> Self {
+        let mut content = EntryRecord::comment("", true);
+        let entry = content.entry_mut();
+        let (kind, author) = match item.content {
+            Some(Content::Message(message)) => {
+                entry.text = message.text;
+                entry.message_id = message.request_id;
+                entry.attachments =
+                    message.attachments.into_iter().map(TicketAttachment::from_file).collect();
+                (PieceKind::Message, message.author)
+            }
+            Some(Content::Change(change)) => {
+                let kind = match change.kind() {
+                    ChangeKind::Notice => PieceKind::Notice,
+                    ChangeKind::Joined => PieceKind::Joined,
+                    ChangeKind::Resumed => PieceKind::Resumed,
+                    ChangeKind::Held | ChangeKind::Requeued | ChangeKind::Transferred => {
+                        PieceKind::Left
+                    }
+                    ChangeKind::Closed | ChangeKind::Abandoned => PieceKind::Ended,
+                    ChangeKind::Unspecified => PieceKind::Ignored,
+                };
+                entry.text = change.text;
+                (kind, change.by)
+            }
+            None => (PieceKind::Ignored, None),
+        };
+        Self {
+            kind,
+            sequence: item.sequence,
+            note: 0,
+            wall_ms: item.wall_ms,
+            author: author.unwrap_or_default(),
+            content,
+            has_envelope: false,
+            is_repeat: false,
+        }
+    }
+
+    fn from_note(note: InternalNote) -> Self {
+        let author = note.author.unwrap_or_default();
+        // The engine records the reason of a transfer as a note.
+        let is_own = is_service(&author) && note.text == FOLLOW_REASON;
+        Self {
+            kind: if is_own { PieceKind::Ignored } else { PieceKind::Note },
+            sequence: note.after_sequence,
+            note: note.number,
+            wall_ms: note.wall_ms,
+            author,
+            content: EntryRecord::comment(&note.text, false),
+            has_envelope: false,
+            is_repeat: false,
+        }
+    }
+
+    pub(crate) fn is_from_customer(&self) -> bool {
+        self.kind == PieceKind::Message && self.author.kind() == AuthorKind::Customer
+    }
+
+    /// Returns the side that has sent a person's message, and the ID that it chose.
+    pub(crate) fn origin(&self) -> Option<(ActorKind, &str)> {
+        let sender = match self.author.kind() {
+            AuthorKind::Customer => ActorKind::Customer,
+            AuthorKind::Agent | AuthorKind::Supervisor => ActorKind::Staff,
+            _ => return None,
+        };
+        let message_id = self.content.entry().message_id.as_str();
+        (self.kind == PieceKind::Message && !message_id.is_empty()).then_some((sender, message_id))
+    }
+
+    fn repeats(&self, earlier: &Self) -> bool {
+        self.origin().is_some()
+            && self.origin() == earlier.origin()
+            && self.content.entry().text == earlier.content.entry().text
+    }
+}
+
+pub(crate) fn is_service(author: &Author) -> bool {
+    author.kind() == AuthorKind::Supervisor && author.name == SYSTEM
+}
+
+/// Returns the agent who handles a conversation, or an empty string.
+pub(crate) fn owner(conversation: &ConversationSummary) -> &str {
+    match conversation.state() {
+        ConversationState::Active | ConversationState::OnHold => &conversation.agent,
+        _ => "",
+    }
+}
+
+/// Returns the subject for a ticket that starts with this message, if it has any words.
+pub(crate) fn subject_of(content: &EntryRecord) -> Option<String> {
+    let entry = content.entry();
+    let given = entry.mail.as_ref().map_or("", |headers| headers.subject.as_str());
+    let subject = match is_blank(given) {
+        true => one_line(&entry.excerpt(), DERIVED_SUBJECT_BYTES),
+        false => one_line(given, SUBJECT_BYTES_MAX),
+    };
+    (!is_blank(&subject)).then_some(subject)
+}
+
+/// The items and notes that follow a cursor, in the order in which they were written.
+#[derive(Debug, Clone)]
+pub(crate) struct Batch {
+    pub(crate) conversation: ConversationSummary,
+    pub(crate) pieces: Vec<Piece>,
+    /// True if the pieces lead up to the state in `conversation`.
+    pub(crate) is_complete: bool,
+}
+
+impl Batch {
+    pub(crate) fn new(page: SupervisorServiceGetTranscriptResponse) -> Self {
+        let mut items = Vec::from_iter(page.items.into_iter().map(Piece::from_item));
+        let mut notes = Vec::from_iter(page.notes.into_iter().map(Piece::from_note));
+        let end = |pieces: &[Piece], has_more: bool| {
+            pieces.last().filter(|_| has_more).map_or(u64::MAX, |last| last.sequence)
+        };
+        let end = end(&items, page.has_more).min(end(&notes, page.has_more_notes));
+        items.append(&mut notes);
+        items.retain(|piece| piece.sequence <= end);
+        items.sort_by_key(|piece| (piece.sequence, piece.note));
+        Self {
+            conversation: page.conversation.unwrap_or_default(),
+            pieces: items,
+            is_complete: !page.has_more && !page.has_more_notes,
+        }
+    }
+
+    /// Leaves all but the first `count` pieces to the next batch.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.is_complete &= self.pieces.len() <= count;
+        self.pieces.truncate(count);
+    }
+
+    /// Shortens the batch so that it fits one transaction.
+    pub(crate) fn fit(&mut self) {
+        let mut bytes = 0;
+        let fitting = self.pieces.iter().take_while(|piece| {
+            bytes += piece.content.encoded_len() + ENTRY_OVERHEAD_BYTES;
+            bytes <= BATCH_BYTES_MAX
+        });
+        let count = fitting.count().max(1);
+        self.truncate(count);
+    }
+
+    /// Marks the messages that the ticket or an earlier piece already has. `copied` says for each
+    /// piece whether the ticket has it.
+    pub(crate) fn mark_repeats(&mut self, copied: &[bool]) {
+        for (position, is_copied) in copied.iter().enumerate() {
+            let piece = &self.pieces[position];
+            let is_doubled = self.pieces[..position].iter().any(|earlier| piece.repeats(earlier));
+            self.pieces[position].is_repeat = *is_copied || is_doubled;
+        }
+    }
+
+    /// Returns true if the conversation deserves a ticket: a person has written or taken it.
+    pub(crate) fn has_request(&self) -> bool {
+        let counts = |piece: &Piece| match piece.kind {
+            PieceKind::Message => piece.author.kind() != AuthorKind::Bot,
+            kind => kind == PieceKind::Joined,
+        };
+        !self.is_complete || self.pieces.iter().any(counts)
+    }
+
+    /// Returns true if copying would change nothing.
+    pub(crate) fn is_known(&self, cursor: &CopyCursor) -> bool {
+        self.pieces.is_empty() && cursor.observed == Some(self.observed())
+    }
+
+    /// Returns when the request began, in Unix milliseconds, or 0 if it has no message yet.
+    pub(crate) fn first_wall_ms(&self) -> u64 {
+        let first = self.pieces.iter().find(|piece| piece.is_from_customer());
+        first.map_or(0, |piece| piece.wall_ms)
+    }
+
+    fn observed(&self) -> Observed {
+        let conversation = &self.conversation;
+        Observed {
+            agent: owner(conversation).to_owned(),
+            queue: conversation.queue.clone(),
+            is_live: !conversation.asynchronous,
+            is_with_bot: conversation.state() == ConversationState::Bot,
+            has_ended: has_ended(conversation.state()),
+            left_wall_ms: conversation.customer_left_wall_ms,
+        }
+    }
+}
+
+/// Copies a batch into a ticket, and advances the cursor past it.
+pub(crate) fn copy(edit: &mut Edit, cursor: &mut CopyCursor, batch: &Batch) {
+    let conversation = &batch.conversation;
+    let observed = batch.observed();
+    let mut copier = Copier { edit, cursor, conversation, observed, actors: BTreeMap::new() };
+    copier.track();
+    for piece in &batch.pieces {
+        copier.take(piece);
+    }
+    if batch.is_complete {
+        copier.observe();
+    }
+    copier.finish();
+}
+
+struct Copier<'a, 'p> {
+    edit: &'a mut Edit<'p>,
+    cursor: &'a mut CopyCursor,
+    conversation: &'a ConversationSummary,
+    observed: Observed,
+    /// The authors so far, by kind and name.
+    actors: BTreeMap<(i32, String), Actor>,
+}
+
+impl Copier<'_, '_> {
+    /// Lists the conversation among the ticket's open ones, until its end is copied.
+    fn track(&mut self) {
+        let id = &self.conversation.conversation_id;
+        self.cursor.is_ended &= self.observed.has_ended;
+        let attention = &mut self.edit.attention;
+        if self.cursor.is_ended || attention.open.iter().any(|open| open.conversation_id == *id) {
+            return;
+        }
+        attention.latest_conversation_id.clone_from(id);
+        attention.open.push(OpenConversation { conversation_id: id.clone(), ..Default::default() });
+        self.edit.link(id);
+    }
+
+    /// Returns true if the ticket takes its assignee and its queue from this conversation.
+    fn leads(&self) -> bool {
+        let attention = &self.edit.attention;
+        let first = attention.open.first().map(|open| &open.conversation_id);
+        *first.unwrap_or(&attention.latest_conversation_id) == self.conversation.conversation_id
+    }
+
+    fn take(&mut self, piece: &Piece) {
+        match piece.note {
+            0 => self.cursor.sequence = piece.sequence,
+            note => self.cursor.note = note,
+        }
+        let policy = self.edit.policy;
+        let known = self.actors.entry((piece.author.kind, piece.author.name.clone()));
+        self.edit.actor = known.or_insert_with(|| Actor::of_author(&piece.author, policy)).clone();
+        match (piece.kind, piece.author.kind()) {
+            (PieceKind::Message, _) if mutant!(SyncSkipsEnded) && self.observed.has_ended => {}
+            (PieceKind::Message, AuthorKind::Customer) if piece.is_repeat => {}
+            (PieceKind::Message, AuthorKind::Customer) => self.take_customer_message(piece),
+            (PieceKind::Message, AuthorKind::Agent | AuthorKind::Supervisor) => {
+                self.take_staff_message(piece);
+            }
+            (PieceKind::Message, AuthorKind::Bot) => {
+                let content = self.entry(piece);
+                self.edit.answer_automatically(content, Purpose::Announcement);
+            }
+            (PieceKind::Message | PieceKind::Notice, _) => self.take_notice(piece),
+            (PieceKind::Note, _) => {
+                let content = self.entry(piece);
+                self.edit.write(content);
+            }
+            (PieceKind::Joined, _) => {
+                self.edit.advance_to(piece.wall_ms);
+                self.edit.exchange.unseen_wall_ms = 0;
+                self.cursor.has_agent_present = true;
+                self.cursor.has_left_bot = true;
+                self.follow_agent(&piece.author.name);
+            }
+            (PieceKind::Resumed, _) => self.cursor.has_agent_present = true,
+            (PieceKind::Left, _) => self.cursor.has_agent_present = false,
+            (PieceKind::Ended, _) => self.end(piece),
+            (PieceKind::Ignored, _) => {}
+        }
+        self.mark_read(piece);
+    }
+
+    /// Returns a piece's entry with its origin and its own time.
+    fn entry(&self, piece: &Piece) -> EntryRecord {
+        let was_live =
+            self.conversation.left_message && piece.wall_ms <= self.observed.left_wall_ms;
+        let mut content = piece.content.clone();
+        let entry = content.entry_mut();
+        entry.wall_ms = piece.wall_ms;
+        entry.conversation_id.clone_from(&self.conversation.conversation_id);
+        entry.conversation_sequence = if piece.note == 0 { piece.sequence } else { 0 };
+        entry.live = self.observed.is_live || was_live;
+        content
+    }
+
+    fn take_customer_message(&mut self, piece: &Piece) {
+        let content = self.entry(piece);
+        let edit = &mut *self.edit;
+        if !edit.ticket.is_workable() {
+            edit.advance_to(piece.wall_ms);
+        }
+        if edit.exchange.customer_sequence == 0
+            && edit.ticket.subject == DEFAULT_SUBJECT
+            && let Some(subject) = subject_of(&content)
+        {
+            edit.ticket.subject = subject;
+        }
+        let unseen_wall_ms = edit.exchange.unseen_wall_ms;
+        edit.receive(content);
+        // Staff learn of a waiting conversation together with its first message.
+        if !self.cursor.has_customer_message && !self.cursor.has_agent_present {
+            edit.exchange.unseen_wall_ms = unseen_wall_ms;
+        }
+        self.cursor.has_customer_message = true;
+    }
+
+    fn take_staff_message(&mut self, piece: &Piece) {
+        let content = self.entry(piece);
+        let edit = &mut *self.edit;
+        let message_id = &content.entry().message_id;
+        let echoes = &mut edit.attention.echoes;
+        if let Some(position) = echoes.iter().position(|echo| echo.message_id == *message_id) {
+            echoes.remove(position);
+            return;
+        }
+        if piece.is_repeat {
+            return;
+        }
+        if !edit.clock.responded {
+            edit.advance_to(piece.wall_ms);
+        }
+        edit.respond(content);
+        edit.send_last(Purpose::Reply, None);
+    }
+
+    /// Copies a notice, unless the customer would find it out of place: in a conversation that they
+    /// did not start, or as another acknowledgment in a mail thread.
+    fn take_notice(&mut self, piece: &Piece) {
+        let is_answer = self.cursor.has_customer_message && self.edit.may_answer_automatically();
+        let is_wanted = match self.edit.ticket.channel() {
+            TicketChannel::Email => is_answer && self.cursor.is_first,
+            _ if self.edit.is_external() => is_answer,
+            _ => self.cursor.has_customer_message || self.cursor.is_first,
+        };
+        if is_wanted {
+            let content = self.entry(piece);
+            self.edit.answer_automatically(content, Purpose::Notice);
+        }
+    }
+
+    /// Advances the visitor's read cursor past a message that they wrote in the chat. An open
+    /// stream proves nothing, because its connection can have dropped unnoticed.
+    fn mark_read(&mut self, piece: &Piece) {
+        let is_own = piece.is_from_customer() && !piece.has_envelope;
+        if self.edit.ticket.channel() == TicketChannel::Chat && is_own {
+            self.edit.ticket.customer_read_sequence = self.edit.record.last_sequence;
+        }
+    }
+
+    /// Makes the assignee follow the conversation's agent, who is empty while it waits.
+    fn follow_agent(&mut self, agent: &str) {
+        let earlier = std::mem::replace(&mut self.cursor.agent, agent.to_owned());
+        // A person's choice that the conversation has not followed yet comes first.
+        let attention = &self.edit.attention;
+        let is_overruled = attention.moves_assignee && attention.is_assigned_by_hand;
+        if earlier == agent || !self.leads() || is_overruled {
+            return;
+        }
+        let edit = &mut *self.edit;
+        if !agent.is_empty() || edit.policy.agent_of(&edit.ticket.assignee) == earlier {
+            edit.follow_agent(agent);
+        }
+    }
+
+    fn end(&mut self, piece: &Piece) {
+        self.edit.advance_to(piece.wall_ms);
+        let status = self.status_after_end(piece);
+        self.cursor.is_ended = true;
+        let edit = &mut *self.edit;
+        edit.forget(&self.conversation.conversation_id);
+        if is_service(&piece.author) && self.conversation.close_reason != FOLLOW_REASON {
+            // An erasure ends a conversation like this, and must not be answered with a new one.
+            edit.attention.is_routed = false;
+        }
+        if edit.attention.open.is_empty() {
+            edit.attention.is_kept = false;
+            if let Some(status) = status.filter(|_| edit.ticket.is_workable()) {
+                edit.move_to(status);
+            }
+        }
+    }
+
+    /// Returns the status that follows from the conversation's end, or `None` to keep the status.
+    fn status_after_end(&self, piece: &Piece) -> Option<TicketStatus> {
+        let edit = &*self.edit;
+        let cursor = &*self.cursor;
+        let is_by_staff = matches!(piece.author.kind(), AuthorKind::Agent | AuthorKind::Supervisor);
+        // A customer who stops waiting for an agent no longer wants their call either.
+        let stops_waiting = piece.author.kind() == AuthorKind::Customer
+            && cursor.has_left_bot
+            && cursor.agent.is_empty();
+        if edit.attention.awaits_call && !is_by_staff && !stops_waiting {
+            return None;
+        }
+        let unseen_ms = edit.exchange.unseen_wall_ms;
+        if is_service(&piece.author) || edit.attention.is_kept || piece.wall_ms < unseen_ms {
+            return None;
+        }
+        let last_author = edit.exchange.last_author();
+        let has_left_bot = cursor.has_left_bot
+            || edit.attention.is_assigned_by_hand
+            || self.conversation.state() == ConversationState::Abandoned;
+        let is_answered_by_bot = last_author == ActorKind::Bot && !has_left_bot;
+        let is_resolved = match piece.author.kind() {
+            AuthorKind::Agent | AuthorKind::Supervisor => {
+                let is_seen = unseen_ms == 0 || unseen_ms + REACTION_MS <= piece.wall_ms;
+                is_seen || mutant!(ResolveBuriesUnseen)
+            }
+            // This is always an explicit `Close`, which withdraws an unanswered request.
+            AuthorKind::Customer => true,
+            _ if last_author == ActorKind::Staff => return Some(TicketStatus::Pending),
+            _ => is_answered_by_bot || edit.exchange.customer_sequence == 0,
+        };
+        is_resolved.then_some(TicketStatus::Resolved)
+    }
+
+    /// Takes over the conversation's state, once all that led to it is copied.
+    fn observe(&mut self) {
+        let observed = self.observed.clone();
+        let earlier = self.cursor.observed.replace(observed.clone()).unwrap_or_default();
+        let actor = std::mem::replace(&mut self.edit.actor, Actor::system());
+        self.edit.advance_to(self.edit.policy.now_ms);
+        if !observed.has_ended {
+            self.cursor.has_left_bot |= !observed.is_with_bot;
+            self.follow_agent(&observed.agent);
+        }
+        if self.leads() {
+            let edit = &mut *self.edit;
+            edit.attention.is_attended = observed.is_live && observed.left_wall_ms == 0;
+            if observed.queue != earlier.queue && !edit.attention.moves_queue {
+                edit.follow_queue(&observed.queue);
+            }
+        }
+        let edit = &mut *self.edit;
+        if self.conversation.left_message && edit.ticket.source() == TicketSource::Conversation {
+            edit.ticket.set_source(TicketSource::OfflineMessage);
+        }
+        if observed.has_ended {
+            self.cursor.is_ended = true;
+            edit.forget(&self.conversation.conversation_id);
+        }
+        edit.actor = actor;
+    }
+
+    fn finish(&mut self) {
+        let id = &self.conversation.conversation_id;
+        let mut open = self.edit.attention.open.iter_mut();
+        if let Some(open) = open.find(|open| open.conversation_id == *id) {
+            open.sequence = self.cursor.sequence;
+            open.is_live = self.observed.is_live;
+            open.is_with_bot = self.observed.is_with_bot;
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Tests of the pure core of Sync.
+
+use std::sync::Arc;
+
+use proto_api::v1::author::Kind as By;
+use proto_api::v1::conversation_change::Kind as Change;
+use proto_api::v1::transcript_item::Content;
+use proto_api::v1::{self as api, ConversationState};
+use service_kit::testing::FixedStaff;
+use service_kit::{DAY_MS, Era, MINUTE_MS};
+
+use crate::copy::{Batch, copy};
+use crate::edit::{Actor, Edit};
+use crate::engine_test::author;
+use crate::model::Policy;
+use crate::stored::{Attention, CopyCursor, TicketRecord};
+use crate::v1::{SlaState, Ticket, TicketChanges, TicketChannel, TicketStatus as Status};
+
+const START_MS: u64 = 1_000 * DAY_MS;
+
+fn message(by: By) -> Content {
+    let author = Some(author(by, "someone"));
+    Content::Message(api::Message { author, text: "Hello".to_owned(), ..Default::default() })
+}
+
+fn change(kind: Change, by: By) -> Content {
+    let by = Some(author(by, "someone"));
+    Content::Change(api::ConversationChange { kind: kind.into(), by, text: String::new() })
+}
+
+/// Returns a page of an ended chat whose items are `gap_ms` apart.
+fn page(contents: Vec<Content>, gap_ms: u64) -> api::SupervisorServiceGetTranscriptResponse {
+    let item = |(sequence, content): (u64, Content)| api::TranscriptItem {
+        sequence,
+        at_ms: 0,
+        wall_ms: START_MS + sequence * gap_ms,
+        content: Some(content),
+    };
+    api::SupervisorServiceGetTranscriptResponse {
+        conversation: Some(api::ConversationSummary {
+            conversation_id: "c1-1".to_owned(),
+            state: ConversationState::Closed.into(),
+            ..Default::default()
+        }),
+        items: (1..).zip(contents).map(item).collect(),
+        ..Default::default()
+    }
+}
+
+/// Copies a chat into a new ticket ten days after it began.
+fn copied(contents: Vec<Content>, gap_ms: u64) -> Ticket {
+    let policy = Policy {
+        settings: crate::settings::defaults(),
+        routing: None,
+        staff: Arc::new(FixedStaff(&[])),
+        now_ms: START_MS + 10 * DAY_MS,
+        era: Era::default(),
+    };
+    let batch = Batch::new(page(contents, gap_ms));
+    let ticket = Ticket {
+        ticket_id: "T1-1001".to_owned(),
+        channel: TicketChannel::Chat.into(),
+        created_wall_ms: batch.first_wall_ms(),
+        ..Ticket::default()
+    };
+    let attention = Some(Attention { is_routed: true, ..Attention::default() });
+    let record = TicketRecord { ticket: Some(ticket), attention, ..TicketRecord::default() };
+    let mut edit = Edit::create(&policy, record, &TicketChanges::default(), Actor::customer());
+    copy(&mut edit, &mut CopyCursor::default(), &batch);
+    edit.finish().ticket
+}
+
+#[test]
+fn end_resolves_only_after_a_decision_or_an_answer_of_the_bot() {
+    let question = || message(By::Customer);
+    let joined = || change(Change::Joined, By::Agent);
+    let closed = |by| change(Change::Closed, by);
+    let cases = [
+        (vec![question(), joined(), closed(By::Agent)], Status::Resolved),
+        (vec![question(), joined(), message(By::Agent), closed(By::Customer)], Status::Resolved),
+        (vec![question(), message(By::Bot), closed(By::System)], Status::Resolved),
+        (vec![question(), joined(), message(By::Agent), closed(By::System)], Status::Pending),
+        (vec![question(), closed(By::Customer)], Status::Resolved),
+        (vec![question(), closed(By::Bot)], Status::New),
+        (vec![question(), message(By::Bot), joined(), closed(By::System)], Status::New),
+    ];
+    for (number, (contents, expected)) in cases.into_iter().enumerate() {
+        assert_eq!(copied(contents, MINUTE_MS).status(), expected, "case {number}");
+    }
+}
+
+#[test]
+fn message_just_before_the_agent_closes_keeps_the_ticket_open() {
+    let chat = || {
+        vec![
+            message(By::Customer),
+            change(Change::Joined, By::Agent),
+            message(By::Agent),
+            message(By::Customer),
+            change(Change::Closed, By::Agent),
+        ]
+    };
+    assert_eq!(copied(chat(), 500).status(), Status::Open);
+    assert_eq!(copied(chat(), 5_000).status(), Status::Resolved);
+}
+
+#[test]
+fn targets_count_the_time_at_which_items_were_written() {
+    let chat = vec![message(By::Customer), message(By::Agent), change(Change::Closed, By::Agent)];
+    let sla = copied(chat, MINUTE_MS).sla.unwrap();
+    assert_eq!(sla.first_response.unwrap().state(), SlaState::Met);
+    assert!(!sla.breached);
+}
+
+#[test]
+fn notes_beyond_a_page_of_items_wait_for_the_next_batch() {
+    let note =
+        |number, after_sequence| api::InternalNote { number, after_sequence, ..Default::default() };
+    let mut page = page(vec![message(By::Customer), message(By::Agent)], 1);
+    page.has_more = true;
+    page.notes = vec![note(1, 1), note(2, 3)];
+    let batch = Batch::new(page);
+    assert_eq!((batch.pieces.len(), batch.is_complete), (3, false));
+}

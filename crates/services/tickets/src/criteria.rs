@@ -1,0 +1,188 @@
+//! Which tickets a list selects, and which index serves it best. Nothing here reads a store.
+
+use std::collections::BTreeMap;
+
+use proto_api::v1::Principal;
+use service_kit::Address;
+
+use crate::entities::{Dimension, customer_key};
+use crate::model::{ACTIVE, Policy, allows, user_of};
+use crate::stored::{Audience, TicketRecord};
+use crate::v1::{Ticket, TicketConditions, TicketFilter, TicketStatus};
+
+/// A filter together with its caller.
+pub(crate) struct Criteria<'a> {
+    pub(crate) policy: &'a Policy,
+    pub(crate) caller: &'a Principal,
+    pub(crate) filter: TicketFilter,
+    /// Conditions that a request adds to those of its view.
+    pub(crate) narrowing: Option<TicketConditions>,
+    /// Selects only this ticket's sub-tasks, unless it is empty.
+    pub(crate) parent_id: String,
+    /// The caller's user name.
+    pub(crate) user: String,
+    /// The key of the filter's customer, or empty.
+    pub(crate) customer: String,
+}
+
+impl<'a> Criteria<'a> {
+    pub(crate) fn new(policy: &'a Policy, caller: &'a Principal, filter: TicketFilter) -> Self {
+        let identity = (!filter.customer.is_empty()).then(|| Address {
+            account: filter.account.clone(),
+            customer: filter.customer.clone(),
+        });
+        Self {
+            policy,
+            caller,
+            filter,
+            narrowing: None,
+            parent_id: String::new(),
+            user: user_of(caller),
+            customer: identity.as_ref().map(customer_key).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the sets of conditions, all of which must hold.
+    pub(crate) fn conditions(&self) -> impl Iterator<Item = &TicketConditions> {
+        self.filter.conditions.iter().chain(&self.narrowing)
+    }
+
+    pub(crate) fn is_search(&self) -> bool {
+        !self.filter.query.trim().is_empty()
+    }
+
+    /// Returns true if a ticket passes the filter. The filter's `query` and `mentioned` need other
+    /// records, so the caller checks those.
+    pub(crate) fn passes(&self, ticket: &Ticket) -> bool {
+        let filter = &self.filter;
+        let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
+        ticket.meets(&filter.conditions)
+            && ticket.meets(&self.narrowing)
+            && filter.assignee.as_ref().is_none_or(|user| *user == ticket.assignee)
+            && (!filter.mine || ticket.assignee == self.user)
+            && is(&filter.account, &ticket.account)
+            && is(&filter.customer, &ticket.customer)
+            && is(&filter.problem_id, &ticket.problem_id)
+            && is(&self.parent_id, &ticket.parent_id)
+            && (!filter.problems || ticket.problem)
+            && (!filter.breached || ticket.is_breached())
+            && (!filter.escalated || ticket.is_escalated())
+            && (!filter.awaiting_approval || ticket.awaits_approval())
+            && (!filter.by_due_time || ticket.deadline_ms() != 0)
+            && (!filter.without_bot || !ticket.with_bot)
+    }
+
+    /// Returns true if a ticket [passes](Self::passes) the filter and the caller may see it.
+    pub(crate) fn contains(&self, record: &TicketRecord) -> bool {
+        self.passes(record.ticket()) && self.policy.shows(self.caller, record)
+    }
+
+    /// Returns false if no ticket in the segment of `sample` can pass the filter.
+    pub(crate) fn may_pass_in_segment(&self, sample: &Ticket) -> bool {
+        let filter = &self.filter;
+        let is_unassigned = sample.assignee.is_empty();
+        let holds = |conditions: &TicketConditions| {
+            allows(&conditions.queues, &sample.queue)
+                && allows(&conditions.channels, &sample.channel)
+                && allows(&conditions.accounts, &sample.account)
+                && allows(&conditions.departments, &sample.department)
+        };
+        self.conditions().all(holds)
+            && filter.assignee.as_ref().is_none_or(|user| user.is_empty() == is_unassigned)
+            && (!filter.mine || !is_unassigned)
+            && (!filter.without_bot || !sample.with_bot)
+    }
+
+    /// Returns the statuses that can pass the filter, the active ones first.
+    pub(crate) fn statuses(&self) -> Vec<TicketStatus> {
+        let mut statuses = [&ACTIVE[..], &[TicketStatus::Resolved, TicketStatus::Merged]].concat();
+        statuses.retain(|status| {
+            self.conditions().all(|conditions| allows(&conditions.statuses, &(*status as i32)))
+        });
+        statuses
+    }
+
+    /// Returns the dimension that has all selected tickets in the order of the list.
+    pub(crate) fn order(&self) -> Dimension<'static> {
+        if self.filter.oldest_first {
+            Dimension::Oldest
+        } else if self.filter.by_due_time {
+            Dimension::Due
+        } else {
+            Dimension::All
+        }
+    }
+
+    /// Returns the narrowest dimension that has all selected tickets of a status, if there is a
+    /// narrower one than [`Self::order`]. If it has segments, the filter does not depend on the caller.
+    pub(crate) fn dimension(&self, status: TicketStatus) -> Option<Dimension<'_>> {
+        fn only(list: &[String]) -> Option<&str> {
+            list.first().filter(|_| list.len() == 1).map(String::as_str)
+        }
+        let filter = &self.filter;
+        let tag = self.conditions().find_map(|conditions| only(&conditions.tags));
+        let type_key = self.conditions().find_map(|conditions| only(&conditions.types));
+        let candidates = [
+            (!self.parent_id.is_empty()).then_some(Dimension::Parent(&self.parent_id)),
+            (!self.customer.is_empty()).then_some(Dimension::Customer(&self.customer)),
+            (!filter.problem_id.is_empty()).then_some(Dimension::Problem(&filter.problem_id)),
+            filter.awaiting_approval.then_some(Dimension::AwaitingApproval),
+            filter.problems.then_some(Dimension::Problems),
+            filter.mine.then_some(Dimension::Assignee(&self.user)),
+            filter.assignee.as_deref().filter(|user| !user.is_empty()).map(Dimension::Assignee),
+            tag.map(Dimension::Tag),
+            filter.escalated.then_some(Dimension::Escalated),
+            filter.breached.then_some(Dimension::Breached),
+            type_key.filter(|_| ACTIVE.contains(&status)).map(Dimension::Type),
+        ];
+        candidates.into_iter().flatten().next()
+    }
+}
+
+/// An audience with its [key](Audience::key), which is computed once for many callers.
+pub(crate) struct KeyedAudience {
+    key: String,
+    pub(crate) audience: Audience,
+}
+
+impl KeyedAudience {
+    pub(crate) fn new(audience: Audience) -> Self {
+        Self { key: audience.key(), audience }
+    }
+}
+
+/// Remembers which audiences one caller belongs to under one policy. It has one entry for each
+/// combination of queue, account, site and department that occurs.
+#[derive(Default)]
+pub(crate) struct AudienceCache(BTreeMap<String, bool>);
+
+impl AudienceCache {
+    /// Returns true if the caller belongs to the audience even without being involved.
+    pub(crate) fn admits_uninvolved(
+        &mut self,
+        policy: &Policy,
+        caller: &Principal,
+        keyed: &KeyedAudience,
+    ) -> bool {
+        if let Some(is_admitted) = self.0.get(&keyed.key) {
+            return *is_admitted;
+        }
+        let audience = Audience { involved: Vec::new(), ..keyed.audience.clone() };
+        let is_admitted = policy.admits(caller, &audience);
+        self.0.insert(keyed.key.clone(), is_admitted);
+        is_admitted
+    }
+
+    /// Returns the result of [`Policy::admits`].
+    pub(crate) fn admits(
+        &mut self,
+        policy: &Policy,
+        caller: &Principal,
+        keyed: &KeyedAudience,
+    ) -> bool {
+        match keyed.audience.involved.contains(&caller.name) {
+            true => policy.admits(caller, &keyed.audience),
+            false => self.admits_uninvolved(policy, caller, keyed),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The parts of a ticket that other services show as a conversation's: its tags and its messages.
+
+use std::collections::BTreeMap;
+
+use proto_api::v1::author::Kind as AuthorKind;
+use proto_api::v1::{Author, Message, Principal, Refusal};
+use requests::validate;
+use service_kit::{ConversationTags, Dialogue, Dialogues, Entity as _, Order, Scan, not_allowed};
+
+use crate::edit::{Actor, Edit};
+use crate::entities::parts_prefix;
+use crate::list::ENTRIES_PER_PAGE;
+use crate::stored::EntryRecord;
+use crate::v1::{ActorKind, EntryKind, GetTicketRequest, TicketChanges};
+use crate::{Service, check};
+
+impl Service {
+    /// Returns the tags of the ticket in which a ticket's customer continues.
+    async fn tags_of(&self, ticket_id: &str) -> Result<Vec<String>, Refusal> {
+        let Some(found) = self.find(ticket_id).await? else {
+            return Ok(Vec::new());
+        };
+        let (_, found) = self.destination(found).await?;
+        Ok(found.value.ticket().tags.clone())
+    }
+}
+
+#[async_trait::async_trait]
+impl ConversationTags for Service {
+    async fn get(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
+        match self.known_ticket_of(conversation_id).await? {
+            Some(ticket_id) => self.tags_of(&ticket_id).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    async fn change(
+        &self,
+        conversation_id: &str,
+        add: &[String],
+        remove: &[String],
+        caller: &Principal,
+    ) -> Result<Vec<String>, Refusal> {
+        let mut changes = TicketChanges {
+            add_tags: add.to_vec(),
+            remove_tags: remove.to_vec(),
+            ..TicketChanges::default()
+        };
+        check::tags("add", &mut changes.add_tags)?;
+        check::tags("remove", &mut changes.remove_tags)?;
+        let id = self.ticket_of(conversation_id).await?;
+        let id = id.ok_or_else(|| not_allowed("test traffic has no ticket, and so no tags"))?;
+        let id = self.destination(self.read(&id).await?).await?.1.value.id();
+        let apply = |edit: &mut Edit| {
+            edit.require_editable()?;
+            let mut tags = edit.ticket.tags.clone();
+            tags.retain(|tag| !changes.remove_tags.contains(tag));
+            tags.extend_from_slice(&changes.add_tags);
+            tags.sort();
+            tags.dedup();
+            check::count("add", tags.len(), check::TAGS_MAX)?;
+            let is_changed = tags != edit.ticket.tags;
+            edit.apply(&changes);
+            Ok(is_changed)
+        };
+        let actor = Actor::of(caller, &self.policy()?);
+        self.change_as(actor, &id, apply).await?;
+        self.tags_of(&id).await
+    }
+}
+
+/// Returns an entry's message, if the ticket's own customer wrote it or received it.
+fn public_message(content: &EntryRecord) -> Option<Message> {
+    let entry = content.entry();
+    let kind = match entry.actor_kind() {
+        ActorKind::Customer => AuthorKind::Customer,
+        ActorKind::Staff => AuthorKind::Agent,
+        _ => AuthorKind::Bot,
+    };
+    let is_message = entry.kind() == EntryKind::Comment && entry.public;
+    (is_message && content.owner.is_none()).then(|| Message {
+        author: Some(Author { kind: kind.into(), ..Author::default() }),
+        text: entry.text.clone(),
+        ..Message::default()
+    })
+}
+
+#[async_trait::async_trait]
+impl Dialogues for Service {
+    async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal> {
+        let is_conversation = validate::conversation(id).is_ok();
+        let (cell, found) = if is_conversation {
+            let request = GetTicketRequest { conversation_id: id.to_owned(), ..Default::default() };
+            self.visible_by_conversation(&request, caller).await?
+        } else {
+            self.visible(id, caller).await?
+        };
+        let ticket = found.value.ticket();
+        if ticket.live && !is_conversation {
+            self.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
+        }
+        let scan = Scan {
+            reverse: true,
+            limit: ENTRIES_PER_PAGE,
+            ..Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&ticket.ticket_id))
+        };
+        let mut messages = BTreeMap::new();
+        for stored in self.context.store.scan::<EntryRecord>(cell, scan).await?.items {
+            if let Some(message) = public_message(&stored.value) {
+                messages.insert(u64::from(stored.value.entry().sequence), message);
+            }
+        }
+        Ok(Dialogue {
+            account: ticket.account.clone(),
+            language: ticket.language.clone(),
+            messages,
+        })
+    }
+}

@@ -1,0 +1,372 @@
+//! What one stream has yet to send.
+//!
+//! Everything here is bounded, whether or not the client reads. A later version of a ticket replaces
+//! an earlier one. An update that does not fit makes the stream *stale*, and the watcher then grants
+//! it a `reset`. The caller's own tickets, their open ticket and live chats have room of their own, so
+//! that a burst of mail does not delay them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use proto_api::v1::Principal;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::presence::{OpenTicket, Viewers};
+use super::topics;
+use crate::counts;
+use crate::criteria::{AudienceCache, Criteria, KeyedAudience};
+use crate::model::Policy;
+use crate::stored::{ChangedTicket, TopicChange, ViewCount};
+use crate::v1::{Presence, Ticket, TicketUpdate, TicketView, WatchInboxResponse};
+
+/// The number of updates that can wait.
+const UPDATES_MAX: usize = 200;
+/// The number of those that are not urgent. A bulk update has at most as many tickets.
+const ORDINARY_UPDATES_MAX: usize = 100;
+/// The number of ordinary updates that a stream earns with each tick, which makes 20 a second.
+const ORDINARY_UPDATES_PER_TICK: usize = 5;
+/// The shortest time between two resets, after which the client reads everything again.
+const RESET_INTERVAL: Duration = Duration::from_secs(5);
+/// The shortest time between two responses with topics, after which the client reads those lists.
+const TOPICS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A changed ticket, which all subscribers share.
+pub(super) struct Change {
+    ticket_id: String,
+    ticket: Option<Ticket>,
+    audience: Option<KeyedAudience>,
+    previous_audience: Option<KeyedAudience>,
+    mentioned: Vec<String>,
+}
+
+impl Change {
+    pub(super) fn new(changed: ChangedTicket) -> Self {
+        Self {
+            ticket_id: changed.ticket_id,
+            ticket: changed.ticket,
+            audience: changed.audience.map(KeyedAudience::new),
+            previous_audience: changed.previous_audience.map(KeyedAudience::new),
+            mentioned: changed.mentioned,
+        }
+    }
+
+    fn is_urgent_for(&self, caller: &Principal) -> bool {
+        let mut audiences = self.audience.iter().chain(&self.previous_audience);
+        self.ticket.as_ref().is_some_and(|ticket| ticket.live)
+            || audiences.any(|keyed| keyed.audience.involved.contains(&caller.name))
+    }
+
+    /// Returns the update for a caller who may see the ticket.
+    fn to_update(&self, views: &[(&str, Criteria<'_>)]) -> TicketUpdate {
+        let mut view_ids = Vec::new();
+        for (id, criteria) in views {
+            let is_mentioned = self.mentioned.contains(&criteria.user);
+            if self.ticket.as_ref().is_some_and(|ticket| criteria.passes(ticket))
+                && (is_mentioned || !criteria.filter.mentioned)
+            {
+                view_ids.push((*id).to_owned());
+            }
+        }
+        TicketUpdate { ticket_id: self.ticket_id.clone(), ticket: self.ticket.clone(), view_ids }
+    }
+}
+
+/// What the watcher gives all subscribers several times a second.
+pub(super) struct Tick<'a> {
+    pub(super) policy: &'a Arc<Policy>,
+    pub(super) missing_cells: &'a [String],
+    pub(super) viewers: &'a Viewers,
+}
+
+/// The state of one stream.
+pub(super) struct Subscriber {
+    pub(super) caller: Principal,
+    state: Mutex<State>,
+    news: Notify,
+}
+
+struct State {
+    policy: Arc<Policy>,
+    audiences: AudienceCache,
+    /// The parts of the next response other than its updates and the missing cells.
+    pending: WatchInboxResponse,
+    /// The updates of the next response. `None` stands for a ticket that is gone for the caller.
+    updates: BTreeMap<String, Option<Arc<Change>>>,
+    /// The number of ordinary updates that the stream may still take.
+    allowance: usize,
+    is_stale: bool,
+    last_reset: Instant,
+    /// The topics that wait for `next_topics`.
+    topics: BTreeSet<i32>,
+    next_topics: Instant,
+    /// The caller's views, without counts.
+    views: Vec<TicketView>,
+    /// The counts by cell and view ID.
+    counts: BTreeMap<u32, BTreeMap<String, ViewCount>>,
+    /// The cells in which nothing that the caller may see has changed since their last count began.
+    counted_cells: BTreeSet<u32>,
+    sent_views: Vec<TicketView>,
+    missing_cells: Vec<String>,
+    open_ticket: Option<OpenTicket>,
+    sent_presence: Presence,
+}
+
+impl State {
+    fn invalidate(&mut self) {
+        self.is_stale = true;
+        self.counted_cells.clear();
+    }
+
+    /// Takes the watcher's policy. If it gives other rights, everything must be read again.
+    fn adopt(&mut self, policy: &Arc<Policy>) {
+        if !Arc::ptr_eq(&self.policy, policy) && !self.policy.has_same_rights(policy) {
+            self.audiences = AudienceCache::default();
+            self.updates.clear();
+            self.invalidate();
+        }
+        self.policy = policy.clone();
+    }
+
+    /// Adds a change in a cell to the next response. Returns true if it has.
+    fn add(&mut self, caller: &Principal, cell: u32, change: &Arc<Change>) -> bool {
+        let mut admits = |audience: &Option<KeyedAudience>| {
+            audience
+                .as_ref()
+                .is_some_and(|keyed| self.audiences.admits(&self.policy, caller, keyed))
+        };
+        let is_visible = admits(&change.audience);
+        if !is_visible && !admits(&change.previous_audience) {
+            return false;
+        }
+        self.counted_cells.remove(&cell);
+        let id = &change.ticket_id;
+        let is_open = self.open_ticket.as_ref().is_some_and(|open| open.ticket_id == *id);
+        if is_open && !is_visible {
+            self.open_ticket = None;
+        }
+        if is_open
+            && let Some(open) = &mut self.open_ticket
+            && let Some(ticket) = &change.ticket
+        {
+            open.observe(ticket);
+        }
+        if !self.updates.contains_key(id) && !self.reserve(is_open || change.is_urgent_for(caller))
+        {
+            self.is_stale = true;
+            return false;
+        }
+        self.updates.insert(id.clone(), is_visible.then(|| change.clone()));
+        true
+    }
+
+    /// Takes room for one more update, and returns false if there is none.
+    fn reserve(&mut self, is_urgent: bool) -> bool {
+        if is_urgent {
+            return self.updates.len() < UPDATES_MAX;
+        }
+        let has_room = self.allowance > 0 && self.updates.len() < ORDINARY_UPDATES_MAX;
+        self.allowance -= usize::from(has_room);
+        has_room
+    }
+}
+
+impl Subscriber {
+    pub(super) fn new(caller: Principal, policy: Policy, views: Vec<TicketView>) -> Self {
+        let state = State {
+            policy: Arc::new(policy),
+            audiences: AudienceCache::default(),
+            pending: WatchInboxResponse::default(),
+            updates: BTreeMap::new(),
+            allowance: ORDINARY_UPDATES_MAX,
+            is_stale: false,
+            last_reset: Instant::now(),
+            topics: BTreeSet::new(),
+            next_topics: Instant::now(),
+            views,
+            counts: BTreeMap::new(),
+            counted_cells: BTreeSet::new(),
+            sent_views: Vec::new(),
+            missing_cells: Vec::new(),
+            open_ticket: None,
+            sent_presence: Presence::default(),
+        };
+        Self { caller, state: Mutex::new(state), news: Notify::new() }
+    }
+
+    /// Waits until the next response may have content.
+    pub(super) async fn news(&self) {
+        self.news.notified().await;
+    }
+
+    /// Removes and returns the next response.
+    pub(super) fn take(&self) -> WatchInboxResponse {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        let mut response = std::mem::take(&mut state.pending);
+        response.missing_cells.clone_from(&state.missing_cells);
+        let mut views = Vec::new();
+        for view in &state.views {
+            let filter = view.filter.clone().unwrap_or_default();
+            let criteria = Criteria::new(&state.policy, &self.caller, filter);
+            if !criteria.is_search() {
+                views.push((view.view_id.as_str(), criteria));
+            }
+        }
+        for (ticket_id, change) in std::mem::take(&mut state.updates) {
+            response.updates.push(match change {
+                Some(change) => change.to_update(&views),
+                None => TicketUpdate { ticket_id, ..TicketUpdate::default() },
+            });
+        }
+        response
+    }
+
+    /// Adds the changed tickets of a cell that concern the caller.
+    pub(super) fn add_tickets(&self, cell: u32, changes: &[Arc<Change>]) {
+        let mut state = self.state.lock();
+        let mut has_news = false;
+        for change in changes {
+            has_news |= state.add(&self.caller, cell, change);
+        }
+        if has_news {
+            self.news.notify_one();
+        }
+    }
+
+    /// Adds the topics that concern the caller. A later tick sends them.
+    pub(super) fn add_topics(&self, changes: &[TopicChange]) {
+        if changes.is_empty() {
+            return;
+        }
+        let mut state = self.state.lock();
+        let mut recipients = topics::recipients_of(&state.policy, &self.caller);
+        if let Some(open) = &state.open_ticket {
+            recipients.push(topics::viewers(&open.conversation_id));
+        }
+        let own = changes.iter().filter(|change| recipients.contains(&change.recipient));
+        state.topics.extend(own.map(|change| change.topic));
+    }
+
+    /// Notes that changes were missed.
+    pub(super) fn invalidate(&self) {
+        self.state.lock().invalidate();
+    }
+
+    /// Returns the time of the last reset, if the stream needs another and may have it now.
+    pub(super) fn awaits_reset(&self) -> Option<Instant> {
+        let state = self.state.lock();
+        let is_due = state.is_stale && state.last_reset.elapsed() >= RESET_INTERVAL;
+        is_due.then_some(state.last_reset)
+    }
+
+    /// Sets `reset` in the next response.
+    pub(super) fn reset(&self) {
+        let mut state = self.state.lock();
+        state.is_stale = false;
+        state.last_reset = Instant::now();
+        state.pending.reset = true;
+        self.news.notify_one();
+    }
+
+    pub(super) fn tick(&self, tick: &Tick<'_>) {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        state.adopt(tick.policy);
+        state.allowance = (state.allowance + ORDINARY_UPDATES_PER_TICK).min(ORDINARY_UPDATES_MAX);
+        let now = Instant::now();
+        if !state.topics.is_empty() && state.pending.topics.is_empty() && now >= state.next_topics {
+            state.pending.topics = Vec::from_iter(std::mem::take(&mut state.topics));
+            state.next_topics = now + TOPICS_INTERVAL;
+            self.news.notify_one();
+        }
+        if state.missing_cells != tick.missing_cells {
+            state.missing_cells = tick.missing_cells.to_vec();
+            self.news.notify_one();
+        }
+        let presence = match &state.open_ticket {
+            Some(open) => tick.viewers.colleagues(&open.ticket_id, &self.caller.name),
+            None => Presence::default(),
+        };
+        if presence != state.sent_presence {
+            state.pending.presence = Some(presence.clone());
+            state.sent_presence = presence;
+            self.news.notify_one();
+        }
+    }
+
+    /// Has all views loaded and counted again.
+    pub(super) fn recount(&self) {
+        self.state.lock().counted_cells.clear();
+    }
+
+    /// Returns true if a cell's counts are outdated. The caller must then call [`Self::finish_count`].
+    pub(super) fn begin_count(&self, cell: u32) -> bool {
+        self.state.lock().counted_cells.insert(cell)
+    }
+
+    /// Stores the caller's views and their counts in one of the running `cells`. If the count has
+    /// failed, the cell keeps its earlier counts and is counted again.
+    pub(super) fn finish_count(
+        &self,
+        cell: u32,
+        cells: &[u32],
+        views: Vec<TicketView>,
+        counted: Option<Vec<ViewCount>>,
+    ) {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        let in_cell = state.counts.entry(cell).or_default();
+        if let Some(counted) = counted {
+            *in_cell = views.iter().map(|view| view.view_id.clone()).zip(counted).collect();
+        } else {
+            state.counted_cells.remove(&cell);
+        }
+        state.views = views;
+        let mut totals = state.views.clone();
+        for cell in cells {
+            // The first totals wait for every cell.
+            let Some(in_cell) = state.counts.get(cell) else { return };
+            for view in &mut totals {
+                if let Some(count) = in_cell.get(&view.view_id) {
+                    counts::add(view, count);
+                }
+            }
+        }
+        if totals != state.sent_views {
+            state.pending.views.clone_from(&totals);
+            state.sent_views = totals;
+            self.news.notify_one();
+        }
+    }
+
+    pub(super) fn open_ticket(&self) -> Option<OpenTicket> {
+        self.state.lock().open_ticket.clone()
+    }
+
+    pub(super) fn set_open_ticket(&self, open: Option<OpenTicket>) {
+        self.state.lock().open_ticket = open;
+    }
+
+    /// Changes the open ticket if it has this ID, and returns true if it has.
+    pub(super) fn change_open_ticket(
+        &self,
+        ticket_id: &str,
+        change: impl FnOnce(&mut OpenTicket),
+    ) -> bool {
+        let mut state = self.state.lock();
+        let Some(open) = state.open_ticket.as_mut().filter(|open| open.ticket_id == ticket_id)
+        else {
+            return false;
+        };
+        change(open);
+        true
+    }
+
+    /// Ends the caller's presence, if it is on this ticket.
+    pub(super) fn close_ticket(&self, ticket_id: &str) {
+        self.state.lock().open_ticket.take_if(|open| open.ticket_id == ticket_id);
+    }
+}

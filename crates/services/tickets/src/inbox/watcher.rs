@@ -1,0 +1,189 @@
+//! The task that serves all inbox streams of a node. It ends when the last one has closed.
+//!
+//! It keeps a follower for each running cell. With each tick, it also follows the control group,
+//! shares presence, and grants a few stale streams their `reset`.
+//!
+//! The messages of a live chat wake no Sync, and only its agent has a stream of them. While someone
+//! else has its ticket open, the watcher therefore runs Sync, whose copies reach them as changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::AbortOnDrop;
+use proto_api::v1::Refusal;
+use service_kit::{Entity as _, StaffUser, group_name};
+use tokio::time::sleep;
+
+use super::Inbox;
+use super::follower::Follower;
+use super::presence::Announcer;
+use super::subscriber::{Subscriber, Tick};
+use super::topics::{self, USER_KIND, changed_ids};
+use crate::model::Policy;
+use crate::stored::SavedViews;
+use crate::v1::InboxTopic;
+use crate::{Shared, views};
+
+pub(super) const TICK_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of streams that are reset in one tick. Their clients then read all of their lists, so
+/// this bounds the load that a burst or a failover causes.
+const RESETS_PER_TICK: usize = 3;
+/// The pause between two syncs of a live chat. A sync that finds nothing new writes nothing.
+const CHAT_SYNC_PAUSE: Duration = Duration::from_secs(1);
+
+struct Watcher {
+    inbox: Arc<Inbox>,
+    followers: BTreeMap<u32, (Arc<Follower>, AbortOnDrop<()>)>,
+    /// The task that syncs each watched live chat, by conversation ID.
+    chats: BTreeMap<String, AbortOnDrop<()>>,
+    /// The revision up to which the changes of the control group have been read.
+    control_revision: u64,
+    staff: Vec<StaffUser>,
+    /// It is replaced only when it gives other rights.
+    policy: Option<Arc<Policy>>,
+    announcer: Announcer,
+}
+
+/// Serves the streams until there are none, or the node stops.
+pub(super) async fn run(inbox: Arc<Inbox>) {
+    let service = inbox.service.clone();
+    let mut watcher = Watcher {
+        inbox,
+        followers: BTreeMap::new(),
+        chats: BTreeMap::new(),
+        control_revision: service.context.store.local_control().0.revision(),
+        staff: service.staff.list().unwrap_or_default(),
+        policy: None,
+        announcer: Announcer::default(),
+    };
+    while !watcher.stop_if_idle() {
+        // Only a corrupt record fails a tick, and the RPCs that read it report that.
+        watcher.tick().ok();
+        tokio::select! {
+            biased;
+            () = service.context.stop.cancelled() => return,
+            () = sleep(TICK_INTERVAL) => {}
+        }
+    }
+}
+
+/// Syncs a live chat until it is dropped. A sync that fails is made up for by the next one.
+async fn sync_chat(service: Shared, conversation_id: String) {
+    loop {
+        service.sync(&conversation_id).await.ok();
+        sleep(CHAT_SYNC_PAUSE).await;
+    }
+}
+
+impl Watcher {
+    /// Returns true if the watcher must end. The next stream then starts another.
+    fn stop_if_idle(&self) -> bool {
+        let mut streams = self.inbox.streams.lock();
+        let is_idle = streams.by_id.is_empty() && self.announcer.is_idle();
+        if is_idle {
+            streams.has_watcher = false;
+            self.inbox.is_ready.send_replace(false);
+        }
+        is_idle
+    }
+
+    fn tick(&mut self) -> Result<(), Refusal> {
+        let subscribers = self.inbox.subscribers();
+        let missing_cells = self.follow_cells();
+        let mut local = Vec::new();
+        let mut chats = BTreeSet::new();
+        for subscriber in &subscribers {
+            let Some(open) = subscriber.open_ticket() else { continue };
+            if open.has_others_chat(&subscriber.caller.name) {
+                chats.insert(open.conversation_id.clone());
+            }
+            local.push(open.into_entry(&subscriber.caller.name));
+        }
+        self.follow_chats(chats);
+        let viewers = self.inbox.remote_presence.viewers(&local);
+        self.announcer.announce(&self.inbox.service.context, local);
+        self.follow_control_group(&subscribers)?;
+        let policy = self.current_policy()?;
+        let tick = Tick { policy: &policy, missing_cells: &missing_cells, viewers: &viewers };
+        let mut stale = Vec::new();
+        for subscriber in &subscribers {
+            subscriber.tick(&tick);
+            stale.extend(subscriber.awaits_reset().map(|last_reset| (last_reset, subscriber)));
+        }
+        stale.sort_by_key(|(last_reset, _)| *last_reset);
+        for (_, subscriber) in stale.into_iter().take(RESETS_PER_TICK) {
+            subscriber.reset();
+        }
+        Ok(())
+    }
+
+    /// Keeps one task for each of these live chats.
+    fn follow_chats(&mut self, conversation_ids: BTreeSet<String>) {
+        let service = &self.inbox.service;
+        self.chats.retain(|id, _| conversation_ids.contains(id));
+        for id in conversation_ids {
+            self.chats.entry(id).or_insert_with_key(|id| {
+                let syncs = sync_chat(service.clone(), id.clone());
+                service.context.env.edge.spawn("inbox chat", syncs).abort_on_drop()
+            });
+        }
+    }
+
+    /// Keeps one follower for each running cell, and returns the names of the missing cells.
+    fn follow_cells(&mut self) -> Vec<String> {
+        let inbox = &self.inbox;
+        let context = &inbox.service.context;
+        let cells = context.store.cells();
+        self.followers.retain(|cell, _| cells.contains(cell));
+        let mut missing_cells = Vec::new();
+        let mut is_ready = true;
+        for cell in cells {
+            let (follower, _) = self.followers.entry(cell).or_insert_with(|| {
+                let follower = Arc::new(Follower::new(inbox.clone(), cell));
+                let task = context.env.edge.spawn("inbox follower", follower.clone().run());
+                (follower, task.abort_on_drop())
+            });
+            let status = follower.status();
+            is_ready &= status.has_started;
+            missing_cells.extend(status.is_missing.then(|| group_name(cell)));
+        }
+        if is_ready {
+            inbox.is_ready.send_replace(true);
+        }
+        missing_cells
+    }
+
+    fn follow_control_group(&mut self, subscribers: &[Arc<Subscriber>]) -> Result<(), Refusal> {
+        let service = &self.inbox.service;
+        let records = service.context.store.local_control();
+        let after = std::mem::replace(&mut self.control_revision, records.0.revision());
+        if after == self.control_revision {
+            return Ok(());
+        }
+        let mut changes = topics::changed(&records, after)?;
+        let has_gap = topics::has_gap(&records, after);
+        if has_gap || !changed_ids(&records, USER_KIND, after).is_empty() {
+            let staff = service.staff.list()?;
+            changes
+                .extend((staff != self.staff).then(|| topics::for_all_staff(InboxTopic::Settings)));
+            self.staff = staff;
+        }
+        let view_owners = changed_ids(&records, SavedViews::KIND, after);
+        for subscriber in subscribers {
+            subscriber.add_topics(&changes);
+            if has_gap {
+                subscriber.invalidate();
+            } else if views::owners(&subscriber.caller).iter().any(|id| view_owners.contains(id)) {
+                subscriber.recount();
+            }
+        }
+        Ok(())
+    }
+
+    fn current_policy(&mut self) -> Result<Arc<Policy>, Refusal> {
+        let current = self.inbox.service.policy()?;
+        self.policy.take_if(|known| !known.has_same_rights(&current));
+        Ok(self.policy.get_or_insert_with(|| Arc::new(current)).clone())
+    }
+}

@@ -1,0 +1,502 @@
+//! The [`Tickets`] link, through which other services and the channels reach tickets.
+
+use std::collections::BTreeSet;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use requests::errors::quorum_lost;
+use requests::{limits, normalize};
+use service_kit::{
+    Address, ChannelChange, DAY_MS, Delivery, Entity as _, Envelope, MINUTE_MS, MailAddress,
+    MailEnvelope, MessageRelation, NewTicket, Scan, SenderDoubt, Stored, Thread, TicketSummary,
+    Tickets, Transaction, ask_groups, contended, truncate,
+};
+
+use crate::Service;
+use crate::check::SUBJECT_BYTES_MAX;
+use crate::edit::{Actor, Edit};
+use crate::entities::{customer_key, envelope_id, mail_key, message_key, part_id};
+use crate::mail::is_own;
+use crate::model::one_line;
+use crate::stored::{EntryRecord, EnvelopeRecord, LatestTicket, MailParts, TicketRecord};
+use crate::update::ATTEMPTS_MAX;
+use crate::v1::{
+    self, ActorKind, EntryKind, FieldChange, MailHeaders, Mailbox, Reach, Relation, RelationKind,
+    ReplyState, SenderWarning, TicketAttachment, TicketChannel,
+};
+
+/// For how long after its resolution a ticket takes a messenger's next message.
+const JOIN_WINDOW_MS: u64 = 7 * DAY_MS;
+/// The longest chain of merges that is followed.
+pub(crate) const REDIRECTS_MAX: usize = 16;
+/// The number of a mail's references that are looked up, besides the first.
+const LOOKED_UP_REFERENCES: usize = 4;
+/// The number of mails with one Message-ID that are examined. Anyone can repeat an ID.
+const NAMESAKES_MAX: u32 = 10;
+/// For how long an answer waits for the ticket of the mail that it refers to.
+const COPY_WAIT_MS: u64 = 10 * MINUTE_MS;
+/// These limits let an entry fit one record. The original mail has everything.
+const LISTED_ADDRESSES_MAX: usize = 50;
+const LISTED_REFERENCES_MAX: usize = 20;
+const MAIL_ID_BYTES_MAX: usize = 256;
+const FILES_MAX: usize = 100;
+
+/// A ticket and its cell.
+pub(crate) type Located = (u32, Stored<TicketRecord>);
+
+fn mailbox(given: &MailAddress) -> Mailbox {
+    Mailbox {
+        address: normalize::customer(truncate(&given.address, 254)),
+        name: one_line(&given.name, limits::SHORT_BYTES_MAX),
+    }
+}
+
+fn mail_of(mail: &MailEnvelope, is_quiet: bool) -> (MailHeaders, MailParts) {
+    let list = |all: &[MailAddress]| -> Vec<Mailbox> {
+        all.iter().take(LISTED_ADDRESSES_MAX).map(mailbox).collect()
+    };
+    let warning = match mail.doubt {
+        None => SenderWarning::Unspecified,
+        Some(SenderDoubt::FailedChecks) => SenderWarning::FailedChecks,
+        Some(SenderDoubt::ContactForm) => SenderWarning::ContactForm,
+        Some(SenderDoubt::NewParticipant) => SenderWarning::NewParticipant,
+    };
+    let headers = MailHeaders {
+        from: Some(mailbox(&mail.from)),
+        to: list(&mail.to),
+        cc: list(&mail.cc),
+        reply_to: mail.reply_to.as_ref().map(mailbox),
+        subject: one_line(&mail.subject, SUBJECT_BYTES_MAX),
+        warning: warning.into(),
+        has_html: mail.html.is_some(),
+        has_original: mail.original.is_some(),
+        automatic: is_quiet,
+        ..MailHeaders::default()
+    };
+    let is_usable = |id: &&String| id.len() <= MAIL_ID_BYTES_MAX;
+    let mut references = Vec::from_iter(mail.references.iter().filter(is_usable).cloned());
+    if references.len() > LISTED_REFERENCES_MAX {
+        references.drain(1..=references.len() - LISTED_REFERENCES_MAX);
+    }
+    let parts = MailParts {
+        mail_id: Some(&mail.message_id).filter(is_usable).cloned().unwrap_or_default(),
+        references,
+        html_file_id: mail.html.as_ref().map(|file| file.id.clone()).unwrap_or_default(),
+        original_file_id: mail.original.as_ref().map(|file| file.id.clone()).unwrap_or_default(),
+        is_bulk: mail.is_bulk,
+    };
+    (headers, parts)
+}
+
+/// Converts an envelope to the entry that it becomes.
+fn entry_of(envelope: &Envelope, is_quiet: bool) -> EntryRecord {
+    let mut content = EntryRecord::comment(truncate(&envelope.text, limits::TEXT_BYTES_MAX), true);
+    content.is_quiet = is_quiet;
+    if let Some(mail) = &envelope.mail {
+        let (headers, parts) = mail_of(mail, is_quiet);
+        content.entry_mut().mail = Some(headers);
+        content.mail = Some(parts);
+    }
+    if let Some(relation) = &envelope.relation {
+        let (kind, earlier) = match relation {
+            MessageRelation::Quote(earlier) => (RelationKind::Quote, earlier),
+            MessageRelation::Edit(earlier) => (RelationKind::Edit, earlier),
+            MessageRelation::Deletion(earlier) => (RelationKind::Deletion, earlier),
+            MessageRelation::Reaction(earlier) => (RelationKind::Reaction, earlier),
+        };
+        let (ticket_id, sequence) = earlier.entry.clone().unwrap_or_default();
+        content.earlier_message_id.clone_from(&earlier.message_id);
+        content.earlier_ticket_id = ticket_id;
+        let excerpt = one_line(&earlier.excerpt, SUBJECT_BYTES_MAX);
+        content.entry_mut().relation = Some(Relation { kind: kind.into(), sequence, excerpt });
+    }
+    let entry = content.entry_mut();
+    entry.message_id.clone_from(&envelope.message_id);
+    for file in envelope.files.iter().take(FILES_MAX) {
+        entry.attachments.push(TicketAttachment {
+            content_id: truncate(&file.content_id, MAIL_ID_BYTES_MAX).to_owned(),
+            ..TicketAttachment::from_file(file.attachment.clone())
+        });
+    }
+    content
+}
+
+impl Service {
+    /// Returns a ticket if it exists, without an access check.
+    pub(crate) async fn find(&self, id: &str) -> Result<Option<Located>, Refusal> {
+        use ErrorReason::{FieldInvalid, NotFound};
+        match self.read(id).await {
+            Ok(found) => Ok(Some(found)),
+            Err(refused) if matches!(refused.reason(), NotFound | FieldInvalid) => Ok(None),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    /// Returns the cells that can have a customer's tickets.
+    pub(crate) fn cells_of(&self, customer: &Address) -> Result<BTreeSet<u32>, Refusal> {
+        let cluster = &self.context.cluster;
+        let mut cells = BTreeSet::from_iter(cluster.previous_cells(&customer.account));
+        match cluster.cell_for_customer(&customer.account, &customer.customer) {
+            Ok(cell) => cells.extend([cell]),
+            // Conversations outlast their account.
+            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => {}
+            Err(refused) => return Err(refused),
+        }
+        Ok(cells)
+    }
+
+    /// Returns a ticket's entry.
+    pub(crate) async fn entry(
+        &self,
+        cell: u32,
+        ticket_id: &str,
+        sequence: u32,
+    ) -> Result<Option<Stored<EntryRecord>>, Refusal> {
+        self.context.store.get(cell, &part_id(ticket_id, sequence)).await
+    }
+
+    /// Returns a ticket's entry for a message that the customer or staff sent with this ID.
+    pub(crate) async fn message(
+        &self,
+        cell: u32,
+        ticket_id: &str,
+        author: ActorKind,
+        message_id: &str,
+    ) -> Result<Option<EntryRecord>, Refusal> {
+        let key = message_key(ticket_id, author, message_id);
+        let found = self.context.store.find::<EntryRecord>(cell, &key).await?;
+        Ok(found.map(|found| found.value))
+    }
+
+    /// Keeps the files of an entry that a ticket is about to get, and resolves its relation.
+    pub(crate) async fn prepare(
+        &self,
+        cell: u32,
+        ticket: &v1::Ticket,
+        content: &mut EntryRecord,
+    ) -> Result<(), Refusal> {
+        let id = &ticket.ticket_id;
+        self.keep_existing(&ticket.identity(), content, id).await?;
+        let Some(relation) = &mut content.entry_mut().relation else {
+            return Ok(());
+        };
+        let sequence = std::mem::take(&mut relation.sequence);
+        let earlier = if std::mem::take(&mut content.earlier_ticket_id) == *id {
+            self.entry(cell, id, sequence).await?.map(|found| found.value)
+        } else {
+            self.message(cell, id, ActorKind::Customer, &content.earlier_message_id).await?
+        };
+        if let Some(earlier) = earlier {
+            content.refer_to(earlier.entry());
+        }
+        Ok(())
+    }
+
+    /// Returns the ticket in which a ticket's customer continues.
+    pub(crate) async fn destination(&self, mut located: Located) -> Result<Located, Refusal> {
+        for _ in 0..REDIRECTS_MAX {
+            let record = &located.1.value;
+            if !record.redirects {
+                break;
+            }
+            match self.find(&record.ticket().merged_into).await? {
+                Some(next) => located = next,
+                None => break,
+            }
+        }
+        Ok(located)
+    }
+
+    /// Returns the ticket that a message on a messenger joins at `wall_ms`.
+    pub(crate) async fn latest_ticket(
+        &self,
+        customer: &Address,
+        wall_ms: u64,
+    ) -> Result<Option<Located>, Refusal> {
+        let key = customer_key(customer);
+        let mut candidates = Vec::new();
+        for cell in self.cells_of(customer)? {
+            if let Some(latest) = self.context.store.get::<LatestTicket>(cell, &key).await?
+                && let Some(found) = self.find(&latest.value.ticket_id).await?
+            {
+                candidates.push(self.destination(found).await?);
+            }
+        }
+        candidates.retain(|(_, found)| {
+            let ticket = found.value.ticket();
+            ticket.is_active() || wall_ms <= ticket.resolved_wall_ms + JOIN_WINDOW_MS
+        });
+        Ok(candidates.into_iter().max_by_key(|(_, found)| found.value.public_wall_ms))
+    }
+
+    /// Returns a mailbox's own address, or an empty string if it is unknown.
+    pub(crate) fn own_address(&self, account: &str) -> Result<String, Refusal> {
+        let channel = self.context.links.channels.get()?.info(account);
+        Ok(channel.map(|channel| channel.public_address).unwrap_or_default())
+    }
+
+    fn participants(&self, record: &TicketRecord) -> Result<Vec<String>, Refusal> {
+        let own = self.own_address(&record.ticket().account)?;
+        let mail = record.mail.iter();
+        let all = mail.flat_map(|mail| mail.participants.iter().chain(&mail.third_parties));
+        let mut others = BTreeSet::from_iter(all.filter(|other| !is_own(other, &own)).cloned());
+        if record.ticket().reach() == Reach::Email {
+            others.insert(record.ticket().reply_email.clone());
+        }
+        Ok(Vec::from_iter(others))
+    }
+
+    fn to_thread(&self, (cell, found): Located) -> Result<Thread, Refusal> {
+        let record = &found.value;
+        let ticket = record.ticket();
+        let is_open = !ticket.conversation_id.is_empty();
+        let latest = &record.attention().latest_conversation_id;
+        // A queue would skip the bot, which also gets the next question after one that it answered.
+        let was_left_to_bot =
+            !ticket.is_active() && record.exchange().last_author() == ActorKind::Bot;
+        Ok(Thread {
+            ticket_id: ticket.ticket_id.clone(),
+            cell,
+            customer: ticket.identity(),
+            language: ticket.language.clone(),
+            key: record.thread_key(),
+            conversation_id: if is_open { &ticket.conversation_id } else { latest }.clone(),
+            is_conversation_open: is_open,
+            queue: if was_left_to_bot { String::new() } else { ticket.queue.clone() },
+            agent: self.policy()?.agent_of(&ticket.assignee),
+            participants: self.participants(record)?,
+            is_active: ticket.is_active(),
+        })
+    }
+
+    /// Returns the IDs of a cell's tickets that have a mail with one of these index keys.
+    async fn tickets_with_mail(&self, cell: u32, keys: &[String]) -> Result<Vec<String>, Refusal> {
+        let mut ids = Vec::new();
+        for key in keys {
+            let scan = Scan { limit: NAMESAKES_MAX, ..Scan::index_key(EntryRecord::KIND, key) };
+            for found in self.context.store.scan::<EntryRecord>(cell, scan).await?.items {
+                if !ids.contains(&found.value.ticket_id) {
+                    ids.push(found.value.ticket_id);
+                }
+            }
+        }
+        Ok(ids)
+    }
+
+    /// Returns true if one of the sender's recent mails with these index keys is not copied yet.
+    async fn awaits_copy(&self, sender: &Address, keys: &[String]) -> Result<bool, Refusal> {
+        let prefix = envelope_id(sender, "");
+        for cell in self.cells_of(sender)? {
+            for key in keys {
+                let found = self.context.store.find::<EnvelopeRecord>(cell, key).await?;
+                if let Some(Stored { value, .. }) = found
+                    && value.id.starts_with(&prefix)
+                    && self.context.now_ms() < value.wall_ms + COPY_WAIT_MS
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Adds an entry unless the ticket has the author's message with its ID, and returns its sequence
+    /// number.
+    async fn add_once(
+        &self,
+        id: &str,
+        actor: Actor,
+        mut content: EntryRecord,
+    ) -> Result<u32, Refusal> {
+        let (cell, found) = self.read(id).await?;
+        let ticket = found.value.ticket();
+        // The message that it refers to may not be copied yet.
+        if content.entry().relation.is_some() && !ticket.conversation_id.is_empty() {
+            self.sync_open(id, &ticket.conversation_id).await?;
+        }
+        self.prepare(cell, ticket, &mut content).await?;
+        let id = found.value.id();
+        let message_id = content.entry().message_id.clone();
+        for _ in 0..ATTEMPTS_MAX {
+            let (_, found) = self.read(&id).await?;
+            if let Some(earlier) = self.message(cell, &id, actor.kind, &message_id).await? {
+                return Ok(earlier.entry().sequence);
+            }
+            let policy = self.policy()?;
+            let mut edit = Edit::new(&policy, found, actor.clone());
+            match actor.kind {
+                ActorKind::Customer => edit.receive(content.clone()),
+                _ => edit.respond(content.clone()),
+            }
+            let sequence = edit.record.last_sequence;
+            let (writes, _) = self.finish(edit)?;
+            if self.context.store.commit(cell, writes).await?.is_some() {
+                return Ok(sequence);
+            }
+        }
+        Err(contended())
+    }
+}
+
+#[async_trait::async_trait]
+impl Tickets for Service {
+    async fn create(&self, new: &NewTicket) -> Result<String, Refusal> {
+        self.create_for_service(new).await
+    }
+
+    async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal> {
+        let Some((_, found)) = self.find(id).await? else {
+            return Ok(None);
+        };
+        let exchange = found.value.exchange();
+        let ticket = found.value.ticket().clone();
+        Ok(Some(TicketSummary {
+            customer: ticket.identity(),
+            is_resolved: ticket.status() == v1::TicketStatus::Resolved,
+            has_staff_reply: exchange.reply_sequence != 0,
+            refuses_automatic_mail: exchange.refuses_automatic_mail,
+            customer_name: ticket.customer_name,
+            language: ticket.language,
+            assignee: ticket.assignee,
+            queue: ticket.queue,
+            site: ticket.site,
+            conversation_ids: ticket.conversation_ids,
+        }))
+    }
+
+    async fn comment(&self, request_id: &str, id: &str, text: &str) -> Result<(), Refusal> {
+        let request = v1::UpdateTicketRequest {
+            request_id: request_id.to_owned(),
+            ticket_id: id.to_owned(),
+            comment: Some(v1::NewComment { text: text.to_owned(), ..v1::NewComment::default() }),
+            ..v1::UpdateTicketRequest::default()
+        };
+        self.context.api.call_as_system(&request).await.map(drop)
+    }
+
+    async fn thread(&self, id: &str) -> Result<Option<Thread>, Refusal> {
+        match self.find(id).await? {
+            Some(found) => self.to_thread(self.destination(found).await?).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn thread_of_conversation(&self, id: &str) -> Result<Option<Thread>, Refusal> {
+        match self.ticket_of(id).await? {
+            Some(ticket_id) => self.thread(&ticket_id).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn latest_thread(&self, customer: &Address) -> Result<Option<Thread>, Refusal> {
+        let found = self.latest_ticket(customer, self.context.now_ms()).await?;
+        found.map(|found| self.to_thread(found)).transpose()
+    }
+
+    async fn thread_of_mail(
+        &self,
+        sender: &Address,
+        message_ids: &[String],
+    ) -> Result<Option<Thread>, Refusal> {
+        let Some((first, later)) = message_ids.split_first() else {
+            return Ok(None);
+        };
+        let wanted = later.iter().rev().take(LOOKED_UP_REFERENCES).chain([first]);
+        let keys: Vec<String> = wanted.map(|id| mail_key(id)).collect();
+        // This is read first, because a copy replaces the envelope with the entry.
+        let awaits_copy = self.awaits_copy(sender, &keys).await?;
+        // A participant's mail belongs to a ticket in the cell of that ticket's customer.
+        let cells = self.context.store.cells();
+        let answers = ask_groups(&cells, |cell| self.tickets_with_mail(cell, &keys)).await;
+        let policy = self.policy()?;
+        // The sender's own ticket comes first. Anyone can repeat a Message-ID, and name them in Cc.
+        let mut chosen = None;
+        for id in answers.found.concat() {
+            let Some(found) = self.find(&id).await? else { continue };
+            let record = &found.1.value;
+            let ticket = record.ticket();
+            if !policy.has_same_residency(&ticket.account, &sender.account) {
+                continue;
+            }
+            if ticket.customer == sender.customer {
+                chosen = Some(found);
+                break;
+            }
+            if chosen.is_none() && self.participants(record)?.contains(&sender.customer) {
+                chosen = Some(found);
+            }
+        }
+        if let Some(found) = chosen {
+            return self.to_thread(self.destination(found).await?).map(Some);
+        }
+        answers.require_all()?;
+        if awaits_copy { Err(quorum_lost()) } else { Ok(None) }
+    }
+
+    fn attach_envelope(&self, writes: &mut Transaction, customer: &Address, envelope: &Envelope) {
+        writes.overwrite(&EnvelopeRecord {
+            id: envelope_id(customer, &envelope.message_id),
+            content: Some(entry_of(envelope, false)),
+            wall_ms: self.context.now_ms(),
+            expires_wall_ms: self.context.expiry_after_archive_ms(0),
+        });
+    }
+
+    async fn add_quietly(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal> {
+        self.add_once(id, Actor::customer(), entry_of(envelope, true)).await.map(drop)
+    }
+
+    async fn add_sent(
+        &self,
+        id: &str,
+        message_id: &str,
+        user: &str,
+        text: &str,
+    ) -> Result<u32, Refusal> {
+        let mut content = EntryRecord::comment(truncate(text, limits::TEXT_BYTES_MAX), true);
+        let entry = content.entry_mut();
+        message_id.clone_into(&mut entry.message_id);
+        entry.delivery.get_or_insert_default().set_state(ReplyState::Queued);
+        let actor = Actor::staff(user, &self.policy()?);
+        self.add_once(id, actor, content).await
+    }
+
+    async fn report_delivery(
+        &self,
+        id: &str,
+        sequence: u32,
+        delivery: &Delivery,
+    ) -> Result<(), Refusal> {
+        self.record_delivery(id, sequence, delivery).await
+    }
+
+    async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal> {
+        let apply = |edit: &mut Edit| {
+            if change.version <= edit.record.channel_version {
+                return Ok(false);
+            }
+            edit.record.channel_version = change.version;
+            edit.record.reply_account.clone_from(&change.to_account);
+            let ticket = &mut edit.ticket;
+            let is_in_widget = change.to_account.is_empty();
+            let is_plain_chat = is_in_widget && ticket.channel() == TicketChannel::Chat;
+            ticket.channel_name = if is_plain_chat { String::new() } else { change.to.clone() };
+            if !is_in_widget {
+                ticket.set_reach(Reach::Channel);
+            } else if ticket.reach() == Reach::Channel {
+                ticket.set_reach(Reach::WidgetOnly);
+            }
+            let entry = edit.log(EntryKind::ChannelChanged, change.cause);
+            let to = if is_in_widget { "" } else { change.to.as_str() };
+            entry.changes.push(FieldChange::new("channel", &change.from, to));
+            if !change.by.is_empty() {
+                entry.set_actor_kind(ActorKind::Staff);
+                entry.actor_name.clone_from(&change.by);
+            }
+            Ok(true)
+        };
+        match self.change_as(Actor::system(), id, apply).await {
+            Err(refused) if refused.reason() == ErrorReason::NotFound => Ok(()),
+            changed => changed,
+        }
+    }
+}

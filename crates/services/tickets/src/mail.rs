@@ -1,0 +1,381 @@
+//! Pure rules of mail: addresses, subjects, participants, and who may see which mail.
+//!
+//! A ticket has a public thread with its customer and the participants, and private threads with
+//! third parties, such as the recipients of a forward.
+//!
+//! Invariant: a reply never quotes a note or another customer's entry. It quotes a mail that one of
+//! its recipients did not have only if that is the latest one, the customer is on both, and that
+//! recipient is new to the thread.
+
+use proto_api::v1::Refusal;
+use requests::normalize;
+use service_kit::{OutboxMail, locales, require};
+use text::is_blank;
+
+use crate::check::SUBJECT_BYTES_MAX;
+use crate::edit::push_recent;
+use crate::model::one_line;
+use crate::stored::{EntryRecord, MailParts, MailThread};
+use crate::v1::{
+    ActorKind, MailHeaders, Mailbox, NewMail, ReplyState, SenderWarning, TicketAttachment,
+};
+
+const ADDRESS_BYTES_MAX: usize = 254;
+/// The limit on a ticket's participants, and on its third parties.
+const PARTICIPANTS_MAX: usize = 100;
+const REFERENCES_MAX: usize = 20;
+/// What mail programs put before the subject of an answer or a forward, in lowercase.
+const SUBJECT_PREFIXES: [&str; 10] =
+    ["re", "fwd", "fw", "aw", "wg", "回复", "回覆", "答复", "转发", "轉寄"];
+
+/// A mail by staff that is ready for the outbox.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ComposedMail {
+    pub(crate) headers: MailHeaders,
+    pub(crate) parts: MailParts,
+    pub(crate) outbox: OutboxMail,
+    /// True if the customer must not see it.
+    pub(crate) is_private: bool,
+    /// What follows the text, including the blank line before it. May be empty.
+    pub(crate) signature: String,
+    /// The inline images of the quoted mail.
+    pub(crate) quoted_images: Vec<TicketAttachment>,
+    /// Until when it waits in the outbox, in Unix milliseconds.
+    pub(crate) undo_until_ms: u64,
+}
+
+/// The valid, normalized and distinct recipients of a mail.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Recipients {
+    pub(crate) to: Vec<String>,
+    pub(crate) cc: Vec<String>,
+    pub(crate) bcc: Vec<String>,
+}
+
+impl Recipients {
+    /// Validates the recipients, and leaves out the mailbox's `own` address.
+    pub(crate) fn parse(mail: &NewMail, own: &str) -> Result<Self, Refusal> {
+        let mut seen = Vec::new();
+        let mut parse = |field: &str, given: &[String]| {
+            let mut kept = Vec::new();
+            for address in given.iter().map(|address| normalize::customer(address)) {
+                require(is_address(&address), field, "must have addresses like ann@example.com")?;
+                if !is_own(&address, own) && !seen.contains(&address) {
+                    seen.push(address.clone());
+                    kept.push(address);
+                }
+            }
+            Ok::<_, Refusal>(kept)
+        };
+        let to = parse("mail.to", &mail.to)?;
+        let problem = "must have an address besides the mailbox's own";
+        require(to.is_empty() == mail.to.is_empty(), "mail.to", problem)?;
+        Ok(Self { to, cc: parse("mail.cc", &mail.cc)?, bcc: parse("mail.bcc", &mail.bcc)? })
+    }
+
+    /// Addresses the mail to the request's author, if it names no other main recipient.
+    pub(crate) fn default_to(&mut self, author: &str) {
+        if self.to.is_empty() {
+            self.cc.retain(|address| address != author);
+            self.bcc.retain(|address| address != author);
+            self.to.push(author.to_owned());
+        }
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &String> {
+        self.to.iter().chain(&self.cc).chain(&self.bcc)
+    }
+}
+
+/// Returns true for a single address without a display name, quotes or comments.
+pub(crate) fn is_address(text: &str) -> bool {
+    let is_special = |c: char| c.is_whitespace() || c.is_control() || "@<>()[],;:\\\"".contains(c);
+    let is_part = |part: &str| !part.contains(is_special) && !part.split('.').any(str::is_empty);
+    let parts = text.split_once('@').filter(|_| text.len() <= ADDRESS_BYTES_MAX);
+    parts.is_some_and(|(local, domain)| is_part(local) && is_part(domain) && domain.contains('.'))
+}
+
+/// Returns true if a normalized address is the mailbox's `own`, with or without a `+` suffix.
+pub(crate) fn is_own(address: &str, own: &str) -> bool {
+    let own = normalize::customer(own);
+    let Some((local, domain)) = address.split_once('@') else {
+        return false;
+    };
+    let base = local.split_once('+').map_or(local, |(base, _)| base);
+    address == own || own.split_once('@') == Some((base, domain))
+}
+
+pub(crate) fn mailboxes(addresses: &[String]) -> Vec<Mailbox> {
+    let mailbox = |address: &String| Mailbox { address: address.clone(), name: String::new() };
+    addresses.iter().map(mailbox).collect()
+}
+
+/// Returns a subject without its `Re:` and `Fwd:` prefixes.
+fn bare_subject(subject: &str) -> &str {
+    let mut rest = subject.trim();
+    while let Some((prefix, after)) = rest.split_once([':', '：'])
+        && SUBJECT_PREFIXES.contains(&prefix.trim().to_lowercase().as_str())
+    {
+        rest = after.trim_start();
+    }
+    rest
+}
+
+/// Returns a subject that has `prefix`, such as `Re`, and no other.
+pub(crate) fn prefixed(prefix: &str, subject: &str) -> String {
+    one_line(&format!("{prefix}: {}", bare_subject(subject)), SUBJECT_BYTES_MAX)
+}
+
+impl MailHeaders {
+    pub(crate) fn sender(&self) -> &str {
+        self.from.as_ref().map_or("", |from| from.address.as_str())
+    }
+
+    fn open_recipients(&self) -> impl Iterator<Item = &String> {
+        self.to.iter().chain(&self.cc).map(|mailbox| &mailbox.address)
+    }
+
+    /// Returns true if the mail was written by this address, or sent to it.
+    pub(crate) fn includes(&self, address: &str) -> bool {
+        let mut all = self.from.iter().chain(&self.to).chain(&self.cc).chain(&self.bcc);
+        all.any(|mailbox| mailbox.address == address)
+    }
+}
+
+impl MailParts {
+    /// Returns the Message-IDs that an answer to this mail refers to: the first, and the latest.
+    pub(crate) fn answer_references(&self) -> Vec<String> {
+        let mut references = self.references.clone();
+        references.extend((!self.mail_id.is_empty()).then(|| self.mail_id.clone()));
+        while references.len() > REFERENCES_MAX {
+            references.remove(1);
+        }
+        references
+    }
+}
+
+impl MailThread {
+    /// Returns the subject of the next public mail.
+    pub(crate) fn reply_subject(&self, ticket_subject: &str) -> String {
+        match self.subject.is_empty() {
+            true if self.references.is_empty() => ticket_subject.to_owned(),
+            true => prefixed("Re", ticket_subject),
+            false => prefixed("Re", &self.subject),
+        }
+    }
+
+    /// Decides whether the customer may see an inbound mail, and takes over its participants.
+    /// Returns true if it may be answered automatically.
+    pub(crate) fn admit(&mut self, customer: &str, content: &mut EntryRecord) -> bool {
+        let headers = content.entry().mail.clone().unwrap_or_default();
+        let parts = content.mail.clone().unwrap_or_default();
+        let sender = headers.sender().to_owned();
+        let is_customer = sender == customer || headers.warning() == SenderWarning::ContactForm;
+        let is_participant =
+            self.participants.contains(&sender) && !self.third_parties.contains(&sender);
+        // An unknown sender may be a colleague of a third party.
+        let is_public = is_customer
+            || is_participant
+            || headers.includes(customer)
+            || self.third_parties.is_empty();
+        content.entry_mut().public = is_public;
+        if content.is_quiet {
+            return false;
+        }
+        let is_trusted = headers.warning() == SenderWarning::Unspecified;
+        if is_trusted {
+            let list = if is_public { &mut self.participants } else { &mut self.third_parties };
+            for address in headers.open_recipients().filter(|address| *address != customer) {
+                if list.len() < PARTICIPANTS_MAX && !list.contains(address) {
+                    list.push(address.clone());
+                }
+            }
+        }
+        if is_public {
+            self.references = parts.answer_references();
+            // The customer's next mail has this subject.
+            let is_shared = is_customer || (is_trusted && headers.includes(customer));
+            if is_shared && !is_blank(bare_subject(&headers.subject)) {
+                self.subject = one_line(&headers.subject, SUBJECT_BYTES_MAX);
+            }
+        }
+        if is_customer {
+            self.set_reply_to(headers.reply_to.unwrap_or_default().address);
+        } else if is_trusted && is_participant && sender == self.reply_to {
+            self.needs_recipient = false;
+        }
+        is_customer && is_trusted && !parts.is_bulk && !self.needs_recipient
+    }
+
+    /// Records who may have written the request in the customer's place. Unless `address` is empty,
+    /// staff choose the recipients until it has answered.
+    pub(crate) fn set_reply_to(&mut self, address: String) {
+        self.needs_recipient = !address.is_empty();
+        self.reply_to = address;
+    }
+
+    /// Returns the address of the request's author.
+    pub(crate) fn author<'a>(&'a self, customer: &'a str) -> &'a str {
+        if self.reply_to.is_empty() { customer } else { &self.reply_to }
+    }
+
+    /// Returns true unless two threads of one customer may be from different people, such as two
+    /// users of a contact form.
+    pub(crate) fn has_same_author(&self, other: &Self, customer: &str) -> bool {
+        let is_unknown = !self.reply_to.is_empty() && self.reply_to == customer;
+        self.reply_to == other.reply_to && !is_unknown
+    }
+
+    /// Makes third parties of those who take part only in another author's thread.
+    pub(crate) fn set_apart(&mut self, other: &Self, customer: &str) {
+        for address in other.participants.iter().chain([&other.reply_to]) {
+            let is_shared = address == customer
+                || *address == self.reply_to
+                || self.participants.contains(address);
+            if !address.is_empty() && !is_shared {
+                push_recent(&mut self.third_parties, address, PARTICIPANTS_MAX);
+            }
+        }
+    }
+
+    /// Returns true if a mail to these recipients belongs to a thread with third parties.
+    pub(crate) fn is_private(&self, customer: &str, recipients: &Recipients) -> bool {
+        recipients.all().all(|address| address != customer)
+            && recipients.to.iter().any(|address| self.third_parties.contains(address))
+    }
+
+    /// Takes over the addresses of a thread of the same customer.
+    pub(crate) fn include(&mut self, other: &Self) {
+        for address in &other.participants {
+            push_recent(&mut self.participants, address, PARTICIPANTS_MAX);
+        }
+        for address in &other.third_parties {
+            push_recent(&mut self.third_parties, address, PARTICIPANTS_MAX);
+        }
+    }
+
+    /// Takes over the recipients and the subject of a mail by staff.
+    pub(crate) fn remember(&mut self, customer: &str, mail: &ComposedMail) {
+        let is_other = |address: &&String| *address != customer;
+        let list = if mail.is_private { &mut self.third_parties } else { &mut self.participants };
+        for address in mail.headers.open_recipients().filter(is_other) {
+            push_recent(list, address, PARTICIPANTS_MAX);
+        }
+        for address in mail.headers.bcc.iter().map(|mailbox| &mailbox.address).filter(is_other) {
+            push_recent(&mut self.third_parties, address, PARTICIPANTS_MAX);
+        }
+        if !mail.is_private && mail.headers.includes(customer) {
+            self.subject.clone_from(&mail.headers.subject);
+        }
+    }
+}
+
+/// Returns true for a mail that a person or a bot has written in this ticket, and not taken back.
+fn is_quotable(content: &EntryRecord) -> bool {
+    let entry = content.entry();
+    let is_canceled = entry.delivery.iter().any(|sent| sent.state() == ReplyState::Canceled);
+    // A greeting says nothing about the request.
+    let is_written = entry.mail.is_some() && entry.actor_kind() != ActorKind::System;
+    is_written && content.owner.is_none() && !content.is_quiet && !is_canceled
+}
+
+/// Returns the mail that a reply to these recipients quotes. `entries` start with the latest.
+pub(crate) fn quoted_mail(
+    entries: impl Iterator<Item = EntryRecord>,
+    customer: &str,
+    recipients: &Recipients,
+) -> Option<EntryRecord> {
+    let goes_to = |wanted: &str| recipients.all().any(|address| address == wanted);
+    let mails = Vec::from_iter(entries.filter(is_quotable));
+    let is_new = |address: &str| {
+        let mut all = mails.iter().filter_map(|content| content.entry().mail.as_ref());
+        !all.any(|headers| headers.includes(address))
+    };
+    for (position, content) in mails.iter().enumerate() {
+        let entry = content.entry();
+        let headers = entry.mail.as_ref()?;
+        // A stranger can name recipients who never had the mail.
+        if headers.warning() == SenderWarning::NewParticipant && !goes_to(headers.sender()) {
+            continue;
+        }
+        let reply_to = headers.reply_to.as_ref().filter(|_| headers.sender() == customer);
+        let has_had = |address: &str| {
+            headers.includes(address) || reply_to.is_some_and(|named| named.address == address)
+        };
+        let is_shared =
+            position == 0 && entry.public && headers.includes(customer) && goes_to(customer);
+        // Someone who is on another mail of the thread was left out of this one on purpose.
+        if recipients.all().all(|address| has_had(address) || (is_shared && is_new(address))) {
+            return Some(content.clone());
+        }
+    }
+    None
+}
+
+/// Formats a time in Unix milliseconds for the text of a mail.
+pub(crate) fn utc_time(wall_ms: u64) -> String {
+    let instant = i64::try_from(wall_ms).ok().map(jiff::Timestamp::from_millisecond);
+    let instant = instant.and_then(Result::ok).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
+    instant.strftime("%Y-%m-%d %H:%M UTC").to_string()
+}
+
+/// Returns the line above a quoted or forwarded entry.
+pub(crate) fn quote_heading(content: &EntryRecord, language: &str, is_forward: bool) -> String {
+    let entry = content.entry();
+    let name = match entry.mail.as_ref().and_then(|headers| headers.from.as_ref()) {
+        Some(from) if from.name.is_empty() => from.address.clone(),
+        Some(from) => format!("{} <{}>", from.name, from.address),
+        None => entry.public_author().to_owned(),
+    };
+    let time = utc_time(entry.wall_ms);
+    let key = match (is_forward, name.is_empty()) {
+        (_, true) => "server.tickets.earlierMessage",
+        (true, false) => "server.tickets.forwarded",
+        (false, false) => "server.tickets.wrote",
+    };
+    locales::format(language, key, &[("name", name.as_str()), ("time", time.as_str())])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn strings(values: &[&str]) -> Vec<String> {
+        values.iter().map(|value| (*value).to_owned()).collect()
+    }
+
+    #[test]
+    fn subject_has_one_prefix() {
+        assert_eq!(prefixed("Re", "RE: AW: Fwd: Order 12: late"), "Re: Order 12: late");
+        assert_eq!(prefixed("Fwd", "回复：订单"), "Fwd: 订单");
+    }
+
+    #[test]
+    fn recipients_are_valid_distinct_and_never_the_mailbox() {
+        let own = "Help@acme.example";
+        let mail = NewMail {
+            to: strings(&["Ann@Example.com", "help+token@acme.example"]),
+            cc: strings(&["ann@example.com", "bob@example.com", "help@acme.example"]),
+            ..NewMail::default()
+        };
+        let parsed = Recipients::parse(&mail, own).unwrap();
+        assert_eq!(parsed.to, ["ann@example.com"]);
+        assert_eq!(parsed.cc, ["bob@example.com"]);
+        for bad in ["ann", "a@b.example\r\nBcc: c@d.example", "a@b.example, c@d.example", own] {
+            let mail = NewMail { to: strings(&[bad]), ..NewMail::default() };
+            assert!(Recipients::parse(&mail, own).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn references_keep_the_first_and_the_latest() {
+        let parts = MailParts {
+            mail_id: "last".to_owned(),
+            references: (0..40).map(|number| number.to_string()).collect(),
+            ..MailParts::default()
+        };
+        let references = parts.answer_references();
+        assert_eq!(references.len(), REFERENCES_MAX);
+        assert_eq!([&references[0], &references[REFERENCES_MAX - 1]], ["0", "last"]);
+    }
+}

@@ -1,0 +1,105 @@
+//! Limits the mails that visitors can cause, so that the widget is no spam relay.
+//!
+//! The counts are in the first cell, so they hold across the cluster. They have only keyed hashes,
+//! and expire after a day. An erasure leaves them, because it must not reset a limit.
+
+use std::net::IpAddr;
+
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{RefusalExt as _, no_routing_config, refusal};
+use ring::hmac;
+use service_kit::{DAY_MS, MINUTE_MS, Transaction, contended, hex, principal};
+
+use crate::Service;
+use crate::stored::{CountedMail, MailQuota};
+use crate::update::ATTEMPTS_MAX;
+
+const PURPOSE: &str = "ticket mail limits";
+/// For how long the repetition of a call is a retry, which does not count again.
+const RETRY_WINDOW_MS: u64 = 10 * MINUTE_MS;
+
+/// The number of mails that one subject may cause or receive in 24 hours.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limit {
+    name: &'static str,
+    pub(crate) per_day: usize,
+}
+
+pub(crate) const LINKS_PER_RECIPIENT: Limit = Limit { name: "links to an address", per_day: 1 };
+pub(crate) const LINKS_PER_CLIENT: Limit = Limit { name: "confirmation links", per_day: 10 };
+pub(crate) const TRANSCRIPTS_PER_CUSTOMER: Limit = Limit { name: "transcripts", per_day: 10 };
+/// Several customers can share a network.
+pub(crate) const TRANSCRIPTS_PER_CLIENT: Limit =
+    Limit { name: "transcripts for one network", per_day: 50 };
+
+/// Returns the client's IPv4 address, or the /64 network of its IPv6 address.
+pub(crate) fn client_of(call: &ForwardCall) -> String {
+    match call.client_address.parse::<IpAddr>().map(|address| address.to_canonical()) {
+        Ok(IpAddr::V6(address)) => hex(&address.octets()[..8]),
+        Ok(address) => address.to_string(),
+        Err(_) => String::new(),
+    }
+}
+
+/// Returns an address without its `+` suffix and the dots before the `@`, which many providers
+/// ignore.
+pub(crate) fn recipient_of(address: &str) -> String {
+    let (local, domain) = address.split_once('@').unwrap_or((address, ""));
+    let base = local.split_once('+').map_or(local, |(base, _)| base);
+    format!("{}@{domain}", base.replace('.', ""))
+}
+
+impl Service {
+    fn keyed_hash(&self, parts: &[&[u8]]) -> String {
+        let (_, key) = self.context.keyring.derive_active(PURPOSE);
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &parts.join(&0_u8));
+        hex(&tag.as_ref()[..12])
+    }
+
+    /// Counts a call's mail toward a subject's limit.
+    ///
+    /// # Errors
+    /// Returns `RATE_LIMITED` with the time until the limit has room, or a failure to reach the cell.
+    pub(crate) async fn count_mail(
+        &self,
+        limit: Limit,
+        subject: &str,
+        call: &ForwardCall,
+    ) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let cell = self.context.cluster.first_cell().ok_or_else(no_routing_config)?;
+        let caller = principal(call)?;
+        let id = self.keyed_hash(&[limit.name.as_bytes(), subject.as_bytes()]);
+        let call_hash = self.keyed_hash(&[
+            caller.account.as_bytes(),
+            caller.name.as_bytes(),
+            &call.payload[..],
+        ]);
+        for _ in 0..ATTEMPTS_MAX {
+            let read = store.get::<MailQuota>(cell, &id).await?;
+            let now_ms = self.context.now_ms();
+            let mut mails = read.as_ref().map(|read| read.value.mails.clone()).unwrap_or_default();
+            mails.retain(|mail| now_ms < mail.wall_ms + DAY_MS);
+            let is_retry = mails
+                .iter()
+                .any(|mail| mail.call_hash == call_hash && now_ms < mail.wall_ms + RETRY_WINDOW_MS);
+            if is_retry {
+                return Ok(());
+            }
+            if let Some(oldest) = mails.first().filter(|_| mails.len() >= limit.per_day) {
+                let Limit { name, per_day } = limit;
+                let message = format!("too many {name} (limit {per_day} a day); try again later");
+                let wait_ms = oldest.wall_ms + DAY_MS - now_ms;
+                return Err(refusal(ErrorReason::RateLimited, message).retry(wait_ms));
+            }
+            mails.push(CountedMail { call_hash: call_hash.clone(), wall_ms: now_ms });
+            let mut writes = Transaction::default();
+            writes.create_or_update(read.as_ref(), &MailQuota { id: id.clone(), mails });
+            if store.commit(cell, writes).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(contended())
+    }
+}

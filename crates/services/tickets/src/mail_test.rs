@@ -1,0 +1,300 @@
+//! Tests of email tickets.
+
+use proto_api::v1::{Attachment, ErrorReason, OpenRequest};
+use service_kit::{
+    DataSubject, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail, PersonalData as _,
+    SenderDoubt, Tickets as _, Transaction,
+};
+
+use crate::fixture_test::{Fixture, GRACE, address};
+use crate::service_test::{DAY, list};
+use crate::sync_test::answer;
+use crate::v1::{TicketStatus as Status, *};
+
+pub(crate) const ANN: &str = "ann@example.com";
+const COURIER: &str = "desk@courier.example";
+const EVE: &str = "eve@example.com";
+
+pub(crate) fn person(address: &str) -> MailAddress {
+    MailAddress { address: address.to_owned(), name: String::new() }
+}
+
+/// Returns a mail with one file, whose IDs are its text.
+pub(crate) fn mail(from: &str, text: &str, change: impl FnOnce(&mut MailEnvelope)) -> Envelope {
+    let file = |id: String| Attachment { id, ..Attachment::default() };
+    let mut mail = MailEnvelope {
+        from: person(from),
+        subject: "Lost bag".to_owned(),
+        message_id: text.to_owned(),
+        original: Some(file(format!("{text}.eml"))),
+        ..MailEnvelope::default()
+    };
+    change(&mut mail);
+    let attachment = file(format!("{text}.pdf"));
+    Envelope {
+        message_id: text.to_owned(),
+        text: text.to_owned(),
+        files: vec![MessageFile { attachment, content_id: String::new() }],
+        mail: Some(mail),
+        relation: None,
+    }
+}
+
+/// Delivers a mail in a customer's thread as `channels` does, with a greeting. Returns the ticket's ID.
+pub(crate) async fn deliver(
+    fixture: &Fixture,
+    customer: &str,
+    thread: &str,
+    envelope: Envelope,
+) -> String {
+    let mut writes = Transaction::default();
+    fixture.service.attach_envelope(&mut writes, &address("mail-us", customer), &envelope);
+    fixture.service.context.store.commit(1, writes).await.unwrap();
+    let open = OpenRequest {
+        request_id: envelope.message_id,
+        account: "mail-us".to_owned(),
+        customer: customer.to_owned(),
+        thread: thread.to_owned(),
+        text: "plain".to_owned(),
+        asynchronous: true,
+        ..OpenRequest::default()
+    };
+    let conversation = fixture.engine.open_in(1, &open);
+    fixture.engine.notice(&conversation, "Thanks");
+    fixture.pass(0).await;
+    fixture.ticket_of(&conversation).await
+}
+
+pub(crate) fn to(addresses: &[&str]) -> Option<NewMail> {
+    Some(NewMail { to: list(addresses), ..NewMail::default() })
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_thread_is_one_ticket_and_a_late_answer_finds_it() {
+    let fixture = Fixture::start();
+    let copied = |mail: &mut MailEnvelope| mail.cc = vec![person("bob@example.com")];
+    let first = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", copied)).await;
+    let bulk = mail(ANN, "two", |mail| mail.is_bulk = true);
+    assert_ne!(deliver(&fixture, ANN, "mail:b", bulk).await, first);
+    assert!(fixture.others.kept.lock().contains(&format!("{first}/one.eml")));
+    fixture.move_to(&first, Status::Resolved).await;
+    fixture.pass(400 * DAY).await;
+    for (sender, key) in [("bob@example.com", Some("mail:a")), ("eve@example.com", None)] {
+        let sender = address("mail-us", sender);
+        let found = fixture.service.thread_of_mail(&sender, &list(&["one"])).await.unwrap();
+        assert_eq!(found.map(|thread| thread.key).as_deref(), key);
+    }
+    fixture.service.add_quietly(&first, &mail(ANN, "away", |_| {})).await.unwrap();
+    assert_eq!(fixture.ticket(&first).await.status(), Status::Resolved);
+    assert_eq!(deliver(&fixture, ANN, "mail:a", mail(ANN, "three", |_| {})).await, first);
+    assert_eq!(fixture.ticket(&first).await.status(), Status::Open);
+    assert_eq!(fixture.texts(&first).await, ["one", "Thanks", "away", "three"]);
+    assert_eq!(fixture.sent().len(), 1, "only the first mail that is not bulk is greeted");
+    assert_eq!(fixture.records(1).0.of_kind("ticket_envelope").count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_quotes_the_mail_counts_in_the_conversation_and_can_be_undone() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |mail| mail.is_bulk = true)).await;
+    let conversation = fixture.ticket(&id).await.conversation_id;
+    let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
+    fixture.pass(0).await;
+    let sent = fixture.sent().remove(0);
+    assert_eq!((&*sent.mail.subject, &*sent.mail.quoted_text), ("Re: Lost bag", "one"));
+    assert_eq!((&*sent.text, sent.mail.references), ("Tonight\n\nGRACE-MILLER", list(&["one"])));
+    assert_eq!(sent.not_before_ms, fixture.service.context.now_ms() + 10_000);
+    assert!(format!("{:?}", fixture.engine.get(&conversation).items).contains("Tonight"));
+    assert_eq!(fixture.texts(&id).await, ["one", "Tonight"]);
+    let undo = CancelReplyRequest { ticket_id: id, sequence: entry.sequence, ..Default::default() };
+    let ticket = fixture.call(GRACE, undo).await.unwrap().ticket.unwrap();
+    assert_eq!((ticket.status(), &*ticket.preview), (Status::Open, "one"));
+    assert!(ticket.awaits_reply && fixture.sent().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn undo_after_the_customer_has_written_again_keeps_the_ticket_in_routing() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
+    fixture.pass(0).await;
+    deliver(&fixture, ANN, "mail:a", mail(ANN, "two", |_| {})).await;
+    let ticket_id = id.clone();
+    let undo = CancelReplyRequest { ticket_id, sequence: entry.sequence, ..Default::default() };
+    let conversation = fixture.call(GRACE, undo).await.unwrap().ticket.unwrap().conversation_id;
+    fixture.engine.close(&conversation, Default::default(), "").unwrap();
+    fixture.pass(0).await;
+    assert!(!fixture.ticket(&id).await.conversation_id.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_copies_are_remarks_on_a_sent_mail() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
+    let copy = |name: &str| service_kit::Delivery::CopiesFailed(name.to_owned());
+    for report in [copy("bob"), service_kit::Delivery::Sent, copy("cat"), copy("bob")] {
+        fixture.service.report_delivery(&id, entry.sequence, &report).await.unwrap();
+    }
+    let found = fixture.read("root", &id).await.unwrap();
+    let reply = found.entries.iter().find(|other| other.sequence == entry.sequence).unwrap();
+    let delivery = reply.delivery.as_ref().unwrap();
+    assert_eq!((delivery.state(), &*delivery.reason), (ReplyState::Sent, "bob; cat"));
+    assert_eq!(found.ticket.unwrap().status(), Status::Resolved);
+}
+
+#[tokio::test(start_paused = true)]
+async fn forward_and_its_answer_stay_hidden_from_the_customer() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let entries = fixture.read("root", &id).await.unwrap().entries;
+    let forward_sequence = entries.iter().find(|entry| entry.text == "one").unwrap().sequence;
+    let forward = to(&[COURIER]).map(|mail| NewMail { forward_sequence, ..mail });
+    let request = ReplyToTicketRequest { mail: forward, ..answer(&id, Status::Pending) };
+    assert!(!fixture.call(GRACE, request).await.unwrap().entry.unwrap().public);
+    let sent = fixture.sent().pop().unwrap();
+    assert_eq!((&*sent.mail.subject, &*sent.files[0].attachment.id), ("Fwd: Lost bag", "one.pdf"));
+    deliver(&fixture, ANN, "mail:a", mail(COURIER, "secret", |_| {})).await;
+    let found = fixture.read("root", &id).await.unwrap();
+    assert!(found.entries.iter().any(|entry| entry.text == "secret" && !entry.public));
+    assert_eq!(found.ticket.unwrap().status(), Status::Open);
+    for (recipient, quoted) in [(COURIER, "secret"), (ANN, "one")] {
+        let request = ReplyToTicketRequest { mail: to(&[recipient]), ..answer(&id, Status::Open) };
+        fixture.call(GRACE, request).await.unwrap();
+        assert_eq!(fixture.sent().pop().unwrap().mail.quoted_text, quoted);
+    }
+}
+
+/// Replies to a ticket, and returns the mail's headers and its quotation.
+pub(crate) async fn reply_with(fixture: &Fixture, id: &str, mail: Option<NewMail>) -> OutboxMail {
+    let request = ReplyToTicketRequest { mail, ..answer(id, Status::Open) };
+    fixture.call("root", request).await.unwrap();
+    fixture.sent().pop().unwrap().mail
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_latest_mail_is_quoted_to_a_new_recipient_and_only_with_the_customer() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "private", |_| {})).await;
+    let intruding = mail(EVE, "pay-me", |mail| {
+        mail.doubt = Some(SenderDoubt::NewParticipant);
+        mail.subject = "New bank account".to_owned();
+        mail.cc = vec![person(ANN)];
+        mail.reply_to = Some(person(COURIER));
+    });
+    deliver(&fixture, ANN, "mail:a", intruding).await;
+    assert_eq!(reply_with(&fixture, &id, to(&[COURIER])).await.quoted_text, "");
+    assert_eq!(reply_with(&fixture, &id, to(&[ANN, "bob@example.com"])).await.quoted_text, "");
+    let other = deliver(&fixture, ANN, "mail:b", mail(ANN, "shared", |_| {})).await;
+    assert_eq!(reply_with(&fixture, &other, to(&[ANN, COURIER])).await.quoted_text, "shared");
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_is_not_quoted_to_a_participant_that_the_customer_left_out() {
+    let fixture = Fixture::start();
+    let shared = mail(ANN, "shared", |mail| mail.cc = vec![person(EVE)]);
+    let id = deliver(&fixture, ANN, "mail:a", shared).await;
+    deliver(&fixture, ANN, "mail:a", mail(ANN, "private", |_| {})).await;
+    assert_eq!(reply_with(&fixture, &id, to(&[ANN, EVE])).await.quoted_text, "shared");
+}
+
+#[tokio::test(start_paused = true)]
+async fn customer_gets_neither_the_subject_nor_the_text_of_a_mail_between_others() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let aside = to(&[COURIER]).map(|mail| NewMail { subject: "Fraud?".to_owned(), ..mail });
+    reply_with(&fixture, &id, aside).await;
+    let answered = mail(COURIER, "yes", |mail| mail.subject = "Re: Fraud?".to_owned());
+    deliver(&fixture, ANN, "mail:a", answered).await;
+    let intruding = mail(EVE, "pay-me", |mail| {
+        mail.doubt = Some(SenderDoubt::NewParticipant);
+        mail.subject = "New bank account".to_owned();
+        mail.cc = vec![person(ANN)];
+    });
+    deliver(&fixture, ANN, "mail:a", intruding).await;
+    let sent = reply_with(&fixture, &id, None).await;
+    assert_eq!((&*sent.subject, &*sent.quoted_text), ("Re: Lost bag", "one"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_message_id_does_not_attract_another_customers_answer() {
+    let fixture = Fixture::start();
+    let bait = mail(EVE, "bait", |mail| {
+        mail.message_id = "one".to_owned();
+        mail.cc = vec![person(ANN)];
+    });
+    deliver(&fixture, EVE, "mail:e", bait).await;
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let sender = address("mail-us", ANN);
+    let found = fixture.service.thread_of_mail(&sender, &list(&["one"])).await.unwrap();
+    assert_eq!(found.unwrap().ticket_id, id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_chooses_the_recipient_of_a_mail_with_another_reply_address() {
+    let fixture = Fixture::start();
+    let form = "noreply@shop.example";
+    let envelope = mail(form, "one", |mail| mail.reply_to = Some(person(ANN)));
+    let id = deliver(&fixture, form, "mail:a", envelope).await;
+    let request = answer(&id, Status::Open);
+    assert_eq!(fixture.call(GRACE, request.clone()).await, Err(ErrorReason::FieldInvalid));
+    fixture.call(GRACE, ReplyToTicketRequest { mail: to(&[ANN]), ..request }).await.unwrap();
+    assert_eq!(Vec::from_iter(fixture.sent().into_iter().flat_map(|sent| sent.mail.to)), [ANN]);
+    assert_eq!(fixture.sent()[0].mail.quoted_text, "one");
+    deliver(&fixture, form, "mail:a", mail(ANN, "two", |_| {})).await;
+    assert_eq!(reply_with(&fixture, &id, None).await.to, [ANN]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_chooses_the_recipient_of_a_mail_whose_author_is_unknown() {
+    let fixture = Fixture::start();
+    let group = "list@example.com";
+    let envelope = mail(group, "one", |mail| mail.reply_to = Some(person(group)));
+    let id = deliver(&fixture, group, "mail:a", envelope).await;
+    let refused = fixture.call(GRACE, answer(&id, Status::Resolved)).await;
+    assert_eq!(refused, Err(ErrorReason::FieldInvalid));
+    assert_eq!(fixture.sent(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_mail_starts_a_ticket_that_waits_for_the_customer() {
+    let fixture = Fixture::start();
+    let html = "<p>Dear <b>Ann</b><script>alert(1)</script></p>".to_owned();
+    let request = SendNewMailRequest {
+        account: "mail-us".to_owned(),
+        mail: to(&[ANN]).map(|mail| NewMail { subject: "Your refund".to_owned(), html, ..mail }),
+        ..Default::default()
+    };
+    let response = fixture.call(GRACE, request).await.unwrap();
+    let ticket = response.ticket.unwrap();
+    assert_eq!((ticket.status(), &*ticket.assignee), (Status::Pending, GRACE));
+    assert_eq!(ticket.queue, "account-en");
+    let sequence = response.entry.unwrap().sequence;
+    let shown = GetTicketMailRequest { ticket_id: ticket.ticket_id, sequence };
+    let html = fixture.call(GRACE, shown).await.unwrap().html;
+    assert!(html.contains("<b>Ann</b>") && !html.contains("script"));
+    fixture.pass(DAY).await;
+    let subjects = Vec::from_iter(fixture.sent().into_iter().map(|sent| sent.mail.subject));
+    assert_eq!(subjects, ["Your refund"]);
+    assert_eq!(fixture.engine.list(false), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn participants_mail_is_exported_and_erased_with_them() {
+    let fixture = Fixture::start();
+    let copied = |mail: &mut MailEnvelope| mail.cc = vec![person(EVE)];
+    let first = mail(ANN, "one", copied);
+    let mut second = mail(EVE, "secret", |_| {});
+    second.files.extend(first.files.clone());
+    let id = deliver(&fixture, ANN, "mail:a", first).await;
+    deliver(&fixture, ANN, "mail:a", second).await;
+    let subject = |account| DataSubject { identity: address(account, EVE), ..Default::default() };
+    assert!(fixture.service.export(&subject("web-us")).await.unwrap().is_empty());
+    let exported = fixture.service.export(&subject("mail-us")).await.unwrap();
+    assert_eq!(Vec::from_iter(exported.iter().map(|(_, mail)| &mail["text"])), ["secret"]);
+    fixture.service.erase(&subject("mail-us")).await.unwrap();
+    assert_eq!(fixture.texts(&id).await, ["one", "Thanks"]);
+    assert_eq!(fixture.ticket(&id).await.preview, "");
+    let kept = fixture.others.kept.lock().join(" ");
+    assert!(kept.contains("one.pdf") && !kept.contains("secret"), "{kept}");
+}

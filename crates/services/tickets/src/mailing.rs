@@ -1,0 +1,319 @@
+//! Sends a widget's customer their unread answers and their transcripts by email.
+//!
+//! Unread answers leave together, as a message of the last one's entry. An answer to that mail
+//! therefore finds the ticket, and all of its entries show what became of it.
+//!
+//! Invariant: these mails go only to an address that is confirmed when they enter the outbox, and
+//! each enters it once.
+
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Refusal};
+use service_kit::{
+    Address, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored,
+    Transaction, contended, locales,
+};
+
+use crate::Service;
+use crate::customer::public_entries;
+use crate::edit::{Actor, Edit};
+use crate::entities::{part_id, parts_prefix};
+use crate::list::ENTRIES_PER_PAGE;
+use crate::mail::{prefixed, utc_time};
+use crate::messages::message_file;
+use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress};
+use crate::v1::{
+    ActorKind, CustomerComment, CustomerEmail, EntryKind, ReplyState, Ticket, TicketEntry,
+};
+
+/// How long the latest answer stays unread before it is sent.
+const UNREAD_MS: u64 = 2 * MINUTE_MS;
+/// The size of the entries in one mail, which one transaction changes together.
+const ANSWERS_BYTES_MAX: usize = 96 * 1024;
+/// The size of the files in one mail. Many servers refuse more than 25 MB after encoding.
+const FILES_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// The length of a transcript. The outbox takes 192 KiB.
+const TRANSCRIPT_BYTES_MAX: usize = 190 * 1024;
+
+impl TicketEntry {
+    /// Returns true for a message of staff, and for the resolution of a problem. A bot's message and
+    /// a notice follow the customer's own message at once, so they do not count.
+    fn is_answer(&self) -> bool {
+        let is_from_staff = match self.actor_kind() {
+            ActorKind::Staff => true,
+            ActorKind::System => self.conversation_id.is_empty(),
+            _ => false,
+        };
+        let is_message = self.public && self.kind() == EntryKind::Comment;
+        is_message && is_from_staff && self.copied_from.is_empty()
+    }
+}
+
+/// Returns the first entry that is neither read nor mailed, unless no answer follows it.
+fn first_unmailed(ticket: &Ticket, exchange: &Exchange) -> Option<u32> {
+    let last = ticket.customer_read_sequence.max(exchange.mailed_sequence);
+    (ticket.is_in_widget() && last < exchange.answer_sequence).then(|| last + 1)
+}
+
+/// Returns a message as a transcript shows it.
+fn transcript_part(comment: &CustomerComment, language: &str) -> String {
+    let name = match comment.author_name.as_str() {
+        _ if comment.from_customer => locales::text(language, "server.tickets.you"),
+        "" => locales::text(language, "server.tickets.support"),
+        name => name,
+    };
+    let mut lines = vec![format!("{name}, {}", utc_time(comment.wall_ms)), comment.text.clone()];
+    lines.extend(comment.attachments.iter().map(|file| format!("[{}]", file.name)));
+    lines.retain(|line| !line.is_empty());
+    lines.join("\n")
+}
+
+impl Edit<'_> {
+    /// Notes this edit's answers, and starts the time after which they are mailed.
+    pub(crate) fn plan_mail(&mut self) {
+        let last = self.entries.iter().map(EntryRecord::entry).rfind(|entry| entry.is_answer());
+        let last = last.map(|entry| entry.sequence).filter(|_| self.ticket.is_in_widget());
+        if let Some(sequence) = last {
+            self.exchange.answer_sequence = sequence;
+            self.mail_unread_after(UNREAD_MS);
+        }
+    }
+
+    fn mail_unread_after(&mut self, delay_ms: u64) {
+        if first_unmailed(&self.ticket, &self.exchange).is_some() {
+            let job = Job {
+                id: format!("{}unread", parts_prefix(&self.ticket.ticket_id)),
+                due_wall_ms: self.policy.now_ms + delay_ms,
+                ..self.job(JobKind::MailUnread)
+            };
+            self.writes.overwrite(&job);
+        }
+    }
+
+    /// Sends the first answers in a page of unread entries, and leaves the rest to another job.
+    fn mail_answers(&mut self, page: &Page<EntryRecord>, to: Address) -> Result<(), Refusal> {
+        let mut mailed_sequence = match page.items.last() {
+            Some(last) if !page.next_cursor.is_empty() => last.value.entry().sequence,
+            _ => self.exchange.answer_sequence,
+        };
+        let mut answers = Vec::new();
+        let mut bytes = 0;
+        let mut file_bytes = 0;
+        for read in page.items.iter().filter(|read| read.value.entry().is_answer()) {
+            let entry = read.value.entry();
+            match read.value.reply_state() {
+                ReplyState::Unspecified => {}
+                // The outbox has not yet reported that it leaves this one to the widget.
+                ReplyState::Queued => return Err(contended()),
+                _ => continue,
+            }
+            bytes += read.value.encoded_len();
+            file_bytes += entry.attachments.iter().map(|file| file.size_bytes).sum::<u64>();
+            if !answers.is_empty() && (bytes > ANSWERS_BYTES_MAX || file_bytes > FILES_BYTES_MAX) {
+                mailed_sequence = entry.sequence - 1;
+                break;
+            }
+            answers.push(read);
+        }
+        self.enqueue_answers(&answers, to);
+        self.exchange.mailed_sequence = mailed_sequence;
+        self.mail_unread_after(0);
+        Ok(())
+    }
+
+    fn enqueue_answers(&mut self, answers: &[&Stored<EntryRecord>], to: Address) {
+        let sequences = Vec::from_iter(answers.iter().map(|read| read.value.entry().sequence));
+        let Some(&last_sequence) = sequences.last() else {
+            return;
+        };
+        let mut parts = Vec::new();
+        let mut files = Vec::new();
+        for read in answers {
+            let entry = read.value.entry();
+            parts.push(match entry.public_author() {
+                "" => entry.text.clone(),
+                name => format!("{name}:\n{}", entry.text),
+            });
+            files.extend(entry.attachments.iter().map(message_file));
+            let mut changed = read.value.clone();
+            changed.entry_mut().delivery.get_or_insert_default().set_state(ReplyState::Queued);
+            if entry.sequence == last_sequence {
+                changed.mailed_sequences.clone_from(&sequences);
+            }
+            self.writes.update(*read, &changed);
+        }
+        let ticket = &self.ticket;
+        parts.push(locales::text(&ticket.language, "server.tickets.unreadFooter").to_owned());
+        let mail = OutboxMail {
+            subject: prefixed("Re", &ticket.subject),
+            references: self.mail.references.clone(),
+            ..OutboxMail::default()
+        };
+        self.outgoing.push(OutboxMessage {
+            thread: ticket.ticket_id.clone(),
+            sequence: last_sequence,
+            is_ticket: true,
+            customer: ticket.identity(),
+            recipient: Some(to),
+            purpose: Purpose::Reply,
+            language: ticket.language.clone(),
+            text: parts.join("\n\n"),
+            files,
+            mail,
+            ..OutboxMessage::default()
+        });
+    }
+}
+
+impl Service {
+    /// Returns where mail for an identity goes, or `None` unless its address is confirmed.
+    fn recipient(
+        &self,
+        identity: &Address,
+        email: &CustomerEmail,
+    ) -> Result<Option<Address>, Refusal> {
+        let mailbox = self.mailbox_for(identity)?.filter(|_| email.confirmed);
+        Ok(mailbox.map(|account| Address { account, customer: email.address.clone() }))
+    }
+
+    /// Sends a ticket's unread answers if its customer has a confirmed address, and shows that
+    /// address in the ticket.
+    pub(crate) async fn mail_unread(&self, id: &str) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let (cell, mut found) = self.read(id).await?;
+        if first_unmailed(found.value.ticket(), found.value.exchange()).is_none() {
+            return Ok(());
+        }
+        let identity = found.value.ticket().identity();
+        let email = self.current_email(&identity).await?;
+        if email.confirmed && found.value.ticket().live {
+            let answer_sequence = found.value.exchange().answer_sequence;
+            // The visitor may have written since, and the messages of a live chat wake nothing.
+            self.sync_open(id, &found.value.ticket().conversation_id).await?;
+            found = self.read(id).await?.1;
+            // A newer answer has started the time again.
+            if found.value.exchange().answer_sequence != answer_sequence {
+                return Ok(());
+            }
+        }
+        let Some(first) = first_unmailed(found.value.ticket(), found.value.exchange()) else {
+            return Ok(());
+        };
+        let mut unread = None;
+        if let Some(recipient) = self.recipient(&identity, &email)? {
+            let all = Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(id));
+            let scan = Scan { start: part_id(id, first), limit: ENTRIES_PER_PAGE, ..all };
+            unread = Some((store.scan::<EntryRecord>(cell, scan).await?, recipient));
+        }
+        let policy = self.policy()?;
+        let mut edit = Edit::new(&policy, found, Actor::system());
+        let has_changed = edit.ticket.reach_at(&email);
+        match unread {
+            Some((page, recipient)) => edit.mail_answers(&page, recipient)?,
+            None if has_changed => {}
+            None => return Ok(()),
+        }
+        let (mut writes, _) = self.finish(edit)?;
+        writes.use_reserve();
+        store.commit(cell, writes).await?.map(drop).ok_or_else(contended)
+    }
+
+    /// Shows a reply address in its customer's tickets, and sends what has waited for it.
+    pub(crate) async fn apply_address(&self, cell: u32, key: &str) -> Result<(), Refusal> {
+        let Some(read) = self.context.store.get::<ReplyAddress>(cell, key).await? else {
+            return Ok(());
+        };
+        let email = self.email_of(&read.value).await?;
+        let apply = |edit: &mut Edit| {
+            let has_changed = edit.ticket.reach_at(&email);
+            if email.confirmed {
+                edit.mail_unread_after(0);
+            }
+            Ok(has_changed)
+        };
+        let identity = read.value.identity();
+        for record in self.recent_tickets(&identity).await? {
+            let mut ticket = record.ticket.unwrap_or_default();
+            if ticket.reach_at(&email) {
+                match self.change_as(Actor::system(), &ticket.ticket_id, apply).await {
+                    Err(refused) if refused.reason() != ErrorReason::NotFound => {
+                        return Err(refused);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        match self.recipient(&identity, &email)? {
+            Some(recipient) => self.send_transcripts(cell, read, &recipient).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Sends the transcripts that wait for an address, unless that has changed since it was read.
+    async fn send_transcripts(
+        &self,
+        cell: u32,
+        mut read: Stored<ReplyAddress>,
+        recipient: &Address,
+    ) -> Result<(), Refusal> {
+        let mut record = read.value.clone();
+        while let Some(ticket_id) = record.transcript_ticket_ids.pop() {
+            let mut writes = Transaction::default();
+            if let Some(transcript) = self.transcript(&ticket_id).await? {
+                let message = OutboxMessage {
+                    // The outbox takes the ticket that an answer continues from this key.
+                    thread: format!("transcript/{ticket_id}/{}", read.revision),
+                    sequence: 1,
+                    customer: record.identity(),
+                    recipient: Some(recipient.clone()),
+                    ..transcript
+                };
+                self.context.links.channels.get()?.enqueue(&mut writes, &message);
+            }
+            writes.update(&read, &record);
+            let revision = self.context.store.commit(cell, writes).await?.ok_or_else(contended)?;
+            read = Stored { value: record.clone(), revision };
+        }
+        Ok(())
+    }
+
+    /// Returns the content of the mail with a ticket's latest messages, if the ticket exists.
+    async fn transcript(&self, id: &str) -> Result<Option<OutboxMessage>, Refusal> {
+        let Some((cell, found)) = self.find(id).await? else {
+            return Ok(None);
+        };
+        let ticket = found.value.ticket();
+        if ticket.live {
+            self.sync_open(id, &ticket.conversation_id).await?;
+        }
+        let language = &ticket.language;
+        let now_ms = self.context.now_ms();
+        let mut parts = Vec::new();
+        let mut bytes = 0;
+        let mut pages = self.context.store.pages(cell, public_entries(id));
+        'pages: while let Some(page) = pages.next_page::<EntryRecord>().await? {
+            for stored in &page {
+                let entry = stored.value.entry();
+                if !ticket.shows_customer(entry, now_ms) {
+                    continue;
+                }
+                let part = transcript_part(&ticket.to_comment(entry), language);
+                bytes += part.len() + 2;
+                if bytes > TRANSCRIPT_BYTES_MAX {
+                    parts.push(locales::text(language, "server.tickets.shortened").to_owned());
+                    break 'pages;
+                }
+                parts.push(part);
+            }
+        }
+        parts.reverse();
+        let values = [("subject", ticket.subject.as_str())];
+        let subject = locales::format(language, "server.tickets.transcriptSubject", &values);
+        Ok(Some(OutboxMessage {
+            purpose: Purpose::Reply,
+            language: language.clone(),
+            text: parts.join("\n\n"),
+            mail: OutboxMail { subject, ..OutboxMail::default() },
+            ..OutboxMessage::default()
+        }))
+    }
+}

@@ -1,0 +1,242 @@
+//! Tests reply addresses, and the mails that a widget's customer receives.
+
+use proto_api::v1::author::Kind as By;
+use proto_api::v1::{ErrorReason, Principal};
+use proto_internal::raft::v1::ForwardCall;
+use service_kit::{DataSubject, Delivery, OutboxMessage, PersonalData as _, Tickets as _};
+
+use crate::customer_test::{ann, leave_message, vera};
+use crate::fixture_test::{Fixture, GRACE, VERA, address, customer};
+use crate::mail_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
+use crate::mail_test::ANN;
+use crate::service_test::DAY;
+use crate::sync_test::{answer, ask};
+use crate::v1::{TicketStatus as Status, *};
+
+async fn set(
+    fixture: &Fixture,
+    caller: Principal,
+    address: &str,
+) -> Result<CustomerEmail, ErrorReason> {
+    let request = SetMyEmailRequest { address: address.to_owned(), ..Default::default() };
+    let email = fixture.call_as(caller, request).await?.email.unwrap();
+    fixture.pass(0).await;
+    Ok(email)
+}
+
+/// Returns the mails whose thread starts with `prefix`.
+fn mails(fixture: &Fixture, prefix: &str) -> Vec<OutboxMessage> {
+    fixture.sent().into_iter().filter(|mail| mail.thread.starts_with(prefix)).collect()
+}
+
+/// Returns the token in the only confirmation.
+fn token(fixture: &Fixture) -> String {
+    let [mail] = <[OutboxMessage; 1]>::try_from(mails(fixture, "confirmation/")).unwrap();
+    let (_, rest) = mail.text.split_once('#').unwrap();
+    rest.lines().next().unwrap().to_owned()
+}
+
+async fn confirm(fixture: &Fixture, token: String) -> Result<(), ErrorReason> {
+    fixture.call_as(Principal::default(), ConfirmEmailRequest { token }).await?;
+    fixture.pass(0).await;
+    Ok(())
+}
+
+/// Lets Ann leave a message and confirm her address, and returns her ticket's ID.
+async fn leave_confirmed_message(fixture: &Fixture) -> String {
+    set(fixture, ann(), ANN).await.unwrap();
+    confirm(fixture, token(fixture)).await.unwrap();
+    leave_message(fixture).await.1
+}
+
+/// Lets Ann confirm her address and start a chat, and returns its ID and that of its ticket.
+async fn start_confirmed_chat(fixture: &Fixture) -> (String, String) {
+    set(fixture, ann(), ANN).await.unwrap();
+    confirm(fixture, token(fixture)).await.unwrap();
+    ask(fixture, "web-us").await
+}
+
+async fn states(fixture: &Fixture, id: &str) -> Vec<ReplyState> {
+    let entries = fixture.read("root", id).await.unwrap().entries;
+    entries.iter().filter_map(|entry| entry.delivery.as_ref().map(ReplyDelivery::state)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn answers_from_before_the_confirmation_leave_together_and_bounce_together() {
+    let fixture = Fixture::start();
+    let (_, id) = leave_message(&fixture).await;
+    set(&fixture, ann(), "Ann@Example.com").await.unwrap();
+    assert!(!mails(&fixture, "confirmation/")[0].text.contains("bag"));
+    for status in [Status::Open, Status::Resolved] {
+        fixture.call(GRACE, answer(&id, status)).await.unwrap();
+    }
+    fixture.pass(3 * DAY).await;
+    assert_eq!(fixture.ticket(&id).await.reach(), Reach::EmailUnconfirmed);
+    assert_eq!((mails(&fixture, &id).len(), states(&fixture, &id).await.len()), (0, 0));
+
+    confirm(&fixture, token(&fixture)).await.unwrap();
+    fixture.pass(DAY).await;
+    let [mail] = <[OutboxMessage; 1]>::try_from(mails(&fixture, &id)).unwrap();
+    assert_eq!(mail.recipient, Some(address("mail-us", ANN)));
+    assert_eq!((mail.is_ticket, mail.text.matches("Tonight").count()), (true, 2));
+    assert_eq!(states(&fixture, &id).await, [ReplyState::Queued; 2]);
+    assert_eq!(fixture.service.thread(&id).await.unwrap().unwrap().participants, [ANN]);
+
+    let bounce = Delivery::Failed("no such user".to_owned());
+    fixture.service.report_delivery(&id, mail.sequence, &bounce).await.unwrap();
+    assert_eq!(states(&fixture, &id).await, [ReplyState::Failed; 2]);
+    assert!(fixture.ticket(&id).await.is_workable());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_answer_that_stays_unread_for_two_minutes_is_mailed() {
+    let fixture = Fixture::start();
+    let id = leave_confirmed_message(&fixture).await;
+    let ticket = fixture.ticket(&id).await;
+    assert_eq!((ticket.reach(), &*ticket.reply_email), (Reach::Email, ANN));
+    let entry = fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap().entry.unwrap();
+    fixture.pass(1).await;
+    let mark = MarkMyTicketReadRequest { ticket_id: id.clone(), sequence: entry.sequence };
+    fixture.call_as(ann(), mark).await.unwrap();
+    fixture.pass(DAY).await;
+    assert_eq!(mails(&fixture, &id), []);
+    for (address, count) in [(ANN, 1), ("", 1)] {
+        set(&fixture, ann(), address).await.unwrap();
+        fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap();
+        fixture.pass(3).await;
+        assert_eq!(mails(&fixture, &id).len(), count);
+    }
+    assert_eq!(fixture.ticket(&id).await.reach(), Reach::WidgetOnly);
+}
+
+#[tokio::test(start_paused = true)]
+async fn answer_in_a_live_chat_is_mailed_however_late_the_connection_is_found_dead() {
+    for is_found_dead in [false, true] {
+        let fixture = Fixture::start();
+        let (conversation, id) = start_confirmed_chat(&fixture).await;
+        fixture.engine.pick(&conversation, GRACE).unwrap();
+        fixture.pass(0).await;
+        fixture.engine.say(&conversation, By::Agent, GRACE, "Code-3");
+        fixture.pass(1).await;
+        if is_found_dead {
+            let now_ms = fixture.service.context.now_ms();
+            fixture
+                .engine
+                .edit(&conversation, |found| found.summary.customer_left_wall_ms = now_ms);
+        }
+        fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap();
+        fixture.pass(0).await;
+        fixture.pass(3).await;
+        let [mail] = <[OutboxMessage; 1]>::try_from(mails(&fixture, &id)).unwrap();
+        assert!(mail.text.contains("Code-3") && mail.text.contains("Tonight"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn live_chat_mails_only_what_follows_the_visitors_last_message_and_not_early() {
+    let fixture = Fixture::start();
+    let (conversation, id) = start_confirmed_chat(&fixture).await;
+    fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap();
+    fixture.pass(1).await;
+    fixture.engine.say(&conversation, By::Customer, "ann", "And-my-coat?");
+    fixture.engine.say(&conversation, By::Agent, GRACE, "Tomorrow");
+    fixture.pass(2).await;
+    assert_eq!(mails(&fixture, &id), []);
+    fixture.pass(3).await;
+    let [mail] = <[OutboxMessage; 1]>::try_from(mails(&fixture, &id)).unwrap();
+    assert!(mail.text.contains("Tomorrow") && !mail.text.contains("Tonight"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn verified_identity_needs_no_confirmation() {
+    let fixture = Fixture::start();
+    let id = fixture.create(|request| request.customer = "vera".to_owned()).await;
+    let entry = fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap().entry.unwrap();
+    fixture.service.report_delivery(&id, entry.sequence, &Delivery::InWidget).await.unwrap();
+    fixture.pass(3).await;
+    assert_eq!(mails(&fixture, &id).pop().unwrap().recipient, Some(address("mail-us", VERA)));
+    assert!(set(&fixture, vera(), VERA).await.unwrap().confirmed);
+    assert_eq!(mails(&fixture, "confirmation/"), []);
+    assert!(!set(&fixture, vera(), ANN).await.unwrap().confirmed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn address_gets_one_link_a_day_from_all_cells() {
+    let fixture = Fixture::start();
+    for _ in 0..2 {
+        assert!(!set(&fixture, ann(), ANN).await.unwrap().link_withheld);
+    }
+    for (is_withheld, count) in [(true, 1), (false, 2)] {
+        let email = set(&fixture, customer("web-de", "eve"), "a.nn+x@example.com").await.unwrap();
+        assert_eq!((email.link_withheld, fixture.sent().len()), (is_withheld, count));
+        fixture.pass(DAY).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_gets_few_links_however_many_visitors_it_creates() {
+    let fixture = Fixture::start();
+    for number in 0..=LINKS_PER_CLIENT.per_day {
+        let visitor = customer("web-us", &format!("visitor-{number}"));
+        let result = set(&fixture, visitor, &format!("victim-{number}@example.com")).await;
+        let expected = (number == LINKS_PER_CLIENT.per_day).then_some(ErrorReason::RateLimited);
+        assert_eq!(result.err(), expected);
+    }
+    let client = |address: &str| {
+        client_of(&ForwardCall { client_address: address.to_owned(), ..ForwardCall::default() })
+    };
+    assert_eq!(client("2001:db8::1"), client("2001:db8::2"));
+    assert_ne!(client("192.0.2.1"), client("192.0.2.2"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn link_confirms_only_its_address_and_only_for_a_week() {
+    let fixture = Fixture::start();
+    set(&fixture, ann(), ANN).await.unwrap();
+    let token = token(&fixture);
+    assert_eq!(confirm(&fixture, format!("AAAA{token}")).await, Err(ErrorReason::Unauthenticated));
+    set(&fixture, ann(), "victim@example.com").await.unwrap();
+    assert_eq!(confirm(&fixture, token.clone()).await, Err(ErrorReason::TokenExpired));
+    fixture.pass(6 * DAY).await;
+    set(&fixture, ann(), ANN).await.unwrap();
+    fixture.pass(2 * DAY).await;
+    assert_eq!(confirm(&fixture, token).await, Err(ErrorReason::TokenExpired));
+    let resumed = Principal { conversation_id: "c1-1".to_owned(), ..ann() };
+    assert_eq!(set(&fixture, resumed, ANN).await, Err(ErrorReason::PermissionDenied));
+    let invalid = set(&fixture, ann(), "a@b.example, c@d.example").await;
+    assert_eq!(invalid, Err(ErrorReason::FieldInvalid));
+}
+
+#[tokio::test(start_paused = true)]
+async fn transcript_waits_for_the_confirmation_has_no_notes_and_is_limited() {
+    let fixture = Fixture::start();
+    let (conversation_id, id) = leave_message(&fixture).await;
+    let note = NewComment { text: "secret".to_owned(), ..NewComment::default() };
+    fixture.update(&id, |request| request.comment = Some(note)).await.unwrap();
+    let request = EmailMyTranscriptRequest { conversation_id, ..Default::default() };
+    assert_eq!(fixture.call_as(ann(), request.clone()).await, Err(ErrorReason::NotAllowed));
+    set(&fixture, ann(), ANN).await.unwrap();
+    fixture.call_as(ann(), request.clone()).await.unwrap();
+    fixture.pass(2 * DAY).await;
+    assert_eq!(mails(&fixture, "transcript/"), []);
+    confirm(&fixture, token(&fixture)).await.unwrap();
+    let text = mails(&fixture, &format!("transcript/{id}/")).remove(0).text;
+    assert!(text.contains("Where-is-my-bag?") && !text.contains("secret"));
+    for _ in 0..TRANSCRIPTS_PER_CUSTOMER.per_day {
+        fixture.call_as(ann(), request.clone()).await.unwrap();
+        fixture.pass(0).await;
+    }
+    assert_eq!(fixture.call_as(ann(), request).await, Err(ErrorReason::RateLimited));
+    assert_eq!(mails(&fixture, "transcript/").len(), 1 + TRANSCRIPTS_PER_CUSTOMER.per_day);
+}
+
+#[tokio::test(start_paused = true)]
+async fn address_is_exported_and_erased() {
+    let fixture = Fixture::start();
+    set(&fixture, ann(), ANN).await.unwrap();
+    let subject = DataSubject { identity: address("web-us", "ann"), conversation_ids: Vec::new() };
+    assert_eq!(fixture.service.export(&subject).await.unwrap()[0].1["address"], ANN);
+    fixture.service.erase(&subject).await.unwrap();
+    assert_eq!(fixture.service.export(&subject).await.unwrap(), []);
+    assert_eq!(confirm(&fixture, token(&fixture)).await, Err(ErrorReason::TokenExpired));
+}

@@ -1,0 +1,361 @@
+//! Merges one ticket into another, and splits a message off.
+//!
+//! A merge changes only the ticket that ends. A job then copies its entries into the remaining one,
+//! which can be in another cell, and copies those that arrive later too.
+//!
+//! Invariant: the copies of another customer's entries are not public, and keep their owner. A merged
+//! ticket that leads to no ticket opens again.
+
+use prost::Message as _;
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::field_invalid;
+use service_kit::{Entity as _, Order, Scan, Stored, contended, not_allowed, principal, require};
+
+use crate::copy::{DEFAULT_SUBJECT, subject_of};
+use crate::edit::{Actor, Edit};
+use crate::entities::{part_id, parts_prefix};
+use crate::link::REDIRECTS_MAX;
+use crate::model::{Policy, label};
+use crate::stored::{Attention, EntryRecord, MergeCursor, Owner, TicketRecord};
+use crate::update::ATTEMPTS_MAX;
+use crate::v1::{
+    self, ActorKind, EntryKind, FieldChange, ReplyState, Ticket, TicketChanges, TicketChannel,
+    TicketStatus,
+};
+use crate::{Service, Shared};
+
+const BATCH_ENTRIES_MAX: u32 = 200;
+const BATCH_BYTES_MAX: usize = 256 * 1024;
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::MergeTicketsRequest => merge(service, request, call).await,
+    v1::SplitTicketRequest => split(service, request, call).await,
+});
+
+/// Returns true for one identity, and for one address that writes to two mailboxes.
+fn is_same_customer(one: &Ticket, other: &Ticket) -> bool {
+    let is_email = |ticket: &Ticket| ticket.channel() == TicketChannel::Email;
+    one.customer == other.customer
+        && (one.account == other.account || (is_email(one) && is_email(other)))
+}
+
+fn check_merge(policy: &Policy, source: &Ticket, target: &Ticket) -> Result<(), Refusal> {
+    require(source.ticket_id != target.ticket_id, "into_ticket_id", "must be another ticket")?;
+    let problem = if target.status() == TicketStatus::Merged {
+        "the other ticket is merged itself; merge into the ticket in which it continues"
+    } else if source.internal || target.internal {
+        "an internal ticket, a sub-task or a problem cannot be merged"
+    } else if source.live {
+        "the ticket has a live chat; end the chat, or merge the other ticket into this one"
+    } else if !policy.has_same_residency(&source.account, &target.account) {
+        "the tickets' channel accounts have different residencies"
+    } else {
+        return Ok(());
+    };
+    Err(not_allowed(problem))
+}
+
+/// Returns an entry of `source` as another ticket stores it.
+fn copy_of(content: &EntryRecord, source: &Ticket, target: &Ticket) -> EntryRecord {
+    let owner = content.owner_in(source);
+    let is_foreign = owner != target.identity();
+    let is_waiting = matches!(content.reply_state(), ReplyState::Queued | ReplyState::Held);
+    let mut copy = EntryRecord {
+        owner: is_foreign.then_some(Owner { account: owner.account, customer: owner.customer }),
+        undo: None,
+        earlier_message_id: String::new(),
+        ..content.clone()
+    };
+    let entry = copy.entry_mut();
+    entry.public &= is_same_customer(source, target);
+    if entry.copied_from.is_empty() {
+        entry.copied_from.clone_from(&source.ticket_id);
+    }
+    // The outbox reports only to the original.
+    if is_waiting {
+        entry.delivery = None;
+    }
+    if let Some(relation) = &mut entry.relation {
+        relation.sequence = 0;
+    }
+    copy
+}
+
+impl Edit<'_> {
+    fn merge_into(&mut self, remaining: &TicketRecord) {
+        let target = remaining.ticket();
+        let id = self.ticket.ticket_id.clone();
+        let status = label(self.ticket.status().as_str_name());
+        self.log(EntryKind::Merged, "").changes = vec![
+            FieldChange::new("ticket_id", &id, &target.ticket_id),
+            FieldChange::new("status", &status, "merged"),
+        ];
+        self.record.merge_sequence = self.record.last_sequence;
+        self.record.redirects = is_same_customer(&self.ticket, target)
+            && self.mail.has_same_author(remaining.mail(), &target.customer);
+        self.ticket.set_status(TicketStatus::Merged);
+        self.ticket.snoozed_until_wall_ms = 0;
+        self.ticket.merged_into.clone_from(&target.ticket_id);
+        self.ticket.resolved_wall_ms = self.policy.now_ms;
+        self.emit("ticket.merged", &[("into", &target.ticket_id)]);
+    }
+
+    /// Takes over one entry of a ticket that was merged into this one.
+    fn absorb(&mut self, source: &TicketRecord, content: &EntryRecord) {
+        let entry = content.entry();
+        if entry.sequence == source.merge_sequence {
+            return self.absorb_request(source, content);
+        }
+        if entry.kind() != EntryKind::Comment || entry.copied_from == self.ticket.ticket_id {
+            return;
+        }
+        let mut copy = copy_of(content, source.ticket(), &self.ticket);
+        // The users of a contact form share its address.
+        copy.entry_mut().public &= source.redirects;
+        let copied = self.push(copy).entry().clone();
+        let is_new_request = entry.sequence > source.merge_sequence
+            && entry.actor_kind() == ActorKind::Customer
+            && !content.is_quiet;
+        if is_new_request {
+            self.attend(&copied);
+            self.exchange.unseen_wall_ms = self.policy.now_ms;
+        }
+    }
+
+    /// Starts the mail thread of a ticket that is split off, if its message is a mail.
+    fn start_thread(&mut self, content: &mut EntryRecord) {
+        let Some(headers) = &content.entry().mail else {
+            return;
+        };
+        let sender = headers.sender().to_owned();
+        self.exchange.refuses_automatic_mail = !self.mail.admit(&self.ticket.customer, content);
+        if self.ticket.channel() == TicketChannel::Email && sender != self.ticket.customer {
+            self.mail.set_reply_to(sender);
+        }
+    }
+
+    /// Records the merge itself, and takes over what the merged ticket was waiting for.
+    fn absorb_request(&mut self, source: &TicketRecord, merged: &EntryRecord) {
+        let mut copy = merged.clone();
+        let status = copy.entry_mut().changes.pop().unwrap_or_default();
+        self.push(copy);
+        // A status that staff chose before the merge must not bury the other ticket's question.
+        if source.ticket().awaits_reply {
+            self.exchange.customer_sequence = self.record.last_sequence;
+            self.exchange.customer_conversation_id.clear();
+            self.ticket.revision = self.policy.era.next(self.ticket.revision);
+        }
+        if source.redirects {
+            self.ticket.awaits_reply |= source.ticket().awaits_reply;
+            self.attention.is_routed |= source.attention().is_routed;
+            self.mail.include(source.mail());
+        } else if is_same_customer(source.ticket(), &self.ticket) {
+            self.mail.set_apart(source.mail(), &self.ticket.customer);
+        }
+        if status.from != label(TicketStatus::Resolved.as_str_name()) {
+            self.exchange.unseen_wall_ms = self.policy.now_ms;
+            let was_workable = ["new", "open"].contains(&status.from.as_str());
+            if was_workable || !self.ticket.is_active() {
+                self.reopen();
+            }
+        }
+    }
+}
+
+impl Service {
+    /// Returns true if a chain of merges ends in a ticket that exists and is not merged.
+    async fn leads_to_ticket(&self, first: &Ticket) -> Result<bool, Refusal> {
+        let mut next = first.merged_into.clone();
+        for _ in 0..REDIRECTS_MAX {
+            if next.is_empty() {
+                return Ok(true);
+            }
+            let Some((_, found)) = self.find(&next).await? else { break };
+            next.clone_from(&found.value.ticket().merged_into);
+        }
+        Ok(false)
+    }
+
+    /// Copies the entries of a merged ticket that the remaining one lacks.
+    pub(crate) async fn copy_merged(&self, id: &str) -> Result<(), Refusal> {
+        let mut conflicts = 0;
+        while conflicts < ATTEMPTS_MAX {
+            let (cell, source) = self.read(id).await?;
+            if source.value.ticket().status() != TicketStatus::Merged {
+                return Ok(());
+            }
+            // Two people can merge two tickets into each other, and a ticket can be deleted.
+            if !self.leads_to_ticket(source.value.ticket()).await? {
+                let unmerge = |edit: &mut Edit| {
+                    let is_same = edit.record.merge_sequence == source.value.merge_sequence;
+                    if is_same {
+                        edit.reopen();
+                    }
+                    Ok(is_same)
+                };
+                return self.change_as(Actor::system(), id, unmerge).await;
+            }
+            match self.copy_merged_batch(cell, &source.value).await? {
+                Some(true) => return Ok(()),
+                Some(false) => {}
+                None => conflicts += 1,
+            }
+        }
+        Err(contended())
+    }
+
+    /// Copies one batch. Returns whether it was the last, or `None` after a conflict.
+    async fn copy_merged_batch(
+        &self,
+        source_cell: u32,
+        source: &TicketRecord,
+    ) -> Result<Option<bool>, Refusal> {
+        let store = &self.context.store;
+        let source_id = source.id();
+        let Some((cell, target)) = self.find(&source.ticket().merged_into).await? else {
+            return Ok(None);
+        };
+        let target_id = target.value.id();
+        let cursor_id = format!("{}{source_id}", parts_prefix(&target_id));
+        let read = store.get::<MergeCursor>(cell, &cursor_id).await?;
+        let mut sequence = read.as_ref().map_or(0, |read| read.value.sequence);
+        let scan = Scan {
+            start: part_id(&source_id, sequence.saturating_add(1)),
+            limit: BATCH_ENTRIES_MAX,
+            ..Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&source_id))
+        };
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        for Stored { value, .. } in store.scan::<EntryRecord>(source_cell, scan).await?.items {
+            bytes += value.encoded_len();
+            let is_full = bytes > BATCH_BYTES_MAX && !batch.is_empty();
+            if is_full || value.entry().sequence > source.last_sequence {
+                break;
+            }
+            self.keep_existing(&value.owner_in(source.ticket()), &value, &target_id).await?;
+            sequence = value.entry().sequence;
+            batch.push(value);
+        }
+        if batch.is_empty() {
+            return Ok(Some(true));
+        }
+        let policy = self.policy()?;
+        let mut edit = Edit::new(&policy, target, Actor::system());
+        for content in &batch {
+            edit.absorb(source, content);
+        }
+        let (mut writes, _) = self.finish(edit)?;
+        writes.create_or_update(read.as_ref(), &MergeCursor { id: cursor_id, sequence });
+        writes.use_reserve();
+        Ok(store.commit(cell, writes).await?.map(|_| sequence == source.last_sequence))
+    }
+}
+
+async fn merge(
+    service: &Service,
+    request: &v1::MergeTicketsRequest,
+    call: &ForwardCall,
+) -> Result<v1::MergeTicketsResponse, Refusal> {
+    let caller = principal(call)?;
+    let (cell, id) = service.locate(&request.ticket_id)?;
+    let rule = || async {
+        let (_, source) = service.visible(&id, caller).await?;
+        let (target_cell, target) = service.visible(&request.into_ticket_id, caller).await?;
+        let policy = service.policy()?;
+        let mut edit = Edit::new(&policy, source, Actor::of(caller, &policy));
+        edit.require_editable()?;
+        check_merge(&policy, &edit.ticket, target.value.ticket())?;
+        edit.merge_into(&target.value);
+        if target_cell == cell {
+            edit.writes.require_unchanged(&target);
+        }
+        let (writes, _) = service.finish(edit)?;
+        Ok((writes, v1::MergeTicketsResponse { ticket: target.value.ticket }))
+    };
+    let merged: v1::MergeTicketsResponse =
+        service.context.store.write(call, (cell, &request.request_id), rule).await?;
+    // The job repeats a copy that fails here.
+    if service.copy_merged(&id).await.is_ok()
+        && let Ok((_, target)) = service.read(&request.into_ticket_id).await
+    {
+        return Ok(v1::MergeTicketsResponse { ticket: target.value.ticket });
+    }
+    Ok(merged)
+}
+
+/// Returns the record of a ticket that is split off `source`.
+fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -> TicketRecord {
+    let old = source.ticket().clone();
+    let ticket = Ticket {
+        ticket_id,
+        subject,
+        account: old.account,
+        customer: old.customer,
+        customer_name: old.customer_name,
+        customer_level: old.customer_level,
+        language: old.language,
+        queue: old.queue,
+        site: old.site,
+        source: old.source,
+        channel: old.channel,
+        channel_name: old.channel_name,
+        reach: old.reach,
+        reply_email: old.reply_email,
+        ..Ticket::default()
+    };
+    TicketRecord {
+        ticket: Some(ticket),
+        attention: Some(Attention { is_routed: true, ..Attention::default() }),
+        ..TicketRecord::default()
+    }
+}
+
+async fn split(
+    service: &Service,
+    request: &v1::SplitTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::SplitTicketResponse, Refusal> {
+    let caller = principal(call)?;
+    let (cell, id) = service.locate(&request.ticket_id)?;
+    let rule = || async {
+        let (_, found) = service.visible(&id, caller).await?;
+        let content = service.entry(cell, &id, request.sequence).await?.map(|read| read.value);
+        let content = content.filter(|content| {
+            content.entry().public && content.entry().actor_kind() == ActorKind::Customer
+        });
+        let problem = "must be a message of the ticket's customer";
+        let content = content.ok_or_else(|| field_invalid("sequence", problem))?;
+        let given = Some(request.subject.clone()).filter(|subject| !subject.is_empty());
+        let subject = given.or_else(|| subject_of(&content));
+        let subject = subject.unwrap_or_else(|| DEFAULT_SUBJECT.to_owned());
+        let new_id = service.next_id(cell).await?;
+        let old = found.value.ticket().clone();
+        service.keep_existing(&content.owner_in(&old), &content, &new_id).await?;
+        let record = split_record(&found.value, new_id.clone(), subject);
+        let policy = service.policy()?;
+        let actor = Actor::of(caller, &policy);
+        let log = |edit: &mut Edit| {
+            let entry = edit.log(EntryKind::Split, "");
+            entry.number = request.sequence;
+            entry.changes.push(FieldChange::new("ticket_id", &id, &new_id));
+        };
+        let mut source = Edit::new(&policy, found, actor.clone());
+        source.require_editable()?;
+        log(&mut source);
+        // A message from a private department stays there.
+        let is_private = policy.department(&old.department).is_some_and(|known| known.private);
+        let department = is_private.then(|| old.department.clone());
+        let changes = TicketChanges { department, ..TicketChanges::default() };
+        let mut edit = Edit::create(&policy, record, &changes, actor);
+        edit.writes = service.finish(source)?.0;
+        let mut copy = copy_of(&content, &old, &edit.ticket);
+        edit.start_thread(&mut copy);
+        let copied = edit.push(copy).entry().clone();
+        edit.attend(&copied);
+        log(&mut edit);
+        let (writes, ticket) = service.finish(edit)?;
+        Ok((writes, v1::SplitTicketResponse { ticket: Some(ticket) }))
+    };
+    service.context.store.write(call, (cell, &request.request_id), rule).await
+}

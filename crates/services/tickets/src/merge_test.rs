@@ -1,0 +1,177 @@
+//! Tests of merges and splits.
+
+use proto_api::v1::{CustomerAttribute, ErrorReason};
+use service_kit::{DataSubject, Delivery, PersonalData as _, Tickets as _};
+
+use crate::fixture_test::{Fixture, address};
+use crate::mail_test::{ANN, deliver, mail, person, reply_with, to};
+use crate::sync_test::{answer, ask};
+use crate::v1::{TicketStatus as Status, *};
+
+const BOB: &str = "bob@example.com";
+const FORM: &str = "noreply@shop.example";
+
+/// Delivers a mail that gets no greeting, and returns its ticket's ID.
+async fn write(fixture: &Fixture, customer: &str, thread: &str, text: &str) -> String {
+    deliver(fixture, customer, thread, mail(customer, text, |mail| mail.is_bulk = true)).await
+}
+
+/// Delivers a mail from a contact form that is not listed, and returns its ticket's ID.
+async fn submit(fixture: &Fixture, user: &str, text: &str) -> String {
+    let envelope = mail(FORM, text, |mail| {
+        mail.subject = text.to_owned();
+        mail.reply_to = Some(person(user));
+    });
+    deliver(fixture, FORM, &format!("mail:{text}"), envelope).await
+}
+
+async fn merge(fixture: &Fixture, id: &str, into: &str) -> Result<(), ErrorReason> {
+    let request = MergeTicketsRequest {
+        ticket_id: id.to_owned(),
+        into_ticket_id: into.to_owned(),
+        ..Default::default()
+    };
+    fixture.call("root", request).await?;
+    fixture.pass(0).await;
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn merge_of_one_customer_redirects_replies() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let merged = write(&fixture, ANN, "mail:b", "two").await;
+    merge(&fixture, &merged, &kept).await.unwrap();
+    assert_eq!(merge(&fixture, &kept, &merged).await, Err(ErrorReason::NotAllowed));
+    assert_eq!(fixture.service.thread(&merged).await.unwrap().unwrap().ticket_id, kept);
+    fixture.move_to(&kept, Status::Resolved).await;
+    write(&fixture, ANN, "mail:b", "three").await;
+    assert_eq!(fixture.texts(&kept).await, ["one", "two", "three"]);
+    assert_eq!(fixture.ticket(&kept).await.status(), Status::Open);
+    assert_eq!((fixture.engine.list(false).len(), fixture.events("ticket.resolved")), (1, 1));
+}
+
+/// Returns the copy of a reply in the ticket into which its own was merged.
+async fn copied_reply(fixture: &Fixture, id: &str) -> TicketEntry {
+    let entries = fixture.read("root", id).await.unwrap().entries;
+    entries.into_iter().find(|entry| entry.text == "Tonight").unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn copy_of_a_reply_shows_what_becomes_of_the_original() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let merged = write(&fixture, ANN, "mail:b", "two").await;
+    let reply = fixture.call("root", answer(&merged, Status::Open)).await.unwrap().entry.unwrap();
+    merge(&fixture, &merged, &kept).await.unwrap();
+    assert_eq!(copied_reply(&fixture, &kept).await.delivery.unwrap().state(), ReplyState::Queued);
+    let bounce = Delivery::Failed("no such user".to_owned());
+    for (report, state) in [(Delivery::Sent, ReplyState::Sent), (bounce, ReplyState::Failed)] {
+        fixture.service.report_delivery(&merged, reply.sequence, &report).await.unwrap();
+        assert_eq!(copied_reply(&fixture, &kept).await.delivery.unwrap().state(), state);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn merge_of_two_customers_shows_neither_the_other() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let merged = write(&fixture, BOB, "mail:b", "two").await;
+    let german = fixture.create(|request| request.account = "mail-de".to_owned()).await;
+    assert_eq!(merge(&fixture, &merged, &german).await, Err(ErrorReason::NotAllowed));
+    merge(&fixture, &merged, &kept).await.unwrap();
+    let entries = fixture.read("root", &kept).await.unwrap().entries;
+    assert!(entries.iter().any(|entry| entry.text == "two" && !entry.public));
+    assert!(fixture.others.kept.lock().contains(&format!("{kept}/two.pdf")));
+    write(&fixture, BOB, "mail:b", "three").await;
+    assert_eq!(fixture.ticket(&merged).await.status(), Status::Open);
+    let subject = |name| DataSubject { identity: address("mail-us", name), ..Default::default() };
+    let exported = fixture.service.export(&subject(ANN)).await.unwrap();
+    assert!(!format!("{exported:?}").contains("two"));
+    fixture.service.erase(&subject(BOB)).await.unwrap();
+    assert_eq!(fixture.texts(&kept).await, ["one"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_of_one_form_stay_two_customers_after_a_merge() {
+    let fixture = Fixture::start();
+    let kept = submit(&fixture, ANN, "one").await;
+    let merged = submit(&fixture, BOB, "two").await;
+    merge(&fixture, &merged, &kept).await.unwrap();
+    let entries = fixture.read("root", &kept).await.unwrap().entries;
+    assert!(entries.iter().any(|entry| entry.text == "two" && !entry.public));
+    assert_eq!(fixture.service.thread(&merged).await.unwrap().unwrap().ticket_id, merged);
+    for (user, subject) in [(BOB, "Re: two"), (BOB, "Re: two"), (ANN, "Re: one")] {
+        assert_eq!(reply_with(&fixture, &kept, to(&[user])).await.subject, subject);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn merge_of_a_forms_mails_redirects_only_if_they_name_one_user() {
+    for (user, redirects) in [(ANN, true), (FORM, false)] {
+        let fixture = Fixture::start();
+        let kept = submit(&fixture, user, "one").await;
+        let merged = submit(&fixture, user, "two").await;
+        merge(&fixture, &merged, &kept).await.unwrap();
+        let thread = fixture.service.thread(&merged).await.unwrap().unwrap();
+        assert_eq!(thread.ticket_id == kept, redirects, "{user}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_chooses_who_gets_the_answer_to_a_third_partys_split_mail() {
+    let fixture = Fixture::start();
+    let id = write(&fixture, ANN, "mail:a", "one").await;
+    deliver(&fixture, ANN, "mail:a", mail(BOB, "two", |_| {})).await;
+    let entries = fixture.read("root", &id).await.unwrap().entries;
+    let sequence = entries.iter().find(|entry| entry.text == "two").unwrap().sequence;
+    let request = SplitTicketRequest { ticket_id: id, sequence, ..Default::default() };
+    let split = fixture.call("root", request).await.unwrap().ticket.unwrap().ticket_id;
+    fixture.pass(0).await;
+    let refused = fixture.call("root", answer(&split, Status::Open)).await;
+    assert_eq!(refused, Err(ErrorReason::FieldInvalid));
+    assert_eq!(reply_with(&fixture, &split, to(&[BOB])).await.quoted_text, "two");
+}
+
+#[tokio::test(start_paused = true)]
+async fn resolve_does_not_bury_a_question_that_was_merged_in_meanwhile() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let merged = write(&fixture, ANN, "mail:b", "two").await;
+    let seen_sequence = fixture.ticket(&kept).await.last_sequence;
+    merge(&fixture, &merged, &kept).await.unwrap();
+    let reply = ReplyToTicketRequest { seen_sequence, ..answer(&kept, Status::Resolved) };
+    assert!(fixture.call("root", reply).await.unwrap().ticket.unwrap().is_workable());
+}
+
+#[tokio::test(start_paused = true)]
+async fn split_message_gets_a_ticket_and_a_conversation_of_its_own() {
+    let fixture = Fixture::start();
+    let id = write(&fixture, ANN, "mail:a", "one").await;
+    write(&fixture, ANN, "mail:a", "two").await;
+    let sequence = fixture.ticket(&id).await.last_sequence;
+    let request = SplitTicketRequest { ticket_id: id, sequence, ..Default::default() };
+    let split = fixture.call("root", request).await.unwrap().ticket.unwrap();
+    fixture.pass(0).await;
+    assert_eq!(fixture.texts(&split.ticket_id).await, ["two"]);
+    assert_eq!(fixture.engine.list(false).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn split_chat_keeps_the_queue_the_language_and_the_attributes() {
+    let fixture = Fixture::start();
+    let (conversation, id) = ask(&fixture, "web-us").await;
+    let gold = CustomerAttribute { name: "level".into(), value: "gold".into() };
+    fixture.engine.edit(&conversation, |found| {
+        found.summary.attributes.push(gold.clone());
+        found.summary.language = "fr".to_owned();
+        found.summary.queue = "travel-en".to_owned();
+    });
+    let entries = fixture.read("root", &id).await.unwrap().entries;
+    let sequence = entries.iter().find(|entry| entry.public).unwrap().sequence;
+    let request = SplitTicketRequest { ticket_id: id, sequence, ..Default::default() };
+    let split = fixture.call("root", request).await.unwrap().ticket.unwrap();
+    fixture.pass(0).await;
+    let next = fixture.engine.get(&fixture.ticket(&split.ticket_id).await.conversation_id).summary;
+    assert_eq!((next.attributes, &*next.language, &*next.queue), (vec![gold], "fr", "travel-en"));
+}

@@ -1,0 +1,304 @@
+//! What a message does to its ticket, and which messages enter the outbox.
+//!
+//! Invariant: a message for an external channel is enqueued in the transaction that adds its entry.
+
+use proto_api::v1::{Attachment, Refusal};
+use service_kit::{MessageFile, OutboxMail, OutboxMessage, Purpose, not_allowed};
+use text::is_blank;
+
+use crate::edit::Edit;
+use crate::mail::{ComposedMail, mailboxes};
+use crate::model::one_line;
+use crate::stored::{EntryRecord, Undo};
+use crate::v1::{
+    ActorKind, EntryKind, MailHeaders, NotificationKind, ReplyDelivery, ReplyState, RuleTrigger,
+    SenderWarning, TicketAttachment, TicketChannel, TicketEntry, TicketStatus,
+};
+
+/// How long a mail waits in the outbox, so that its author can undo it.
+pub(crate) const UNDO_MS: u64 = 10_000;
+/// The length of a timeline beyond which notes are refused. Messages never are.
+const ENTRIES_MAX: u32 = 10_000;
+/// The automatic mails of one ticket until staff reply. This ends a loop with another robot.
+const AUTOMATIC_MAILS_MAX: u32 = 5;
+const EXCERPT_BYTES_MAX: usize = 160;
+
+/// A validated message or note by staff.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Comment {
+    pub(crate) text: String,
+    /// True unless it is a note.
+    pub(crate) is_public: bool,
+    pub(crate) attachments: Vec<TicketAttachment>,
+    /// The request ID. May be empty.
+    pub(crate) message_id: String,
+    pub(crate) mail: Option<ComposedMail>,
+}
+
+impl Comment {
+    pub(crate) fn to_entry(&self) -> EntryRecord {
+        let mut content = EntryRecord::comment(&self.text, self.is_public);
+        let entry = content.entry_mut();
+        entry.attachments.clone_from(&self.attachments);
+        entry.message_id.clone_from(&self.message_id);
+        if let Some(mail) = &self.mail {
+            entry.public = !mail.is_private;
+            entry.mail = Some(mail.headers.clone());
+            content.mail = Some(mail.parts.clone());
+        }
+        content
+    }
+}
+
+impl TicketAttachment {
+    pub(crate) fn from_file(file: Attachment) -> Self {
+        Self {
+            id: file.id,
+            name: file.name,
+            content_type: file.content_type,
+            size_bytes: file.size_bytes,
+            content_id: String::new(),
+        }
+    }
+
+    pub(crate) fn to_file(&self) -> Attachment {
+        Attachment {
+            id: self.id.clone(),
+            name: self.name.clone(),
+            content_type: self.content_type.clone(),
+            size_bytes: self.size_bytes,
+        }
+    }
+}
+
+impl TicketEntry {
+    /// Returns the start of the text as one line, or else the first file's name.
+    pub(crate) fn excerpt(&self) -> String {
+        let file = self.attachments.first().filter(|_| is_blank(&self.text));
+        let text = file.map_or(&self.text, |file| &file.name);
+        let start = service_kit::truncate(text.trim_start(), 8 * EXCERPT_BYTES_MAX);
+        one_line(&channel_adapter::formatting::strip(start), EXCERPT_BYTES_MAX)
+    }
+
+    /// Returns true for a mail that may not be from the person that it names.
+    pub(crate) fn is_doubtful(&self) -> bool {
+        self.mail.as_ref().is_some_and(|headers| headers.warning() != SenderWarning::Unspecified)
+    }
+
+    /// Returns the author's name for the customer. It is empty if it would be a login name.
+    pub(crate) fn public_author(&self) -> &str {
+        match self.actor.trim_start_matches("key:") == self.actor_name {
+            true => "",
+            false => &self.actor_name,
+        }
+    }
+}
+
+impl Edit<'_> {
+    /// Returns true if messages to the customer go through the outbox.
+    pub(crate) fn is_external(&self) -> bool {
+        let is_moved = !self.record.reply_account.is_empty();
+        !self.ticket.internal && (self.ticket.channel() != TicketChannel::Chat || is_moved)
+    }
+
+    /// Returns true if a bot or a notice may answer the customer's latest message.
+    pub(crate) fn may_answer_automatically(&self) -> bool {
+        !self.exchange.refuses_automatic_mail && self.exchange.automatic_mails < AUTOMATIC_MAILS_MAX
+    }
+
+    /// Adds a comment without an effect on the status or the SLA, as a description has none.
+    pub(crate) fn describe(&mut self, comment: &Comment) {
+        let mut content = comment.to_entry();
+        if self.actor.kind == ActorKind::Staff && !comment.is_public {
+            let mentions = self.policy.mentions(&comment.text, &self.ticket.account);
+            self.notify(NotificationKind::Mention, &mentions);
+            content.entry_mut().mentions = mentions;
+        }
+        if comment.is_public {
+            self.ticket.preview = content.entry().excerpt();
+        }
+        self.write(content);
+        if comment.is_public {
+            self.send_last(Purpose::Reply, None);
+        }
+    }
+
+    /// Adds a note, or a message to the customer, and returns its sequence number.
+    pub(crate) fn comment(&mut self, comment: &Comment) -> Result<u32, Refusal> {
+        self.require_editable()?;
+        let length = self.record.last_sequence - self.record.skipped_sequences;
+        if comment.is_public {
+            self.respond(comment.to_entry());
+            self.send_last(Purpose::Reply, comment.mail.as_ref());
+        } else if length < ENTRIES_MAX {
+            self.describe(comment);
+        } else {
+            return Err(not_allowed("the ticket's timeline is full; create a new ticket"));
+        }
+        Ok(self.record.last_sequence)
+    }
+
+    /// Adds a message by staff without sending it. Unless the customer cannot see it, it answers them.
+    pub(crate) fn respond(&mut self, mut content: EntryRecord) {
+        if !content.entry().public {
+            self.write(content);
+            return;
+        }
+        content.undo = self.is_external().then(|| Undo {
+            awaits_reply: self.ticket.awaits_reply,
+            preview: self.ticket.preview.clone(),
+            responded: self.clock.responded,
+            reply_sequence: self.exchange.reply_sequence,
+        });
+        self.ticket.preview = content.entry().excerpt();
+        self.ticket.awaits_reply = false;
+        self.ticket.undelivered = false;
+        self.write(content);
+        self.has_responded = true;
+        self.clock.responded = true;
+        self.record.customer_streak = 0;
+        self.exchange.set_last_author(ActorKind::Staff);
+        self.exchange.reply_sequence = self.record.last_sequence;
+        self.exchange.unseen_wall_ms = 0;
+        self.exchange.automatic_mails = 0;
+    }
+
+    /// Adds a bot's message or a notice. One that must not be sent is shown as skipped, and does not
+    /// count as an answer.
+    pub(crate) fn answer_automatically(&mut self, mut content: EntryRecord, purpose: Purpose) {
+        if self.is_external() && !self.may_answer_automatically() {
+            let entry = content.entry_mut();
+            entry.public = false;
+            entry.delivery = Some(ReplyDelivery {
+                state: ReplyState::Skipped.into(),
+                reason: "the customer's mail must get no automatic answer".to_owned(),
+                undo_until_wall_ms: 0,
+            });
+            self.write(content);
+            return;
+        }
+        if self.actor.kind == ActorKind::Bot {
+            self.ticket.preview = content.entry().excerpt();
+            self.exchange.set_last_author(ActorKind::Bot);
+        }
+        self.exchange.automatic_mails += u32::from(self.ticket.channel() == TicketChannel::Email);
+        self.write(content);
+        self.send_last(purpose, None);
+    }
+
+    /// Adds an inbound message. Unless it is quiet, the ticket then needs attention.
+    pub(crate) fn receive(&mut self, mut content: EntryRecord) {
+        let earlier_id = &content.earlier_message_id;
+        let is_earlier = |other: &&EntryRecord| other.entry().message_id == *earlier_id;
+        let earlier = self.entries.iter().find(is_earlier).filter(|_| !earlier_id.is_empty());
+        if let Some(earlier) = earlier {
+            content.refer_to(earlier.entry());
+        }
+        let may_answer = match content.entry().mail.is_some() {
+            true => self.mail.admit(&self.ticket.customer, &mut content),
+            // A mail that has lost its headers may be bulk mail.
+            false => self.ticket.channel() != TicketChannel::Email,
+        };
+        let is_quiet = content.is_quiet;
+        let entry = self.write(content).entry().clone();
+        if !is_quiet {
+            self.exchange.refuses_automatic_mail = !may_answer;
+            self.attend(&entry);
+        }
+    }
+
+    /// Makes the ticket wait for staff because of an inbound message.
+    pub(crate) fn attend(&mut self, entry: &TicketEntry) {
+        let was_set_aside = !self.ticket.is_workable() || self.attention.is_assigned_by_hand;
+        if entry.public {
+            self.ticket.preview = entry.excerpt();
+        }
+        if self.is_new() && self.exchange.customer_sequence == 0 {
+            self.record.is_doubtful = entry.is_doubtful();
+        }
+        self.ticket.awaits_reply = true;
+        self.record.customer_streak += 1;
+        self.attention.is_routed = true;
+        self.attention.is_assigned_by_hand = false;
+        self.exchange.set_last_author(ActorKind::Customer);
+        self.exchange.customer_sequence = entry.sequence;
+        self.exchange.customer_conversation_id.clone_from(&entry.conversation_id);
+        self.exchange.customer_item = entry.conversation_sequence;
+        self.exchange.unseen_wall_ms = entry.wall_ms;
+        // The message of a redirecting ticket is copied to the remaining one, and reopens that.
+        if self.is_new() || self.record.redirects {
+            return;
+        }
+        self.triggers.push(RuleTrigger::CustomerReplied);
+        self.reopen();
+        if was_set_aside && !entry.live {
+            let assignee = [self.ticket.assignee.clone()];
+            self.notify(NotificationKind::CustomerReplied, &assignee);
+        }
+    }
+
+    /// Opens a ticket that is pending, snoozed, resolved or merged.
+    pub(crate) fn reopen(&mut self) {
+        if !self.ticket.is_workable() {
+            self.ticket.merged_into.clear();
+            self.ticket.resolved_wall_ms = 0;
+            self.record.redirects = false;
+            self.move_to(TicketStatus::Open);
+        }
+    }
+
+    /// Enqueues the entry that was added last, if the customer is reached through the outbox.
+    pub(crate) fn send_last(&mut self, purpose: Purpose, mail: Option<&ComposedMail>) {
+        let position = self.entries.len().saturating_sub(1);
+        let Some(message) = self.send(position, purpose) else {
+            return;
+        };
+        let Some(mail) = mail else {
+            return;
+        };
+        message.text.push_str(&mail.signature);
+        message.mail = mail.outbox.clone();
+        message.files.extend(mail.quoted_images.iter().map(message_file));
+        message.not_before_ms = mail.undo_until_ms;
+        let delivery = self.entries[position].entry_mut().delivery.get_or_insert_default();
+        delivery.undo_until_wall_ms = mail.undo_until_ms;
+        self.mail.remember(&self.ticket.customer, mail);
+    }
+
+    /// Enqueues a message for the new entry at `position`, and returns it.
+    pub(crate) fn send(&mut self, position: usize, purpose: Purpose) -> Option<&mut OutboxMessage> {
+        if !self.is_external() {
+            return None;
+        }
+        let ticket = &self.ticket;
+        let subject = self.mail.reply_subject(&ticket.subject);
+        let entry = self.entries.get_mut(position)?.entry_mut();
+        entry.delivery.get_or_insert_default().set_state(ReplyState::Queued);
+        if ticket.channel() == TicketChannel::Email && entry.kind() == EntryKind::Comment {
+            entry.mail.get_or_insert_with(|| MailHeaders {
+                to: mailboxes(std::slice::from_ref(&ticket.customer)),
+                subject: subject.clone(),
+                ..MailHeaders::default()
+            });
+        }
+        let references = self.mail.references.clone();
+        self.outgoing.push(OutboxMessage {
+            thread: ticket.ticket_id.clone(),
+            sequence: entry.sequence,
+            is_ticket: true,
+            customer: ticket.identity(),
+            purpose,
+            language: ticket.language.clone(),
+            author_name: entry.public_author().to_owned(),
+            text: entry.text.clone(),
+            files: entry.attachments.iter().map(message_file).collect(),
+            mail: OutboxMail { subject, references, ..OutboxMail::default() },
+            ..OutboxMessage::default()
+        });
+        self.outgoing.last_mut()
+    }
+}
+
+pub(crate) fn message_file(file: &TicketAttachment) -> MessageFile {
+    MessageFile { attachment: file.to_file(), content_id: file.content_id.clone() }
+}

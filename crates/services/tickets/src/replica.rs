@@ -1,0 +1,132 @@
+//! Runs the reads of views on a replica of the cell: on this node's if possible, or else on the
+//! leader's, through a peer call.
+//!
+//! A view takes many short lookups, which would each need a quorum as queries to the store. A
+//! replica makes them in one snapshot. A read is linearizable if it names the leader's current
+//! revision, as [`ask_current`] does.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, select_ok};
+use prost::Message as _;
+use proto_api::rpc::decode_response;
+use proto_api::v1::Refusal;
+use records::{Query, Records};
+use requests::errors::not_leader;
+use service_kit::{CELL_WAIT, ServiceContext, Snapshot};
+use tokio::time::timeout;
+
+use crate::criteria::Criteria;
+use crate::model::Policy;
+use crate::stored::replica_query::Kind;
+use crate::stored::{PageQuery, ReplicaAnswer, ReplicaQuery, TicketPage};
+use crate::{Service, counts, scan};
+
+/// The peer method, which only a cell's leader answers.
+pub(crate) const METHOD: &str = "tickets.replica";
+/// How long a read waits for a replica that lags. A follower normally applies an entry a moment
+/// after its leader.
+const CATCH_UP_WAIT: Duration = Duration::from_millis(50);
+
+type Answering<'a> = BoxFuture<'a, Result<ReplicaAnswer, Refusal>>;
+
+/// Runs a read that sees every acknowledged write, at the cost of one quorum read.
+pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> Answering<'_> {
+    Box::pin(async move {
+        // Every query returns the revision, and this one needs no disk.
+        let barrier = Query::Receipt(METHOD.to_owned());
+        let min_revision = service.context.store.query(cell, barrier, None).await?.revision;
+        ask(service, &ReplicaQuery { cell, min_revision, kind: Some(kind) }, "").await
+    })
+}
+
+/// Runs a read without a quorum. `leader` is the node that has last led the cell, or empty.
+pub(crate) async fn ask(
+    service: &Service,
+    query: &ReplicaQuery,
+    leader: &str,
+) -> Result<ReplicaAnswer, Refusal> {
+    match answer(service, query).await {
+        Ok(answer) => Ok(answer),
+        Err(_) => ask_leader(&service.context, query, leader, CELL_WAIT).await,
+    }
+}
+
+/// Sends a query to the node `leader`, and if that fails, to all others at once. Those that do not
+/// lead the cell refuse it. `wait` is the limit for each call.
+pub(crate) async fn ask_leader(
+    context: &ServiceContext,
+    query: &ReplicaQuery,
+    leader: &str,
+    wait: Duration,
+) -> Result<ReplicaAnswer, Refusal> {
+    let request = Bytes::from(query.encode_to_vec());
+    if !leader.is_empty()
+        && let Ok(response) = context.peers.call(leader, METHOD, request.clone(), wait).await
+    {
+        return decode_response(Ok(response));
+    }
+    let nodes = context.cluster.nodes();
+    let mut calls = Vec::new();
+    for node in &nodes {
+        if node.name != leader {
+            calls.push(context.peers.call(&node.name, METHOD, request.clone(), wait));
+        }
+    }
+    if calls.is_empty() {
+        return Err(not_leader(None));
+    }
+    let (response, _) = select_ok(calls).await?;
+    decode_response(Ok(response))
+}
+
+/// Returns a snapshot of this node's replica that has reached the query's revision.
+async fn snapshot(context: &ServiceContext, query: &ReplicaQuery) -> Result<Records, Refusal> {
+    let replica = context.store.replica(query.cell).ok_or_else(|| not_leader(None))?;
+    let wanted = query.min_revision;
+    if replica.records().revision() < wanted {
+        let mut revisions = replica.revisions();
+        let caught_up = async { revisions.wait_for(|revision| *revision >= wanted).await.is_ok() };
+        timeout(CATCH_UP_WAIT, caught_up).await.ok();
+    }
+    let records = replica.records();
+    match records.revision() >= wanted {
+        true => Ok(records),
+        false => Err(not_leader(None)),
+    }
+}
+
+fn read_page(records: &Snapshot, policy: &Policy, query: PageQuery) -> Result<TicketPage, Refusal> {
+    let caller = query.caller.unwrap_or_default();
+    let mut criteria = Criteria::new(policy, &caller, query.filter.unwrap_or_default());
+    criteria.narrowing = query.narrowing;
+    criteria.parent_id = query.parent_id;
+    scan::page(records, &criteria, &query.page_token, query.size as usize)
+}
+
+/// Answers a query from this node's replica. The inbox answers those for changes.
+pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answering<'a> {
+    Box::pin(async move {
+        let context = &service.context;
+        let records = snapshot(context, query).await?;
+        let mut answer = ReplicaAnswer {
+            node: context.node_name.clone(),
+            revision: records.revision(),
+            ..ReplicaAnswer::default()
+        };
+        match &query.kind {
+            Some(Kind::Page(page)) => {
+                let policy = service.policy()?;
+                let page = page.clone();
+                let read = move |records: &Snapshot| read_page(records, &policy, page);
+                answer.page = Some(context.store.read(records, read).await?);
+            }
+            Some(Kind::Counts(views)) => {
+                answer.counts = counts::answer(service, query.cell, records, views).await?;
+            }
+            Some(Kind::Changes(_)) | None => {}
+        }
+        Ok(answer)
+    })
+}

@@ -1,0 +1,366 @@
+//! The address at which a widget's customer receives unread replies and transcripts.
+//!
+//! Invariants: an address that is neither confirmed nor a verified identity receives only a link,
+//! in a fixed text. Confirming an address changes no profile, so it opens no history.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{permission_denied, refusal, unauthenticated};
+use requests::normalize;
+use service_kit::{
+    Address, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Stored, Transaction,
+    contended, locales, not_allowed, principal, require,
+};
+use tokio::time::timeout;
+
+use crate::customer::identity_of;
+use crate::entities::customer_key;
+use crate::mail::{is_address, is_own};
+use crate::mail_limits::{
+    LINKS_PER_CLIENT, LINKS_PER_RECIPIENT, TRANSCRIPTS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER,
+    client_of, recipient_of,
+};
+use crate::model::hash;
+use crate::stored::{ConfirmationGrant, Job, JobKind, Owner, ReplyAddress};
+use crate::v1::{self, CustomerEmail, Reach, Ticket};
+use crate::{Service, Shared};
+
+const PURPOSE: &str = "email confirmation";
+const LINK_MS: u64 = 7 * DAY_MS;
+/// How long a new ticket waits for its customer's address. An unread reply looks it up again.
+const LOOKUP_WAIT: Duration = Duration::from_millis(500);
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::GetMyEmailRequest => get(service, call).await,
+    v1::SetMyEmailRequest => set(service, request, call).await,
+    v1::ConfirmEmailRequest => confirm(service, request).await,
+    v1::EmailMyTranscriptRequest => request_transcript(service, request, call).await,
+});
+
+impl Ticket {
+    /// Shows where unread replies go, and returns true if that changes the ticket.
+    pub(crate) fn reach_at(&mut self, email: &CustomerEmail) -> bool {
+        let reach = if email.confirmed {
+            Reach::Email
+        } else if email.address.is_empty() {
+            Reach::WidgetOnly
+        } else {
+            Reach::EmailUnconfirmed
+        };
+        if !self.is_in_widget() || (self.reach() == reach && self.reply_email == email.address) {
+            return false;
+        }
+        self.set_reach(reach);
+        self.reply_email.clone_from(&email.address);
+        true
+    }
+}
+
+impl ReplyAddress {
+    /// Returns the record that was read, or else an empty one.
+    fn or_new(read: Option<&Stored<Self>>, identity: &Address) -> Self {
+        let owner =
+            Owner { account: identity.account.clone(), customer: identity.customer.clone() };
+        match read {
+            Some(read) => read.value.clone(),
+            None => Self { owner: Some(owner), ..Self::default() },
+        }
+    }
+
+    fn choose(&mut self, address: &str) {
+        if self.address.as_deref() != Some(address) {
+            self.address = Some(address.to_owned());
+            self.is_confirmed = false;
+            self.is_link_withheld = false;
+            self.link_expires_wall_ms = 0;
+        }
+        if address.is_empty() {
+            self.transcript_ticket_ids.clear();
+        }
+    }
+
+    /// Returns true if a link was sent to the address within a day.
+    fn has_fresh_link(&self, now_ms: u64) -> bool {
+        !self.is_link_withheld && now_ms + LINK_MS < self.link_expires_wall_ms + DAY_MS
+    }
+
+    fn address_hash(&self) -> String {
+        let key = self.id();
+        hash(&[key.as_str(), self.address()])
+    }
+}
+
+impl Service {
+    /// Returns the cell of an identity's reply address, and the record if there is one.
+    async fn address_record(
+        &self,
+        identity: &Address,
+    ) -> Result<(u32, Option<Stored<ReplyAddress>>), Refusal> {
+        let key = customer_key(identity);
+        for cell in self.cells_of(identity)? {
+            if let Some(found) = self.context.store.get::<ReplyAddress>(cell, &key).await? {
+                return Ok((cell, Some(found)));
+            }
+        }
+        Ok((self.context.cluster.cell_for_customer(&identity.account, &identity.customer)?, None))
+    }
+
+    /// Returns the mailbox that writes to an identity, if there is one.
+    pub(crate) fn mailbox_for(&self, identity: &Address) -> Result<Option<String>, Refusal> {
+        Ok(self.context.links.channels.get()?.mailbox_for(&identity.account))
+    }
+
+    /// Returns the address that follows from a record and its customer's verified identities.
+    pub(crate) async fn email_of(&self, record: &ReplyAddress) -> Result<CustomerEmail, Refusal> {
+        let identity = record.identity();
+        if self.mailbox_for(&identity)?.is_none() {
+            return Ok(CustomerEmail::default());
+        }
+        let mut email = CustomerEmail {
+            address: record.address().to_owned(),
+            confirmed: record.is_confirmed,
+            available: true,
+            link_withheld: false,
+        };
+        if email.confirmed || record.address.as_deref() == Some("") {
+            return Ok(email);
+        }
+        let others = self.verified_identities(&identity).await?;
+        let channels = self.context.links.channels.get()?;
+        let verified = others.into_iter().find(|other| {
+            channels.info(&other.account).is_some_and(|channel| channel.is_email)
+                && is_address(&other.customer)
+                && record.address.as_ref().is_none_or(|chosen| *chosen == other.customer)
+        });
+        match verified {
+            Some(other) => {
+                email.address = other.customer;
+                email.confirmed = true;
+            }
+            None => email.link_withheld = record.is_link_withheld,
+        }
+        Ok(email)
+    }
+
+    /// Returns where an identity's customer receives mail now.
+    pub(crate) async fn current_email(&self, identity: &Address) -> Result<CustomerEmail, Refusal> {
+        if self.mailbox_for(identity)?.is_none() {
+            return Ok(CustomerEmail::default());
+        }
+        let (_, read) = self.address_record(identity).await?;
+        self.email_of(&ReplyAddress::or_new(read.as_ref(), identity)).await
+    }
+
+    /// Shows in a new ticket where its unread replies go, unless the lookup is slow or fails.
+    pub(crate) async fn look_up_reach(&self, ticket: &mut Ticket) {
+        let identity = ticket.identity();
+        if ticket.is_in_widget()
+            && let Ok(Ok(email)) =
+                timeout(LOOKUP_WAIT, Box::pin(self.current_email(&identity))).await
+        {
+            ticket.reach_at(&email);
+        }
+    }
+
+    /// Returns the mailbox that writes to a caller, if they may ask for mail.
+    fn mailbox_of(&self, caller: &Principal) -> Result<String, Refusal> {
+        // A link can be forwarded, and the address applies to all of the customer's tickets.
+        if !caller.conversation_id.is_empty() {
+            return Err(permission_denied("a token from a resume link cannot ask for mail"));
+        }
+        let mailbox = self.mailbox_for(&identity_of(caller))?;
+        mailbox.ok_or_else(|| not_allowed("no mailbox can send for this channel account"))
+    }
+
+    /// Returns the writes that store a reply address, and the job that acts on it.
+    fn address_writes(
+        &self,
+        read: Option<&Stored<ReplyAddress>>,
+        record: &ReplyAddress,
+    ) -> Transaction {
+        let now_ms = self.context.now_ms();
+        let mut writes = Transaction::default();
+        writes.create_or_update(read, &ReplyAddress { used_wall_ms: now_ms, ..record.clone() });
+        writes.put(&Job {
+            id: format!("address/{}", record.id()),
+            kind: JobKind::ApplyAddress.into(),
+            subject: record.id(),
+            due_wall_ms: now_ms.max(1),
+            created_wall_ms: now_ms,
+            ..Job::default()
+        });
+        writes
+    }
+
+    /// Returns the mail with the link that confirms a record's address.
+    fn confirmation(
+        &self,
+        cell: u32,
+        record: &ReplyAddress,
+        mailbox: &str,
+        language: &str,
+    ) -> Result<OutboxMessage, Refusal> {
+        let context = &self.context;
+        let nodes = context.cluster.nodes();
+        let public = nodes.iter().filter(|node| !node.public_url.is_empty());
+        let node = public.min_by_key(|node| node.site != context.site);
+        let node = node.ok_or_else(|| not_allowed("no node has a public URL for the link"))?;
+        let grant = ConfirmationGrant {
+            expires_wall_ms: record.link_expires_wall_ms,
+            customer_key: record.id(),
+            address_hash: record.address_hash(),
+            cell,
+        };
+        let token = context.sign_token(PURPOSE, &grant.encode_to_vec());
+        let language = locales::closest(language);
+        let origin = node.public_url.trim_end_matches('/');
+        let link = format!("{origin}/confirm-email?language={language}#{token}");
+        let subject = locales::text(language, "server.tickets.confirmSubject").to_owned();
+        let recipient = Address { account: mailbox.to_owned(), customer: record.address().into() };
+        Ok(OutboxMessage {
+            thread: format!("confirmation/{}/{}", grant.address_hash, grant.expires_wall_ms),
+            sequence: 1,
+            customer: record.identity(),
+            recipient: Some(recipient),
+            purpose: Purpose::Announcement,
+            language: language.to_owned(),
+            text: locales::format(language, "server.tickets.confirmText", &[("link", &*link)]),
+            mail: OutboxMail { subject, ..OutboxMail::default() },
+            // After an outage, the links of several days must not arrive together.
+            give_up_ms: context.now_ms() + DAY_MS,
+            ..OutboxMessage::default()
+        })
+    }
+
+    /// Returns the writes that set the caller's address and send its link.
+    async fn decide_address(
+        &self,
+        address: &str,
+        language: &str,
+        call: &ForwardCall,
+    ) -> Result<(Transaction, v1::SetMyEmailResponse), Refusal> {
+        let caller = principal(call)?;
+        let identity = identity_of(caller);
+        let (cell, read) = self.address_record(&identity).await?;
+        let mut record = ReplyAddress::or_new(read.as_ref(), &identity);
+        record.choose(address);
+        let mut email = self.email_of(&record).await?;
+        let now_ms = self.context.now_ms();
+        let mut link = None;
+        if !address.is_empty() && !email.confirmed && !record.has_fresh_link(now_ms) {
+            record.link_expires_wall_ms = now_ms + LINK_MS;
+            let mail = self.confirmation(cell, &record, &self.mailbox_of(caller)?, language)?;
+            self.count_mail(LINKS_PER_CLIENT, &client_of(call), call).await?;
+            match self.count_mail(LINKS_PER_RECIPIENT, &recipient_of(address), call).await {
+                Ok(()) => link = Some(mail),
+                Err(refused) if refused.reason() == ErrorReason::RateLimited => {}
+                Err(refused) => return Err(refused),
+            }
+            record.is_link_withheld = link.is_none();
+            email.link_withheld = link.is_none();
+        }
+        let mut writes = self.address_writes(read.as_ref(), &record);
+        if let Some(mail) = &link {
+            self.context.links.channels.get()?.enqueue(&mut writes, mail);
+        }
+        Ok((writes, v1::SetMyEmailResponse { email: Some(email) }))
+    }
+
+    /// Returns the writes that make a transcript wait for the caller's address.
+    async fn decide_transcript(
+        &self,
+        ticket_id: &str,
+        call: &ForwardCall,
+    ) -> Result<(Transaction, v1::EmailMyTranscriptResponse), Refusal> {
+        let identity = identity_of(principal(call)?);
+        let (_, read) = self.address_record(&identity).await?;
+        let mut record = ReplyAddress::or_new(read.as_ref(), &identity);
+        let email = self.email_of(&record).await?;
+        if email.address.is_empty() {
+            return Err(not_allowed("the customer has no address; set one with SetMyEmail"));
+        }
+        if !record.transcript_ticket_ids.iter().any(|waiting| waiting == ticket_id) {
+            if record.transcript_ticket_ids.len() >= TRANSCRIPTS_PER_CUSTOMER.per_day {
+                return Err(not_allowed("too many transcripts wait for the confirmation"));
+            }
+            self.count_mail(TRANSCRIPTS_PER_CLIENT, &client_of(call), call).await?;
+            self.count_mail(TRANSCRIPTS_PER_CUSTOMER, &record.id(), call).await?;
+            record.transcript_ticket_ids.push(ticket_id.to_owned());
+        }
+        let writes = self.address_writes(read.as_ref(), &record);
+        Ok((writes, v1::EmailMyTranscriptResponse { email: Some(email) }))
+    }
+}
+
+async fn get(service: &Service, call: &ForwardCall) -> Result<v1::GetMyEmailResponse, Refusal> {
+    let caller = principal(call)?;
+    let email = match caller.conversation_id.is_empty() {
+        true => service.current_email(&identity_of(caller)).await?,
+        false => CustomerEmail::default(),
+    };
+    Ok(v1::GetMyEmailResponse { email: Some(email) })
+}
+
+async fn set(
+    service: &Service,
+    request: &v1::SetMyEmailRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetMyEmailResponse, Refusal> {
+    let caller = principal(call)?;
+    let own = service.own_address(&service.mailbox_of(caller)?)?;
+    let address = normalize::customer(&request.address);
+    let is_valid = address.is_empty() || (is_address(&address) && !is_own(&address, &own));
+    require(is_valid, "address", "must be the customer's address, like ann@example.com")?;
+    let (cell, _) = service.address_record(&identity_of(caller)).await?;
+    let store = &service.context.store;
+    if !caller.verified && !address.is_empty() {
+        store.check_room_for_anonymous(cell)?;
+    }
+    let rule = || Box::pin(service.decide_address(&address, &request.language, call));
+    store.write(call, (cell, &request.request_id), rule).await
+}
+
+async fn confirm(
+    service: &Service,
+    request: &v1::ConfirmEmailRequest,
+) -> Result<v1::ConfirmEmailResponse, Refusal> {
+    let context = &service.context;
+    let payload = context.verify_token(PURPOSE, &request.token);
+    let grant = payload.and_then(|payload| ConfirmationGrant::decode(payload.as_slice()).ok());
+    let grant = grant.ok_or_else(|| unauthenticated("the link is invalid; ask for a new one"))?;
+    let read = context.store.get::<ReplyAddress>(grant.cell, &grant.customer_key).await?;
+    let read = read.filter(|read| {
+        context.now_ms() < grant.expires_wall_ms && read.value.address_hash() == grant.address_hash
+    });
+    let expired = || refusal(ErrorReason::TokenExpired, "the link has expired; ask for a new one");
+    let read = read.ok_or_else(expired)?;
+    if !read.value.is_confirmed {
+        let confirmed = ReplyAddress {
+            is_confirmed: true,
+            is_link_withheld: false,
+            link_expires_wall_ms: 0,
+            ..read.value.clone()
+        };
+        let writes = service.address_writes(Some(&read), &confirmed);
+        context.store.commit(grant.cell, writes).await?.ok_or_else(contended)?;
+    }
+    Ok(v1::ConfirmEmailResponse {})
+}
+
+async fn request_transcript(
+    service: &Service,
+    request: &v1::EmailMyTranscriptRequest,
+    call: &ForwardCall,
+) -> Result<v1::EmailMyTranscriptResponse, Refusal> {
+    let caller = principal(call)?;
+    service.mailbox_of(caller)?;
+    let (_, found) =
+        service.named_own_ticket(&request.ticket_id, &request.conversation_id, caller).await?;
+    let ticket_id = found.value.id();
+    let (cell, _) = service.address_record(&identity_of(caller)).await?;
+    let rule = || Box::pin(service.decide_transcript(&ticket_id, call));
+    service.context.store.write(call, (cell, &request.request_id), rule).await
+}

@@ -1,0 +1,617 @@
+//! Sync: copies what conversations gain into their tickets. The rules are in [`crate::copy`].
+//!
+//! A [`Wake`] in the conversation's cell asks for a copy. The entries commit together with the
+//! conversation's [`CopyCursor`], which is in the ticket's cell. The two cells differ after a region
+//! has moved.
+//!
+//! Invariant: every item is copied exactly once, however often and wherever Sync runs. A message
+//! that is in two of a ticket's transcripts, or twice in one, becomes one entry.
+
+use futures::future::{BoxFuture, try_join_all};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use proto_api::v1::{
+    ConversationSummary, ErrorReason, Principal, Refusal, SupervisorServiceGetTranscriptRequest,
+};
+use records::Record;
+use requests::customer_records::identity_id;
+use requests::errors::not_found;
+use service_kit::{
+    Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Order, Scan, Stored, Timer,
+    Transaction, contended, event_fact, has_ended, locate_conversation, require,
+};
+
+use crate::copy::{Batch, DEFAULT_SUBJECT, Piece, copy};
+use crate::create::from_conversation;
+use crate::edit::{Actor, Edit};
+use crate::entities::{cause_key, customer_key, envelope_id};
+use crate::jobs::RETRY;
+use crate::model::TICKET_THREAD;
+use crate::stored::{
+    Attention, CopyCursor, EnvelopeRecord, LatestTicket, TicketRecord, Tombstone, Wake,
+};
+use crate::update::{ATTEMPTS_MAX, CONCURRENT_UPDATES};
+use crate::v1::{GetTicketRequest, TicketChanges, TicketChannel, TicketSource};
+use crate::{Service, Shared};
+
+/// The number of envelopes that one batch reads.
+const ENVELOPES_MAX: usize = 32;
+
+/// Returns the wake that an event calls for, if any. Messages between two connected people call for
+/// none.
+pub(crate) fn wake_for(entry: &FeedEvent) -> Option<Wake> {
+    let has = |name: &str| !event_fact(&entry.event, name).is_empty();
+    let is_asynchronous = has("asynchronous");
+    let is_arrival = match entry.event.kind.as_str() {
+        "conversation.opened" => true,
+        "notice.created" if is_asynchronous => true,
+        "message.created" if is_asynchronous || has("first") || has("missed") => {
+            event_fact(&entry.event, "author") == "customer"
+        }
+        // An agent can add notes during the wrap-up.
+        "conversation.completed" if has("wrapUpMs") => false,
+        "conversation.abandoned"
+        | "conversation.assigned"
+        | "conversation.closed"
+        | "conversation.made_asynchronous"
+        | "conversation.queued"
+        | "conversation.transferred"
+        | "message.unread"
+        | "note.created" => false,
+        _ => return None,
+    };
+    Some(Wake {
+        conversation_id: entry.event.subject.clone(),
+        // Live chats and replies do not wait behind a burst of mail.
+        due_wall_ms: if is_asynchronous && is_arrival { entry.wall_ms.max(1) } else { 1 },
+        woken_wall_ms: entry.wall_ms,
+    })
+}
+
+/// Returns true if a conversation is erased, has outlived its retention, or is lost.
+pub(crate) fn is_gone(refused: &Refusal) -> bool {
+    matches!(refused.reason(), ErrorReason::ConversationNotFound | ErrorReason::ConversationLost)
+}
+
+/// The timer of [`Wake`].
+pub(crate) struct Waker(pub(crate) Shared);
+
+#[async_trait::async_trait]
+impl Timer for Waker {
+    fn kind(&self) -> &'static str {
+        Wake::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RETRY.delay_ms_max)
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let due = Stored::<Wake>::decode(due)?;
+        let id = &due.value.conversation_id;
+        let mut writes = Transaction::default();
+        match self.0.run_sync(id, Options { wake: Some(&due), ..Options::default() }).await {
+            Ok(synced) if synced.has_deleted_wake => return Ok(()),
+            Err(refused) if !is_gone(&refused) => {
+                let now_ms = self.0.context.now_ms();
+                let due_wall_ms = RETRY.due_by_age_ms(due.value.woken_wall_ms, now_ms);
+                writes.update(&due, &Wake { due_wall_ms, ..due.value.clone() })
+            }
+            _ => writes.require_unchanged(&due).delete::<Wake>(id),
+        };
+        writes.use_reserve();
+        self.0.context.store.commit(cell, writes).await.map(drop)
+    }
+}
+
+/// A conversation after everything in it was copied.
+pub(crate) struct Synced {
+    pub(crate) conversation: ConversationSummary,
+    /// `None` if it has no ticket.
+    pub(crate) ticket_id: Option<String>,
+    has_deleted_wake: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Options<'a> {
+    /// True to create the ticket even if the conversation is still empty.
+    is_forced: bool,
+    /// A wake to delete with the last batch, which saves a commit.
+    wake: Option<&'a Stored<Wake>>,
+    /// True to leave the customer's previous conversation alone, which bounds the recursion.
+    skips_previous: bool,
+}
+
+/// What became of one batch.
+enum Step {
+    Done { ticket_id: Option<String>, has_deleted_wake: bool },
+    More,
+    Conflict,
+}
+
+impl Step {
+    fn unchanged(ticket_id: Option<String>) -> Self {
+        Self::Done { ticket_id, has_deleted_wake: false }
+    }
+}
+
+/// The next batch of a conversation, and where it goes.
+struct Position {
+    /// The conversation's cell.
+    home: u32,
+    /// The cell of the cursor and the ticket.
+    cell: u32,
+    cursor: Option<Stored<CopyCursor>>,
+    batch: Batch,
+}
+
+impl Service {
+    /// Brings a conversation's ticket up to date.
+    ///
+    /// # Errors
+    /// Returns a refusal for which [`is_gone`] holds, or a failure to reach a cell.
+    pub(crate) async fn sync(&self, conversation_id: &str) -> Result<Synced, Refusal> {
+        self.run_sync(conversation_id, Options::default()).await
+    }
+
+    /// Like [`Self::sync`], but also creates a ticket for an empty conversation. Returns the ticket's
+    /// ID, or `None` for test traffic and for a conversation that is gone.
+    pub(crate) async fn ticket_of(&self, conversation_id: &str) -> Result<Option<String>, Refusal> {
+        let options = Options { is_forced: true, ..Options::default() };
+        match self.run_sync(conversation_id, options).await {
+            Ok(synced) => Ok(synced.ticket_id),
+            Err(refused) if is_gone(&refused) => Ok(None),
+            Err(refused) => Err(refused),
+        }
+    }
+
+    /// Returns the ID of the ticket into which a conversation has been copied. This writes nothing.
+    pub(crate) async fn known_ticket_of(
+        &self,
+        conversation_id: &str,
+    ) -> Result<Option<String>, Refusal> {
+        let (home, id) = locate_conversation(conversation_id)?;
+        let cursor = match self.context.store.get::<CopyCursor>(home, &id).await? {
+            None => Box::pin(self.position(&id)).await?.cursor,
+            found => found,
+        };
+        Ok(cursor.map(|cursor| cursor.value.ticket_id))
+    }
+
+    /// Brings the ticket of a request's conversation up to date, and returns it and its cell if the
+    /// caller may see it.
+    pub(crate) async fn visible_by_conversation(
+        &self,
+        request: &GetTicketRequest,
+        caller: &Principal,
+    ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
+        require(request.ticket_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
+        let missing = || not_found(TicketRecord::KIND, &request.conversation_id);
+        let id = match self.sync(&request.conversation_id).await {
+            Err(refused) if is_gone(&refused) => None,
+            synced => synced?.ticket_id,
+        };
+        match self.visible(&id.ok_or_else(missing)?, caller).await {
+            // The refusal must not reveal the ticket's ID.
+            Err(refused) if refused.reason() == ErrorReason::NotFound => Err(missing()),
+            found => found,
+        }
+    }
+
+    /// Returns a ticket and its cell if the caller may see it, with what its live chat has so far.
+    pub(crate) async fn visible_with_chat(
+        &self,
+        id: &str,
+        caller: &Principal,
+    ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
+        let (cell, found) = self.visible(id, caller).await?;
+        let ticket = found.value.ticket();
+        if !ticket.live {
+            return Ok((cell, found));
+        }
+        // The ticket stays readable while the chat's cell does not answer.
+        tokio::time::timeout(CELL_WAIT, self.sync(&ticket.conversation_id)).await.ok();
+        self.visible(id, caller).await
+    }
+
+    /// Syncs a conversation that a ticket lists as open, and returns it if it still is.
+    pub(crate) async fn sync_open(
+        &self,
+        ticket_id: &str,
+        conversation_id: &str,
+    ) -> Result<Option<ConversationSummary>, Refusal> {
+        match self.sync(conversation_id).await {
+            Ok(synced) if has_ended(synced.conversation.state()) => Ok(None),
+            Ok(synced) => Ok(Some(synced.conversation)),
+            Err(refused) if is_gone(&refused) => {
+                let forget = |edit: &mut Edit| Ok(edit.forget(conversation_id));
+                self.change_as(Actor::system(), ticket_id, forget).await.map(|()| None)
+            }
+            Err(refused) => Err(refused),
+        }
+    }
+
+    fn run_sync<'a>(
+        &'a self,
+        id: &'a str,
+        mut options: Options<'a>,
+    ) -> BoxFuture<'a, Result<Synced, Refusal>> {
+        Box::pin(async move {
+            let mut conflicts = 0;
+            while conflicts < ATTEMPTS_MAX {
+                let position = self.position(id).await?;
+                let conversation = position.batch.conversation.clone();
+                match self.copy_batch(position, options).await? {
+                    Step::Done { ticket_id, has_deleted_wake } => {
+                        return Ok(Synced { conversation, ticket_id, has_deleted_wake });
+                    }
+                    Step::More => {}
+                    Step::Conflict => {
+                        conflicts += 1;
+                        options.wake = None;
+                    }
+                }
+            }
+            Err(contended())
+        })
+    }
+
+    /// Finds a conversation's cursor, and reads what follows it.
+    async fn position(&self, id: &str) -> Result<Position, Refusal> {
+        let store = &self.context.store;
+        let (home, id) = locate_conversation(id)?;
+        let cursor = store.get::<CopyCursor>(home, &id).await?;
+        let batch = self.read_batch(&id, cursor.as_ref()).await?;
+        if cursor.is_none() && !batch.conversation.synthetic {
+            let mut cells = self.cells_of(&Address::of(&batch.conversation))?;
+            cells.extend(self.named_ticket(&batch.conversation).map(|(cell, _)| cell));
+            for cell in cells.into_iter().filter(|cell| *cell != home) {
+                if let Some(found) = store.get::<CopyCursor>(cell, &id).await? {
+                    let batch = self.read_batch(&id, Some(&found)).await?;
+                    return Ok(Position { home, cell, cursor: Some(found), batch });
+                }
+            }
+        }
+        Ok(Position { home, cell: home, cursor, batch })
+    }
+
+    async fn read_batch(
+        &self,
+        id: &str,
+        cursor: Option<&Stored<CopyCursor>>,
+    ) -> Result<Batch, Refusal> {
+        let api = &self.context.api;
+        let mut request = SupervisorServiceGetTranscriptRequest {
+            conversation_id: id.to_owned(),
+            after_sequence: cursor.map_or(0, |cursor| cursor.value.sequence),
+            after_note: cursor.map_or(0, |cursor| cursor.value.note),
+            page_size: 0,
+        };
+        let page = match api.call_as_system(&request).await {
+            // A restore has taken the conversation further back than the ticket.
+            Err(refused) if refused.reason() == ErrorReason::CursorOutOfRange => {
+                let last_sequence = api.conversation_as_system(id).await?.last_sequence;
+                request.after_sequence = request.after_sequence.min(last_sequence);
+                api.call_as_system(&request).await?
+            }
+            page => page?,
+        };
+        Ok(Batch::new(page))
+    }
+
+    /// Returns the cell and the ID of the ticket that a conversation's thread names.
+    fn named_ticket(&self, conversation: &ConversationSummary) -> Option<(u32, String)> {
+        self.locate(conversation.thread.strip_prefix(TICKET_THREAD)?).ok()
+    }
+
+    /// Returns the existing ticket that a new conversation joins, with its cell.
+    async fn joined_ticket(
+        &self,
+        conversation: &ConversationSummary,
+        home: u32,
+        channel: Option<&ChannelInfo>,
+    ) -> Result<Option<(u32, Stored<TicketRecord>)>, Refusal> {
+        let store = &self.context.store;
+        let customer = Address::of(conversation);
+        if conversation.thread.is_empty() {
+            return match joins_latest(conversation, channel) {
+                true => self.latest_ticket(&customer, conversation.opened_wall_ms).await,
+                false => Ok(None),
+            };
+        }
+        if let Some((cell, id)) = self.named_ticket(conversation)
+            && let Some(found) = store.get::<TicketRecord>(cell, &id).await?
+            && found.value.ticket().identity() == customer
+            && !found.value.ticket().internal
+        {
+            return Ok(Some((cell, found)));
+        }
+        let key = cause_key(&customer, &thread_cause(conversation));
+        let mut cells = self.cells_of(&customer)?;
+        cells.insert(home);
+        for cell in cells {
+            if let Some(found) = store.find::<TicketRecord>(cell, &key).await? {
+                return Ok(Some((cell, found)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Keeps two conversations of a messenger's customer from starting a ticket each. The previous
+    /// one is copied first, so that the timeline is in order. Returns the precondition that no
+    /// ticket has started since.
+    async fn guard_latest(
+        &self,
+        position: &Position,
+        options: Options<'_>,
+    ) -> Result<Transaction, Refusal> {
+        let conversation = &position.batch.conversation;
+        let previous = &conversation.previous_conversation_id;
+        if !previous.is_empty() && !options.skips_previous {
+            let options = Options { skips_previous: true, ..Options::default() };
+            // A message out of order is better than a delayed one.
+            tokio::time::timeout(CELL_WAIT, self.run_sync(previous, options)).await.ok();
+        }
+        let key = customer_key(&Address::of(conversation));
+        let latest = self.context.store.get::<LatestTicket>(position.home, &key).await?;
+        let mut guard = Transaction::default();
+        match &latest {
+            Some(latest) => guard.require_unchanged(latest),
+            None => guard.require_absent::<LatestTicket>(&key),
+        };
+        Ok(guard)
+    }
+
+    async fn copy_batch(
+        &self,
+        mut position: Position,
+        options: Options<'_>,
+    ) -> Result<Step, Refusal> {
+        let conversation = &position.batch.conversation;
+        let cursor = position.cursor.as_ref().map(|cursor| &cursor.value);
+        if conversation.synthetic {
+            return Ok(Step::unchanged(None));
+        }
+        if let Some(cursor) = cursor.filter(|cursor| position.batch.is_known(cursor)) {
+            return Ok(Step::unchanged(Some(cursor.ticket_id.clone())));
+        }
+        let channel = self.context.links.channels.get()?.info(&conversation.account);
+        let mut guard = Transaction::default();
+        if cursor.is_none() && joins_latest(conversation, channel.as_ref()) {
+            guard = self.guard_latest(&position, options).await?;
+        }
+        let found = match cursor {
+            Some(cursor) => self.context.store.get(position.cell, &cursor.ticket_id).await?,
+            None => {
+                let joined = self.joined_ticket(conversation, position.home, channel.as_ref());
+                let joined = joined.await?;
+                position.cell = joined.as_ref().map_or(position.home, |(cell, _)| *cell);
+                joined.map(|(_, found)| found)
+            }
+        };
+        let mut writes = if found.is_none() { guard } else { Transaction::default() };
+        if found.is_none() {
+            if let Some(read) = &position.cursor
+                && has_ended(conversation.state())
+            {
+                return self.retire(position.cell, read, conversation).await;
+            }
+            let is_wanted = options.is_forced || position.batch.has_request();
+            if !is_wanted || self.is_erased(position.cell, conversation, &mut writes).await? {
+                return Ok(Step::unchanged(None));
+            }
+        }
+        self.commit_batch(position, (found, channel), writes, options).await
+    }
+
+    /// Lets the cursor of a deleted ticket expire with its conversation.
+    async fn retire(
+        &self,
+        cell: u32,
+        read: &Stored<CopyCursor>,
+        conversation: &ConversationSummary,
+    ) -> Result<Step, Refusal> {
+        if read.value.expires_wall_ms == 0 {
+            let expires_wall_ms = self.context.expiry_after_archive_ms(conversation.ended_wall_ms);
+            let mut writes = Transaction::default();
+            writes.update(read, &CopyCursor { expires_wall_ms, ..read.value.clone() });
+            self.context.store.commit(cell, writes).await?;
+        }
+        Ok(Step::unchanged(None))
+    }
+
+    /// Returns true if a conversation's customer was erased after it opened. Otherwise it makes
+    /// `writes` conflict with an erasure.
+    async fn is_erased(
+        &self,
+        cell: u32,
+        conversation: &ConversationSummary,
+        writes: &mut Transaction,
+    ) -> Result<bool, Refusal> {
+        let id = identity_id(&conversation.account, &conversation.customer);
+        let Some(found) = self.context.store.get::<Tombstone>(cell, &id).await? else {
+            writes.require_absent::<Tombstone>(&id);
+            return Ok(false);
+        };
+        writes.require_unchanged(&found);
+        Ok(conversation.opened_wall_ms <= found.value.erased_wall_ms)
+    }
+
+    /// Replaces the customer's messages with their envelopes, and shortens the batch so that it fits
+    /// one transaction. Returns the IDs of the envelopes that remain in it.
+    async fn open_envelopes(&self, home: u32, batch: &mut Batch) -> Result<Vec<String>, Refusal> {
+        let store = &self.context.store;
+        let customer = Address::of(&batch.conversation);
+        let mut positions = Vec::from_iter(0..batch.pieces.len());
+        positions.retain(|position| batch.pieces[*position].is_from_customer());
+        // One read shows that a chat has no envelopes.
+        if positions.len() > 1 {
+            let prefix = envelope_id(&customer, "");
+            let any = Scan { limit: 1, ..Scan::prefix(EnvelopeRecord::KIND, Order::Id, &prefix) };
+            if store.scan::<EnvelopeRecord>(home, any).await?.items.is_empty() {
+                positions.clear();
+            }
+        }
+        if let Some(first_left_out) = positions.get(ENVELOPES_MAX) {
+            batch.truncate(*first_left_out);
+            positions.truncate(ENVELOPES_MAX);
+        }
+        let mut ids = Vec::new();
+        for position in &positions {
+            ids.push(envelope_id(&customer, &batch.pieces[*position].content.entry().message_id));
+        }
+        let mut reads = Vec::new();
+        for id in &ids {
+            reads.push(store.get::<EnvelopeRecord>(home, id));
+        }
+        let mut opened = Vec::new();
+        for (position, found) in positions.into_iter().zip(try_join_all(reads).await?) {
+            if let Some(Stored { value, .. }) = found {
+                batch.pieces[position].content = value.content.unwrap_or_default();
+                batch.pieces[position].has_envelope = true;
+                opened.push((position, value.id));
+            }
+        }
+        batch.fit();
+        opened.retain(|(position, _)| *position < batch.pieces.len());
+        Ok(opened.into_iter().map(|(_, id)| id).collect())
+    }
+
+    /// Returns true if a ticket has an entry for a piece's message.
+    async fn has_entry(&self, cell: u32, ticket_id: &str, piece: &Piece) -> Result<bool, Refusal> {
+        let Some((sender, message_id)) = piece.origin() else {
+            return Ok(false);
+        };
+        let earlier = self.message(cell, ticket_id, sender, message_id).await?;
+        Ok(earlier.is_some_and(|earlier| earlier.entry().text == piece.content.entry().text))
+    }
+
+    /// Marks the messages that a ticket already has. The engine recognizes a retry only from the same
+    /// author in the same thread. That misses the redelivery of a spooled message, and a reply that
+    /// one attempt wrote as the conversation's agent and another next to its agent.
+    async fn find_repeats(&self, position: &mut Position, ticket_id: &str) -> Result<(), Refusal> {
+        let mut lookups = Vec::new();
+        for piece in &position.batch.pieces {
+            lookups.push(self.has_entry(position.cell, ticket_id, piece));
+        }
+        let copied: Vec<bool> =
+            stream::iter(lookups).buffered(CONCURRENT_UPDATES).try_collect().await?;
+        position.batch.mark_repeats(&copied);
+        Ok(())
+    }
+
+    /// Returns the record with which a conversation's ticket starts.
+    async fn first_record(
+        &self,
+        position: &Position,
+        channel: Option<&ChannelInfo>,
+    ) -> Result<TicketRecord, Refusal> {
+        let conversation = &position.batch.conversation;
+        let mut ticket = from_conversation(&self.policy()?, conversation.clone());
+        ticket.ticket_id = self.next_id(position.cell).await?;
+        ticket.created_wall_ms = position.batch.first_wall_ms();
+        DEFAULT_SUBJECT.clone_into(&mut ticket.subject);
+        ticket.connect(channel, TicketChannel::Chat);
+        self.look_up_reach(&mut ticket).await;
+        if channel.is_none() && conversation.asynchronous {
+            ticket.set_source(TicketSource::OfflineMessage);
+        }
+        let thread = conversation.thread.clone();
+        let cause = cause_key(&ticket.identity(), &thread_cause(conversation));
+        Ok(TicketRecord {
+            ticket: Some(ticket),
+            // Without a thread, the cursor keeps the ticket from being created twice.
+            cause: if thread.is_empty() { String::new() } else { cause },
+            attention: Some(Attention { is_routed: true, thread, ..Attention::default() }),
+            ..TicketRecord::default()
+        })
+    }
+
+    /// Copies a batch into the ticket that was found, or else into a new one.
+    async fn commit_batch(
+        &self,
+        mut position: Position,
+        (found, channel): (Option<Stored<TicketRecord>>, Option<ChannelInfo>),
+        writes: Transaction,
+        options: Options<'_>,
+    ) -> Result<Step, Refusal> {
+        let envelope_ids = self.open_envelopes(position.home, &mut position.batch).await?;
+        let record = match &found {
+            Some(found) => found.value.clone(),
+            None => self.first_record(&position, channel.as_ref()).await?,
+        };
+        let ticket_id = record.id();
+        if found.is_some() && position.batch.conversation.asynchronous {
+            self.find_repeats(&mut position, &ticket_id).await?;
+        }
+        for piece in &mut position.batch.pieces {
+            self.prepare(position.cell, record.ticket(), &mut piece.content).await?;
+        }
+        let Position { home, cell, cursor: read, batch } = position;
+        let conversation = &batch.conversation;
+        let mut cursor = read.as_ref().map(|read| read.value.clone()).unwrap_or_default();
+        cursor.conversation_id.clone_from(&conversation.conversation_id);
+        cursor.ticket_id.clone_from(&ticket_id);
+        cursor.is_first |= found.is_none();
+        // Channels stop at `Traffic`, so what they have accepted has room. Chats have no such limit.
+        let headroom = match (&found, conversation.asynchronous) {
+            (Some(_), _) => Headroom::Reserve,
+            (None, true) => Headroom::Upkeep,
+            (None, false) => Headroom::Traffic,
+        };
+        let policy = self.policy()?;
+        let mut edit = match found {
+            Some(found) => Edit::resume(&policy, found, Actor::system()),
+            None => Edit::create(&policy, record, &TicketChanges::default(), Actor::customer()),
+        };
+        edit.writes = writes;
+        // The account can have gained its adapter since the ticket was created.
+        if channel.is_some() && edit.record.channel_version == 0 {
+            edit.ticket.connect(channel.as_ref(), TicketChannel::Chat);
+        }
+        copy(&mut edit, &mut cursor, &batch);
+        cursor.expires_wall_ms = match cursor.is_ended {
+            true => self.context.expiry_after_archive_ms(conversation.ended_wall_ms),
+            false => 0,
+        };
+        let (mut writes, _) = self.finish(edit)?;
+        writes.create_or_update(read.as_ref(), &cursor).use_headroom(headroom);
+        let wake = options.wake.filter(|_| batch.is_complete && cell == home);
+        if let Some(wake) = wake {
+            writes.require_unchanged(wake).delete::<Wake>(&wake.value.conversation_id);
+        }
+        Ok(match self.commit_copy((cell, writes), (home, &envelope_ids)).await? {
+            false => Step::Conflict,
+            true if !batch.is_complete => Step::More,
+            true => Step::Done { ticket_id: Some(ticket_id), has_deleted_wake: wake.is_some() },
+        })
+    }
+
+    /// Commits a copy and deletes its envelopes. Returns false after a conflict.
+    async fn commit_copy(
+        &self,
+        (cell, mut writes): (u32, Transaction),
+        (home, envelope_ids): (u32, &[String]),
+    ) -> Result<bool, Refusal> {
+        let store = &self.context.store;
+        let mut afterward = Transaction::default();
+        let deletions = if cell == home { &mut writes } else { &mut afterward };
+        for id in envelope_ids {
+            deletions.delete::<EnvelopeRecord>(id);
+        }
+        let is_committed = store.commit(cell, writes).await?.is_some();
+        if is_committed && !afterward.is_empty() {
+            // An envelope that is left over expires.
+            store.commit(home, afterward).await.ok();
+        }
+        Ok(is_committed)
+    }
+}
+
+/// Returns true if a conversation belongs to its customer's latest ticket, as on a messenger.
+fn joins_latest(conversation: &ConversationSummary, channel: Option<&ChannelInfo>) -> bool {
+    conversation.thread.is_empty() && channel.is_some_and(|channel| !channel.is_email)
+}
+
+fn thread_cause(conversation: &ConversationSummary) -> String {
+    format!("thread/{}", conversation.thread)
+}

@@ -1,0 +1,38 @@
+// The rail's groups, and what the palette finds.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { groupsOf, movedPath } from "../../../crates/apps/console/ui/app/navigation.js";
+import { matching, ticketQuery, toQuery } from "../../../crates/apps/console/ui/search/query.js";
+
+test("a group has only the screens that the user may open", () => {
+  const groups = groupsOf(["incidents", "quality", "inbox", "search"]);
+  assert.deepEqual(
+    groups.map(({ name, screens }) => [name, screens]),
+    [
+      ["inbox", ["inbox"]],
+      ["insights", ["quality", "incidents"]],
+    ],
+  );
+});
+
+test("a bookmark of the desk or of a ticket leads to the inbox", () => {
+  assert.equal(movedPath(["desk"]), "/inbox");
+  assert.equal(movedPath(["tickets", "T1-7"]), "/inbox/all/T1-7");
+  assert.equal(movedPath(["team", "all"]), undefined);
+});
+
+test("labels match regardless of case, accents and word order, and a matching start comes first", () => {
+  const entries = ["Send and resolve", "Résolve", "Snooze"].map((label) => ({ label }));
+  const labels = (query) => matching(entries, query).map(({ label }) => label);
+  assert.deepEqual(labels("RES"), ["Résolve", "Send and resolve"]);
+  assert.deepEqual(labels("resolve send"), ["Send and resolve"]);
+  assert.equal(labels("").length, 3);
+});
+
+test("a query fits the services' limit, and a ticket's number loses its sign", () => {
+  assert.equal(toQuery(` ${"行".repeat(50)}`), "行".repeat(42));
+  assert.equal(ticketQuery("#1042"), "1042");
+  assert.equal(ticketQuery("#refund"), "#refund");
+});

@@ -1,0 +1,39 @@
+// Listing suspended messages, and deciding about several at once.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { decide, listMessages, nextOpenId, visibleText } from "../../../crates/apps/console/ui/suspended/model.js";
+
+test("an empty page does not end the list", async (context) => {
+  const pages = [
+    { messages: [], nextPageToken: "next", missingCells: ["sha"] },
+    { messages: [{ id: "a" }], nextPageToken: "", missingCells: ["sha"] },
+  ];
+  context.mock.method(globalThis, "fetch", async () => Response.json(pages.shift()));
+  assert.deepEqual(await listMessages({}, 100), { messages: [{ id: "a" }], hasMore: false, missingCells: ["sha"] });
+});
+
+test("messages are released oldest first, and a refusal does not stop the others", async (context) => {
+  context.mock.method(globalThis, "fetch", async (_, { body }) =>
+    JSON.parse(body).id === "b"
+      ? Response.json({ code: "not_found", reason: "NOT_FOUND" }, { status: 404 })
+      : Response.json({}),
+  );
+  const newestFirst = ["c", "b", "a"].map((id, at) => ({ id, receivedWallMs: String(9 - at) }));
+  const { done, error } = await decide("release", newestFirst);
+  assert.deepEqual(done, ["a", "c"]);
+  assert.equal(error.reason, "NOT_FOUND");
+});
+
+test("the reader moves to the nearest message that remains", () => {
+  const messages = ["a", "b", "c"].map((id) => ({ id }));
+  assert.equal(nextOpenId(messages, "a", ["a", "b"]), "c");
+  assert.equal(nextOpenId(messages, "c", ["c"]), "b");
+  assert.equal(nextOpenId(messages, "b", ["a"]), "b");
+  assert.equal(nextOpenId(messages, "a", ["a", "b", "c"]), "");
+});
+
+test("raw data shows the characters that could hide a part of it", () => {
+  assert.equal(visibleText(new TextEncoder().encode("a\u202Eb\n")), "a\\u{202e}b\n");
+});
