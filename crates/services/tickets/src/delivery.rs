@@ -149,8 +149,8 @@ impl Edit<'_> {
             self.clock.responded = undo.responded;
             self.exchange.reply_sequence = undo.reply_sequence;
         }
-        // The author goes on writing and needs no offer, unless the customer has written since, or
-        // the ticket has lost its conversation to this cancellation.
+        // The author is still editing the reply, so the ticket is not offered again. It is offered
+        // if the customer has written since, or if this cancellation has ended its conversation.
         let needs_conversation =
             self.ticket.channel() == TicketChannel::Messenger && self.ticket.is_workable();
         self.attention.is_assigned_by_hand |= !needs_conversation

@@ -2,7 +2,7 @@
 //! reply is delivered, or shown as held or failed.
 //!
 //! The checks compare what customers, staff and the provider have done with the inbox as an agent
-//! reads it after the faults. That takes many calls, during which the cluster goes on working.
+//! reads it after the faults. That takes many calls, and the state can change between them.
 //! [`check_always`] therefore has the rules that hold for any such reading, and [`check_settled`] has
 //! those that hold once the work is done. A message is known by its text, which is unique in a run.
 
@@ -360,7 +360,7 @@ fn check_conversation(
 }
 
 /// Returns true if a ticket's assignee has taken it after the customer's last message, or has undone
-/// a reply and so goes on writing.
+/// a reply in order to edit it.
 fn is_taken_by_hand(facts: &InboxFacts, timeline: &Timeline) -> bool {
     let assignee = &timeline.ticket.assignee;
     let request = timeline.last_request_before(u32::MAX);
