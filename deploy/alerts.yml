@@ -319,6 +319,15 @@ groups:
           summary: "{{ $value }} files of {{ $labels.instance }} have too few copies"
           runbook: "runbook.md#files-under-replicated"
 
+      - alert: PurgeOverdue
+        expr: max(antiphon_purge_overdue) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Erased customers' bytes are still on a disk after the deadline"
+          runbook: "runbook.md#purge-overdue"
+
       # The counter is replicated. `min` ignores the jump on a node that is catching up.
       - alert: WorkerMissedEvents
         expr: min by (group, worker) (increase(antiphon_worker_missed_events_total[15m])) > 0

@@ -531,6 +531,17 @@ tests:
           - { labels: '{alertname="ChannelInboundHeld", account="mail"}', value: 1 }
           - { labels: '{alertname="ChannelInboundBlocked", account="mail"}', value: 1 }
 
+  - name: a purge misses its deadline
+    interval: 1m
+    input_series:
+      - series: 'antiphon_purge_overdue{instance="fra"}'
+        values: "0x5 1x15"
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname="PurgeOverdue", alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="PurgeOverdue"}', value: 1 }
+
   - name: one provider is down and its outbox grows, while another is only cut off from one node
     interval: 1m
     input_series:

@@ -225,5 +225,12 @@ async fn support_bundle_excludes_customer_text_and_secrets() -> anyhow::Result<(
     let again = run(&["support-bundle", path, "--addr", &addr]).await?;
     ensure!(again.code == Some(5), "{again:?}");
     again.ensure_stderr("reason: FILE_EXISTS\ntry: ")?;
+
+    // A purge also names the missing node.
+    let erase =
+        ["customer", "erase", "web-cn:li", "--reason", "asked", "--yes", "--wait", "--addr", &addr];
+    let erased = run(&erase).await?;
+    ensure!(erased.code == Some(3), "{erased:?}");
+    erased.ensure_stderr("cannot reach iad-n1")?;
     Ok(())
 }

@@ -36,7 +36,8 @@ async fn open(machine: &Machine, node: &Node<'_>, customer: &str) -> anyhow::Res
 
 /// Writes a backup to the directory `backups`, and returns its ID.
 async fn back_up(node: &Node<'_>, encrypt: bool) -> anyhow::Result<String> {
-    let configure = format!("backup configure --to $PWD/backups --every off --encrypt {encrypt}");
+    let flag = if encrypt { "" } else { " --encrypt false" };
+    let configure = format!("backup configure --to $PWD/backups --every off{flag}");
     node.succeed(&configure).await?;
     node.succeed("backup create").await.map(|id| id.trim().to_owned())
 }
@@ -86,7 +87,8 @@ fn backup_files(machine: &Machine) -> anyhow::Result<Vec<(PathBuf, Vec<u8>)>> {
 }
 
 #[tokio::test]
-async fn single_node_says_that_it_has_no_redundancy() -> anyhow::Result<()> {
+async fn single_node_has_no_redundancy_and_stores_no_recovery_key_or_erased_text()
+-> anyhow::Result<()> {
     let machine = Machine::new()?;
     init(&machine).await?.ensure_stderr("no redundancy")?;
     let key = fs::read_to_string(machine.path("recovery-key"))?;
@@ -95,11 +97,22 @@ async fn single_node_says_that_it_has_no_redundancy() -> anyhow::Result<()> {
     let status = node.run("status --wait healthy", "").await?;
     ensure!(status.code == Some(0), "{status:?}");
     ensure!(status.stdout.contains("redundancy"), "{status:?}");
+    open(&machine, &node, "erased-4711").await?;
+    open(&machine, &node, "kept-4712").await?;
+    let erased =
+        node.run("customer erase web-de:erased-4711 --reason asked --yes --wait", "").await?;
+    ensure!(erased.code == Some(0), "{erased:?}");
+    erased.ensure_stderr("purged the erased data from all nodes")?;
+    node.ensure_prints("retention purge", &["every erasure has been purged"]).await?;
     node.kill().await?;
+    let mut has_kept_text = false;
     for (path, content) in machine.files()? {
-        let has_key = String::from_utf8_lossy(&content).contains(&key);
-        ensure!(has_key == path.ends_with("recovery-key"), "{path:?}");
+        let text = String::from_utf8_lossy(&content);
+        ensure!(text.contains(&key) == path.ends_with("recovery-key"), "{path:?}");
+        ensure!(!text.contains("erased-4711"), "{path:?}");
+        has_kept_text |= text.contains("kept-4712");
     }
+    ensure!(has_kept_text, "the search could not have found the erased customer");
     Ok(())
 }
 
@@ -108,7 +121,8 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     let old = Machine::new()?;
     init(&old).await?;
     let node = old.serve("").await?;
-    let telegram = "--adapter telegram --option api_url=http://127.0.0.1:9 --secret bot_token";
+    let telegram = "--adapter telegram --option api_url=http://127.0.0.1:9 --secret bot_token \
+        --allow-private-host";
     for (line, input) in [
         ("user add maria --role admin --password-stdin", PASSWORD),
         ("secret set crm-key", "stored encrypted"),

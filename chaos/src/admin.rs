@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use outbound::address_guard::AddressPolicy;
 use platform::Env;
 use serde_json::Value;
 use testkit::cluster::LocalCluster;
@@ -30,7 +31,7 @@ impl Admin {
     pub(crate) async fn new(env: &Env, cluster: &LocalCluster) -> anyhow::Result<Self> {
         Ok(Self {
             env: env.clone(),
-            http: outbound::http::client(env, ("", "")).await?.build()?,
+            http: outbound::http::client(env, ("", ""), AddressPolicy::Any).await?.build()?,
             nodes: cluster.addresses(),
             token: cluster.token.clone(),
         })

@@ -151,6 +151,8 @@ impl ChannelLoad {
             let settings = json!({
                 "adapter": adapter.name(),
                 "options": self.provider.options(adapter),
+                "allowPrivateHost": true,
+                "requestsPerHour": u32::MAX,
                 "fallbackAccounts": [adapter.other().name()],
             });
             let request = json!({"account": adapter.name(), "settings": settings});

@@ -152,7 +152,7 @@ impl<'g> FaultInjector<'g> {
             _ if action.is_upgrade_step() => Ok(()),
             FaultAction::BackUp => Ok(()),
             // The load generator runs the flood.
-            FaultAction::Flood { .. } => Ok(()),
+            FaultAction::Flood { .. } | FaultAction::AnonymousFlood { .. } => Ok(()),
             // See `channels`.
             _ if action.is_for_provider() => Ok(()),
             _ => {
@@ -324,6 +324,7 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Flood { node, times } => {
                 format!("flooded at {times} times the load: {}", names(node))
             }
+            FaultAction::AnonymousFlood { node } => format!("flooded by visitors: {}", names(node)),
             FaultAction::StopProvider { adapter } => format!("provider stopped: {adapter:?}"),
             FaultAction::CutProvider { node } => format!("provider cut off from: {}", names(node)),
             FaultAction::RestoreProvider => "provider restored".to_owned(),

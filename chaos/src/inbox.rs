@@ -140,7 +140,12 @@ impl InboxLoad {
     /// Connects the mailbox, and waits until the backlog's last customer has a ticket.
     async fn ingest(&mut self, backlog: usize) -> anyhow::Result<()> {
         let began_us = self.checker.now_us();
-        let settings = json!({"adapter": "email", "options": self.server.options()});
+        let settings = json!({
+            "adapter": "email",
+            "options": self.server.options(),
+            "allowPrivateHost": true,
+            "requestsPerHour": u32::MAX,
+        });
         let request = json!({"account": ACCOUNT, "settings": settings});
         self.admin.change("channels.v1.ChannelService/SetChannel", request).await?;
         let limit = PATIENCE + Duration::from_millis(backlog as u64 * INGEST_MS_PER_MAIL_MAX);

@@ -7,6 +7,7 @@
 //! measured by `metrics`.
 
 mod agents;
+mod anonymous_flood;
 mod customers;
 mod flood;
 mod script;
@@ -24,8 +25,11 @@ use sim::load::{
 use tokio::sync::watch;
 use tokio::time::{Instant, interval, timeout_at};
 
+use crate::admin::Admin;
 use crate::client_runtime::ClientRuntime;
-use crate::scenario::Scenario;
+use crate::scenario::{FaultAction, Scenario};
+use anonymous_flood::AnonymousFlood;
+pub use anonymous_flood::FloodTotals;
 use script::Scripts;
 pub use script::{Dialogues, read};
 
@@ -63,6 +67,8 @@ pub struct LoadGenerator {
     stop: watch::Sender<bool>,
     customers: Vec<Task<()>>,
     agents: Vec<Task<()>>,
+    /// Set once an anonymous flood has started.
+    flood_totals: Option<Arc<FloodTotals>>,
 }
 
 /// Returns the routing configuration for a scenario, as TOML.
@@ -70,7 +76,7 @@ pub fn routing_config(scenario: &Scenario) -> String {
     let sites: Vec<&str> = scenario.sites.iter().map(String::as_str).collect();
     let capacity = scenario.load.per_agent * CONVERSATION_UNITS;
     let queued = scenario.load.waiting + scenario.load.abandoning;
-    let config = render_routing_config(&RoutingParams {
+    let mut config = render_routing_config(&RoutingParams {
         sites: &sites,
         offer_s: OFFER_S,
         agents: scenario.agents(),
@@ -78,6 +84,9 @@ pub fn routing_config(scenario: &Scenario) -> String {
         waiting_max: queued.max(100),
         abandon_timeout: &format!("{}s", scenario.load.abandon_timeout_s),
     });
+    if scenario.actions().any(|action| matches!(action, FaultAction::AnonymousFlood { .. })) {
+        config += &anonymous_flood::routing_config(sites[0]);
+    }
     match (&scenario.channels, &scenario.inbox) {
         (Some(_), _) => config + &crate::channels::routing_config(scenario),
         (None, Some(inbox)) => config + &crate::inbox::routing_config(sites[0], inbox),
@@ -104,6 +113,7 @@ impl LoadGenerator {
             stop,
             customers: Vec::new(),
             agents: Vec::new(),
+            flood_totals: None,
         }
     }
 
@@ -243,6 +253,24 @@ impl LoadGenerator {
         let flood = flood::run(client, period, self.stop.subscribe());
         self.customers.push(executor.spawn("flood", flood));
         Ok(())
+    }
+
+    /// Starts an anonymous flood of the only node of `admin`, and a verified customer next to it.
+    pub(crate) async fn flood_anonymously(
+        &mut self,
+        admin: Admin,
+        runtime: &ClientRuntime,
+    ) -> anyhow::Result<()> {
+        let flood = AnonymousFlood::connect(admin).await?;
+        let totals = self.flood_totals.get_or_insert_default().clone();
+        let running = flood.run(totals, self.stop.subscribe());
+        self.customers.push(runtime.executor().spawn("flood", running));
+        Ok(())
+    }
+
+    /// Returns what the anonymous floods have achieved, if there were any.
+    pub fn flood_totals(&self) -> Option<&FloodTotals> {
+        self.flood_totals.as_deref()
     }
 
     /// Tells the simulated customers that a fault was injected. Each then calls immediately, so

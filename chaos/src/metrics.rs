@@ -6,11 +6,13 @@
 mod cluster;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::Serialize;
 use serde_json::Value;
 use sim::checker::history::{Call, Outcome};
 
+use crate::load::FloodTotals;
 use crate::scenario::Scenario;
 
 pub use cluster::{
@@ -64,6 +66,10 @@ pub const METRIC_NAMES: &[&str] = &[
     "view_p95_ms",
     "ingest_s",
     "ingest_chat_p99_ms",
+    "identified_failed",
+    "p99_ratio",
+    "stored_mib",
+    "stored_text_mib",
 ];
 
 /// The client name in the call history for the reads that fetch every conversation from every node
@@ -589,6 +595,38 @@ pub fn unaffected_p99_ratio(calls: &[Call], timeline: &RunTimeline) -> Option<f6
         return None;
     }
     Some(quantile(&mut under, 0.99) / quantile(&mut before, 0.99))
+}
+
+/// The metrics of a scenario with an anonymous flood.
+#[derive(Debug, Clone, Serialize)]
+pub struct FloodMetrics {
+    /// Number of failed calls of identified customers, in the flooded queue and in the normal load.
+    pub identified_failed: usize,
+    /// Ratio of identified customers' p99 send latency during the flood to that before it.
+    pub p99_ratio: Option<f64>,
+    /// Size of the flood's acknowledged messages and files, in MiB, without copies and records.
+    pub stored_mib: f64,
+    /// The messages' part of `stored_mib`.
+    pub stored_text_mib: f64,
+}
+
+/// Returns the metrics of an anonymous flood. All customers in `calls` are identified.
+pub fn flood(totals: &FloodTotals, calls: &[Call], timeline: &RunTimeline) -> FloodMetrics {
+    let ended_us = timeline.rounds.last().map_or(0, |round| round.ended_us);
+    let is_failed = |call: &&Call| {
+        customer(&call.client).is_some()
+            && matches!(call.op.as_ref(), "open" | "send")
+            && (timeline.loaded_us..ended_us).contains(&(call.call_ns / 1_000))
+            && !matches!(call.outcome, Outcome::Ok)
+    };
+    let failed_in_queue = totals.identified_failed.load(Ordering::Relaxed);
+    let mib = |bytes: &AtomicUsize| bytes.load(Ordering::Relaxed) as f64 / f64::from(1 << 20);
+    FloodMetrics {
+        identified_failed: failed_in_queue + calls.iter().filter(is_failed).count(),
+        p99_ratio: unaffected_p99_ratio(calls, timeline),
+        stored_mib: mib(&totals.text_bytes) + mib(&totals.file_bytes),
+        stored_text_mib: mib(&totals.text_bytes),
+    }
 }
 
 /// Returns the latency of a call in milliseconds, or `None` if it never returned.

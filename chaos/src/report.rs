@@ -11,7 +11,7 @@ use sim::checker::history::{Call, Outcome};
 
 use crate::channels::ChannelMetrics;
 use crate::inbox::InboxMetrics;
-use crate::metrics::{self, RecoveryTimes, latency_ms, quantile};
+use crate::metrics::{self, FloodMetrics, RecoveryTimes, latency_ms, quantile};
 use crate::scenario::Scenario;
 
 /// How many times the leader process must be suspended, with no stale write accepted afterward,
@@ -115,6 +115,9 @@ pub struct ScenarioReport {
     /// The metrics of an inbox scenario, which are keys of the report too.
     #[serde(flatten)]
     pub inbox: Option<InboxMetrics>,
+    /// The metrics of an anonymous flood, which are keys of the report too.
+    #[serde(flatten)]
+    pub flood: Option<FloodMetrics>,
     /// Number of invariant violations.
     pub violations: usize,
     /// A description of each violation.
@@ -180,6 +183,7 @@ impl ScenarioReport {
         let (served, back) = (&self.served_again_ms, &self.isolated_served_again_ms);
         let channels = self.channels.as_ref();
         let inbox = self.inbox.as_ref();
+        let flood = self.flood.as_ref();
         match name {
             "lost" => count(self.lost),
             "duplicates" => count(self.duplicates),
@@ -225,6 +229,10 @@ impl ScenarioReport {
             "view_p95_ms" => Some(inbox?.view_p95_ms),
             "ingest_s" => Some(inbox?.ingest_s),
             "ingest_chat_p99_ms" => Some(inbox?.ingest_chat_p99_ms),
+            "identified_failed" => count(flood?.identified_failed),
+            "p99_ratio" => flood?.p99_ratio,
+            "stored_mib" => Some(flood?.stored_mib),
+            "stored_text_mib" => Some(flood?.stored_text_mib),
             _ => None,
         }
     }
@@ -325,6 +333,7 @@ impl ScenarioReport {
         push_line(self.cluster_text());
         push_line(self.unreported_failures_text());
         self.optional_metrics_text().into_iter().for_each(&mut push_line);
+        self.flood.iter().map(format_flood_metrics).for_each(&mut push_line);
         for check in &self.checks_passed {
             push_line(format!("  {check}"));
         }
@@ -369,6 +378,15 @@ fn format_call_stats((op, calls): (&String, &CallStats)) -> String {
         calls.p99_ms,
         calls.max_ms,
         reasons(&calls.reasons)
+    )
+}
+
+fn format_flood_metrics(metrics: &FloodMetrics) -> String {
+    format!(
+        "  failed calls of identified customers {}, their p99 {}, stored by the flood {:.1} MiB",
+        metrics.identified_failed,
+        metrics.p99_ratio.map_or("not measured".to_owned(), |ratio| format!("{ratio:.2} x")),
+        metrics.stored_mib
     )
 }
 

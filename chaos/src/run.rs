@@ -23,6 +23,7 @@ use tempfile::TempDir;
 use testkit::cluster::{ClusterSetup, LocalCluster, START_TIMEOUT};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
+use crate::admin::Admin;
 use crate::channels::ChannelLoad;
 use crate::damage;
 use crate::faults::{FaultInjector, Roles};
@@ -337,15 +338,22 @@ impl<'r> ScenarioRun<'r> {
         Ok(converged)
     }
 
-    /// Starts the flooding clients of a `flood` step. Other steps are ignored.
+    /// Starts the flooding clients of a `flood` or `anonymous_flood` step. Other steps are ignored.
     async fn flood(&mut self, action: &FaultAction, roles: Roles) -> anyhow::Result<()> {
-        let FaultAction::Flood { node, times } = action else {
+        let (FaultAction::Flood { node, .. } | FaultAction::AnonymousFlood { node }) = action
+        else {
             return Ok(());
         };
         for at in self.injector.nodes(node, roles) {
             let runtime = &self.network.client_runtimes[self.scenario.site_at(at)];
             let address = self.injector.cluster.nodes[at].api.clone();
-            self.load.flood(self.scenario, runtime, address, times.get()).await?;
+            if let FaultAction::Flood { times, .. } = action {
+                self.load.flood(self.scenario, runtime, address, times.get()).await?;
+            } else {
+                let admin = Admin::new(runtime.env(), &self.injector.cluster).await?;
+                let admin = Admin { nodes: vec![address], ..admin };
+                self.load.flood_anonymously(admin, runtime).await?;
+            }
         }
         Ok(())
     }
@@ -598,6 +606,8 @@ impl<'r> ScenarioRun<'r> {
         report.undetected = damaged.filter(|damaged| !is_reported(damaged)).count();
         report.calls_failed_percent = metrics::calls_failed_percent(&calls, &self.timeline);
         report.unaffected_p99_ratio = metrics::unaffected_p99_ratio(&calls, &self.timeline);
+        let flood_totals = self.load.flood_totals();
+        report.flood = flood_totals.map(|totals| metrics::flood(totals, &calls, &self.timeline));
         report.abandon_timeout_error_percent =
             metrics::abandon_timeout_error_percent(&calls, &self.timeline);
         report.violations = report.violation_details.len();

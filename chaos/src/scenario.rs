@@ -63,6 +63,7 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "channel-egress-cut",
     "channel-leader-killed",
     "client-flood",
+    "anonymous-flood",
     "inbox-site-killed",
     "low-bandwidth",
     "restore-from-backup",

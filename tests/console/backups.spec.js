@@ -90,7 +90,7 @@ test("the admin of a single node is warned, configures backups and verifies one"
   await expect(summary(page)).toContainText(/has not been backed up yet.*Next backup:/);
   expect((await node.api("BackupService/GetBackupSettings")).settings).toMatchObject({
     intervalMs: "21600000",
-    encrypt: true,
+    unencrypted: false,
   });
   await press(page, "Back up now");
   await expect(newest(page)).toContainText(/Complete.*ada/);
@@ -130,7 +130,7 @@ test("an admin restores with the copied command and a rotated key, and resumes i
   node,
   startNode,
 }) => {
-  const settings = { destination: { url: directory }, keepLast: 5, encrypt: true };
+  const settings = { destination: { url: directory }, keepLast: 5 };
   await node.api("BackupService/SetBackupSettings", { requestId: newId(), settings });
   await signIn(page, node.url, "ada", "/settings/backups");
   await press(page, "Rotate the key");
@@ -166,6 +166,7 @@ test("the form stores an S3 destination, and keeps its secret when other setting
   await panel(page, "Default destination").getByLabel("Storage").selectOption("S3 bucket");
   await page.getByLabel("Bucket URL").fill("s3://acme/antiphon");
   await page.getByLabel("Endpoint").fill("http://127.0.0.1:9");
+  await page.getByLabel("Allow a private host").check();
   await page.getByLabel("Access key ID").fill("FIRST");
   await page.getByLabel("Secret access key").fill("a secret");
   await page.getByLabel("Time between backups").selectOption("No schedule");
@@ -177,14 +178,23 @@ test("the form stores an S3 destination, and keeps its secret when other setting
     url: "s3://acme/antiphon",
     endpoint: "http://127.0.0.1:9",
     accessKeyId: "FIRST",
-    secret: "backup-FIRST",
+    secret: expect.stringMatching(/^backup-FIRST-/),
   });
-  expect((await node.api("SecretService/ListSecrets")).secrets.map(({ name }) => name)).toContain("backup-FIRST");
+  const inUse = async () =>
+    (await node.api("SecretService/ListSecrets")).secrets.find(({ name }) => name === destination.secret);
+  const secret = await inUse();
+  expect(secret).toMatchObject({ endpointUrl: "http://127.0.0.1:9" });
 
   await page.getByRole("link", { name: "Configure" }).click();
   await page.getByLabel("Access key ID").fill("SECOND");
   await press(page, "Save");
   await expect(page.getByRole("alert")).toContainText("Enter the secret access key");
+  await page.getByLabel("Access key ID").fill("FIRST");
+  await page.getByLabel("Endpoint").fill("http://169.254.169.254");
+  await page.getByLabel("Secret access key").fill("another secret");
+  await press(page, "Save");
+  await expect(page.getByRole("alert")).toContainText("no public address");
+  expect(await inUse()).toEqual(secret);
   await press(page, "Discard");
   await page.getByLabel("Latest backups to keep").fill("3");
   await press(page, "Save");

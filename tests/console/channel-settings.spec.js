@@ -34,6 +34,7 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
   await input(page, "Adapter").selectOption("custom");
   await input(page, "api_url (required)").fill(url);
   await input(page, "secret (required)").fill(secret);
+  await input(page, "Allow a private host").check();
   await input(page, "Name that customers know").fill("Inbox");
   for (const [at, fallback] of [team.account, mailbox].entries()) {
     await button(page, "Add a fallback").click();
@@ -87,7 +88,7 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
   await expect(raw).toContainText("<script>alert(1)</script> javascript:alert(1) \\u{202e}gpj.exe");
   expect(await raw.evaluate((element) => element.scrollWidth - element.clientWidth)).toBe(0);
   await expectAccessible(page, "suspended");
-  await page.getByRole("button", { name: "Delete" }).click();
+  await button(page, "Delete").click();
   await submit(page, "Delete");
   await expect(page.getByText("No suspended messages")).toBeVisible();
 
@@ -149,6 +150,7 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
   await open(page, "CRM");
   await button(page, "Add an endpoint").click();
   await input(dialog, "URL").fill(url);
+  await input(dialog, "Allow a private host").check();
   await input(dialog, "Signing secret").fill("hunter2");
   await button(dialog, "Save").click();
   await expect(dialog.getByRole("alert")).toContainText("must be whsec_");

@@ -75,10 +75,16 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   ];
   let answer = new Promise(() => {});
   const url = await startPeer(ended, (isSignedWith) => (isSignedWith(secret) ? answer : 401));
-  await api("SecretService/SetSecret", { requestId: newId(), name: "crm", value: secret });
+  await api("SecretService/SetSecret", {
+    requestId: newId(),
+    name: "crm-desk",
+    value: secret,
+    purpose: "SECRET_PURPOSE_CRM",
+    endpointUrl: url,
+  });
   await api("CustomerService/SetCrmSettings", {
     requestId: newId(),
-    endpoints: [{ url, secretName: "crm", accounts: [team.account] }],
+    endpoints: [{ url, secretName: "crm-desk", allowPrivateHost: true, accounts: [team.account] }],
   });
   const details = {
     name: "陈雨桐 Yutong Chen",
@@ -138,7 +144,11 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await button(dialog, "Verify").click();
   await expect(dialog.getByRole("alert")).toContainText("Ask the customer to write this code");
   const wrong = code === "000000" ? "111111" : "000000";
-  await api("ConversationService/Send", { requestId: newId(), conversationId, text: `Is it ${wrong} or ${code}?` });
+  await api("ConversationService/Send", {
+    requestId: newId(),
+    conversationId,
+    text: `I am chen-wx. Is it ${wrong} or ${code}?`,
+  });
   await input(dialog, "Code from the customer").fill(wrong);
   await button(dialog, "Verify").click();
   await expect(dialog.getByRole("alert")).toHaveText("The code is wrong or has expired.");

@@ -159,11 +159,14 @@ test("an agent writes first with a template, and moves the conversation by hand"
   await mailbox.expectToReceive("The new time is 14:20.");
 
   const link = await chooseAction(page, "Link to the web chat");
-  const url = await link.getByText(/\/resume#/).textContent();
-  await link.getByRole("button", { name: "Copy" }).click();
-  await expect(link.getByRole("button", { name: "Copied" })).toBeVisible();
   await expectAccessible(page, "desk-resume-link");
-  await page.keyboard.press("Escape");
+  await link.getByRole("button", { name: "Send", exact: true }).click();
+  await expect(page.getByText("The link is on its way by Email.")).toBeVisible();
+  // The first link came with the move.
+  const links = async () => (await mailbox.received()).match(/http\S+\/resume#\S+/g) ?? [];
+  await expect.poll(links).toHaveLength(2);
+  await expect(page.getByText("/resume#")).toHaveCount(0);
+  const url = (await links())[1];
   await cluster.api("DeliveryService/RedeemResumeLink", { requestId: newId(), token: url.split("#")[1] });
   await expect(transcript(page)).toContainText(
     "The customer changed the channel. The conversation continues in the web chat.",

@@ -380,6 +380,29 @@ test("tickets are snoozed, merged, split and changed in bulk", async ({ page, cl
   });
 });
 
+test("spam blocks its sender, and is found and undone", async ({ page, newPerson, cluster, team }) => {
+  // The block list applies to the whole cluster, so no other test uses this address.
+  const address = `spam-${newId()}@example.com`;
+  await team.phone(team.mail, address, "Eve").write("Buy followers.", { subject: "Cheap followers" });
+  await openInbox(page, cluster, team.agent);
+  await openRow(page, "Cheap followers");
+  await choose(page, "More actions", "Mark as spam");
+  await button(page.getByRole("dialog"), "Mark as spam").click();
+  await expect(toasts(page)).toContainText("1 ticket marked as spam");
+
+  const admin = await newPerson();
+  await signIn(admin, cluster.urls.fra, "admin", "/settings/blocks");
+  await expect(admin.getByRole("row").filter({ hasText: address })).toContainText("Email address");
+  await expectAccessible(admin, "settings-blocks");
+
+  await openView(page, /^Spam/);
+  await openRow(page, "Cheap followers");
+  await button(thread(page), "Not spam").click();
+  await expect(toasts(page)).toContainText("1 ticket restored");
+  await expect(viewLink(page, "Unassigned 1")).toBeVisible();
+  expect((await cluster.api("BlockService/ListBlocks", {})).blocks.map(({ value }) => value)).not.toContain(address);
+});
+
 test("an inline picture that browsers cannot show is a download", async ({ page, cluster, team }) => {
   const headers = {
     From: "Ann Berg <ann@example.com>",

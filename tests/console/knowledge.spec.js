@@ -108,9 +108,13 @@ test("an article deflects a question, and an unanswered one reaches the chat and
 
   await test.step("the admin sees the vote, and writes the missing article", async () => {
     const admin = await newPerson({ viewport: { width: 1280, height: 700 } });
+    // A search box does not know the customer, so a query is listed only from its third time.
+    const again = { account: team.account, query: "zeppelin charter", language: "en", submitted: true };
+    await cluster.api("KnowledgeService/SearchHelp", again);
+    await cluster.api("KnowledgeService/SearchHelp", again);
     await expect
       .poll(async () => (await cluster.api("KnowledgeService/ListFailedSearches")).searches)
-      .toMatchObject([{ query: "zeppelin charter", count: 1 }]);
+      .toMatchObject([{ query: "zeppelin charter", count: 3 }]);
     await signIn(admin, cluster.url, "admin", "/knowledge");
     await expect(admin.getByRole("row", { name: /Report lost baggage/ })).toContainText("1 of 1");
     const rail = admin.getByRole("navigation", { name: "Main" });

@@ -1,11 +1,10 @@
 // The settings screen, against a development cluster.
 
-import { createHmac } from "node:crypto";
 import { readFile } from "node:fs/promises";
 
 import { diffRows, merge } from "../../crates/apps/console/ui/settings/routing/diff.js";
 import { apiClient, extendRoutingConfig } from "./support/cluster.js";
-import { HOSTILE, PASSWORD, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
+import { HOSTILE, PASSWORD, expect, expectAccessible, newId, signIn, test, totp } from "./support/fixtures.js";
 
 const PIXEL = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==";
 
@@ -53,19 +52,6 @@ async function changeElsewhere({ api }, path, value) {
 
 async function expectNoOverflow(page) {
   expect(await page.locator(".content").evaluate((content) => content.scrollWidth - content.clientWidth)).toBe(0);
-}
-
-/** Returns the current RFC 6238 code for a Base32 secret. */
-function totp(secret) {
-  const bits = [...secret]
-    .map((letter) => "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".indexOf(letter).toString(2).padStart(5, "0"))
-    .join("");
-  const counter = Buffer.alloc(8);
-  counter.writeBigUInt64BE(BigInt(Math.floor(Date.now() / 30_000)));
-  const hash = createHmac("sha1", Buffer.from(bits.match(/.{8}/g).map((byte) => parseInt(byte, 2))))
-    .update(counter)
-    .digest();
-  return String((hash.readUInt32BE(hash.at(-1) & 15) & 0x7fffffff) % 1e6).padStart(6, "0");
 }
 
 test("line diffs are minimal, and merges keep both edits or mark the conflict", () => {
@@ -279,6 +265,9 @@ test("an admin manages users, keys and webhooks, and finds it in the audit log",
   await input(dialog, "URL").fill("http://127.0.0.1:9/events");
   await input(dialog, "conversation.rated").check();
   await button(dialog, "Add").click();
+  await expect(dialog.getByRole("alert")).toContainText("This address is in a private network.");
+  await input(dialog, "Allow a private host").check();
+  await button(dialog, "Add").click();
   await expect(dialog.getByRole("code")).toContainText("whsec_");
   await submit(page, "Close");
   await rowAction(page, "http://127.0.0.1:9", "Send a test event");
@@ -402,6 +391,7 @@ test("an agent has only personal settings", async ({ page, cluster, team }) => {
   await button(page, "Set up a second factor").click();
   await input(dialog, "Current password").fill("a new password");
   await button(dialog, "Next").click();
+  await expect(dialog.getByRole("img", { name: "QR code" })).toBeVisible();
   await dialog.getByLabel("Code from").fill(totp(await dialog.getByRole("code").textContent()));
   await submit(page, "Turn on");
   const attempt = apiClient(cluster.url)("AuthService/SignIn", { name: team.agent, password: "a new password" });

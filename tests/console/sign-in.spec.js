@@ -1,6 +1,6 @@
 // Signing in and out, roles, and the languages of the shell.
 
-import { PASSWORD, expect, expectAccessible, test } from "./support/fixtures.js";
+import { PASSWORD, expect, expectAccessible, signIn, test, totp } from "./support/fixtures.js";
 
 test("an agent signs in, sees only their own screens, and signs out @gate", async ({
   page,
@@ -71,4 +71,25 @@ test("a screen whose files did not load offers a reload", async ({ page, cluster
   await page.goto(`${cluster.url}/sign-in?demo=admin&next=/cluster`);
   await page.getByRole("link", { name: "Try again" }).click();
   await expect(page.getByRole("button", { name: /drill/ }).first()).toBeVisible();
+});
+
+test("an admin requires a second factor, and a supervisor enrolls it", async ({ page, newPerson, cluster, team }) => {
+  const admin = await newPerson();
+  await signIn(admin, cluster.url, "admin", "/settings/users");
+  await admin.getByRole("button", { name: "Require a second factor" }).click();
+  const dialog = admin.getByRole("dialog");
+  await dialog.getByLabel("Supervisor", { exact: true }).check();
+  await dialog.getByRole("button", { name: "Save", exact: true }).click();
+  await expect(dialog).toBeHidden();
+
+  await page.goto(`${cluster.url}/sign-in`);
+  await page.getByLabel("User name").fill(team.supervisor);
+  await page.getByLabel("Password").fill(PASSWORD);
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("img", { name: "QR code" })).toBeVisible();
+  await expectAccessible(page, "sign-in-enrollment");
+  const secret = await page.getByRole("group", { name: "Setup key" }).getByRole("code").textContent();
+  await page.getByLabel("Code from").fill(totp(secret));
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("navigation", { name: "Main" })).toBeVisible();
 });

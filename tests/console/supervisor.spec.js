@@ -202,7 +202,7 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
     conversationId: first.conversationId,
     reason: "Done",
   });
-  await first.api("ConversationService/Rate", {
+  await cluster.api("ConversationService/Rate", {
     requestId: newId(),
     conversationId: first.conversationId,
     score: 4,

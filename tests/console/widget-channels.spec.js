@@ -254,8 +254,14 @@ async function startOnMessenger(cluster, team, page) {
 }
 
 test("a resume link works in one browser, on a phone", async ({ page, newPerson, cluster, team }) => {
-  const { agent, conversationId } = await startOnMessenger(cluster, team, page);
-  const { url } = await cluster.api("DeliveryService/CreateResumeLink", { requestId: newId(), conversationId });
+  const { account, agent, conversationId } = await startOnMessenger(cluster, team, page);
+  await cluster.api("DeliveryService/SendResumeLink", { requestId: newId(), conversationId });
+  async function receivedLink() {
+    const { messages } = await cluster.api("SimulatorService/ListSimulatedMessages", { account, address: "jo-wx" });
+    return messages.flatMap(({ text }) => text.match(/http\S+\/resume#\S+/) ?? []).at(-1);
+  }
+  await expect.poll(receivedLink).toBeDefined();
+  const url = await receivedLink();
   const phone = await newPerson(PHONE);
   // The server redeems the link, but its answer is lost.
   await phone.route("**/*.DeliveryService/RedeemResumeLink", (route) => route.fetch().then(() => route.abort()), {

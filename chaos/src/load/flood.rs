@@ -18,8 +18,8 @@ use tokio::time::interval;
 /// Maximum number of unanswered requests.
 const IN_FLIGHT_MAX: usize = 1_000;
 
-/// Returns a client of the node at `address` that has a visitor token and never retries.
-pub(super) async fn visitor(env: Env, address: String, account: String) -> anyhow::Result<Client> {
+/// Returns a client of the node at `address` that has no token and never retries.
+pub(super) fn connect(env: &Env, address: String) -> anyhow::Result<Client> {
     let (network, random, executor) = (env.network.clone(), env.random.fork(), env.edge.clone());
     let deps = ClientDeps {
         dial: Arc::new(move |address: String| {
@@ -30,7 +30,12 @@ pub(super) async fn visitor(env: Env, address: String, account: String) -> anyho
         spawn: Arc::new(move |name: &'static str, task| executor.spawn(name, task).detach()),
     };
     let options = Options { attempts: 1, learn_endpoints: false, ..Options::default() };
-    let client = Client::connect_with([address], options, deps)?;
+    Ok(Client::connect_with([address], options, deps)?)
+}
+
+/// Like [`connect`], with a visitor token.
+pub(super) async fn visitor(env: Env, address: String, account: String) -> anyhow::Result<Client> {
+    let client = connect(&env, address)?;
     let request = auth::v1::CreateVisitorTokenRequest { account, ..Default::default() };
     let created = client.call(request).await;
     let created = created.context("the flooding client cannot get a visitor token")?;

@@ -58,8 +58,8 @@ impl ScenarioRun<'_> {
         std::fs::create_dir(&dir)?;
         let to = dir.to_string_lossy();
         let destination = ["configure", "--to", &to, "--shared"];
-        let settings = ["--every", "off", "--encrypt", "true"];
-        self.backup_command(&[destination, settings].concat()).await?;
+        let settings = ["--every", "off"];
+        self.backup_command(&[&destination[..], &settings].concat()).await?;
         let (env, (stop, stopped)) = (self.network.observer.env(), watch::channel(false));
         let admin = Admin::new(env, &self.injector.cluster).await?;
         let sites = self.scenario.sites.clone();

@@ -173,6 +173,11 @@ pub enum FaultAction {
         /// The request rate, as a multiple of the message rate of all active customers together.
         times: std::num::NonZeroU32,
     },
+    /// Starts anonymous visitors who store conversations, texts and files until the load stops.
+    AnonymousFlood {
+        /// The nodes to flood, each from one address at its site.
+        node: NodeSelector,
+    },
     /// Stops the provider of one channel account: it closes every connection, takes no messages from
     /// customers and calls no webhooks.
     StopProvider {
@@ -317,6 +322,7 @@ impl FaultAction {
             | Self::ShiftClock { node, .. }
             | Self::SlowSync { node, .. }
             | Self::Flood { node, .. }
+            | Self::AnonymousFlood { node }
             | Self::FailSync { node, .. }
             | Self::CutProvider { node }
             | Self::FillDisk { node }

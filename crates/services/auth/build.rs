@@ -7,7 +7,7 @@ const CONFIDENTIAL: &str = "AddUserRequest ChangePasswordRequest ConfirmTotpRequ
     CreateApiKeyResponse CreateFirstAdminRequest CreateVisitorTokenRequest \
     CreateVisitorTokenResponse EnrollTotpRequest EnrollTotpResponse FinishSsoRequest \
     FinishSsoResponse ResetPasswordRequest SetSecretRequest SignInRequest SignInResponse \
-    StartSsoResponse";
+    StartEnrollmentRequest StartEnrollmentResponse StartSsoResponse";
 
 fn main() -> proto_build::Result<()> {
     let descriptors = proto_build::public_package("antiphon.auth.v1", &["antiphon.auth.store.v1"])?;

@@ -1,6 +1,6 @@
 // Receives webhooks and prints their events. WEBHOOK_SECRET is the secret that this command prints:
 //
-//   antiphon webhook add http://127.0.0.1:8080/ --type 'conversation.*'
+//   antiphon webhook add http://127.0.0.1:8080/ --allow-private-host --type 'conversation.*'
 
 import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";

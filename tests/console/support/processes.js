@@ -47,6 +47,11 @@ async function planNode(directory, site) {
     peer,
     "--set",
     `listen.admin=${admin}`,
+    // The visitors of all tests have one address, and most of them leave their conversations open.
+    "--set",
+    "anonymous.conversations_per_day=0",
+    "--set",
+    "anonymous.open_conversations=0",
   ];
   return { site, url: `http://${api}`, peer, config, data, flags, log: "" };
 }

@@ -15,6 +15,7 @@ const MODULES = [
   ["htm", "htm", "htm", "dist/htm.mjs"],
   ["squire", "squire-rte", "squire-rte", "dist/squire.mjs"],
   ["dompurify", "dompurify", "dompurify", "dist/purify.es.mjs"],
+  ["uqr", "uqr", "uqr", "dist/index.mjs"],
 ];
 /** The modules that have only a default export. */
 const DEFAULT_EXPORTS = ["htm", "squire", "dompurify"];

@@ -3,7 +3,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { decide, listMessages, nextOpenId, visibleText } from "../../../crates/apps/console/ui/suspended/model.js";
+import {
+  decide,
+  listMessages,
+  listSimilar,
+  nextOpenId,
+  visibleText,
+} from "../../../crates/apps/console/ui/suspended/model.js";
 
 test("an empty page does not end the list", async (context) => {
   const pages = [
@@ -24,6 +30,26 @@ test("messages are released oldest first, and a refusal does not stop the others
   const { done, error } = await decide("release", newestFirst);
   assert.deepEqual(done, ["a", "c"]);
   assert.equal(error.reason, "NOT_FOUND");
+});
+
+test("similar messages are found on every page", async (context) => {
+  const [first, other, last] = ["eve", "ann", "eve"].map((sender, id) => ({ id, sender }));
+  const pages = [
+    { messages: [first, ...Array(99).fill(other)], nextPageToken: "next", missingCells: [] },
+    { messages: [last], nextPageToken: "", missingCells: [] },
+  ];
+  context.mock.method(globalThis, "fetch", async () => Response.json(pages.shift()));
+  assert.deepEqual(await listSimilar({}, first, "sender"), [first, last]);
+});
+
+test("a canceled deletion leaves the remaining messages", async (context) => {
+  const closing = new AbortController();
+  context.mock.method(globalThis, "fetch", async () => {
+    closing.abort();
+    return Response.json({});
+  });
+  const { done } = await decide("delete", [{ id: "a" }, { id: "b" }], closing.signal);
+  assert.deepEqual(done, ["a"]);
 });
 
 test("the reader moves to the nearest message that remains", () => {

@@ -13,7 +13,6 @@ version=$("$antiphon" --version | cut -d ' ' -f 2)
 # Tiny segments and frequent snapshots fill the journal with little data. Retention is as long as possible.
 export ANTIPHON_LIMITS_LOG_SEGMENT_MIB=0 ANTIPHON_RAFT_SNAPSHOT_THRESHOLD_MIB=0 ANTIPHON_RAFT_TRAILING_ENTRIES=0
 export ANTIPHON_STORAGE_JOURNAL_RETENTION_DAYS=3650
-export ANTIPHON_WEBHOOKS_ALLOWED_NETWORKS=127.0.0.1/32
 source "$here/../../interop/three-nodes.sh"
 export ANTIPHON_ADDR=127.0.0.1:$port ANTIPHON_TOKEN=$admin_token
 cd "$work"
@@ -61,10 +60,12 @@ add_records() {
     echo 'not a real secret' | "$antiphon" secret set crm-signing-key
     "$antiphon" customer create golden:erika --name 'Erika Mustermann' --tags vip --field plan=gold
     "$antiphon" canned-reply set thanks 'Thank you for waiting.'
-    "$antiphon" widget set web-de --title 'Acme Hilfe'
-    "$antiphon" webhook add http://127.0.0.1:9/ --type 'agent.*' --description 'Agent feed' >/dev/null
+    "$antiphon" widget set web-de --enabled true --title 'Acme Hilfe'
+    "$antiphon" webhook add http://127.0.0.1:9/ --allow-private-host --type 'agent.*' \
+        --description 'Agent feed' >/dev/null
     echo "whsec_$(head -c 24 /dev/zero | base64)" |
-        "$antiphon" channel set mail-us --adapter custom --option api_url=http://127.0.0.1:9 --secret secret
+        "$antiphon" channel set mail-us --adapter custom --option api_url=http://127.0.0.1:9 --secret secret \
+            --allow-private-host
     "$antiphon" hotline set phone-us --number +18005550100 --source 192.0.2.0/24 --pbx iad,sip:help@192.0.2.5,1
     "$antiphon" callback settings web-de --phone true
     "$antiphon" wallboard thresholds --waiting 42

@@ -66,7 +66,7 @@ def connect_channel(**credentials):
         "ca_file": str(DIRECTORY / "ca.pem"),
     }
     revision = call(f"{CHANNELS}/GetChannel", account=ACCOUNT)["revision"]
-    settings = {"adapter": "email", "options": options | credentials}
+    settings = {"adapter": "email", "options": options | credentials, "allowPrivateHost": True}
     write(f"{CHANNELS}/SetChannel", account=ACCOUNT, settings=settings, revision=revision)
     until("a successful probe", lambda: probe_errors() == {""})
 

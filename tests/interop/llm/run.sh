@@ -110,10 +110,11 @@ conversation=$(call api.v1.ConversationService/Open \
     sed 's/.*"conversationId":"\([^"]*\)".*/\1/')
 
 echo "-- API key"
-echo wrong-key | "$antiphon" secret set llm
-"$antiphon" assist set-endpoint chat --url "http://127.0.0.1:$chat_port/v1" --secret llm --chat-model smol >/dev/null
+chat_url=http://127.0.0.1:$chat_port/v1
+echo wrong-key | "$antiphon" secret set llm --for model --url "$chat_url"
+"$antiphon" assist set-endpoint chat --url "$chat_url" --allow-private-host --secret llm --chat-model smol >/dev/null
 refused "refused the API key" "$antiphon" assist test chat
-echo right-key | "$antiphon" secret set llm
+echo right-key | "$antiphon" secret set llm --for model --url "$chat_url"
 "$antiphon" assist test chat
 
 echo "-- agent assist"
@@ -146,7 +147,9 @@ counted requests_total 'outcome="circuit_open"' || fail "the open circuit was no
 echo "-- semantic search"
 # This query shares no word with any article.
 expect 'not it["hits"]' search "suitcase missing"
-"$antiphon" assist set-endpoint vectors --url "http://127.0.0.1:$embeddings_port/v1" --secret llm \
+vectors_url=http://127.0.0.1:$embeddings_port/v1
+echo right-key | "$antiphon" secret set vectors --for model --url "$vectors_url"
+"$antiphon" assist set-endpoint vectors --url "$vectors_url" --allow-private-host --secret vectors \
     --embedding-model minilm >/dev/null
 "$antiphon" assist test vectors
 await "the article about luggage" holds 'it["semantic"] and it["hits"][0]["article"]["slug"] == "lost-luggage"' search "suitcase missing"

@@ -149,7 +149,8 @@ void (async () => {
 })();
 
 async function connect(account, options) {
-  await api("channels.v1.ChannelService/SetChannel", { requestId: randomUUID(), account, settings: { adapter: account, options } });
+  const settings = { adapter: account, options, allowPrivateHost: true };
+  await api("channels.v1.ChannelService/SetChannel", { requestId: randomUUID(), account, settings });
   return api("channels.v1.ChannelService/GetChannel", { account });
 }
 

@@ -85,14 +85,14 @@ conversation=$(chat Open '"account": "web-de", "customer": "erika", "language": 
 first_file=$(attach first.png)
 
 echo "-- wrong credentials"
-echo wrong | "$antiphon" secret set backup-secret
+echo wrong | "$antiphon" secret set backup-secret --for backup --url "$s3_url"
 "$antiphon" backup configure --to s3://backups/acme --endpoint "$s3_url" --access-key-id test --secret backup-secret \
-    --every off --keep-last 2 --keep-daily 0
+    --allow-private-host --every off --keep-last 2 --keep-daily 0
 refused BACKUP_FAILED "$antiphon" backup create
 metric_is antiphon_backup_failed 1 || fail "antiphon_backup_failed is not set"
 
 echo "-- incremental backups"
-echo testsecret | "$antiphon" secret set backup-secret
+echo testsecret | "$antiphon" secret set backup-secret --for backup --url "$s3_url"
 first=$("$antiphon" backup create)
 metric_is antiphon_backup_failed 0 || fail "antiphon_backup_failed is still set"
 second_file=$(attach second.png)

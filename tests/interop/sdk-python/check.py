@@ -47,7 +47,9 @@ class Basics(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0)) as unused:
             port = str(unused.getsockname()[1])
         url = f"http://127.0.0.1:{port}"
-        added = self.admin.webhook.add_webhook(url=url, event_types=["conversation.closed"])
+        added = self.admin.webhook.add_webhook(
+            url=url, allow_private_host=True, event_types=["conversation.closed"]
+        )
         receiver = self.start_example("webhook_receiver.py", port, WEBHOOK_SECRET=added.secret)
         agent = self.start_example("agent.py", OTHER)
         assert receiver.stdout and agent.stdout

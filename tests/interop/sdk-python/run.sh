@@ -8,7 +8,7 @@ set -euo pipefail
 antiphon=$(realpath "${1:?usage: run.sh ANTIPHON_BINARY}") port=${ANTIPHON_TEST_PORT:-32000}
 here=$(dirname "$(realpath "$0")")
 sdk=$(realpath "$here/../../../sdk/python")
-export PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1 ANTIPHON_WEBHOOKS_ALLOWED_NETWORKS=127.0.0.0/8
+export PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 . "$here/../three-nodes.sh"
 
 python3 -m venv "$work/venv"

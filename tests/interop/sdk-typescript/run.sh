@@ -10,7 +10,7 @@ export CHROMIUM=${CHROMIUM:-/usr/bin/chromium} PAGE_PORT=$((port + 10)) WEBHOOK_
 [ -x "$CHROMIUM" ] || { apt-get update -qq && apt-get install -qq --yes chromium; }
 npm ci --prefix "$sdk" --ignore-scripts --no-audit --no-fund --silent
 
-export ANTIPHON_CORS_ALLOWED_ORIGINS=http://127.0.0.1:$PAGE_PORT ANTIPHON_WEBHOOKS_ALLOWED_NETWORKS=127.0.0.0/8
+export ANTIPHON_CORS_ALLOWED_ORIGINS=http://127.0.0.1:$PAGE_PORT
 . "$here/../three-nodes.sh"
 
 mkdir "$work/project"

@@ -71,7 +71,10 @@ async function chatInChromium(t: TestContext) {
 }
 
 test("the examples", LIMIT, async (t) => {
-  const { secret, webhook } = await admin.call("WebhookService/AddWebhook", { url: `http://127.0.0.1:${WEBHOOK_PORT}/` });
+  const { secret, webhook } = await admin.call("WebhookService/AddWebhook", {
+    url: `http://127.0.0.1:${WEBHOOK_PORT}/`,
+    allowPrivateHost: true,
+  });
   const receiver = start(t, "examples/webhook-receiver.js", { WEBHOOK_SECRET: secret, PORT: WEBHOOK_PORT! });
   await receiver.line(/listening/);
   const { key } = await admin.call("ApiKeyService/CreateApiKey", { name: "desk", scopes: ["agents:write"] });

@@ -69,7 +69,8 @@ def friday():
         "smtp_port": str(PORT + 3),
         "ca_file": str(DIRECTORY / "ca.pem"),
     }
-    write("channels.v1.ChannelService/SetChannel", account="help", settings={"adapter": "email", "options": options})
+    settings = {"adapter": "email", "options": options, "allowPrivateHost": True}
+    write("channels.v1.ChannelService/SetChannel", account="help", settings=settings)
     send("My invoice lists four nights, but I stayed three.", {"To": MAILBOX, "Subject": "Extra night on my invoice"})
     until("the ticket", lambda: call("tickets.v1.TicketService/ListTickets")["tickets"])
 

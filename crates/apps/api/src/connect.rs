@@ -194,6 +194,9 @@ fn to_grpc(
     parts.version = Version::HTTP_2;
     parts.extensions.insert(crate::grpc_web::HalfDuplex);
     let limit = crate::server::receive_limit(parts.uri.path());
+    let meter = crate::server::BodyMeter::default();
+    let body = meter.wrap(body);
+    parts.extensions.insert(meter);
     let body = request_body(body, (method.input(), limit), (encoding, streaming));
     Ok(Request::from_parts(parts, body))
 }

@@ -22,4 +22,4 @@ pub mod server;
 mod shifts;
 
 pub use edge::{CallAudit, Edge, EdgeDeps, StreamRegistry};
-pub use server::{AccessControl, OriginPolicy, routes, with_cors};
+pub use server::{AccessControl, OriginPolicy, routes, with_client_network, with_cors};

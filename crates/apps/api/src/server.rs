@@ -14,11 +14,17 @@ pub(crate) mod open_access;
 pub(crate) mod reflection;
 mod rpcs;
 
-use listener::Health;
+use std::sync::Arc;
+
+use ipnet::IpNet;
+use listener::{Health, RemoteAddress, client_address};
 use requests::methods::MethodTable;
 use requests::metrics::MetricsLayer;
-use tonic::service::Routes;
+use requests::network::{ClientNetwork, network_of};
+use tonic::codegen::http::Request;
+use tonic::service::{AxumBody, Routes};
 use tonic_web::GrpcWebLayer;
+use tower::util::MapRequestLayer;
 
 use self::cors::OriginFilterLayer;
 use self::decode_errors::DecodeErrorsLayer;
@@ -28,6 +34,7 @@ use crate::edge::Edge;
 
 pub use self::cors::OriginPolicy;
 pub use self::gate::AccessControl;
+pub(crate) use self::gate::{BodyMeter, WriteBudget};
 
 /// Builds the routes for all services of the API listener. `methods` holds the unary RPCs and the
 /// services' streams, and `origins` decides which browser origins may call them.
@@ -57,6 +64,18 @@ pub fn with_cors(routes: axum::Router, origins: OriginPolicy) -> axum::Router {
         true => routes.route_layer(OriginFilterLayer::new(origins)),
         false => routes,
     }
+}
+
+/// Adds the [`ClientNetwork`] to the requests of plain HTTP routes.
+pub fn with_client_network(routes: axum::Router, trusted_proxies: Vec<IpNet>) -> axum::Router {
+    let trusted: Arc<[IpNet]> = trusted_proxies.into();
+    routes.layer(MapRequestLayer::new(move |mut request: Request<AxumBody>| {
+        if let Some(remote) = request.extensions().get::<RemoteAddress>().copied() {
+            let address = client_address(remote.0.ip(), request.headers(), &trusted);
+            request.extensions_mut().insert(ClientNetwork(network_of(address)));
+        }
+        request
+    }))
 }
 
 #[cfg(test)]

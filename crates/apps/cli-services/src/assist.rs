@@ -131,6 +131,10 @@ struct SetEndpointArgs {
     /// Most tokens in any reply, or 0 for no limit.
     #[arg(long, value_name = "TOKENS", group = "changes")]
     reply_tokens_max: Option<u32>,
+    /// Allow a host in a private network or on loopback. Only an admin can do this.
+    #[arg(long, value_name = "BOOL", group = "changes")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    allow_private_host: Option<bool>,
 }
 
 async fn set_endpoint(conn: &CliConnection, args: SetEndpointArgs) -> Result<Exit, CliError> {
@@ -148,6 +152,7 @@ async fn set_endpoint(conn: &CliConnection, args: SetEndpointArgs) -> Result<Exi
             embedding_model: args.embedding_model.unwrap_or(old.embedding_model),
             sites,
             reply_tokens_max: args.reply_tokens_max.unwrap_or(old.reply_tokens_max),
+            allow_private_host: args.allow_private_host.unwrap_or(old.allow_private_host),
         };
         endpoints.insert(known.unwrap_or(endpoints.len()), endpoint);
         Ok(())

@@ -83,7 +83,7 @@ fn merge(settings: &mut api::BackupSettings, args: ConfigureArgs) -> Result<(), 
     settings.interval_ms = args.every.unwrap_or(settings.interval_ms);
     settings.keep_last = args.keep_last.unwrap_or(settings.keep_last);
     settings.keep_daily = args.keep_daily.unwrap_or(settings.keep_daily);
-    settings.encrypt = args.encrypt.unwrap_or(settings.encrypt);
+    settings.unencrypted = args.encrypt.map_or(settings.unencrypted, |encrypt| !encrypt);
     let Some(url) = args.to else {
         return match args.s3.destination("") == api::Destination::default() {
             true => Ok(()),
@@ -96,6 +96,7 @@ fn merge(settings: &mut api::BackupSettings, args: ConfigureArgs) -> Result<(), 
         sites: args.sites,
         access_key_id: args.access_key_id.unwrap_or_default(),
         secret: args.secret.unwrap_or_default(),
+        allow_private_host: args.allow_private_host,
         ..args.s3.destination(&url)
     });
     match args.cell {
@@ -136,9 +137,12 @@ struct ConfigureArgs {
     /// The S3 access key ID.
     #[arg(long, value_name = "ID", requires = "to")]
     access_key_id: Option<String>,
-    /// The name under which `antiphon secret set` has stored the S3 secret access key.
+    /// The name under which `antiphon secret set --for backup` has stored the S3 secret access key.
     #[arg(long, value_name = "NAME", requires = "to")]
     secret: Option<String>,
+    /// Allow an S3 service in a private network or on loopback. Only an admin can do this.
+    #[arg(long, requires = "to")]
+    allow_private_host: bool,
     /// The time between scheduled backups, such as `15m`, `1h` or `7d`, or `off`.
     #[arg(long, value_name = "DURATION", value_parser = parse_interval_ms)]
     every: Option<u64>,
@@ -148,7 +152,8 @@ struct ConfigureArgs {
     /// Also keep the last backup of this many days.
     #[arg(long, value_name = "DAYS")]
     keep_daily: Option<u32>,
-    /// Whether to encrypt all data with the recovery key.
+    /// Whether to encrypt all data with the recovery key, which is the default. A restore needs the
+    /// key either way.
     #[arg(long, value_name = "BOOL")]
     encrypt: Option<bool>,
 }
@@ -174,9 +179,24 @@ async fn configure(conn: &CliConnection, args: ConfigureArgs) -> Result<(), CliE
     }
     if has_new_destination {
         eprintln!("the destination has not been tried yet; to do so: antiphon backup create");
+        remind_of_recovery_key(&current.recovery_key_id);
+    }
+    if current.settings.as_ref().is_some_and(|settings| settings.unencrypted) {
+        eprintln!(
+            "warning: any reader of the destination can read the conversations; to prevent that: \
+             antiphon backup configure --encrypt true"
+        );
     }
     warn_if_paused(&current);
     Ok(())
+}
+
+/// Says what a restore needs. The cluster has its own copy of the key, so nothing that it reports
+/// shows that the operator has one.
+fn remind_of_recovery_key(key_id: &str) {
+    eprintln!("a restore needs the recovery key {key_id}, so keep it outside the cluster");
+    eprintln!("to test your copy: antiphon backup verify --from URL --recovery-key-file FILE");
+    eprintln!("if you have none: antiphon backup rotate-key, and then make a new backup");
 }
 
 /// Warns if the latest finished backup has failed, is damaged or lacks data. `backups` is ordered
@@ -225,7 +245,7 @@ fn settings_table(current: &api::GetBackupSettingsResponse) -> String {
         table.add_row(["next (UTC)", &format_timestamp(current.next_wall_ms)]);
         table.add_row(["keep last", &settings.keep_last.to_string()]);
         table.add_row(["keep daily", &settings.keep_daily.to_string()]);
-        table.add_row(["encrypt", &settings.encrypt.to_string()]);
+        table.add_row(["encrypt", &(!settings.unencrypted).to_string()]);
     }
     table.add_row(["recovery key", &current.recovery_key_id]);
     render_table(&table)
@@ -330,7 +350,9 @@ pub async fn verify(conn: &CliConnection, backup_id: String) -> Result<Exit, Cli
             .with_reason("BACKUP_DAMAGED")
             .with_hint("antiphon backup create --full"));
     }
-    print_verified(&backup, conn.output)
+    let exit = print_verified(&backup, conn.output)?;
+    remind_of_recovery_key(&backup.recovery_key_id);
+    Ok(exit)
 }
 
 /// Reports that a backup has passed verification.

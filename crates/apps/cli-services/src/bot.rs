@@ -109,6 +109,7 @@ async fn show(conn: &CliConnection, account: &str) -> Result<(), CliError> {
         api::BotKind::Webhook | api::BotKind::Grpc => {
             add("url", &bot.url);
             add("secret", &bot.secret_name);
+            add("allow-private-host", &bot.allow_private_host.to_string());
         }
     }
     add("timeout", &number(bot.timeout_ms, "ms"));
@@ -199,6 +200,10 @@ struct SetArgs {
     /// Name of the stored secret that signs the requests.
     #[arg(long, value_name = "NAME")]
     secret: Option<String>,
+    /// Allow a host in a private network or on loopback. Only an admin can do this.
+    #[arg(long, value_name = "BOOL")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    allow_private_host: Option<bool>,
     /// Further instructions for an LLM bot.
     #[arg(long, value_name = "TEXT")]
     instructions: Option<String>,
@@ -238,6 +243,7 @@ fn apply(args: SetArgs, bot: &mut api::Bot) -> Result<(), CliError> {
     assign(&mut bot.timeout_ms, timeout_ms);
     assign(&mut bot.url, args.url);
     assign(&mut bot.secret_name, args.secret);
+    assign(&mut bot.allow_private_host, args.allow_private_host);
     assign(&mut bot.instructions, args.instructions);
     assign(&mut bot.reply_tokens_max, args.reply_tokens);
     assign(&mut bot.conversation_tokens_max, args.conversation_tokens);

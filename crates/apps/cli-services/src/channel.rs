@@ -88,6 +88,12 @@ fn print_channel(found: api::GetChannelResponse) {
     if settings.reply_window_ms > 0 {
         row("reply-window", &format_duration(settings.reply_window_ms));
     }
+    if settings.allow_private_host {
+        row("allow-private-host", "true");
+    }
+    if settings.requests_per_hour > 0 {
+        row("requests-per-hour", &settings.requests_per_hour.to_string());
+    }
     if settings.reply_quota > 0 {
         row("reply-quota", &settings.reply_quota.to_string());
     }

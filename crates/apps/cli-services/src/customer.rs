@@ -356,7 +356,8 @@ struct VerifyArgs {
     /// The identity to verify.
     #[arg(value_name = "ACCOUNT:ADDRESS")]
     identity: IdentityArg,
-    /// The code that the customer gave. Without it, a code is sent.
+    /// The six digits that the customer wrote. They must also have written the address. Without
+    /// this flag, a code is sent.
     #[arg(long, requires = "conversation")]
     code: Option<String>,
     /// The conversation in which the customer gave the code.
@@ -425,20 +426,30 @@ async fn unmerge(conn: &CliConnection, args: UnmergeArgs) -> Result<Exit, CliErr
     conn.submit(request, &done).await
 }
 
-/// Delete a customer's profile, records and files, and hide their conversations permanently.
+/// Permanently delete a customer's profile, records, files and conversations.
+///
+/// Their bytes leave the disks within 24 hours by default, or at once with `--wait`.
 #[derive(Args)]
 struct EraseArgs {
     /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
     customer: String,
-    /// The reason for the audit log, such as a request number. Do not name the customer.
+    /// The reason, such as a request number. The audit log keeps it, so do not name the customer.
     #[arg(long, value_parser = parse_reason)]
     reason: String,
     /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
+    #[command(flatten)]
+    wait: crate::retention::purge::WaitArgs,
 }
 
 async fn erase(conn: &CliConnection, args: EraseArgs) -> Result<Exit, CliError> {
+    let exit = erase_records(conn, &args).await?;
+    args.wait.purge(conn).await?;
+    Ok(exit)
+}
+
+async fn erase_records(conn: &CliConnection, args: &EraseArgs) -> Result<Exit, CliError> {
     if let Some(key) = identity_without_profile(&conn.client, &args.customer).await? {
         return erase_without_profile(conn, key, args).await;
     }
@@ -449,7 +460,7 @@ async fn erase(conn: &CliConnection, args: EraseArgs) -> Result<Exit, CliError> 
     let request = api::EraseCustomerRequest {
         request_id: String::new(),
         customer_id: found.customer_id,
-        reason: args.reason,
+        reason: args.reason.clone(),
         identity: None,
     };
     conn.submit(request, &done).await
@@ -458,13 +469,13 @@ async fn erase(conn: &CliConnection, args: EraseArgs) -> Result<Exit, CliError> 
 async fn erase_without_profile(
     conn: &CliConnection,
     key: api::IdentityKey,
-    args: EraseArgs,
+    args: &EraseArgs,
 ) -> Result<Exit, CliError> {
-    let customer = args.customer;
+    let customer = &args.customer;
     let question = format!("Permanently erase all data of {customer}, who has no profile?");
     Terminal::detect().confirm(&question, args.yes)?;
     let request = api::EraseCustomerRequest {
-        reason: args.reason,
+        reason: args.reason.clone(),
         identity: Some(key),
         ..Default::default()
     };

@@ -102,7 +102,7 @@ async fn start(conn: &CliConnection, args: StartArgs) -> Result<Exit, CliError> 
     .await
 }
 
-/// Print a link that continues a conversation in the web widget. It works once, for an hour.
+/// Send the customer a link that continues a conversation in the web widget, once within an hour.
 #[derive(Args)]
 struct ResumeLinkArgs {
     /// Conversation ID or ticket ID.
@@ -113,12 +113,12 @@ struct ResumeLinkArgs {
 
 async fn resume_link(conn: &CliConnection, args: ResumeLinkArgs) -> Result<Exit, CliError> {
     let Subject { ticket_id, conversation_id } = Subject::new(args.id);
-    let request = api::CreateResumeLinkRequest {
+    let request = api::SendResumeLinkRequest {
         request_id: args.idempotency.request_id,
         conversation_id,
         ticket_id,
     };
-    conn.show(request, |link| outln!("{}", link.url)).await
+    conn.submit(request, "queued the link for the customer").await
 }
 
 fn describe(route: Option<&api::Route>) -> String {

@@ -12,6 +12,7 @@ mod assist;
 mod attachment;
 mod audit;
 pub mod backup;
+mod block;
 mod bot;
 mod callback;
 mod canned_reply;
@@ -84,6 +85,7 @@ sections! {
     CustomerCare: [
         customer::COMMAND,
         ticket::COMMAND,
+        block::COMMAND,
         knowledge::COMMAND,
         bot::COMMAND,
         assist::COMMAND,

@@ -1,4 +1,6 @@
-//! `antiphon retention`: shows and changes how long data is kept.
+//! `antiphon retention`: shows and changes how long data is kept, and purges erased data.
+
+pub(crate) mod purge;
 
 use ::retention::v1 as api;
 use clap::{ArgGroup, Args};
@@ -14,9 +16,12 @@ const FOREVER: u32 = 0;
 /// The longest period that has an end.
 const DAYS_MAX: u32 = 36_500;
 
-pub(crate) const COMMAND: Command = group("retention")
-    .about("Show or change how long data is kept.")
-    .subcommands(&[command("show", &with_args(show)), command("set", &with_args(set))]);
+pub(crate) const COMMAND: Command =
+    group("retention").about("Show or change how long data is kept.").subcommands(&[
+        command("show", &with_args(show)),
+        command("set", &with_args(set)),
+        command("purge", &with_args(purge::run)),
+    ]);
 
 fn parse_period(text: &str) -> Result<u32, String> {
     match text.parse::<u32>() {
@@ -60,6 +65,7 @@ async fn show(conn: &CliConnection, _: ShowArgs) -> Result<(), CliError> {
         };
         outln!("{name:15}{period}");
     }
+    outln!("{:15}purged within {} h", "erased data", settings.purge_hours);
     Ok(())
 }
 
@@ -87,6 +93,10 @@ struct SetArgs {
     /// How long an audit entry is kept.
     #[arg(long, value_name = "DAYS", value_parser = parse_period, group = "changes")]
     audit: Option<u32>,
+    /// The hours within which an erased customer's bytes leave all disks, from 1 to 720.
+    #[arg(long, value_name = "HOURS", group = "changes")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=720))]
+    purge_hours: Option<u32>,
     /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
@@ -105,6 +115,7 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
         }
         *period = days;
     }
+    settings.purge_hours = args.purge_hours.unwrap_or(settings.purge_hours);
     if !shortened.is_empty() {
         let question = format!("Permanently delete {}?", shortened.join(", "));
         Terminal::detect().confirm(&question, args.yes)?;

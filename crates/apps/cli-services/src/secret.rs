@@ -3,11 +3,11 @@
 use std::io::{IsTerminal as _, Read as _};
 
 use auth::v1;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, render_table};
+use cli_core::table::{new_table, or_dash, render_table};
 
 use crate::command::{Command, command, group, printed, with_args};
 use crate::user;
@@ -34,11 +34,32 @@ fn read_value() -> Result<String, CliError> {
 }
 
 fn print_list(all: v1::ListSecretsResponse) {
-    let mut table = new_table(&["NAME", "UPDATED"]);
+    let mut table = new_table(&["NAME", "FOR", "URL", "UPDATED"]);
     for secret in all.secrets {
-        table.add_row([secret.name, format_timestamp(secret.updated_wall_ms)]);
+        let purpose = match secret.purpose() {
+            v1::SecretPurpose::Unspecified => "-",
+            v1::SecretPurpose::Model => "model",
+            v1::SecretPurpose::Crm => "crm",
+            v1::SecretPurpose::Bot => "bot",
+            v1::SecretPurpose::Backup => "backup",
+        };
+        let url = or_dash(&secret.endpoint_url);
+        let updated = format_timestamp(secret.updated_wall_ms);
+        table.add_row([secret.name, purpose.to_owned(), url, updated]);
     }
     out!("{}", render_table(&table));
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum PurposeArg {
+    /// The API key of a model endpoint.
+    Model,
+    /// The key that signs the requests to a CRM.
+    Crm,
+    /// The key that signs the requests to an external bot.
+    Bot,
+    /// The S3 secret access key of a backup destination.
+    Backup,
 }
 
 /// Create or replace a secret. Reads the value from standard input, without a final line break.
@@ -46,12 +67,31 @@ fn print_list(all: v1::ListSecretsResponse) {
 struct SetArgs {
     /// Its name.
     name: String,
+    /// The kind of setting that may name the secret. Omit it for identity-ACCOUNT,
+    /// oidc-client-secret and s3-secret-access-key.
+    #[arg(long = "for", value_name = "PURPOSE")]
+    purpose: Option<PurposeArg>,
+    /// The only endpoint that the secret is used with. Omit it for backups on Amazon S3.
+    #[arg(long, requires = "purpose")]
+    url: Option<String>,
 }
 
 async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     let done = format!("stored secret {}", args.name);
-    let request =
-        v1::SetSecretRequest { name: args.name, value: read_value()?, ..Default::default() };
+    let purpose = match args.purpose {
+        None => v1::SecretPurpose::Unspecified,
+        Some(PurposeArg::Model) => v1::SecretPurpose::Model,
+        Some(PurposeArg::Crm) => v1::SecretPurpose::Crm,
+        Some(PurposeArg::Bot) => v1::SecretPurpose::Bot,
+        Some(PurposeArg::Backup) => v1::SecretPurpose::Backup,
+    };
+    let request = v1::SetSecretRequest {
+        request_id: String::new(),
+        name: args.name,
+        value: read_value()?,
+        purpose: purpose.into(),
+        endpoint_url: args.url.unwrap_or_default(),
+    };
     conn.submit(request, &done).await
 }
 

@@ -530,12 +530,40 @@ struct SettingsArgs {
     /// A file with this command's earlier output, after you have edited it.
     #[arg(long, value_name = "FILE")]
     apply: Option<PathBuf>,
+    /// Set which requests agents see, and with them which customers.
+    #[arg(long, value_name = "REQUESTS", conflicts_with = "apply")]
+    agents_see: Option<AgentsSee>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum AgentsSee {
+    /// All requests.
+    All,
+    /// Those of their queues and departments.
+    Queues,
+    /// Only their own.
+    Own,
 }
 
 async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<Exit, CliError> {
     if let Some(file) = &args.apply {
         let request: api::SetTicketSettingsRequest =
             json::parse("antiphon.tickets.v1.SetTicketSettingsRequest", json::read(file)?)?;
+        conn.client.call(request).await?;
+    }
+    if let Some(choice) = args.agents_see {
+        let found = conn.client.call(api::GetTicketSettingsRequest {}).await?;
+        let mut settings = found.settings.unwrap_or_default();
+        settings.set_agent_visibility(match choice {
+            AgentsSee::All => api::AgentVisibility::All,
+            AgentsSee::Queues => api::AgentVisibility::Queues,
+            AgentsSee::Own => api::AgentVisibility::Own,
+        });
+        let request = api::SetTicketSettingsRequest {
+            settings: Some(settings),
+            revision: found.revision,
+            ..Default::default()
+        };
         conn.client.call(request).await?;
     }
     let found = conn.client.call(api::GetTicketSettingsRequest {}).await?;

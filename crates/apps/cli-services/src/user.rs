@@ -43,7 +43,11 @@ const CHANGE_PASSWORD: Command =
 
 const TOTP: Command = group("totp")
     .about("Manage the second factor: time-based one-time passwords (TOTP).")
-    .subcommands(&[ENROLL, command("reset", &with_args(reset_totp))]);
+    .subcommands(&[
+        ENROLL,
+        command("reset", &with_args(reset_totp)),
+        command("require", &with_args(require_totp)),
+    ]);
 
 const ENROLL: Command = command("enroll", &with_args(async |conn, ()| enroll_totp(conn).await))
     .about(
@@ -341,4 +345,34 @@ struct ResetArgs {
 async fn reset_totp(conn: &CliConnection, args: ResetArgs) -> Result<(), CliError> {
     let request = v1::ResetTotpRequest { name: args.name, ..Default::default() };
     report(conn, conn.client.call(request).await?.user, "removed the second factor of", None)
+}
+
+/// Show or replace the roles that need a second factor.
+///
+/// Users of these roles who have none are signed out, and enroll one when they sign in.
+#[derive(Args)]
+struct RequireArgs {
+    /// A role that needs a second factor. Can be repeated.
+    #[arg(long = "role", value_enum, value_name = "ROLE")]
+    roles: Vec<RoleArg>,
+    /// Require it of no role.
+    #[arg(long, conflicts_with = "roles")]
+    none: bool,
+}
+
+async fn require_totp(conn: &CliConnection, args: RequireArgs) -> Result<Exit, CliError> {
+    if args.roles.is_empty() && !args.none {
+        return conn.show(v1::GetSignInPolicyRequest {}, print_policy).await;
+    }
+    let request = v1::SetSignInPolicyRequest {
+        request_id: String::new(),
+        second_factor_roles: args.roles.into_iter().map(|given| i32::from(role(given))).collect(),
+        revision: conn.client.call(v1::GetSignInPolicyRequest {}).await?.revision,
+    };
+    conn.submit(request, "set the roles that need a second factor").await
+}
+
+fn print_policy(policy: v1::GetSignInPolicyResponse) {
+    let roles = Vec::from_iter(policy.second_factor_roles().map(enum_label));
+    outln!("{}", or_dash(&roles.join(",")));
 }

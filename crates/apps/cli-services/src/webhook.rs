@@ -44,6 +44,9 @@ struct AddArgs {
     /// What the webhook is for. Listings show this and the host, but not the rest of the URL.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     description: String,
+    /// Allow a host in a private network or on loopback. Only an admin can do this.
+    #[arg(long)]
+    allow_private_host: bool,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
 }
@@ -54,6 +57,7 @@ async fn add(conn: &CliConnection, args: AddArgs) -> Result<Exit, CliError> {
         url: args.url,
         event_types: args.filter.types,
         description: args.description,
+        allow_private_host: args.allow_private_host,
     };
     conn.show(request, |added| {
         let id = added.webhook.unwrap_or_default().webhook_id;

@@ -63,7 +63,8 @@ fn settings_table(settings: api::WidgetSettings) -> String {
 struct SetArgs {
     /// Channel account.
     account: String,
-    /// Whether the widget is served.
+    /// Whether the widget is served. `false` also stops the account's visitor API, which apps with
+    /// an SDK use. Required when the settings are first saved.
     #[arg(long, value_name = "BOOL", group = "changes")]
     enabled: Option<bool>,
     /// Comma-separated origins whose pages may embed the widget, such as
@@ -104,6 +105,14 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     let account = args.account;
     let read = api::GetWidgetSettingsRequest { account: account.clone() };
     let current = conn.client.call(read).await?;
+    if current.revision == 0 && args.enabled.is_none() {
+        let message = format!(
+            "the widget of {account} is not enabled, and saving it as disabled would stop the \
+             account's visitor API"
+        );
+        let hint = "add --enabled true, or --enabled false to stop the visitor API";
+        return Err(CliError::usage(message).with_hint(hint));
+    }
     let mut settings = current.settings.unwrap_or_default();
     assign(&mut settings.enabled, args.enabled);
     assign(&mut settings.allowed_origins, args.origins);
@@ -118,7 +127,7 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     assign(&mut texts.greeting, args.greeting);
     assign(&mut texts.closed, args.closed);
     (appearance.texts).retain(|_, texts| *texts != api::WidgetTexts::default());
-    let state = if settings.enabled { "enabled" } else { "disabled" };
+    let state = if settings.enabled { "enabled" } else { "disabled, as is its visitor API" };
     let request = api::SetWidgetSettingsRequest {
         request_id: String::new(),
         account: account.clone(),

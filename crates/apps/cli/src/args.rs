@@ -571,7 +571,7 @@ mod tests {
          login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
          forecast region schedule intraday quality coaching \
-         conversation customer ticket knowledge bot assist survey search \
+         conversation customer ticket block knowledge bot assist survey search \
          canned-reply attachment team-chat site node spool layout drill incident playbook cell replay widget channel hotline callback webhook event config \
          log whatif report audit retention support-bundle completion man version";
         assert_eq!(names.join(" "), expected);

@@ -4,7 +4,7 @@ mod sso;
 
 use std::io::{self, IsTerminal as _};
 
-use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest};
+use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest, StartEnrollmentRequest};
 use cli_core::args::AddrArgs;
 use cli_core::connection::{CliConnection, DEFAULT_ADDR, Target, connect};
 use cli_core::contexts::{Context, Contexts, Token};
@@ -102,11 +102,21 @@ async fn sign_in_with_password(
     let mut request =
         SignInRequest { name, password, totp_code: args.totp.clone().unwrap_or_default() };
     let mut result = client.call(request.clone()).await;
-    if can_prompt
-        && matches!(&result, Err(error) if error.reason == ErrorReason::SecondFactorRequired)
-    {
-        request.totp_code = read_line("One-time code: ")?;
-        result = client.call(request).await;
+    if let Err(error) = &result {
+        if error.metadata.contains_key("enroll") {
+            print_enrollment(client, &request).await?;
+        }
+        // With a code, the failures of others do not keep the user out.
+        let code_helps =
+            matches!(error.reason, ErrorReason::SecondFactorRequired | ErrorReason::RateLimited);
+        if can_prompt && code_helps {
+            if error.reason == ErrorReason::RateLimited {
+                eprintln!("too many sign-ins have failed; wait, or continue with a second factor");
+            }
+            request.totp_code =
+                read_line("One-time code of your second factor: ")?.replace(' ', "");
+            result = client.call(request).await;
+        }
     }
     let signed_in = result.map_err(|error| match error.reason {
         ErrorReason::Unauthenticated => CliError::from(error)
@@ -117,6 +127,22 @@ async fn sign_in_with_password(
         token: Token(signed_in.token),
         principal: signed_in.principal.unwrap_or_default(),
     })
+}
+
+/// Prints a new secret for the authenticator app of a user who must enroll a second factor.
+async fn print_enrollment(client: &Client, sign_in: &SignInRequest) -> Result<(), CliError> {
+    let request = StartEnrollmentRequest {
+        request_id: String::new(),
+        name: sign_in.name.clone(),
+        password: sign_in.password.clone(),
+    };
+    let enrollment = client.call(request).await?;
+    eprintln!(
+        "your role requires a second factor; add this secret or URI to your authenticator app:"
+    );
+    outln!("{}", enrollment.secret);
+    outln!("{}", enrollment.uri);
+    Ok(())
 }
 
 /// Prints `prompt` and reads a line from standard input, without its line break.

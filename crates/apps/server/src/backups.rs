@@ -16,6 +16,7 @@ use futures::TryStreamExt as _;
 use platform::Env;
 use raft::{GroupHandle, RunningGroup};
 use service_kit::OutboundPause;
+use service_kit::erasures::RestoredErasures;
 use storage::NodeIdentity;
 use storage::archive::{
     Archive, ArchiveError, ArchiveOptions, PAGE_RECORDS_MAX, PageRequest, SearchScope,
@@ -23,6 +24,7 @@ use storage::archive::{
 use tokio::time::{Instant, sleep, timeout};
 use types::ids::{CellId, MachineVersion};
 use types::routing_config::Residency;
+use types::version::ERASURE_VERSION;
 
 /// How long a replica may take to be exportable, and its archive to be complete.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -81,13 +83,24 @@ impl backup::Replicas for LocalReplicas {
         cell.map_or(0, |cell| cell.archive.dropped_upto())
     }
 
+    fn archive_rewrites(&self, group: u32) -> u64 {
+        let cell = self.cells.voting_replica(CellId(group));
+        cell.map_or(0, |cell| cell.archive.archive_record().rewrites)
+    }
+
+    fn is_purging(&self, node: &str) -> bool {
+        // A purge waits until the upgrade is finalized, and a backup must be possible before that.
+        self.state.latest().cluster_version >= ERASURE_VERSION
+            && retention::is_purging(&service_kit::Snapshot(self.state.records()), node)
+    }
+
     async fn export(&self, group: u32) -> io::Result<ReplicaState> {
         if group == CONTROL_GROUP {
             return export(&self.control, || true).await;
         }
         let cell = self.cells.voting_replica(CellId(group));
         let cell = cell.ok_or_else(|| io::Error::other("the node has no replica of the cell"))?;
-        export(&cell.group, || cell.archive.is_complete()).await
+        export(&cell.group, || cell.archive.is_current()).await
     }
 }
 
@@ -100,7 +113,8 @@ pub struct Restored {
 }
 
 /// Restores `cells` and the control group of a backup into the configured data directory. The new
-/// cluster's channels and webhooks are paused.
+/// cluster's channels and webhooks are paused. When it starts, it erases the customers again who were
+/// erased after the backup.
 ///
 /// # Errors
 /// Nothing is written unless the directory is empty and the whole backup has been verified. If
@@ -121,8 +135,10 @@ pub async fn restore(
         backup.verify(*cell).await?;
     }
     let backup::v1::Backup { backup_id, finished_wall_ms, .. } = backup.summary();
-    let (keyring, pause) = (backup.cluster_key()?, OutboundPause { backup_id }.to_txn());
-    let mut restore = plan.begin((config, env), (&keyring, finished_wall_ms), pause).await?;
+    let keyring = backup.cluster_key()?;
+    let mut txns = RestoredErasures::to_txns(&backup_id, &backup.later_erasures().await?);
+    txns.push(OutboundPause { backup_id }.to_txn());
+    let mut restore = plan.begin((config, env), (&keyring, finished_wall_ms), txns).await?;
     for cell in cells {
         let rows = backup.rows(cell).await?.map_err(io::Error::other);
         restore.add_cell(cell, state(cell).await?, rows).await?;

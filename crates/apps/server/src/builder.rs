@@ -88,6 +88,25 @@ impl ControlPlane {
         })
     }
 
+    fn local_storage(
+        &self,
+        env: &Env,
+        storage: &NodeStorage,
+        (cells, spool): (&CellHost, &Spool),
+    ) -> Arc<crate::purge::LocalStorage> {
+        Arc::new(crate::purge::LocalStorage {
+            env: env.clone(),
+            dir: storage.dir.clone(),
+            node_name: storage.identity.node_name.clone(),
+            wal: storage.wal.clone(),
+            snapshots: storage.snapshots.clone(),
+            control: self.group.clone(),
+            state: self.state.clone(),
+            cells: cells.clone(),
+            spool: spool.clone(),
+        })
+    }
+
     fn quorum_probe(&self, cells: &CellHost) -> QuorumProbe {
         QuorumProbe::new(self.group.clone(), cells.clone())
     }
@@ -345,6 +364,7 @@ fn build_cells(
         options: storage.group_options.clone(),
         hook: deps.hook.clone(),
         audit: Arc::default(),
+        anonymous: deps.live.subscribe().borrow().anonymous.clone(),
         archive: NodeArchive {
             env: env.clone(),
             node: identity.node_id,
@@ -532,7 +552,8 @@ fn client_routes(
     let rpcs = api::routes(edge, methods, health, origins.clone(), access);
     let mut router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
     for routes in &features.routes {
-        router = router.merge(api::with_cors(routes.clone(), origins.clone()));
+        let routes = api::with_client_network(routes.clone(), config.proxy.trusted_networks());
+        router = router.merge(api::with_cors(routes, origins.clone()));
     }
     Routes::from(router).prepare()
 }
@@ -559,6 +580,7 @@ fn access_control(config: &Config, env: &Env, features: &Services) -> AccessCont
     AccessControl {
         authenticator: features.authenticator.clone(),
         rate_limits: config.rate_limit.clone(),
+        anonymous: config.anonymous.clone(),
         trusted_proxies: config.proxy.trusted_networks(),
         executor: env.edge.clone(),
     }
@@ -619,7 +641,8 @@ pub(crate) async fn build_node(
     let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone(), &cluster));
     let addresses = (&listeners.addresses, &listeners.advertised);
     let console = console_inputs((config, &deps), (&storage.identity, &control), addresses);
-    let hosts = (keys.clone() as _, control.replicas(&inner.cells));
+    let local_storage = control.local_storage(env, &storage, (&inner.cells, &inner.spool));
+    let hosts = (keys.clone() as _, control.replicas(&inner.cells), local_storage);
     let features = crate::services::start(&context, hosts, console, &deps.mode).await?;
     cluster.console.set(&features.console);
     let client_services =

@@ -294,7 +294,5 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     config.attachments = options.attachments.clone();
     config.oidc = options.oidc.clone();
     config.webhooks = options.webhooks.clone();
-    let loopback = ["127.0.0.0/8", "::1"].map(str::to_owned);
-    config.webhooks.allowed_networks.extend(loopback);
     config
 }

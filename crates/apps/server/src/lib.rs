@@ -22,6 +22,7 @@ mod keys;
 mod local_cluster;
 mod metrics;
 mod placement;
+mod purge;
 #[cfg(test)]
 mod reference_test;
 #[cfg(test)]

@@ -21,6 +21,7 @@ const SERVICE_METRICS: &[&[MetricDesc]] = &[
     backup::METRICS,
     bots::METRICS,
     channels::METRICS,
+    retention::METRICS,
     webhooks::METRICS,
 ];
 

@@ -15,6 +15,7 @@ use service_kit::{ApiClient, Dispatcher, Registry, Runner, ServiceContext};
 use web_console::{Console, LocalNode};
 
 use crate::backups::LocalReplicas;
+use crate::purge::LocalStorage;
 use crate::start::RunMode;
 
 /// What the services provide to the rest of the node.
@@ -36,7 +37,7 @@ pub(crate) struct Services {
 /// Starts every service, with its workers and timers.
 pub(crate) async fn start(
     context: &ServiceContext,
-    (keys, replicas): (Arc<dyn KeyHost>, Arc<LocalReplicas>),
+    (keys, replicas, storage): (Arc<dyn KeyHost>, Arc<LocalReplicas>, Arc<LocalStorage>),
     (node, routing_config): (LocalNode, RoutingConfigWatch),
     mode: &RunMode,
 ) -> Result<Services, NodeError> {
@@ -55,7 +56,6 @@ pub(crate) async fn start(
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);
     backup::register(context, &mut registry, replicas.clone());
-    retention::register(context, &mut registry);
     webhooks::register(context, &mut registry).await?;
     let is_dev = node.dev_credentials;
     let widgets = widget::register(context, &mut registry, routing_config);
@@ -87,6 +87,8 @@ pub(crate) async fn start(
     coaching::register(context, &mut registry);
     search::register(context, replicas);
     incidents::register(context, &mut registry, staff);
+    // Last, because a purge must find the local copies of every other service.
+    retention::register(context, &mut registry, storage);
     registry.check_links().map_err(NodeError::MissingLink)?;
     service_kit::report_disk_room(context);
     Ok(Services {

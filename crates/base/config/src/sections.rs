@@ -111,6 +111,20 @@ crate::keys::declare! {
         per_api_key: u32 = 2_000, range(0, 1_000_000);
     }
 
+    /// The budgets of anonymous visitors at one IPv4 address or IPv6 /64 prefix; 0 disables one.
+    anonymous: AnonymousConfig {
+        /// New conversations per day, in each cell.
+        conversations_per_day: u32 = 500, range(0, 1_000_000);
+        /// Open conversations in each cell, including messages that wait for an answer.
+        open_conversations: u32 = 250, range(0, 1_000_000);
+        /// MiB per day of messages, forms and other writes, through each node.
+        text_mib_per_day: u32 = 5, range(0, 1_000_000);
+        /// MiB per day of uploaded files, through each node.
+        upload_mib_per_day: u32 = 250, range(0, 1_000_000);
+        /// The budgets of all addresses together, as a multiple of those of one address.
+        total_factor: u32 = 100, range(0, 1_000_000);
+    }
+
     /// The lifetime of tokens.
     auth: AuthConfig {
         /// How many hours a staff user stays signed in.
@@ -149,9 +163,6 @@ crate::keys::declare! {
 
     /// Webhook delivery.
     webhooks: WebhooksConfig {
-        /// The private or loopback networks that webhooks may call, for example
-        /// `["10.1.0.0/16"]`. By default, only public addresses are allowed.
-        allowed_networks: Vec<String> = Vec::new();
         /// A PEM file of CA certificates for verifying HTTPS endpoints. If empty, the system's CA
         /// certificates are used.
         ca_file: String = String::new();

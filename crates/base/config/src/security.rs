@@ -63,15 +63,9 @@ pub(crate) fn check(config: &Config, found: &mut Vec<ConfigProblem>) {
     check_tls(config, found);
     check_oidc(&config.oidc, found);
     check_bucket(&config.attachments, found);
-    for (key, entries) in [
-        ("proxy.trusted", &config.proxy.trusted),
-        ("webhooks.allowed_networks", &config.webhooks.allowed_networks),
-    ] {
-        for entry in entries.iter().filter(|it| parse_network(it).is_none()) {
-            let message =
-                format!("\"{entry}\" is not an IP address or a network such as 10.0.0.0/8");
-            push(found, key, message);
-        }
+    for entry in config.proxy.trusted.iter().filter(|entry| parse_network(entry).is_none()) {
+        let message = format!("\"{entry}\" is not an IP address or a network such as 10.0.0.0/8");
+        push(found, "proxy.trusted", message);
     }
 }
 
@@ -193,9 +187,8 @@ mod tests {
     fn networks_are_addresses_or_cidr_blocks() {
         let keys = problem_keys(|config| {
             config.proxy.trusted = vec!["10.0.0.0/8".into(), "::1".into(), "lb.example".into()];
-            config.webhooks.allowed_networks = vec!["10.0.0.0/33".into()];
         });
-        assert_eq!(keys, ["proxy.trusted", "webhooks.allowed_networks"]);
+        assert_eq!(keys, ["proxy.trusted"]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tantivy::collector::TopDocs;
-use tantivy::indexer::IndexWriterOptions;
+use tantivy::indexer::{IndexWriterOptions, NoMergePolicy};
 use tantivy::query::{
     BooleanQuery, BoostQuery, ConstScoreQuery, DisjunctionMaxQuery, Occur, TermQuery,
 };
@@ -325,6 +325,25 @@ impl Writer {
         commit.commit()?;
         self.index.reload()
     }
+
+    /// Rewrites every segment that has deleted documents, deletes the old files and closes the
+    /// writer. Afterward, no file has a term that only a deleted document had.
+    pub fn expunge(self) -> Result<(), Error> {
+        let Self { writer, index } = self;
+        writer.wait_merging_threads()?;
+        index.unverified.verify(&index.index, usize::MAX)?;
+        let mut writer = index.writer()?.writer;
+        writer.set_merge_policy(Box::new(NoMergePolicy));
+        for segment in index.index.searchable_segment_metas()? {
+            if segment.has_deletes() {
+                writer.merge(&[segment.id()]).wait()?;
+            }
+        }
+        writer.wait_merging_threads()?;
+        index.reload()?;
+        // A new writer deletes the files that no segment uses.
+        index.writer().map(drop)
+    }
 }
 
 #[derive(Clone)]
@@ -388,6 +407,32 @@ mod tests {
     fn found(index: &Index, text: &str, any_word: bool, filters: &[Vec<String>]) -> String {
         let hits = index.search(&Query { text, any_word, filters, limit: 10 });
         hits.unwrap().into_iter().map(|hit| hit.id).collect()
+    }
+
+    #[test]
+    fn expunging_removes_a_deleted_document_from_the_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let is_on_disk = || {
+            let mut files = std::fs::read_dir(directory.path()).unwrap();
+            files.any(|file| {
+                let content = std::fs::read(file.unwrap().path()).unwrap();
+                content.windows(6).any(|bytes| bytes == b"canary")
+            })
+        };
+        let index = Index::open(directory.path()).unwrap();
+        let mut writer = index.writer().unwrap();
+        for id in ["canary", "a", "b", "c", "d", "e", "f", "g"] {
+            writer.add(&Document { id, text: "bag", ..Document::default() }).unwrap();
+        }
+        writer.commit("1").unwrap();
+        writer.delete("canary");
+        writer.commit("2").unwrap();
+        assert!(is_on_disk());
+
+        writer.expunge().unwrap();
+        assert!(!is_on_disk());
+        assert_eq!(index.documents(), 7);
+        assert_eq!(index.checkpoint().unwrap(), "2");
     }
 
     #[test]

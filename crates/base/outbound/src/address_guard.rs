@@ -1,24 +1,24 @@
-//! Protection against server-side request forgery: the URLs and addresses that webhooks and
-//! external bots may have.
+//! Protection against server-side request forgery: the addresses that a connection may have.
 //!
-//! An IP address in a URL is checked before every request. A host name is checked by the HTTP
-//! client's resolver, so a connection uses exactly the addresses that were checked, and changing the
-//! DNS record later (DNS rebinding) achieves nothing.
+//! Invariant: a host is checked each time that a connection is made, and the connection uses exactly
+//! the addresses that were checked. Changing a DNS record later (DNS rebinding) achieves nothing.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ipnet::IpNet;
 use platform::{BoxConn, Listener, Network};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use url::{Host, Url};
 
 const URL_BYTES_MAX: usize = 2_048;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
-const NOT_PUBLIC: &str =
-    "has no public address; to allow a private one, add it to webhooks.allowed_networks";
+/// A host name that the guard's resolver always refuses.
+const REFUSED_HOST: &str = "refused.invalid";
+/// The metadata services of Alibaba Cloud and Amazon EC2, which are within private networks.
+const METADATA_V4: Ipv4Addr = Ipv4Addr::new(100, 100, 100, 200);
+const METADATA_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 
 /// The IPv4 networks that are not public, from the IANA special-purpose registry (RFC 6890).
 const SPECIAL_V4: &[([u8; 4], u32)] = &[
@@ -41,81 +41,149 @@ const SPECIAL_V4: &[([u8; 4], u32)] = &[
     ([224, 0, 0, 0], 3),
 ];
 
-/// Decides which destinations are allowed. Its errors complete the sentence "The URL ...".
-#[derive(Clone)]
-pub struct Guard {
-    network: Arc<dyn Network>,
-    allowed: Arc<[IpNet]>,
+/// The addresses that a connection may have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AddressPolicy {
+    /// Public addresses only. This is the default for every address that comes from the API.
+    Public,
+    /// Also private networks and loopback, but no link-local address or cloud metadata service.
+    Private,
+    /// Every address. Only for addresses from the node configuration or the command line.
+    Any,
 }
 
-impl Guard {
-    /// Creates a guard that also allows the given addresses and networks.
-    pub fn new(network: Arc<dyn Network>, allowed: &[String]) -> io::Result<Self> {
-        let parse = |text: &String| {
-            let single = |_| text.parse::<IpAddr>().map(IpNet::from);
-            text.parse::<IpNet>().or_else(single).map_err(|_| {
-                io::Error::other(format!(
-                    "webhooks.allowed_networks: \"{text}\" is not an IP address or a network such as 10.1.0.0/16"
-                ))
-            })
-        };
-        let allowed = allowed.iter().map(parse).collect::<io::Result<_>>()?;
-        Ok(Self { network, allowed })
+impl AddressPolicy {
+    /// Returns the policy of a setting that has this value of `allow_private_host`.
+    pub fn of(allow_private_host: bool) -> Self {
+        if allow_private_host { Self::Private } else { Self::Public }
     }
 
-    /// Parses a URL and checks everything that needs no DNS lookup.
-    pub fn parse(&self, text: &str) -> Result<Url, &'static str> {
-        if text.len() > URL_BYTES_MAX {
-            return Err("is longer than 2048 bytes");
-        }
-        let url = Url::parse(text)
-            .ok()
-            .filter(|url| matches!(url.scheme(), "http" | "https"))
-            .ok_or("is not a valid http or https URL")?;
-        if !url.username().is_empty() || url.password().is_some() {
-            return Err("must not contain a user name or a password");
-        }
-        let is_allowed = match url.host() {
-            Some(Host::Domain(_)) => true,
-            Some(Host::Ipv4(ip)) => self.allows(ip.into()),
-            Some(Host::Ipv6(ip)) => self.allows(ip.into()),
-            None => false,
-        };
-        is_allowed.then_some(url).ok_or(NOT_PUBLIC)
-    }
-
-    /// Parses a URL and also checks the current addresses of its host.
-    pub async fn check(&self, text: &str) -> Result<Url, &'static str> {
-        let url = self.parse(text)?;
-        if let Some(host) = url.domain() {
-            self.lookup(host).await?;
-        }
-        Ok(url)
-    }
-
-    /// Returns the allowed addresses of a host, with port 0. Fails if there are none.
-    async fn lookup(&self, host: &str) -> Result<Vec<SocketAddr>, &'static str> {
-        let name = format!("{host}:0");
-        let found = tokio::time::timeout(RESOLVE_TIMEOUT, self.network.resolve(&name)).await;
-        let found = found.ok().and_then(Result::ok).unwrap_or_default();
-        let mut addresses: Vec<SocketAddr> =
-            found.iter().filter_map(|text| text.parse().ok()).collect();
-        if addresses.is_empty() {
-            return Err("has a host name that cannot be resolved");
-        }
-        addresses.retain(|address| self.allows(address.ip()));
-        match addresses.is_empty() {
-            true => Err(NOT_PUBLIC),
-            false => Ok(addresses),
-        }
-    }
-
-    fn allows(&self, ip: IpAddr) -> bool {
+    fn check(self, ip: IpAddr) -> Result<(), AddressError> {
         let is_public = match ip {
             IpAddr::V4(ip) => is_public_v4(ip),
             IpAddr::V6(ip) => is_public_v6(ip),
         };
-        is_public || self.allowed.iter().any(|network| network.contains(&ip))
+        match self {
+            Self::Any => Ok(()),
+            _ if is_public => Ok(()),
+            _ if !is_private(ip) => Err(AddressError::Reserved),
+            Self::Private => Ok(()),
+            Self::Public => Err(AddressError::Private),
+        }
+    }
+}
+
+/// Why an address is refused. The text completes a sentence such as "The URL ...".
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AddressError {
+    /// The URL is not acceptable, for the given reason.
+    Malformed(&'static str),
+    /// The host name has no address.
+    Unresolved,
+    /// The host is private, and the policy is [`AddressPolicy::Public`].
+    Private,
+    /// The host has an address that no setting can allow.
+    Reserved,
+}
+
+impl std::fmt::Display for AddressError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match *self {
+            Self::Malformed(problem) => problem,
+            Self::Unresolved => "has a host name that cannot be resolved",
+            Self::Private => {
+                "has no public address; an admin can allow a private host in this setting \
+                 (--allow-private-host)"
+            }
+            Self::Reserved => {
+                "has no public address, and a link-local or reserved one cannot be allowed"
+            }
+        })
+    }
+}
+
+impl From<AddressError> for io::Error {
+    fn from(error: AddressError) -> Self {
+        Self::other(format!("the server {error}"))
+    }
+}
+
+/// Parses an `http` or `https` URL without credentials.
+///
+/// # Errors
+/// Returns [`AddressError::Malformed`].
+pub fn parse_url(text: &str) -> Result<Url, AddressError> {
+    if text.len() > URL_BYTES_MAX {
+        return Err(AddressError::Malformed("is longer than 2048 bytes"));
+    }
+    let url = Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or(AddressError::Malformed("is not a valid http or https URL"))?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(AddressError::Malformed("must not contain a user name or a password"));
+    }
+    Ok(url)
+}
+
+/// A network that reaches only the addresses that a policy allows.
+#[derive(Clone)]
+pub struct Guard {
+    network: Arc<dyn Network>,
+    policy: AddressPolicy,
+}
+
+impl Guard {
+    /// Creates a guard for a node's network.
+    pub fn new(network: Arc<dyn Network>, policy: AddressPolicy) -> Self {
+        Self { network, policy }
+    }
+
+    /// Checks the current addresses of a host name or an IP address, to refuse a setting early.
+    ///
+    /// # Errors
+    /// Fails if the host has no allowed address, or if resolving it takes more than 3 seconds.
+    pub async fn check_host(&self, host: &str) -> Result<(), AddressError> {
+        if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
+            return self.policy.check(ip);
+        }
+        let address = format!("{host}:0");
+        let found = tokio::time::timeout(RESOLVE_TIMEOUT, self.lookup(&address)).await;
+        found.unwrap_or(Err(AddressError::Unresolved)).map(drop)
+    }
+
+    /// Makes an HTTP client connect only to allowed addresses.
+    pub(crate) fn protect(self, builder: reqwest::ClientBuilder) -> reqwest::ClientBuilder {
+        let policy = self.policy;
+        if policy == AddressPolicy::Any {
+            return builder;
+        }
+        // The client does not ask its resolver about a URL that has an IP address. A request to a
+        // refused one is therefore diverted to a proxy whose name the resolver refuses.
+        let divert = move |url: &Url| {
+            let is_allowed = match url.host() {
+                Some(Host::Domain(_)) => true,
+                Some(Host::Ipv4(ip)) => policy.check(ip.into()).is_ok(),
+                Some(Host::Ipv6(ip)) => policy.check(ip.into()).is_ok(),
+                None => false,
+            };
+            (!is_allowed).then(|| format!("http://{REFUSED_HOST}"))
+        };
+        builder.proxy(reqwest::Proxy::custom(divert)).dns_resolver(self)
+    }
+
+    /// Returns the allowed addresses of `host:port`. Fails if there are none.
+    async fn lookup(&self, address: &str) -> Result<Vec<SocketAddr>, AddressError> {
+        let found = self.network.resolve(address).await.unwrap_or_default();
+        let mut allowed = Vec::new();
+        let mut error = AddressError::Unresolved;
+        for address in found.iter().filter_map(|text| text.parse::<SocketAddr>().ok()) {
+            match self.policy.check(address.ip()) {
+                Ok(()) => allowed.push(address),
+                Err(refused) => error = refused,
+            }
+        }
+        if allowed.is_empty() { Err(error) } else { Ok(allowed) }
     }
 }
 
@@ -123,15 +191,21 @@ impl Resolve for Guard {
     fn resolve(&self, name: Name) -> Resolving {
         let guard = self.clone();
         Box::pin(async move {
-            match guard.lookup(name.as_str()).await {
+            let address = format!("{}:0", name.as_str());
+            let found = match (name.as_str(), guard.policy) {
+                (REFUSED_HOST, AddressPolicy::Public) => Err(AddressError::Private),
+                (REFUSED_HOST, _) => Err(AddressError::Reserved),
+                _ => guard.lookup(&address).await,
+            };
+            match found {
                 Ok(addresses) => Ok(Box::new(addresses.into_iter()) as Addrs),
-                Err(problem) => Err(format!("the URL {problem}").into()),
+                Err(error) => Err(io::Error::from(error).into()),
             }
         })
     }
 }
 
-/// The guarded network, for gRPC clients. It only dials.
+/// The guarded network, for protocols other than HTTP. It only dials.
 #[async_trait::async_trait]
 impl Network for Guard {
     async fn listen(&self, _addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
@@ -139,16 +213,26 @@ impl Network for Guard {
     }
 
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
-        let mut error = io::Error::other(format!("the URL {NOT_PUBLIC}"));
-        for found in self.network.resolve(addr).await? {
-            if (found.parse::<SocketAddr>()).is_ok_and(|address| self.allows(address.ip())) {
-                match self.network.dial(&found).await {
-                    Ok(connection) => return Ok(connection),
-                    Err(failed) => error = failed,
-                }
+        let mut error = io::Error::from(AddressError::Unresolved);
+        for address in self.lookup(addr).await? {
+            match self.network.dial(&address.to_string()).await {
+                Ok(connection) => return Ok(connection),
+                Err(failed) => error = failed,
             }
         }
         Err(error)
+    }
+}
+
+/// Returns true for the addresses that an admin can allow.
+fn is_private(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => {
+            // The shared address space of RFC 6598, which VPNs and Kubernetes clusters use.
+            let is_shared = matches!(ip.octets(), [100, 64..=127, _, _]);
+            (ip.is_private() || ip.is_loopback() || is_shared) && ip != METADATA_V4
+        }
+        IpAddr::V6(ip) => (ip.is_unique_local() || ip.is_loopback()) && ip != METADATA_V6,
     }
 }
 
@@ -178,41 +262,46 @@ mod tests {
 
     use super::*;
 
-    fn guard(allowed: &[&str]) -> io::Result<Guard> {
-        let allowed: Vec<String> = allowed.iter().map(|&text| text.to_owned()).collect();
-        Guard::new(Arc::new(MemoryNetwork::default()), &allowed)
+    async fn check(policy: AddressPolicy, host: &str) -> Result<(), AddressError> {
+        let url = parse_url(&format!("http://{host}/")).unwrap();
+        let guard = Guard::new(Arc::new(MemoryNetwork::default()), policy);
+        guard.check_host(url.host_str().unwrap()).await
     }
 
-    #[test]
-    fn internal_addresses_are_refused_in_every_notation() {
-        let hosts = "127.0.0.1 127.1 2130706433 0x7f.0.0.1 0177.0.0.1 0.0.0.0 10.0.0.1 172.31.0.1 \
-            192.168.1.1 169.254.169.254 100.100.100.200 198.19.0.1 224.0.0.1 255.255.255.255 [::] \
-            [::1] [::ffff:127.0.0.1] [::10.0.0.1] [64:ff9b::a00:1] [2002:a00:1::] [2001::1] \
+    #[tokio::test]
+    async fn private_addresses_need_an_allowance_in_every_notation() {
+        let hosts = "127.0.0.1 127.1 2130706433 0x7f.0.0.1 0177.0.0.1 10.0.0.1 172.31.0.1 \
+            192.168.1.1 100.64.0.1 [::1] [fd12::1]";
+        for host in hosts.split_whitespace() {
+            let refused = check(AddressPolicy::Public, host).await;
+            assert_eq!(refused, Err(AddressError::Private), "{host}");
+            assert_eq!(check(AddressPolicy::Private, host).await, Ok(()), "{host}");
+        }
+    }
+
+    #[tokio::test]
+    async fn reserved_addresses_cannot_be_allowed() {
+        let hosts = "0.0.0.0 169.254.169.254 100.100.100.200 198.19.0.1 224.0.0.1 255.255.255.255 \
+            [::] [::ffff:127.0.0.1] [::10.0.0.1] [64:ff9b::a00:1] [2002:a00:1::] [2001::1] \
             [fe80::1] [fd00:ec2::254] [ff02::1] [2600::5efe:a00:1]";
         for host in hosts.split_whitespace() {
-            let parsed = guard(&[]).unwrap().parse(&format!("http://{host}/"));
-            assert_eq!(parsed, Err(NOT_PUBLIC), "{host}");
+            for policy in [AddressPolicy::Public, AddressPolicy::Private] {
+                assert_eq!(check(policy, host).await, Err(AddressError::Reserved), "{host}");
+            }
         }
     }
 
-    #[test]
-    fn public_and_explicitly_allowed_addresses_are_accepted() {
-        let guard = guard(&["10.1.0.0/16", "::1"]).unwrap();
-        for host in ["8.8.8.8", "172.32.0.1", "[2606:4700::1]", "10.1.2.3", "[::1]"] {
-            assert!(guard.parse(&format!("https://{host}/")).is_ok(), "{host}");
+    #[tokio::test]
+    async fn public_addresses_are_accepted() {
+        for host in ["8.8.8.8", "172.32.0.1", "[2606:4700::1]"] {
+            assert_eq!(check(AddressPolicy::Public, host).await, Ok(()), "{host}");
         }
-        assert!(guard.parse("https://10.2.0.1/").is_err());
     }
 
     #[test]
     fn other_schemes_and_credentials_are_refused() {
         for url in ["", "file:///etc/passwd", "ftp://8.8.8.8/", "http://a:b@8.8.8.8/"] {
-            assert!(guard(&[]).unwrap().parse(url).is_err(), "{url}");
+            assert!(parse_url(url).is_err(), "{url}");
         }
-    }
-
-    #[test]
-    fn malformed_allowed_network_is_an_error() {
-        assert!(guard(&["10.0.0.0/33"]).is_err() && guard(&["intranet"]).is_err());
     }
 }

@@ -9,13 +9,16 @@ use std::time::Duration;
 use platform::Env;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use tokio::sync::OnceCell;
+
+use crate::address_guard::{AddressPolicy, Guard};
 
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ERROR_CHARS_MAX: usize = 160;
 
-/// Returns a builder for a client that follows no redirects and ignores proxy variables. The caller
-/// sets the request timeout.
+/// Returns a builder for a client that connects only to the addresses that `policy` allows, follows
+/// no redirects and ignores proxy variables. The caller sets the request timeout.
 ///
 /// The client trusts the CA certificates in `ca_file`, or the system's if the name is empty. `key`
 /// is the configuration key that names the file. On a system without CA certificates, the client
@@ -23,13 +26,49 @@ const ERROR_CHARS_MAX: usize = 160;
 ///
 /// # Errors
 /// Fails if `ca_file` is set and cannot be read.
-pub async fn client(env: &Env, (key, ca_file): (&str, &str)) -> io::Result<reqwest::ClientBuilder> {
-    Ok(reqwest::Client::builder()
+pub async fn client(
+    env: &Env,
+    (key, ca_file): (&str, &str),
+    policy: AddressPolicy,
+) -> io::Result<reqwest::ClientBuilder> {
+    let builder = reqwest::Client::builder()
         .tls_backend_preconfigured(tls_config(env, (key, ca_file)).await?)
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
         .connect_timeout(CONNECT_TIMEOUT)
-        .user_agent(concat!("antiphon/", env!("CARGO_PKG_VERSION"))))
+        .user_agent(concat!("antiphon/", env!("CARGO_PKG_VERSION")));
+    Ok(Guard::new(env.network.clone(), policy).protect(builder))
+}
+
+/// A service's clients for addresses from the API, which are created on first use.
+///
+/// Settings with and without `allow_private_host` share no client, so neither can reuse a connection
+/// of the other.
+#[derive(Default)]
+pub struct Clients {
+    public: OnceCell<reqwest::Client>,
+    private: OnceCell<reqwest::Client>,
+}
+
+impl Clients {
+    /// Returns the client for a setting. `ca_file` is the value of `webhooks.ca_file`.
+    ///
+    /// # Errors
+    /// Fails if `ca_file` is set and cannot be read.
+    pub async fn get(
+        &self,
+        env: &Env,
+        ca_file: &str,
+        allow_private_host: bool,
+    ) -> io::Result<&reqwest::Client> {
+        let cell = if allow_private_host { &self.private } else { &self.public };
+        let policy = AddressPolicy::of(allow_private_host);
+        let create = || async {
+            let builder = client(env, ("webhooks.ca_file", ca_file), policy).await?;
+            builder.build().map_err(io::Error::other)
+        };
+        cell.get_or_try_init(create).await
+    }
 }
 
 /// Returns the TLS configuration that [`client`] uses, for protocols other than HTTP.

@@ -8,12 +8,16 @@ use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientOptions, RetryConfig};
 use platform::Env;
 
+use crate::address_guard::AddressPolicy;
+
 /// Where a bucket is, and how to sign in to it.
 pub struct BucketOptions<'a> {
     /// The bucket's name.
     pub bucket: &'a str,
     /// The URL of the service. Empty for Amazon S3.
     pub endpoint: &'a str,
+    /// The addresses that the service may have.
+    pub policy: AddressPolicy,
     /// The bucket's region.
     pub region: &'a str,
     /// The access key ID and the secret access key.
@@ -62,7 +66,7 @@ pub async fn client(env: &Env, options: BucketOptions<'_>) -> io::Result<AmazonS
         let message = "the bucket, its region, its endpoint or the access key ID is malformed";
         return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
-    let http = crate::http::client(env, options.ca_file).await?;
+    let http = crate::http::client(env, options.ca_file, options.policy).await?;
     let http = http.timeout(options.request_timeout).build();
     let mut builder = AmazonS3Builder::new()
         .with_http_connector(Connector(http.map_err(io::Error::other)?))

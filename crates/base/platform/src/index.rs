@@ -60,6 +60,13 @@ pub trait Index: Send {
     /// Writes buffered changes to disk, so that less needs to be rebuilt after a restart.
     fn flush(&mut self) -> Result<(), IndexError>;
 
+    /// Copies some entries to new files, which hold nothing that was removed before the first step.
+    /// Returns true once they have replaced the old files, including any that were set aside. Other
+    /// calls may come between the steps.
+    fn compact_step(&mut self, _is_first: bool) -> Result<bool, IndexError> {
+        Ok(true)
+    }
+
     /// Verifies that the index's files still exist.
     fn check(&self) -> Result<(), IndexError>;
 

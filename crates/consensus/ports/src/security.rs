@@ -21,8 +21,21 @@ pub trait Authenticator: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns `TOKEN_EXPIRED` or `UNAUTHENTICATED`. Returns `CLUSTER_FORMING`, which clients retry,
-    /// if this node has not caught up far enough to know the credential.
+    /// if this node has not caught up far enough to know the credential. Returns
+    /// `PERMISSION_DENIED` for a visitor who is blocked, or whose widget is disabled.
     fn authenticate(&self, token: &str) -> Result<Principal, Refusal>;
+
+    /// Like [`Self::authenticate`], for a client whose address is known.
+    ///
+    /// # Errors
+    /// Also returns `PERMISSION_DENIED` for a visitor whose network is blocked.
+    fn authenticate_from(
+        &self,
+        token: &str,
+        _address: Option<IpAddr>,
+    ) -> Result<Principal, Refusal> {
+        self.authenticate(token)
+    }
 
     /// Subscribes to changes that may invalidate a credential or change its rights. Open streams
     /// then authenticate again.

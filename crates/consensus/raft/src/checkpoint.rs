@@ -56,7 +56,7 @@ impl Checkpoint {
             // A snapshot from the leader has replaced the state.
             return Ok(());
         }
-        let merged = self.table.merge(self.sealed.clone()).await;
+        let merged = shared.table_copy.merge(&self.table, &self.sealed).await;
         drop(self.merging);
         // After a failed merge, this makes the records readable again.
         let refreshed = refresh(raft, shared).await;
@@ -95,6 +95,14 @@ impl Replica {
         table.initialize().await.map_err(io::Error::other)?;
         self.attach(table.view().await.map_err(io::Error::other)?)?;
         Ok(table)
+    }
+
+    /// Makes the state machine use `copy` instead of `source`, which must have the same rows.
+    pub(crate) async fn switch_table(&mut self, source: Table, copy: Table) -> io::Result<()> {
+        if !self.shared.table().is_some_and(|table| table.is(&source)) {
+            return Err(io::Error::other("a snapshot from the leader has replaced the records"));
+        }
+        self.attach(copy.view().await.map_err(io::Error::other)?)
     }
 
     /// Gives the state machine the latest view of its table.

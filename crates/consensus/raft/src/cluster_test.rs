@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ports::{Group, Halt, HaltRemedy, ProposeError, ReadError, TransferLeadershipError};
 use tokio::time::Instant;
 
-use crate::testing::{Cluster, POISON, TEST_TIMEOUT, wait_for_leadership};
+use crate::testing::{Cluster, GROUP, POISON, TEST_TIMEOUT, wait_for_leadership};
 use crate::{GroupOptions, MembershipError, Profile, SkipMarker};
 
 fn commands(from: &[&'static [u8]]) -> Vec<Bytes> {
@@ -610,4 +610,54 @@ async fn replica_that_applied_a_skipped_entry_rebuilds_or_halts_permanently() {
     let halt = wait_until_halted(&cluster, odd).await;
     assert_eq!((halt.index, halt.remedy), (first, HaltRemedy::Replace));
     assert!(halt.reason.contains("its snapshot includes"), "{}", halt.reason);
+}
+
+/// Stops node `id` and clears its log. The cluster's options then have the end of that log.
+async fn kill_and_clear_log(cluster: &mut Cluster, id: u64) {
+    let node = &cluster.nodes[&id];
+    node.group.shutdown().await;
+    let log = node.wal.group(GROUP);
+    cluster.options.cleared_log_end = log.last();
+    log.clear().await.unwrap();
+    cluster.kill(id).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_a_cleared_log_elects_no_candidate_that_lacks_its_entries() {
+    let mut cluster = Cluster::three_voters().await;
+    let first = cluster.commit(b"one").await;
+    let (leader, _) = cluster.leader().await;
+    let (stale, cleared) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    cluster.wait_for_applied(stale, first).await;
+    cluster.kill(stale).await;
+    cluster.commit(b"two").await;
+    cluster.kill(leader).await;
+    kill_and_clear_log(&mut cluster, cleared).await;
+    cluster.start(cleared).await;
+    cluster.options.cleared_log_end = None;
+    cluster.start(stale).await;
+
+    // The two are a majority, but neither has the second entry.
+    let elected = tokio::time::timeout(TEST_TIMEOUT / 2, cluster.leader()).await;
+    assert!(elected.is_err(), "{elected:?}");
+
+    cluster.start(leader).await;
+    let last = cluster.commit(b"three").await;
+    for id in 1..=3 {
+        cluster.wait_for_applied(id, last).await;
+        assert_eq!(cluster.commands(id), commands(&[b"one", b"two", b"three"]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_voter_of_an_old_membership_does_not_elect_itself_after_clearing_its_log() {
+    let mut cluster = Cluster::with_voters(1, GroupOptions::default()).await;
+    cluster.commit(b"one").await;
+    let end = cluster.nodes[&1].wal.group(GROUP).last().unwrap();
+    cluster.kill(1).await;
+    // The log stands for the part that the node has received again.
+    cluster.options.cleared_log_end = Some(storage::EntryId { index: end.index + 1, ..end });
+    cluster.start(1).await;
+    let elected = tokio::time::timeout(TEST_TIMEOUT / 2, cluster.leader()).await;
+    assert!(elected.is_err(), "{elected:?}");
 }

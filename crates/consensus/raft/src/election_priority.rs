@@ -19,8 +19,11 @@ use std::sync::Arc;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
+use storage::GroupLog;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::host::Host;
+use crate::log::to_log_id;
 use crate::profile::Profile;
 use crate::replica::ReplicaShared;
 use crate::serve::RaftInstance;
@@ -32,11 +35,25 @@ use crate::types::Types;
 /// together with the leader.
 const PRIORITY_SLOTS: usize = 2;
 
+/// Returns false until a node that has cleared its log has caught up again. An old membership may
+/// name it as the only voter, and it would then elect itself without asking any other node.
+pub(crate) fn may_campaign(shared: &ReplicaShared, log: &GroupLog) -> bool {
+    !shared.is_behind_cleared_log(log.last().map(to_log_id))
+}
+
 /// After each leader failure, starts one election in this node's time slot, which its election
 /// priority determines. Runs until the node stops.
-pub(crate) async fn run(raft: RaftInstance, shared: Arc<ReplicaShared>, transport: Transport) {
+pub(crate) async fn run(raft: RaftInstance, shared: Arc<ReplicaShared>, log: GroupLog, host: Host) {
+    let transport = host.transport.clone();
     let stop = transport.stop.clone();
-    stop.run_until_cancelled(campaign_loop(raft, shared, transport)).await;
+    let campaigning = async move {
+        while !may_campaign(&shared, &log) {
+            sleep(transport.profile().heartbeat()).await;
+        }
+        raft.runtime_config().elect(true);
+        campaign_loop(raft, shared, transport).await;
+    };
+    stop.run_until_cancelled(campaigning).await;
 }
 
 async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport: Transport) {

@@ -67,6 +67,9 @@ pub struct GroupOptions {
     /// Number of segments of the node's shared write-ahead log that this Raft group may keep from
     /// being deleted before it must take a snapshot. Defaults to 16, which is 1 GiB.
     pub segments_max: u64,
+    /// The last entry that this node had when it left the group and cleared its log. It still votes
+    /// as if it had that entry.
+    pub cleared_log_end: Option<storage::EntryId>,
 }
 
 impl Default for GroupOptions {
@@ -76,6 +79,7 @@ impl Default for GroupOptions {
             snapshot_log_bytes: 256 * 1024 * 1024,
             trailing_entries: 10_000,
             segments_max: 16,
+            cleared_log_end: None,
         }
     }
 }
@@ -164,6 +168,9 @@ async fn start(
 ) -> Result<Arc<RunningGroup>, String> {
     let identity = Arc::clone(&host.transport.identity);
     let shared = ReplicaShared::new();
+    if let Some(end) = spec.options.cleared_log_end {
+        shared.cleared_log_end.get_or_init(|| crate::log::to_log_id(end));
+    }
     let log = spec.wal.group(spec.group);
     let context = ReplicaContext {
         group: spec.group,
@@ -175,7 +182,8 @@ async fn start(
         prefetch_pool: host.prefetch_pool.clone(),
     };
     check_purged(&context).await?;
-    let config = openraft_config(&identity.cluster_id, spec.options.trailing_entries);
+    let mut config = openraft_config(&identity.cluster_id, spec.options.trailing_entries);
+    config.enable_elect = election_priority::may_campaign(&shared, &log);
     let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
     let peers =
         PeerClientFactory::new(host.transport.clone(), spec.group.0).with_log(log.clone(), &shared);
@@ -184,8 +192,7 @@ async fn start(
     let replica = Replica::new(machine, context.clone(), Arc::clone(&shared));
     let log = Log::new(log, Arc::clone(&shared));
     let starting = RaftInstance::new(identity.node_id, config, peers, log, replica);
-    let tick_pause = Arc::clone(&shared.tick_pause);
-    let starting = host.tick_schedule.scope(tick_pause, starting);
+    let starting = host.tick_schedule.scope(Arc::clone(&shared.tick_pause), starting);
     let raft = starting.await.map_err(|error| error.to_string())?;
     // This cannot fail, because a replica is started only once.
     let _ = shared.raft_metrics.set(raft.metrics());
@@ -201,7 +208,7 @@ async fn start(
     let leadership_task =
         maintenance::publish_leadership(raft.clone(), Arc::clone(&shared), node, leadership_tx);
     let election_task =
-        election_priority::run(raft.clone(), shared.clone(), host.transport.clone());
+        election_priority::run(raft.clone(), shared.clone(), group_log.clone(), host.clone());
     let heartbeat_task = heartbeats::run(raft.clone(), host.clone());
     let executor = host.transport.env.raft.clone();
     let tasks = [
@@ -404,6 +411,23 @@ impl RunningGroup {
     /// Fails if the snapshot cannot be written to disk.
     pub async fn snapshot(&self) -> std::io::Result<()> {
         self.maintenance.snapshot().await
+    }
+
+    /// Copies the records into a new file and deletes the old one, so that nothing remains of the
+    /// rows that were deleted up to `revision`. The replica keeps serving. One call may run at a time.
+    ///
+    /// # Errors
+    /// Fails if the disk does, or if the leader sends a snapshot. No data is lost.
+    pub async fn rewrite_table(&self, revision: u64) -> std::io::Result<()> {
+        self.maintenance.rewrite_table(revision).await
+    }
+
+    /// Takes a snapshot, and purges every entry that the log has now.
+    ///
+    /// # Errors
+    /// Fails if the entries are not applied in time, or if a follower is still reading them.
+    pub async fn purge_log(&self) -> std::io::Result<()> {
+        self.maintenance.purge_log().await
     }
 
     /// Captures the applied state for a backup. Nothing is written, and the replica is not paused.

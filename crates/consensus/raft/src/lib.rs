@@ -38,6 +38,7 @@ mod skip;
 mod stall;
 #[cfg(test)]
 mod suite_test;
+mod table_copy;
 #[cfg(test)]
 mod testing;
 mod ticks;

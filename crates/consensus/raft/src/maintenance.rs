@@ -14,6 +14,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, RaftMetrics};
 use platform::{AbortOnDrop, Executor};
 use ports::Leadership;
+use records::Table as _;
 use storage::{Wal, WalHealth};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -46,6 +47,10 @@ const UNMERGED_BYTES_MAX: u64 = 48 << 20;
 const EARLY_PERCENT_MAX: u64 = 30;
 /// How long to wait for openraft to register a snapshot that has been written.
 const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long each step of [`GroupMaintenance::purge_log`] may wait.
+const PURGE_STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The interval at which those steps check their condition.
+const PURGE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Publishes every leadership change until the group stops.
 pub(crate) async fn publish_leadership(
@@ -475,6 +480,69 @@ impl GroupMaintenance {
         }
         Ok(())
     }
+}
+
+/// Removing deleted data from the disk.
+impl GroupMaintenance {
+    /// See [`crate::RunningGroup::rewrite_table`].
+    pub(crate) async fn rewrite_table(&self, revision: u64) -> io::Result<()> {
+        self.snapshot().await?;
+        let Some(source) = self.shared.table() else {
+            return Ok(());
+        };
+        if source.view().await.map_err(io::Error::other)?.revision() < revision {
+            return Err(io::Error::other("the latest deletions have not reached the disk"));
+        }
+        self.shared.table_copy.fill(&self.context, source.clone()).await?;
+        let permit = self.snapshot_permit.acquire().await.map_err(io::Error::other)?;
+        let copy = self.shared.table_copy.finish().await?;
+        let switching = self
+            .raft
+            .with_state_machine(move |replica| Box::pin(replica.switch_table(source, copy)));
+        self.shared.unless_blocked_on_disk(switching).await?.map_err(io::Error::other)??;
+        drop(permit);
+        self.snapshot().await
+    }
+
+    /// See [`crate::RunningGroup::purge_log`].
+    pub(crate) async fn purge_log(&self) -> io::Result<()> {
+        let log = &self.context.log;
+        let Some(end) = log.last().map(|last| last.index) else {
+            return Ok(());
+        };
+        let is_applied = || *self.shared.applied.borrow() >= end;
+        if !becomes_true(is_applied).await {
+            return Err(io::Error::other("the replica has not applied the end of its log"));
+        }
+        self.snapshot().await?;
+        // A follower that misses the entries needs a snapshot, which includes the whole table.
+        becomes_true(|| self.is_replicated(end)).await;
+        self.raft.trigger().purge_log(end).await.map_err(io::Error::other)?;
+        match becomes_true(|| log.purged().is_some_and(|purged| purged.index >= end)).await {
+            true => Ok(()),
+            false => Err(io::Error::other("a follower is still receiving the log")),
+        }
+    }
+
+    /// Returns true if every responsive voter has the entry at `index`. Always true on a follower.
+    fn is_replicated(&self, index: u64) -> bool {
+        let lease = self.transport.profile().election_max();
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let voters = transfer_targets(&metrics, &self.shared);
+        voters.iter().all(|voter| voter.matched >= index || voter.unavailable_for > lease)
+    }
+}
+
+/// Waits up to [`PURGE_STEP_TIMEOUT`] for a condition, and returns whether it holds.
+async fn becomes_true(condition: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + PURGE_STEP_TIMEOUT;
+    while !condition() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        tokio::time::sleep(PURGE_POLL_INTERVAL).await;
+    }
+    true
 }
 
 /// Tracks a group's background snapshot task, of which at most one runs at a time.

@@ -83,6 +83,10 @@ pub(crate) struct ReplicaShared {
     pub(crate) unmerged_bytes: AtomicU64,
     /// The state machine's view of its table, if it has one.
     pub(crate) rows: Mutex<Option<TableView>>,
+    /// The new file into which the table is being copied.
+    pub(crate) table_copy: crate::table_copy::TableCopy,
+    /// See [`crate::GroupOptions::cleared_log_end`].
+    pub(crate) cleared_log_end: OnceLock<LogId>,
     /// The table, once it has been found damaged and that has been recorded.
     pub(crate) damaged_table: OnceLock<storage::Table>,
     /// Each transfer of a large table holds a clone, to keep the log that its follower needs next.
@@ -134,6 +138,8 @@ impl ReplicaShared {
             snapshot_bytes: AtomicU64::new(0),
             unmerged_bytes: AtomicU64::new(0),
             rows: Mutex::new(None),
+            table_copy: Default::default(),
+            cleared_log_end: OnceLock::new(),
             damaged_table: OnceLock::new(),
             log_holds: Arc::new(()),
             installed: Mutex::new(None),
@@ -204,6 +210,12 @@ impl ReplicaShared {
         let raft = self.raft_metrics.get();
         let acked = raft.and_then(|raft| raft.borrow_watched().last_quorum_acked);
         acked.is_some_and(|at| at.elapsed() <= within)
+    }
+
+    /// Returns true if a candidate whose log ends at `last` lacks entries that this node had before
+    /// it cleared its log. Such a candidate must not get this node's vote, even if it is this node.
+    pub(crate) fn is_behind_cleared_log(&self, last: Option<LogId>) -> bool {
+        last.as_ref() < self.cleared_log_end.get()
     }
 
     /// Returns why the replica has stopped applying entries, or `None` if it has not.

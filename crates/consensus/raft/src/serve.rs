@@ -132,6 +132,9 @@ impl GroupRpcHandler {
     fn vote_request(&self, call: pb::VoteRequest) -> Result<VoteRequest<Types>, PeerResponse> {
         let mut request =
             wire::vote_request_from_proto(call).map_err(|error| protocol_failure(&error))?;
+        if self.shared.is_behind_cleared_log(request.last_log_id) {
+            return Err(stopped_failure(&"the candidate lacks entries that this replica once had"));
+        }
         let log = &self.context.log;
         if mutant!(VoteByCommitted) && request.last_log_id >= committed(log).ok().flatten() {
             request.last_log_id = request.last_log_id.max(log.last().map(to_log_id));

@@ -8,7 +8,8 @@
 //! A segment receives batches until it is full or a different one is needed. Until then its index
 //! entries are kept in memory. They are then written to the index in one batch, with a summary that
 //! records how many bytes of the file they cover. Each file is therefore looked up in one location,
-//! and after a crash any file without a matching summary is rescanned.
+//! and after a crash any file without a matching summary is rescanned. Only `erase` changes a
+//! finished file, by replacing it as a whole.
 //!
 //! A record's *seal index* is the Raft log index of the entry that sealed the conversation. *Seal
 //! order* sorts by seal index and then by conversation ID.
@@ -17,6 +18,7 @@ mod block;
 mod core;
 mod discard;
 mod entries;
+mod erase;
 mod index;
 mod index_builder;
 mod lookup;
@@ -136,7 +138,7 @@ impl Archive {
     ///
     /// Use this for records that are damaged or differ from the history that the replicas agreed
     /// on. Discarded records are never served again, and the same conversations can be archived
-    /// again. Their disk space is reclaimed when their files are pruned.
+    /// again. Their disk space is reclaimed when their files are pruned, or by [`Self::erase`].
     pub async fn discard(
         &self,
         cell: u32,
@@ -210,6 +212,8 @@ impl Archive {
 mod archive_test;
 #[cfg(test)]
 mod damage_test;
+#[cfg(test)]
+mod erase_test;
 #[cfg(test)]
 mod faulty_disk_test;
 #[cfg(test)]

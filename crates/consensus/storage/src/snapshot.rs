@@ -229,6 +229,33 @@ impl SnapshotStore {
         self.inner.remove_older(SnapshotName::new(group, u64::MAX)).await
     }
 
+    /// Durably removes the files that no current snapshot needs: those of interrupted transfers,
+    /// and older snapshots and tables that a crash has left.
+    ///
+    /// # Errors
+    /// Fails if a disk operation fails, or if such a file is still in use.
+    pub async fn remove_unused(&self) -> io::Result<()> {
+        let inner = &self.inner;
+        let _finish_guard = inner.finish_lock.lock().await;
+        let mut named = BTreeSet::new();
+        for group in self.groups().await.map_err(io::Error::other)? {
+            if let Some(current) = inner.current_name(group).await? {
+                inner.remove_older(current).await?;
+                named.extend(current.table);
+            }
+        }
+        inner.remove_unfinished().await?;
+        inner.disk.sync_dir(&inner.dir).await?;
+        let is_unfinished = |name: &String| {
+            name.ends_with(TEMP_SUFFIX)
+                || parse_table_name(name).is_some_and(|(_, number)| !named.contains(&number))
+        };
+        match inner.disk.list(&inner.dir).await?.iter().any(is_unfinished) {
+            true => Err(io::Error::other("a snapshot is being written or received")),
+            false => Ok(()),
+        }
+    }
+
     /// [Verifies](Self::verify) the current snapshot of every group.
     ///
     /// # Errors

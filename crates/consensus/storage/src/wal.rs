@@ -6,6 +6,7 @@
 //! and purge.
 
 mod core;
+mod erase;
 mod frame;
 mod group;
 mod journal;
@@ -88,6 +89,7 @@ impl Wal {
             health: watch::Sender::new(WalHealth::Healthy),
             is_rolling: false.into(),
             active_free_bytes: 0.into(),
+            relocated_into: 0.into(),
             position: SyncPosition::default(),
             metrics: WalMetrics::default(),
             journal: options.journal.map(|limits| Journal::new(env, dir, limits)),

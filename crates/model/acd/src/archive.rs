@@ -13,6 +13,8 @@
 //! The `storage` crate implements the archives, and `actors` decides when a range is safely
 //! archived.
 
+use std::sync::Arc;
+
 use serde::Serialize;
 
 use super::checkpoint::Digest;
@@ -72,6 +74,8 @@ pub struct ArchivedRange {
     /// A running hash of the range's conversations, in the order in which they became immutable,
     /// starting from zeros.
     pub digest: Digest,
+    /// The number of the last rewrite that removed erased conversations from the range, or 0.
+    pub rewrite: u64,
 }
 
 /// The command that a leader proposes once enough nodes have archived every conversation that was
@@ -92,6 +96,14 @@ pub struct ArchivedUpto {
     /// Ranges before this day are dropped from the state, because the archives no longer retain
     /// them.
     pub keep_from_day: u32,
+    /// The number of rewrites that `digest` takes into account. The command is ignored if there has
+    /// been another one since.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub rewrites: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// The cell's record of which conversations have been archived.
@@ -102,6 +114,10 @@ pub struct ArchiveRecord {
     pub upto: LogIndex,
     /// The archived ranges within the retention period, oldest first.
     pub ranges: Vec<ArchivedRange>,
+    /// The number of times that erased conversations were removed from ranges. See [`crate::purge`].
+    pub rewrites: u64,
+    /// The conversations that the last rewrite removed, in ascending order.
+    pub erased: Arc<[LogIndex]>,
 }
 
 impl ArchiveRecord {
@@ -131,6 +147,7 @@ impl ArchiveRecord {
                 day: next.day,
                 count: next.count,
                 digest: next.digest,
+                rewrite: 0,
             }),
         }
         self.ranges.retain(|range| range.day >= next.keep_from_day);
@@ -267,7 +284,7 @@ impl State {
 
     /// Returns the ended conversations that are still in the state, not sorted by time. There are
     /// at most [`ENDED_MAX`] plus the number that one entry can end.
-    pub fn ended_conversations(&self) -> impl Iterator<Item = &std::sync::Arc<Conversation>> {
+    pub fn ended_conversations(&self) -> impl Iterator<Item = &Arc<Conversation>> {
         let all = self.indexes.ended.all();
         all.filter_map(|index| self.conversations.get(&index))
     }
@@ -291,7 +308,7 @@ impl State {
         after: LogIndex,
         upto: LogIndex,
         limit: usize,
-    ) -> Vec<(LogIndex, std::sync::Arc<Conversation>)> {
+    ) -> Vec<(LogIndex, Arc<Conversation>)> {
         if after >= upto {
             return Vec::new();
         }
@@ -414,6 +431,10 @@ pub(crate) fn archived(state: &State, next: &ArchivedUpto) -> Result<Vec<Event>,
     let meta = &state.meta;
     if next.upto <= meta.archive.upto {
         // This is a duplicate: a leader that missed the reply proposes the command again.
+        return Ok(Vec::new());
+    }
+    if next.rewrites != meta.archive.rewrites {
+        // The digest may continue one that was replaced. The leader computes it again.
         return Ok(Vec::new());
     }
     let count = state.indexes.ended.sealed_upto(next.upto).count() as u64;

@@ -26,6 +26,7 @@ use crate::cell_selection::CellSelection;
 use crate::checkpoint::ChainHashes;
 use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationReply};
 use crate::limits::SetLimits;
+use crate::purge::Purge;
 
 mod asynchronous;
 mod migration;
@@ -182,6 +183,9 @@ pub enum Command {
     SendBatch(Vec<Send>),
     /// Gives a conversation to the agent who asks for it, without an offer.
     Pick(Pick),
+    /// Removes erased customers from the state and from the archive's digests. Proposed by the
+    /// leader at the request of a replica's archive.
+    Purge(Arc<Purge>),
 }
 
 /// The first entry of a leader's term.
@@ -238,6 +242,7 @@ impl Command {
             | Self::Accept(_)
             | Self::Decline(_)
             | Self::ArchivedUpto(_)
+            | Self::Purge(_)
             | Self::Checkpoint(_)
             | Self::PauseQueue(_)
             | Self::ResumeQueue(_)

@@ -19,6 +19,7 @@ mod migration;
 mod offer;
 mod overflow;
 mod pick;
+mod purge;
 mod quarantine;
 mod remote_lease;
 mod routing_config;
@@ -99,6 +100,7 @@ pub(crate) fn decide(
         Command::FinishWrapUp(action) => handling::finish_wrap_up(batch, action),
         Command::Unquarantine(release) => handling::unquarantine(batch, release),
         Command::ArchivedUpto(next) => archived(batch, next),
+        Command::Purge(erased) => Ok(purge::purge(batch, erased)),
         Command::Checkpoint(mark) => Ok(checkpoint::checkpoint(batch, *mark)),
         Command::Requeue(action) => supervisor::requeue(batch, action),
         Command::Assign(action) => supervisor::assign(batch, action),

@@ -21,6 +21,7 @@ use super::conversation::{Conversation, CustomerDisconnect, Ending, Phase, Ratin
 use super::cross_cell::{QueuedRemoteRequest, Reservation, ReservationOutcome};
 use super::idempotency::IdempotencyRecord;
 use super::indexes::QueueSortKey;
+use super::purge::ArchiveRewrite;
 use super::queue_stats::{OfferOutcome, QueueOverride};
 use super::routing_decisions::RoutingDecision;
 use super::transcript::{Item, RemarkItem};
@@ -456,6 +457,14 @@ pub enum Event {
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         left_message: bool,
     },
+    /// The record of an erased customer was removed. Not published.
+    CustomerPurged {
+        /// The hash of the record's key.
+        key_hash: u64,
+    },
+    /// Erased conversations were removed from the digests of archived ranges. Not published, because
+    /// each archive follows the state.
+    ArchiveRewritten(Arc<ArchiveRewrite>),
 }
 
 /// The details of a new offer.

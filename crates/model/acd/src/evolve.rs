@@ -61,6 +61,8 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::ParkingChanged { .. }
         | Event::SpikeChanged { .. }
         | Event::Archived(_)
+        | Event::ArchiveRewritten(_)
+        | Event::CustomerPurged { .. }
         | Event::Checkpointed { .. } => evolve_cell(state, event),
         Event::RemoteRequestStarted { .. }
         | Event::RemoteAgentReserved { .. }
@@ -141,6 +143,8 @@ fn evolve_cell(state: &mut State, event: &Event) {
         }
         Event::SpikeChanged { queue, since } => state.set_spike(queue, *since),
         Event::Archived(next) => state.remove_archived(next),
+        Event::ArchiveRewritten(rewrite) => state.meta.archive.rewrite(rewrite),
+        Event::CustomerPurged { key_hash } => state.remove_customer(*key_hash),
         Event::Checkpointed { hashes } => {
             state.meta.checkpoint = Some(Checkpoint {
                 hashes: *hashes,

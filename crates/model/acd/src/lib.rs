@@ -28,6 +28,7 @@ pub mod items;
 pub mod limits;
 pub mod meta;
 pub mod occupancy;
+pub mod purge;
 pub mod queue_stats;
 pub mod routing_decisions;
 pub mod transcript;

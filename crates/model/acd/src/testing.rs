@@ -543,6 +543,7 @@ impl TestAcd {
             day: (self.now_ms / 86_400_000) as u32,
             digest: Digest([self.index as u8; 16]),
             keep_from_day: 0,
+            rewrites: state.meta().archive.rewrites,
         }
     }
 

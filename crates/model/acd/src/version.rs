@@ -19,7 +19,7 @@ use super::Cell;
 use super::command::Command;
 use types::ids::MachineVersion;
 use types::version::{
-    BATCHING_VERSION, FIRST_VERSION, INBOX_VERSION, NO_VERSION, WORKFORCE_VERSION,
+    BATCHING_VERSION, ERASURE_VERSION, FIRST_VERSION, INBOX_VERSION, NO_VERSION, WORKFORCE_VERSION,
 };
 
 /// The error for a command that is newer than the active version of the state machine's rules. Such
@@ -42,6 +42,8 @@ impl Command {
             Self::SetLimits(_) => WORKFORCE_VERSION,
             Self::SendBatch(_) => BATCHING_VERSION,
             Self::Pick(_) => INBOX_VERSION,
+            Self::Txn(txn) if txn.redacts() => ERASURE_VERSION,
+            Self::Purge(_) => ERASURE_VERSION,
             _ => FIRST_VERSION,
         }
     }

@@ -9,6 +9,7 @@ pub(crate) mod from_wire;
 mod hash_chain;
 pub(crate) mod limits;
 pub mod migration;
+pub mod purge;
 pub(crate) mod routing_decision;
 pub(crate) mod to_wire;
 

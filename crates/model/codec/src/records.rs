@@ -50,6 +50,7 @@ pub fn txn_to_wire(txn: &Txn) -> pb::Txn {
         events: txn.events.iter().map(event_to_wire).collect(),
         response: Bytes::copy_from_slice(&txn.response),
         trim_feed_through: txn.trim_feed_through,
+        redacted_events: txn.redacted_events.clone(),
         quota_bytes: txn.quota_bytes,
     }
 }
@@ -68,6 +69,7 @@ pub fn txn(stored: &pb::Txn) -> Result<Txn, CodecError> {
         events: stored.events.iter().map(event).collect(),
         response: stored.response.to_vec(),
         trim_feed_through: stored.trim_feed_through,
+        redacted_events: stored.redacted_events.clone(),
         quota_bytes: stored.quota_bytes,
     })
 }

@@ -50,6 +50,7 @@ fn transaction_and_its_results_round_trip() {
         events: vec![event()],
         response: vec![5],
         trim_feed_through: 6,
+        redacted_events: vec![8],
         quota_bytes: 7,
     };
     assert_eq!(decode_txn(&encode_txn(&txn)).unwrap(), txn);

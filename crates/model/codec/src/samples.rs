@@ -26,6 +26,7 @@ use acd::cross_cell::{
     AgentSelector, RemoteAgentCriteria, RemoteQueuePriority, ReservationOutcome, ReservationReply,
 };
 use acd::limits::{Limits, SetLimits};
+use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
@@ -214,6 +215,7 @@ fn conversation_commands() -> BoxedStrategy<Command> {
                 count: numbers.1,
                 day: numbers.2,
                 keep_from_day: numbers.3,
+                rewrites: numbers.1 / 2,
                 digest: Digest(digest),
             })
         }),
@@ -474,10 +476,27 @@ fn migration_commands() -> BoxedStrategy<Command> {
     .boxed()
 }
 
+fn purges() -> BoxedStrategy<Purge> {
+    let indexes = || vec(any::<u64>().prop_map(LogIndex), 0..3);
+    let range = any::<(u64, u64, [u8; 16])>().prop_map(|(upto, count, digest)| RewrittenRange {
+        upto: LogIndex(upto),
+        count,
+        digest: Digest(digest),
+    });
+    let rewrite =
+        (any::<u64>(), vec(range, 0..3), indexes()).prop_map(|(number, ranges, erased)| {
+            ArchiveRewrite { number, ranges, erased: erased.into() }
+        });
+    (indexes(), vec(any::<u64>(), 0..3), proptest::option::of(rewrite))
+        .prop_map(|(conversations, customers, rewrite)| Purge { conversations, customers, rewrite })
+        .boxed()
+}
+
 fn leader_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         vec(names(), 0..4).prop_map(|unreachable| Command::Tick(Tick { unreachable })),
         Just(Command::MatchMore),
+        purges().prop_map(|purge| Command::Purge(Arc::new(purge))),
         vec(sends(), 0..4).prop_map(Command::SendBatch),
         (any::<u64>(), any::<u64>(), any::<bool>()).prop_map(
             |(wall_ms, without_leader_ms, after_restart_of_all)| {

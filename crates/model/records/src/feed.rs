@@ -5,6 +5,9 @@ use crate::limits::OVERHEAD_BYTES;
 
 /// While any record of this kind exists in a cell, the cell appends an event for every message.
 pub const MESSAGE_EVENTS_KIND: &str = "message_subscription";
+/// The only fact of an event that a customer can have written. An erasure removes it with
+/// [`Txn::redacted_events`](crate::Txn::redacted_events), and it never leaves the cluster.
+pub const TOPIC_FACT: &str = "topic";
 
 /// A business event. It contains IDs, and never message text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -44,11 +44,11 @@ mod table_test;
 mod txn;
 
 pub use era::Era;
-pub use feed::{Event, FeedEvent, MESSAGE_EVENTS_KIND};
+pub use feed::{Event, FeedEvent, MESSAGE_EVENTS_KIND, TOPIC_FACT};
 pub use layout::RESIDENT_KINDS;
 pub use prefetch::Prefetched;
 pub use query::{Order, Query, QueryResult, Scan};
-pub use receipts::Receipt;
+pub use receipts::{PURGE_MARK_KIND, PURGED_RESPONSE, Receipt};
 pub use record::{Key, REVISION_INDEX, Record};
 pub use rows::Sealed;
 pub use snapshot::{ChangedRow, Counters, Part, Parts, Totals};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use mutants::mutant;
 
+use crate::feed::FeedEvent;
 use crate::record::{Key, Record};
 use crate::store::Records;
 use crate::txn::{Precondition, Txn};
@@ -21,6 +22,8 @@ pub struct Prefetched {
     /// The existing records that the transaction replaces or deletes.
     pub(crate) replaced: BTreeMap<Key, Arc<Record>>,
     pub(crate) trimmed: Trimmed,
+    /// The events that the transaction redacts and does not drop, by sequence number.
+    pub(crate) redacted: BTreeMap<u64, Arc<FeedEvent>>,
 }
 
 /// The events that a transaction drops from the feed.
@@ -52,7 +55,12 @@ impl Records {
         };
         let failed_precondition = txn.preconditions.iter().position(|one| !holds(one));
         let trimmed = self.trimmed_through(txn.trim_feed_through);
-        Prefetched { revision: self.revision, failed_precondition, replaced, trimmed }
+        let mut redacted = BTreeMap::new();
+        for &sequence in txn.redacted_events.iter().filter(|at| **at > txn.trim_feed_through) {
+            let found = self.event(sequence);
+            redacted.extend(found.map(|entry| (sequence, entry)));
+        }
+        Prefetched { revision: self.revision, failed_precondition, replaced, trimmed, redacted }
     }
 
     /// Provides the reads of the next transaction. The caller must replace or remove them before it

@@ -202,6 +202,11 @@ impl Records {
         rows.filter_map(|(_, value)| value.into_event())
     }
 
+    /// Returns the retained event with this sequence number.
+    pub(crate) fn event(&self, sequence: u64) -> Option<Arc<FeedEvent>> {
+        self.rows.get(&layout::event_key(sequence))?.into_event()
+    }
+
     /// Returns the number of retained events.
     pub fn feed_len(&self) -> u64 {
         self.feed.len

@@ -6,6 +6,12 @@ use rpds::RedBlackTreeMapSync;
 
 use crate::limits::{OVERHEAD_BYTES, RECEIPT_MS, RECEIPTS_BYTES_MAX};
 
+/// Writing a record of this kind replaces the responses in all receipts with [`PURGED_RESPONSE`],
+/// because a response can quote a record that has been erased since.
+pub const PURGE_MARK_KIND: &str = "purge_mark";
+/// What a receipt has in place of a purged response.
+pub const PURGED_RESPONSE: &[u8] = &[0];
+
 /// The record of a committed transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
@@ -41,6 +47,18 @@ impl Receipts {
         self.bytes += receipt.bytes();
         self.by_id.insert_mut(receipt.request_id.clone(), receipt.clone());
         self.by_revision.insert_mut(receipt.revision, receipt);
+    }
+
+    /// Forgets the responses. The receipts stay, so a retry is still not applied twice.
+    pub(crate) fn purge_responses(&mut self) {
+        let before = std::mem::take(self);
+        for receipt in before.by_revision.values() {
+            let mut receipt = Receipt::clone(receipt);
+            if !receipt.response.is_empty() {
+                receipt.response = PURGED_RESPONSE.into();
+            }
+            self.insert(Arc::new(receipt));
+        }
     }
 
     /// Drops the receipts that are too old at the logical time `now_ms`, or exceed the size limit.

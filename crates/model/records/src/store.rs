@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::era::{ERA_KIND, Era};
-use crate::feed::{Event, Feed, FeedEvent, MESSAGE_EVENTS_KIND};
+use crate::feed::{Event, Feed, FeedEvent, MESSAGE_EVENTS_KIND, TOPIC_FACT};
 use crate::layout::{self, Value};
 use crate::limits::CHANGES_MAX;
 use crate::prefetch::{Prefetched, Trimmed};
@@ -188,8 +188,14 @@ impl Records {
             self.replace(old, Some(Arc::new(record)));
         }
         self.trim_feed(&reads.trimmed);
+        for entry in reads.redacted.values() {
+            self.redact_event(entry);
+        }
         for event in &txn.events {
             self.push_event(event.clone(), time.wall_ms);
+        }
+        if txn.has_purge_mark() {
+            self.receipts.purge_responses();
         }
         if !txn.request_id.is_empty() {
             self.receipts.insert(Arc::new(Receipt {
@@ -226,6 +232,13 @@ impl Records {
         self.feed.len += 1;
         self.feed.bytes += entry.event.bytes();
         self.rows.set(&layout::event_key(entry.sequence), Some(Value::Event(entry)), false);
+    }
+
+    fn redact_event(&mut self, old: &FeedEvent) {
+        let mut new = old.clone();
+        new.event.data.retain(|(name, _)| name != TOPIC_FACT);
+        self.feed.bytes -= old.event.bytes() - new.event.bytes();
+        self.rows.set(&layout::event_key(old.sequence), Some(Value::Event(Arc::new(new))), true);
     }
 
     fn trim_feed(&mut self, trimmed: &Trimmed) {

@@ -29,6 +29,20 @@ fn ids(records: impl IntoIterator<Item = std::sync::Arc<Record>>) -> Vec<String>
 }
 
 #[test]
+fn purge_mark_removes_responses_but_a_retry_is_still_not_applied() {
+    let mut store = Records::default();
+    let request =
+        Txn { request_id: "r1".to_owned(), response: b"Ann".to_vec(), ..put([user("ann", &[])]) };
+    apply(&mut store, request.clone()).unwrap();
+    let mark = put([Record::new(Key::new(PURGE_MARK_KIND, "latest"), Vec::new())]);
+    assert!(mark.redacts() && !request.redacts());
+    apply(&mut store, mark).unwrap();
+    let retried = apply(&mut store, request).unwrap();
+    assert_eq!(retried.earlier_response.as_deref(), Some(PURGED_RESPONSE));
+    assert_eq!(store.revision(), 2);
+}
+
+#[test]
 fn failed_precondition_changes_nothing() {
     let mut store = Records::default();
     apply(&mut store, put([user("ann", &["mail/a"])])).unwrap();
@@ -108,6 +122,22 @@ fn reading_trimmed_events_reports_it() {
     let page = |after| store.query(&Query::Events { after, limit: 1 });
     assert!(page(0).truncated && !page(1).truncated);
     assert_eq!(page(0).events[0].sequence, 2);
+}
+
+#[test]
+fn redaction_removes_only_the_topic_of_the_named_events() {
+    let event = |names: &[&str]| Event {
+        data: names.iter().map(|name| ((*name).to_owned(), "value".to_owned())).collect(),
+        ..Event::default()
+    };
+    let with_topic = event(&["queue", "topic"]);
+    let mut store = Records::default();
+    apply(&mut store, Txn { events: vec![with_topic.clone(); 3], ..put([]) }).unwrap();
+    let redaction = Txn { trim_feed_through: 1, redacted_events: vec![1, 2, 2, 9], ..put([]) };
+    apply(&mut store, redaction).unwrap();
+    let left = Vec::from_iter(store.events_after(0).map(|entry| entry.event.clone()));
+    assert_eq!(left, [event(&["queue"]), with_topic]);
+    assert_eq!(store.feed_bytes(), left.iter().map(Event::bytes).sum::<u64>());
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::limits::{
     EVENT_BYTES_MAX, INDEX_KEYS_MAX, KEY_BYTES_MAX, RECORD_BYTES_MAX, RESPONSE_BYTES_MAX,
     TXN_BYTES_MAX,
 };
+use crate::receipts::PURGE_MARK_KIND;
 use crate::record::{Key, Record, is_valid_part};
 
 /// The size that a precondition or a delete adds to a transaction besides its key.
@@ -42,6 +43,9 @@ pub struct Txn {
     pub response: Vec<u8>,
     /// The sequence number up to which events are dropped from the feed, or 0 to drop none.
     pub trim_feed_through: u64,
+    /// The sequence numbers of the events that lose their [`TOPIC_FACT`](crate::TOPIC_FACT). An event
+    /// that is no longer retained is ignored.
+    pub redacted_events: Vec<u64>,
     /// The size that the store may grow to. The proposer takes it from its configuration, so that
     /// every replica applies the same limit.
     pub quota_bytes: u64,
@@ -104,7 +108,19 @@ impl Txn {
             .chain(self.deletes.iter().map(key))
             .chain(self.events.iter().map(Event::bytes))
             .sum::<u64>()
+            + OPERATION_BYTES * self.redacted_events.len() as u64
             + self.response.len() as u64
+    }
+
+    /// Returns true if the transaction writes a record of [`PURGE_MARK_KIND`].
+    pub(crate) fn has_purge_mark(&self) -> bool {
+        self.puts.iter().any(|record| record.key.kind() == PURGE_MARK_KIND)
+    }
+
+    /// Returns true if the transaction changes earlier events or receipts, which needs a newer
+    /// machine version than other transactions.
+    pub fn redacts(&self) -> bool {
+        !self.redacted_events.is_empty() || self.has_purge_mark()
     }
 
     /// Checks the keys and the sizes.

@@ -9,7 +9,8 @@ use super::command::ControlCommand;
 use super::state::{ControlState, NodeRecord};
 use types::ids::{MachineVersion, NodeId, NodeName};
 use types::version::{
-    FINALIZING_VERSION, FIRST_VERSION, LARGE_CONFIG_VERSION, NO_VERSION, PROFILE_CHANGE_VERSION,
+    ERASURE_VERSION, FINALIZING_VERSION, FIRST_VERSION, LARGE_CONFIG_VERSION, NO_VERSION,
+    PROFILE_CHANGE_VERSION,
 };
 
 /// Maximum size in bytes of a routing configuration's text before [`LARGE_CONFIG_VERSION`]. Older
@@ -36,6 +37,7 @@ impl ControlCommand {
             Self::ApplyRoutingConfig(apply) if apply.source.len() > SMALL_CONFIG_BYTES_MAX => {
                 LARGE_CONFIG_VERSION
             }
+            Self::Txn(txn) if txn.redacts() => ERASURE_VERSION,
             Self::Txn(_) => FIRST_VERSION,
             Self::WithTxn(command, _) => command.min_version().max(FIRST_VERSION),
             Self::Bootstrap(_)

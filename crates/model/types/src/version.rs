@@ -29,16 +29,17 @@ pub const LARGE_CONFIG_VERSION: MachineVersion = MachineVersion(4);
 /// The version from which a customer who has written is never abandoned by a timer, agents can pick
 /// conversations, and the feed has the events that tickets follow.
 pub const INBOX_VERSION: MachineVersion = MachineVersion(5);
+/// The version from which erased customers are removed from a cell's state and archive.
+pub const ERASURE_VERSION: MachineVersion = MachineVersion(6);
 /// The newest version that this binary supports.
-pub const NEWEST_VERSION: MachineVersion = INBOX_VERSION;
+pub const NEWEST_VERSION: MachineVersion = ERASURE_VERSION;
 
 /// Returns the oldest release that supports a version, or `None` if this binary does not know it.
 pub fn first_release(version: MachineVersion) -> Option<&'static str> {
     match version {
         FIRST_VERSION => Some("0.1.0"),
-        FINALIZING_VERSION | BATCHING_VERSION | DISK_RECORDS_VERSION | INBOX_VERSION => {
-            Some("0.2.0")
-        }
+        FINALIZING_VERSION | BATCHING_VERSION | DISK_RECORDS_VERSION | INBOX_VERSION
+        | ERASURE_VERSION => Some("0.2.0"),
         _ => None,
     }
 }

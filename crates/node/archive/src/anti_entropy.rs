@@ -88,6 +88,7 @@ impl AntiEntropy {
     /// those that are not fully verified, and asks peers for lost records when that is due.
     pub(crate) async fn round(&mut self) {
         if !self.archive.is_member() {
+            self.archive.forget_if_deleted();
             return;
         }
         let ranges = self.archive.retained_ranges();
@@ -144,6 +145,7 @@ impl AntiEntropy {
         if !self.archive.retains(range) {
             return true;
         }
+        self.archive.apply_rewrite(range).await;
         match self.archive.verify_range(range).await {
             RangeCheck::Intact => return true,
             RangeCheck::Unknown => return false,
@@ -241,10 +243,10 @@ impl CellArchive {
     }
 
     /// Returns true if this node must still store this range of archived conversations. During a
-    /// repair, the archive may drop it for lack of space or the cell may expire it.
+    /// repair, the archive may drop it for lack of space or the cell may expire or rewrite it.
     pub fn retains(&self, range: &ArchivedRange) -> bool {
         let mut kept = self.retained_ranges().into_iter();
-        kept.any(|kept| kept.after == range.after)
+        kept.any(|kept| kept.after == range.after && kept.rewrite == range.rewrite)
     }
 
     /// Reads a range (one day's batch) of archived conversations back from disk and checks its

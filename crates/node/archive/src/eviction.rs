@@ -221,6 +221,7 @@ fn eviction_command(
         day,
         digest: Digest(chain_hashes(start, &candidate.hashes)),
         keep_from_day,
+        rewrites: record.rewrites,
     }
 }
 
@@ -239,6 +240,7 @@ fn expiry_command(
         day: last.day,
         digest: last.digest,
         keep_from_day,
+        rewrites: record.rewrites,
     })
 }
 
@@ -320,10 +322,12 @@ mod tests {
             day: *day,
             count: 1,
             digest: Digest([at as u8 + 1; 16]),
+            rewrite: 0,
         };
         ArchiveRecord {
             upto: LogIndex(days.len() as u64 * 10),
             ranges: days.iter().enumerate().map(range).collect(),
+            ..ArchiveRecord::default()
         }
     }
 

@@ -11,7 +11,7 @@
 //! `anti_entropy` task verifies evicted ranges. It fetches missing or damaged records from one
 //! peer, or from all peers combined, and trusts them only by their hashes. Records that no member
 //! can read are reported as lost. The `read`, `search` and `report` modules serve queries, and
-//! `maintenance` scrubs and prunes the files.
+//! `maintenance` scrubs and prunes the files. `purge` and `rewrite` remove erased customers.
 //!
 //! Files and indexes are in the `storage` crate. The `acd` crate decides when a conversation is
 //! sealed, and the `actors` crate proposes evictions.
@@ -24,11 +24,13 @@ mod multi_peer_repair;
 mod orphan_gc;
 pub mod peer_repair;
 mod peer_rpc;
+mod purge;
 mod quorum;
 mod read;
 mod record;
 mod report;
 mod retention;
+mod rewrite;
 mod search;
 mod supervisor;
 mod verified_ranges;
@@ -349,5 +351,6 @@ fn test_range(after: u64) -> acd::archive::ArchivedRange {
         day: 1,
         count: 1,
         digest: acd::checkpoint::Digest::default(),
+        rewrite: 0,
     }
 }

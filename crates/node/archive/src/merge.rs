@@ -281,6 +281,7 @@ mod tests {
             day: 1,
             count: bytes.len() as u64,
             digest: Digest(bytes.iter().fold([0; 16], fold)),
+            rewrite: 0,
         }
     }
 

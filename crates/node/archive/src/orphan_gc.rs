@@ -2,8 +2,8 @@
 //!
 //! The local copy of a range is deleted only after all current members have verified their archives
 //! and a majority of them store the range. It is kept if the members have dropped the range for
-//! lack of space or cannot read it. Ranges that the cell has expired are deleted. This module also
-//! computes the report that a member sends to a former member.
+//! lack of space or cannot read it, even during a purge. Ranges that the cell has expired are
+//! deleted. This module also computes the report that a member sends to a former member.
 //!
 //! Retention for cells that this node is a member of is in `maintenance`.
 
@@ -36,6 +36,13 @@ impl From<StoredExtent> for ArchiveCoverageResponse {
 }
 
 impl CellArchive {
+    /// Forgets what was verified if the cell's files are gone, in case this node rejoins the cell.
+    pub(super) fn forget_if_deleted(&self) {
+        if !self.shared.node_archive.store.cells().contains(&self.shared.cell.0) {
+            self.shared.verified.lock().invalidate();
+        }
+    }
+
     /// Returns the span of the cell's history that the local archive stores durably, or `None`
     /// until it has verified all retained conversations up to log index `upto`.
     pub(super) fn stored_extent(&self, upto: u64) -> Option<StoredExtent> {
@@ -115,6 +122,31 @@ impl NodeArchive {
         kept
     }
 
+    /// Deletes the files of a cell that this node does not host, if the retention rule lets all of
+    /// them go. Otherwise fails, because the node cannot tell which of them hold erased customers.
+    pub(super) async fn purge_former_cell(&self, cell: u32) -> Result<(), String> {
+        let name = CellId(cell).name();
+        let rule = self.orphan_retention().await.into_iter().find(|rule| rule.cell == cell);
+        let is_running = self.control.latest().cells.contains_key(&CellId(cell));
+        match rule {
+            Some(rule) if rule.expired_upto == u64::MAX => {
+                let pruned = self.store.prune(vec![rule]).await;
+                pruned.map_err(|error| format!("cannot delete the archive of {name}: {error}"))?;
+            }
+            Some(rule) if is_running && !rule.allows_deletion() => {
+                return Err(format!("the members of {name} are still verifying their archives"));
+            }
+            _ => {}
+        }
+        match self.store.cells().contains(&cell) {
+            true => Err(format!(
+                "archive/{cell} in the data directory may be the only copy of conversations of \
+                 {name}; stop the node, and delete that directory or move it elsewhere"
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// Returns the archive retention rule for a cell that was given up after losing its quorum:
     /// keep everything until the retention period has passed.
     async fn abandoned_cell_retention(
@@ -155,7 +187,7 @@ impl NodeArchive {
     }
 
     async fn fetch_stored_extent(&self, node: u64, cell: u32, upto: u64) -> Option<StoredExtent> {
-        let request = ArchiveCoverageRequest { upto };
+        let request = ArchiveCoverageRequest { upto, rewrites: 0 };
         let pending = self.forwarder.call_node(node, cell, request, PEER_CALL_TIMEOUT);
         let held = pending.await?;
         Some(StoredExtent { after: held.after, expired_upto: held.expired_upto })

@@ -159,6 +159,7 @@ fn declare(handlers: &mut Handlers<CellArchive>) {
     handlers.add::<ArchiveCoverageRequest>(|archive, request, _| {
         Box::pin(async move {
             let extent = archive.stored_extent(request.upto);
+            let extent = extent.filter(|_| archive.has_applied_rewrites(request.rewrites));
             extent.map(Into::into).ok_or_else(read_timed_out)
         })
     });

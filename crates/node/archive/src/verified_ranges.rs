@@ -62,6 +62,8 @@ pub(super) struct VerifiedRanges {
     /// The verified leading part of each range of archived conversations, keyed by the log index at
     /// which the range starts.
     verified: BTreeMap<u64, VerifiedPrefix>,
+    /// The rewrite that each range had at its last verification, with the same keys.
+    rewrites: BTreeMap<u64, u64>,
     /// The records that no member can read, keyed by the log index at which their archived range
     /// starts.
     lossy: BTreeMap<u64, RangeLosses>,
@@ -116,9 +118,28 @@ impl VerifiedRanges {
     /// an invalidation is ignored.
     pub(super) fn mark_verified(&mut self, range: &ArchivedRange, generation: u64) {
         if generation == self.generation {
+            self.adopt_rewrite(range);
             self.verified.insert(range.after.0, VerifiedPrefix::full(range));
             self.awaited.remove(&range.after.0);
         }
+    }
+
+    /// Returns true if erased conversations were removed from the range since its last verification.
+    /// The local files may still have them.
+    pub(super) fn is_outdated(&self, range: &ArchivedRange) -> bool {
+        self.rewrites.get(&range.after.0).copied().unwrap_or_default() != range.rewrite
+    }
+
+    fn adopt_rewrite(&mut self, range: &ArchivedRange) {
+        if self.is_outdated(range) {
+            self.reset(range);
+            self.rewrites.insert(range.after.0, range.rewrite);
+        }
+    }
+
+    /// Returns the number of the range's records that no member can read.
+    pub(super) fn lost_count(&self, range: &ArchivedRange) -> u64 {
+        self.lossy.get(&range.after.0).map_or(0, |lossy| lossy.losses.count())
     }
 
     /// Records that `members` are unreachable and may have the only readable copy of some records
@@ -154,6 +175,7 @@ impl VerifiedRanges {
         if generation != self.generation {
             return;
         }
+        self.adopt_rewrite(range);
         if before.upto > range.after.0
             && let Some(earlier) = self.lossy.remove(&range.after.0)
         {
@@ -193,6 +215,9 @@ impl VerifiedRanges {
     /// Records that the local copy of an archived range does not match its digest. The part that
     /// was added to the range since its last verification no longer counts as written.
     pub(super) fn mark_mismatch(&mut self, range: &ArchivedRange) {
+        if self.is_outdated(range) {
+            self.reset(range);
+        }
         if self.written.after < range.upto.0 {
             self.written.after = self.written.upto.min(range.upto.0);
         }
@@ -202,22 +227,27 @@ impl VerifiedRanges {
     /// the same end but a different digest belongs to a different range and is ignored.
     pub(super) fn verified_prefix(&self, range: &ArchivedRange) -> VerifiedPrefix {
         let all = VerifiedPrefix::full(range);
-        let before = self.verified.get(&range.after.0);
+        let before = self.verified.get(&range.after.0).filter(|_| !self.is_outdated(range));
         let before = before.filter(|before| before.upto < all.upto || **before == all);
         before.copied().unwrap_or_else(|| VerifiedPrefix::empty(range.after.0))
     }
 
     /// Returns true if the entire range was read back and matched its digest.
     pub(super) fn is_verified(&self, range: &ArchivedRange) -> bool {
-        self.verified.get(&range.after.0) == Some(&VerifiedPrefix::full(range))
+        !self.is_outdated(range)
+            && self.verified.get(&range.after.0) == Some(&VerifiedPrefix::full(range))
     }
 
     /// Returns true if the range of archived conversations is known to be on disk: it was verified,
-    /// apart from records that this process has appended since.
+    /// apart from records that this process has appended since. A rewrite only removes records, so
+    /// the range stays present.
     pub(super) fn is_present(&self, range: &ArchivedRange) -> bool {
-        let upto = self.verified_prefix(range).upto;
+        let upto = match self.verified.get(&range.after.0) {
+            Some(before) if self.is_outdated(range) => before.upto,
+            _ => self.verified_prefix(range).upto,
+        };
         let grown = self.written.after <= upto && range.upto.0 <= self.written.upto;
-        self.is_verified(range) || grown
+        upto == range.upto.0 || grown
     }
 
     /// Clears the state of an archived range so that it is verified from its start. Used when the
@@ -232,6 +262,7 @@ impl VerifiedRanges {
     pub(super) fn retain(&mut self, ranges: &[ArchivedRange]) {
         let kept = |after: &u64| ranges.iter().any(|range| range.after.0 == *after);
         self.verified.retain(|after, _| kept(after));
+        self.rewrites.retain(|after, _| kept(after));
         self.lossy.retain(|after, _| kept(after));
         self.awaited.retain(|after, _| kept(after));
     }
@@ -252,6 +283,7 @@ mod tests {
             day: 1,
             count: 1,
             digest: Digest([byte; 16]),
+            rewrite: 0,
         }
     }
 
@@ -359,6 +391,20 @@ mod tests {
         assert!(!verified_ranges.is_lost(9), "invalidation clears the losses");
         verified_ranges.mark_lossy(&range(0, 10, 1), VerifiedPrefix::empty(0), losses(&[], 1), 0);
         assert!(!verified_ranges.is_lost(9), "the query started before the invalidation");
+    }
+
+    #[test]
+    fn rewritten_range_stays_present_but_is_verified_from_its_start() {
+        let mut verified_ranges = VerifiedRanges::default();
+        verified_ranges.mark_verified(&range(0, 10, 1), 0);
+        verified_ranges.mark_written(span(10, 30));
+        let rewritten = ArchivedRange { rewrite: 1, ..range(0, 20, 2) };
+        assert!(verified_ranges.is_present(&rewritten) && verified_ranges.is_outdated(&rewritten));
+        assert_eq!(verified_ranges.verified_prefix(&rewritten), VerifiedPrefix::empty(0));
+        verified_ranges.mark_mismatch(&rewritten);
+        assert!(!verified_ranges.is_present(&rewritten));
+        verified_ranges.mark_verified(&rewritten, 0);
+        assert!(verified_ranges.is_verified(&rewritten));
     }
 
     #[test]

@@ -227,11 +227,13 @@ impl ArchiveWriter {
 impl CellArchive {
     /// Appends records to the local archive. A stored record with the same ID but different content
     /// is discarded, because the new one is what the replicas agreed on. Records in ranges that
-    /// were dropped for lack of space are skipped.
+    /// were dropped for lack of space are skipped, and so are those that the last rewrite removed.
     pub async fn append(&self, mut batch: Vec<ArchiveRecord>) -> Result<(), ArchiveError> {
         let store = &self.shared.node_archive.store;
         let dropped_upto = store.evicted_upto(self.shared.cell.0);
-        batch.retain(|record| record.sealed > dropped_upto);
+        let erased = self.archive_record().erased;
+        let is_erased = |id| erased.binary_search(&LogIndex(id)).is_ok();
+        batch.retain(|record| record.sealed > dropped_upto && !is_erased(record.conversation));
         if batch.is_empty() {
             return Ok(());
         }

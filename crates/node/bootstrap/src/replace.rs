@@ -3,7 +3,7 @@
 //! identity, and has that identity removed.
 //!
 //! The old ID never votes again, and the new ID starts with an empty log. Corrupt data is moved
-//! aside and never deleted. An interrupted replacement resumes at the next start. A second
+//! aside, and deleted only by a purge. An interrupted replacement resumes at the next start. A second
 //! corruption on the same disk requires an operator. The `storage` crate detects corruption, the
 //! `topology` crate assigns IDs and votes, and the `cells` and `archive` crates bring the new
 //! replica up to date.
@@ -163,6 +163,32 @@ pub async fn move_former_data_aside(env: &Env, data: &DataDir) -> io::Result<()>
     move_files(env, (dir, &aside), group_markers::is_marker).await?;
     let former = FormerIdentity { is_aside: true, ..former };
     former.write(env, dir).await
+}
+
+/// Deletes the corrupt data that replacements have moved aside, because it can hold erased bytes.
+/// Its directory stays, so a second corruption still requires an operator.
+///
+/// # Errors
+/// Fails on a disk error, or while a replacement is in progress.
+pub async fn delete_former_data(env: &Env, dir: &Path) -> io::Result<()> {
+    let names = env.disk.list_dirs(dir).await?;
+    for name in names.iter().filter(|name| name.starts_with(DAMAGED_DIR_PREFIX)) {
+        for folder in MOVED_FOLDERS {
+            let folder = dir.join(name).join(folder);
+            let files = match env.disk.list(&folder).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                listed => listed?,
+            };
+            if !files.is_empty() && FormerIdentity::load(env, dir).await?.is_some() {
+                return Err(io::Error::other("the node is still replacing its former identity"));
+            }
+            for file in files {
+                env.disk.remove(&folder.join(file)).await?;
+            }
+            env.disk.sync_dir(&folder).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Spawns the tasks that save the peer addresses for a future replacement, and that finish or
@@ -479,6 +505,12 @@ mod tests {
         new.await.unwrap();
         move_former_data_aside(&env, &data).await.unwrap();
         assert_eq!(env.disk.list(&log).await.unwrap(), [SEGMENT]);
+
+        assert!(delete_former_data(&env, dir).await.is_err(), "the replacement is in progress");
+        files::remove(&env, dir, FORMER_FILE).await.unwrap();
+        delete_former_data(&env, dir).await.unwrap();
+        let stored = dir.join("damaged-2/log").join(SEGMENT);
+        assert_eq!(files::read(&env, &stored).await.unwrap(), None);
     }
 
     #[test]

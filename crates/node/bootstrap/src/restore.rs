@@ -115,7 +115,7 @@ impl RestorePlan {
     }
 
     /// Writes the keys and the control group. `keyring` is the backup's cluster key,
-    /// `backup_wall_ms` is when it was made, and `txn` is applied to the control group's records.
+    /// `backup_wall_ms` is when it was made, and `txns` are applied to the control group's records.
     ///
     /// # Errors
     /// Fails if the directory is in use, holds a node's data or cannot be written.
@@ -123,7 +123,7 @@ impl RestorePlan {
         mut self,
         (config, env): (&Config, &Env),
         (keyring, backup_wall_ms): (&Keyring, u64),
-        txn: records::Txn,
+        txns: Vec<records::Txn>,
     ) -> io::Result<Restore> {
         let dir = Path::new(&config.node.data_dir);
         let data = DataDir::open(env, dir).await.map_err(io::Error::other)?;
@@ -141,11 +141,13 @@ impl RestorePlan {
         self.control.begin_era(era, &cluster_id, wall_ms);
         let node_id = self.control.restore_to(cluster, node, self.cells).0;
         let state = self.control.state().clone();
-        let entry =
-            ControlEntry { at: state.now, wall_ms, command: ControlCommand::Txn(Arc::new(txn)) };
-        let applied = self.control.apply(state.applied, &entry).reply;
-        if !matches!(applied, Ok(topology::reply::ControlOutcome::Txn(Ok(_)))) {
-            return Err(io::Error::other("cannot pause the channels and webhooks"));
+        for txn in txns {
+            let command = ControlCommand::Txn(Arc::new(txn));
+            let entry = ControlEntry { at: state.now, wall_ms, command };
+            let applied = self.control.apply(state.applied, &entry).reply;
+            if !matches!(applied, Ok(topology::reply::ControlOutcome::Txn(Ok(_)))) {
+                return Err(io::Error::other("cannot write the restored cluster's first records"));
+            }
         }
         let authority = certificates::generate_authority(env, &cluster_id)?;
         let ids = (node_id, state.next_node.0);

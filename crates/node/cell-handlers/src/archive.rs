@@ -4,6 +4,7 @@
 //! conflicting filters are refused. Reading a single conversation works the same way for open and
 //! archived ones, and is in `lists` and `calls`.
 
+use acd::command::Command;
 use acd::conversation::Conversation;
 use actors::{archive_key, archive_position};
 use platform::day::day_from_unix_ms;
@@ -12,6 +13,8 @@ use proto_api::v1::{
     ConversationSummary, GetAgentRequest, GetQueueRequest, GetReportRequest, GetReportResponse,
     Refusal, ReportDimension, SearchArchiveRequest, SearchArchiveResponse,
 };
+use proto_internal::raft::v1::PurgeResponse;
+use proto_internal::store::v1::Purge;
 use requests::errors::{archive_unreachable, field_invalid};
 use requests::methods::Handlers;
 use requests::staff_scope::StaffScope;
@@ -22,10 +25,19 @@ use types::routing_config::CustomerAttribute;
 use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert;
+use crate::cross_cell::decode_error;
 use crate::lists::scope_of;
 
-/// Declares the archive reads, which the edge sends to every cell.
+/// Declares the archive reads, which the edge sends to every cell, and the purge that the archives
+/// of the cell's replicas ask for.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
+    handlers.add::<Purge>(|leader, request, _| {
+        Box::pin(async move {
+            let purge = codec::cell::purge::purge(request).map_err(decode_error)?;
+            leader.commit(Command::Purge(purge.into())).await?;
+            Ok(PurgeResponse {})
+        })
+    });
     handlers.add::<SearchArchiveRequest>(|leader, request, call| {
         Box::pin(leader.search_archive(request, scope_of(call)))
     });
@@ -46,7 +58,7 @@ impl LeaderHandler {
         let config = self.adopted_config();
         let wanted = |found: &Conversation| {
             (request.include_synthetic || !found.synthetic)
-                && scope.covers_parts(config.as_deref(), convert::scope_parts(found))
+                && scope.covers(config.as_deref(), &convert::request_facts(found))
         };
         self.list_ended(query(request)?, wanted).await
     }

@@ -20,6 +20,7 @@ use types::ids::{AgentId, NodeId, Sequence};
 use super::direct_transfer::ActionFailure;
 use super::reclassify::QueueConfirmed;
 use super::{LeaderHandler, agent_session};
+use crate::anonymous::Visitor;
 use crate::convert;
 use crate::customer_access::check_anonymous_open;
 
@@ -187,12 +188,28 @@ impl LeaderHandler {
         self.commit(command?).await.map(|()| T::default())
     }
 
+    /// Refuses a customer's rating of a conversation that ended before anyone served it.
+    fn check_served(&self, request: &RateRequest, call: &ForwardCall) -> Result<(), Refusal> {
+        let id = validate::conversation(&request.conversation_id)?;
+        let is_customer = call.principal.as_ref().is_some_and(|own| own.role() == Role::Customer);
+        let found = self.handle.view().with(|cell, _| cell.conversation(id).cloned());
+        let is_unserved = found.is_some_and(|found| {
+            found.phase.is_over() && convert::served_by(&found) == ServedBy::Unspecified
+        });
+        if is_customer && is_unserved {
+            let message = "no one served the conversation, so it cannot be rated";
+            return Err(requests::errors::refusal(ErrorReason::NotAllowed, message));
+        }
+        Ok(())
+    }
+
     async fn rate(
         &self,
         request: &RateRequest,
         call: &ForwardCall,
     ) -> Result<RateResponse, Refusal> {
-        let command = convert::rate(request.clone());
+        let command = convert::rate(request.clone())
+            .and_then(|command| self.check_served(request, call).map(|()| command));
         let rated = self.commit_as_customer(call, &request.conversation_id, command);
         rated.await.map_err(|mut refused| {
             if refused.reason() == ErrorReason::ConversationClosed {
@@ -231,19 +248,38 @@ impl LeaderHandler {
         self.check_disk_room(&open, call.principal.as_deref())?;
         self.add_profile_attributes(&mut open, call.principal.as_deref()).await;
         open.bot_first = !skip_bot && self.starts_with_bot(&open);
+        let visitor = self.admit_visitor(&open, call)?;
+        let opened = self.route_and_open(open, &time_zone, visitor.as_ref()).await;
+        if let Some(visitor) = &visitor {
+            self.settle_visitor(visitor, &opened);
+        }
+        opened
+    }
+
+    /// Chooses the queue and commits `open`. `visitor` is set if it creates a conversation for an
+    /// anonymous visitor.
+    async fn route_and_open(
+        &self,
+        mut open: Open,
+        time_zone: &str,
+        visitor: Option<&Visitor>,
+    ) -> Result<OpenResponse, Refusal> {
         let is_admitted = self.handle.allows_open(&open) && self.serves_customer(&open);
         if is_admitted {
             open.intake_matches = self.classify(&open).await;
             open.hook_result = self.call_routing_hook(&open).await;
         }
-        open.closed = self.out_of_hours(&open, &time_zone);
+        open.closed = self.out_of_hours(&open, time_zone);
+        if let Some(visitor) = visitor {
+            self.admit_to_queue(visitor, &open)?;
+        }
         if is_admitted && open.closed.is_none() && open.agent.is_none() {
             open.last_agent = self.last_agent(&open).await;
             open.staffed_elsewhere = self.is_staffed_elsewhere(&open).await;
         }
         let account = open.account.clone();
         let opened = self.execute(Command::Open(open)).await;
-        let localize = |refusal| self.with_opening_time(refusal, (&account, time_zone.as_str()));
+        let localize = |refusal| self.with_opening_time(refusal, (&account, time_zone));
         match opened.map_err(localize)? {
             CommandResult::Opened(opened) => {
                 if opened.existing {

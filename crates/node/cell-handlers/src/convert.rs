@@ -34,7 +34,8 @@ pub use stats::{merge_queues, merge_report, set_service_levels};
 pub(crate) use stats::{queue_view, queue_views_worst_first, realtime_stats};
 pub(crate) use summaries::{
     agent_display_name, agent_summary, conversation_state, conversation_summaries,
-    conversation_summary, phase_agent, question, scope_parts, summary_at, warning, wrap_up_summary,
+    conversation_summary, is_outbound, phase_agent, question, request_facts, served_by, summary_at,
+    warning, wrap_up_summary,
 };
 pub use supervisor::{
     assign, pause, reassign_agent, requeue, resume, set_agent_status, sign_out_agent, transfer,

@@ -6,8 +6,9 @@
 use acd::command::Open;
 use acd::conversation::Conversation;
 use prost::Message as _;
-use proto_api::v1::{Principal, Refusal, Role};
+use proto_api::v1::{Principal, Refusal};
 use records::{Key, Records};
+use requests::customer_access::is_anonymous;
 use requests::customer_records::{IDENTITY, RoutingFacts, TOMBSTONE, Tombstone, identity_id};
 use requests::disk_room::anonymous_quota_bytes;
 use requests::errors::disks_full;
@@ -23,10 +24,6 @@ type Identity<'a> = (&'a AccountId, &'a CustomerKey);
 fn key(records: &Records, kind: &str, identity: Identity<'_>) -> Option<Key> {
     let has_any = records.usage_of(kind).records > 0;
     has_any.then(|| Key::new(kind, &identity_id(identity.0.as_str(), identity.1.as_str())))
-}
-
-fn is_anonymous(caller: Option<&Principal>) -> bool {
-    caller.is_some_and(|caller| caller.role() == Role::Customer && !caller.verified)
 }
 
 impl LeaderHandler {

@@ -7,6 +7,7 @@
 
 mod actions;
 mod agent_session;
+mod anonymous;
 mod archive;
 mod bots;
 mod calls;
@@ -55,6 +56,7 @@ use tokio::time::timeout;
 use tracing::Instrument;
 use types::ids::{CellId, NodeId};
 
+use self::anonymous::Admissions;
 use self::classify::SharedClassifier;
 use self::config_cache::ConfigCache;
 use self::opening_hours::OpeningHours;
@@ -62,6 +64,7 @@ use self::peer_cells::PeerCells;
 
 pub use self::opening_hours::refusal_if_closed;
 pub use agent_session::action_refused;
+pub use anonymous::AnonymousLimits;
 pub use archive::query as archive_query;
 pub use locator::{CellLocator, SingleCell};
 pub use page_token::PageCursor;
@@ -98,6 +101,7 @@ pub struct LeaderHandler {
     /// Access to the other cells, if there are any.
     peers: Option<PeerCells>,
     positions: Arc<QueuePositions>,
+    admissions: Arc<Admissions>,
     hours: Arc<ConfigCache<OpeningHours>>,
     classifier: Arc<ConfigCache<SharedClassifier>>,
     hook: Option<Arc<dyn IntakeHook>>,
@@ -118,6 +122,7 @@ impl LeaderHandler {
             audit: None,
             control_records: None,
             positions: Arc::default(),
+            admissions: Arc::new(Admissions::new(AnonymousLimits::default())),
             hours: Arc::default(),
             classifier: Arc::default(),
             hook: None,
@@ -234,6 +239,8 @@ impl LeaderClient for LeaderHandler {
 
 #[cfg(test)]
 mod agent_session_test;
+#[cfg(test)]
+mod anonymous_test;
 #[cfg(test)]
 mod customer_access_test;
 #[cfg(test)]

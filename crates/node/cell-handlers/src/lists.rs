@@ -25,7 +25,7 @@ use types::routing_config::RoutingConfig;
 use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert::{self, StateAt};
-use crate::staff_access::{handles, missing};
+use crate::staff_access::missing;
 
 /// Declares the reads. The edge sends those without a route to several cells and merges the results.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
@@ -323,6 +323,12 @@ impl LeaderHandler {
             explained.agents.clear();
             explained.agents_omitted = 0;
         }
+        let scope = scope_of(call);
+        let config = self.adopted_config();
+        explained.agents.retain(|row| {
+            let agent = row.agent.as_ref().map_or("", |summary| summary.agent.as_str());
+            scope.covers_agent(config.as_deref(), agent)
+        });
         if !explained.causes.is_empty() {
             explained.cells = self.query_peer_cells(&found).await;
             explained.cell = self.name();
@@ -358,9 +364,8 @@ impl LeaderHandler {
         let earlier = self.handle.predecessors(id, size, summarize).await;
         let earlier = earlier.map_err(|error| action_error(&error))?;
         let mut conversations: Vec<_> = earlier.into_iter().flatten().collect();
-        let caller = call.principal.as_deref();
-        if !caller.is_some_and(|caller| handles(caller, &found)) {
-            self.retain_covered(&scope_of(call), &mut conversations);
+        if let Some(caller) = call.principal.as_deref() {
+            self.retain_history(caller, &found, &mut conversations);
         }
         Ok(ListEarlierConversationsResponse { conversations })
     }
@@ -441,7 +446,7 @@ impl ConversationFilter {
         let customer = self.customer.as_ref();
         state_fits
             && customer.is_none_or(|it| found.account == it.0 && found.customer == it.1)
-            && self.scope.covers_parts(self.config.as_deref(), convert::scope_parts(found))
+            && self.scope.covers(self.config.as_deref(), &convert::request_facts(found))
             && self.queue.as_ref().is_none_or(|queue| found.queue == *queue)
             && self
                 .agent

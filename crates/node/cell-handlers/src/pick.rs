@@ -28,7 +28,12 @@ const RESERVATION_WAIT: Duration = Duration::from_secs(3);
 const RESERVATION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
-    handlers.add::<PickConversationRequest>(|leader, request, _| Box::pin(leader.pick(request)));
+    handlers.add::<PickConversationRequest>(|leader, request, call| {
+        Box::pin(async move {
+            leader.authorize_pick(call, &request.conversation_id).await?;
+            leader.pick(request).await
+        })
+    });
 }
 
 impl LeaderHandler {

@@ -80,6 +80,9 @@ impl LeaderHandler {
             confirmed.0.store(true, Ordering::Relaxed);
             return;
         }
+        if moves && !self.admit_move(&open) {
+            return;
+        }
         if moves && open.closed.is_none() {
             open.last_agent = self.last_agent(&open).await;
         }

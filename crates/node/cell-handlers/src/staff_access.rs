@@ -2,7 +2,7 @@
 //!
 //! A conversation that the caller may not see looks like one that does not exist. A call without a
 //! principal comes from another node and is not restricted. Listings filter their own rows with
-//! [`StaffScope`].
+//! [`StaffScope`]. This module gathers the facts, and [`may_see`] decides.
 
 use std::sync::{Arc, Weak};
 
@@ -19,6 +19,7 @@ use proto_internal::raft::v1::{AgentActionRequest, ForwardCall};
 use records::Key;
 use requests::errors::{message_malformed, not_leader};
 use requests::staff_scope::StaffScope;
+use requests::visibility::{AgentVisibility, RequestFacts, may_see, sees_everything};
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use tokio::sync::SetOnce;
 use types::ids::{AgentId, ConversationId, NAME_BYTES_MAX};
@@ -49,7 +50,7 @@ pub fn actor_name(principal: &Principal) -> String {
 }
 
 /// Returns true if the caller's agent has the conversation, is offered it, or had it when it ended.
-pub(crate) fn handles(principal: &Principal, found: &Conversation) -> bool {
+fn handles(principal: &Principal, found: &Conversation) -> bool {
     let is_own = |agent: &AgentId| agent.as_str() == principal.agent;
     match &found.phase {
         Phase::Offered(offered) => offered.to.iter().any(|offer| is_own(&offer.agent)),
@@ -181,7 +182,7 @@ impl LeaderHandler {
         };
         if let Some(id) = &named.conversation {
             let found = self.find(validate::conversation(id)?).await?;
-            if !scope.covers_parts(self.adopted_config().as_deref(), convert::scope_parts(&found)) {
+            if !scope.covers(self.adopted_config().as_deref(), &convert::request_facts(&found)) {
                 return Err(missing(found.id));
             }
         }
@@ -199,12 +200,58 @@ impl LeaderHandler {
         StaffScope::require(may_transfer && may_pause, "this queue")
     }
 
+    /// Returns true if the caller may see a conversation. Only its ticket knows whether it is
+    /// private, so agents read the other conversations of their queues there.
+    fn shows(&self, principal: &Principal, facts: RequestFacts<'_>, is_involved: bool) -> bool {
+        let facts = RequestFacts { is_involved, ..facts };
+        may_see(self.adopted_config().as_deref(), AgentVisibility::Own, principal, &facts)
+    }
+
+    /// Checks that the caller may see a conversation that they are about to take without an offer.
+    ///
+    /// # Errors
+    /// Returns `CONVERSATION_NOT_FOUND` if they may not.
+    pub(crate) async fn authorize_pick(&self, call: &ForwardCall, id: &str) -> Result<(), Refusal> {
+        let caller = call.principal.as_deref();
+        let Some(principal) = caller.filter(|principal| !sees_everything(principal)) else {
+            return Ok(());
+        };
+        let found = self.find(validate::conversation(id)?).await?;
+        let preferred = match &found.phase {
+            Phase::Queued(waiting) => waiting.prefer.as_ref(),
+            _ => None,
+        };
+        let is_involved = handles(principal, &found)
+            || preferred.is_some_and(|agent| agent.as_str() == principal.agent);
+        let facts = RequestFacts { is_involved, ..convert::request_facts(&found) };
+        let control = self.control_records.as_ref().map(|records| records());
+        let setting = control.as_ref().map(AgentVisibility::from_replica).unwrap_or_default();
+        let is_allowed = may_see(self.adopted_config().as_deref(), setting, principal, &facts);
+        is_allowed.then_some(()).ok_or_else(|| missing(found.id))
+    }
+
+    /// Removes the conversations before `current` that the caller may not see. Handling a request of
+    /// the customer shows them all.
+    pub(crate) fn retain_history(
+        &self,
+        principal: &Principal,
+        current: &Conversation,
+        earlier: &mut Vec<ConversationSummary>,
+    ) {
+        let serves = (handles(principal, current) && !convert::is_outbound(current))
+            || self.serves_same_customer(principal, current);
+        earlier.retain(|row| {
+            let is_own = !row.agent.is_empty() && row.agent == principal.agent;
+            self.shows(principal, RequestFacts::of(row), serves || is_own)
+        });
+    }
+
     /// Checks that the caller may read a conversation, and records the read in the audit log unless
     /// they handle it.
     ///
     /// An agent may read the conversations that they handle or are offered, and the earlier ones of
-    /// those customers. A supervisor may also read those within their limits. See also
-    /// [`Self::is_guest`].
+    /// a customer whose request they handle. A supervisor may also read those within their limits.
+    /// See also [`Self::is_guest`].
     ///
     /// # Errors
     /// Returns `CONVERSATION_NOT_FOUND` if the caller may not read it.
@@ -216,22 +263,17 @@ impl LeaderHandler {
         let Some(principal) = call.principal.as_deref() else {
             return Ok(());
         };
-        if handles(principal, conversation) {
+        let facts = convert::request_facts(conversation);
+        if handles(principal, conversation) && self.shows(principal, facts, true) {
             return Ok(());
         }
-        let is_allowed = match principal.role() {
-            Role::Admin | Role::Integration => true,
-            Role::Agent => self.serves_same_customer(principal, conversation),
-            Role::Supervisor => {
-                let scope = StaffScope::of(Some(principal));
-                scope.covers_parts(
-                    self.adopted_config().as_deref(),
-                    convert::scope_parts(conversation),
-                ) || self.serves_same_customer(principal, conversation)
-            }
-            Role::Customer | Role::Unspecified => false,
+        let is_involved = || {
+            self.serves_same_customer(principal, conversation)
+                || self.is_guest(principal, &call.method, conversation.id)
         };
-        if !is_allowed && !self.is_guest(principal, &call.method, conversation.id) {
+        let is_allowed =
+            self.shows(principal, facts, false) || self.shows(principal, facts, is_involved());
+        if !is_allowed {
             return Err(missing(conversation.id));
         }
         let Some(slot) = &self.audit else {
@@ -291,33 +333,28 @@ impl LeaderHandler {
         principal: &Principal,
         found: &Conversation,
     ) -> Result<(), Refusal> {
-        let scope = StaffScope::of(Some(principal));
-        let supervises = match principal.role() {
-            Role::Admin | Role::Integration => true,
-            Role::Supervisor => {
-                scope.covers_parts(self.adopted_config().as_deref(), convert::scope_parts(found))
-            }
-            Role::Agent | Role::Customer | Role::Unspecified => false,
-        };
-        let is_allowed = supervises || self.has_grant(principal, found.id);
+        let facts = convert::request_facts(found);
+        let is_allowed = self.shows(principal, facts, false)
+            || self.shows(principal, facts, self.has_grant(principal, found.id));
         is_allowed.then_some(()).ok_or_else(|| missing(found.id))
     }
 
-    /// Returns true if the caller handles an open conversation of the same customer.
+    /// Returns true if the caller handles an open request of the same customer. Staff can open an
+    /// outbound conversation with anyone, so that does not count.
     fn serves_same_customer(&self, principal: &Principal, found: &Conversation) -> bool {
         self.handle.view().with(|cell, _| {
             let state = cell.state();
             let mut same_customer = state.customer_conversations(&found.account, &found.customer);
-            same_customer.any(|other| !other.phase.is_over() && handles(principal, other))
+            same_customer.any(|other| {
+                !other.phase.is_over() && handles(principal, other) && !convert::is_outbound(other)
+            })
         })
     }
 
     /// Removes the conversations that are outside `scope`.
     pub(crate) fn retain_covered(&self, scope: &StaffScope, rows: &mut Vec<ConversationSummary>) {
         let config = self.adopted_config();
-        rows.retain(|row| {
-            scope.covers_parts(config.as_deref(), (&row.queue, &row.site, &row.agent))
-        });
+        rows.retain(|row| scope.covers(config.as_deref(), &RequestFacts::of(row)));
     }
 
     /// Removes the work and the routing decisions that are outside `scope`.
@@ -332,7 +369,7 @@ impl LeaderHandler {
                 let id = validate::conversation(&decision.conversation_id).ok();
                 let found = id.and_then(|id| cell.state().conversation(id));
                 found.is_some_and(|found| {
-                    scope.covers_parts(config.as_deref(), convert::scope_parts(found))
+                    scope.covers(config.as_deref(), &convert::request_facts(found))
                 })
             });
         });

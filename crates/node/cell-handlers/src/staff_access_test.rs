@@ -2,13 +2,16 @@
 
 use std::sync::{Arc, Mutex};
 
+use acd::command::Command;
 use ports::{AuditEvent, AuditLog};
 use proto_api::rpc::Rpc;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::*;
 use proto_internal::raft::v1::AgentActionRequest;
+use requests::visibility::PARTICIPANT_NOTICE;
 use tokio::sync::SetOnce;
+use types::version::INBOX_VERSION;
 
 use super::test_cell::TestCell;
 use super::test_clients::*;
@@ -157,4 +160,59 @@ async fn limited_supervisor_changes_only_their_sites_and_queues() {
     assert_eq!(refusal(&node, &outsider, pause.clone()).await, DENIED);
     assert_eq!(refusal(&node, &owner, end).await, None);
     assert_eq!(refusal(&node, &owner, pause).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stranger_to_a_queue_cannot_pick_from_it() {
+    let node = TestCell::start().await;
+    let opened = open_conversation(&node, "o1", "li", "hello").await;
+    let pick = PickConversationRequest {
+        agent: "stranger".into(),
+        session: 0,
+        request_id: "p1".into(),
+        conversation_id: opened.conversation_id,
+    };
+    assert_eq!(refusal(&node, &agent("stranger"), pick).await, MISSING);
+}
+
+#[tokio::test(start_paused = true)]
+async fn outbound_conversation_shows_the_history_only_after_the_customer_has_written() {
+    let node = TestCell::start().await;
+    node.leader.handle.execute(Command::RaiseVersion(INBOX_VERSION)).await.unwrap();
+    let past = open_conversation(&node, "o1", "li", "my card number").await.conversation_id;
+    let end = EndConversationRequest {
+        conversation_id: past.clone(),
+        request_id: "e1".into(),
+        supervisor: "mia".into(),
+        reason: "done".into(),
+    };
+    node.call(end).await.unwrap();
+    let mut ana = TestAgent::log_in(&node, "ana", "device").await;
+    let open = OpenRequest {
+        request_id: "o2".into(),
+        account: "web-cn".into(),
+        customer: "li".into(),
+        asynchronous: true,
+        ..OpenRequest::default()
+    };
+    let id = node.call(open).await.unwrap().conversation_id;
+    let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
+    ana.accept("a1", &offer);
+    until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
+    assert_eq!(refusal(&node, &agent("ana"), transcript(&past)).await, MISSING);
+    let earlier = ListEarlierConversationsRequest { conversation_id: id.clone(), page_size: 0 };
+    let listed = node.call_as(Some(agent("ana")), earlier).await.unwrap();
+    assert!(listed.conversations.is_empty());
+
+    for (request_id, text, expected) in [("m1", PARTICIPANT_NOTICE, MISSING), ("m2", "hello", None)]
+    {
+        let send = SendRequest {
+            conversation_id: id.clone(),
+            request_id: request_id.into(),
+            text: text.into(),
+            ..SendRequest::default()
+        };
+        node.call(send).await.unwrap();
+        assert_eq!(refusal(&node, &agent("ana"), transcript(&past)).await, expected);
+    }
 }

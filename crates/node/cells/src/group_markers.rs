@@ -8,10 +8,10 @@
 use std::io;
 use std::path::Path;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use platform::Env;
 use raft::Host;
-use storage::{GroupId, Wal, files};
+use storage::{EntryId, GroupId, Wal, files};
 
 /// The name prefix of the marker file that records that a Raft group has been started on this node.
 /// The group ID follows it.
@@ -68,6 +68,36 @@ pub async fn write_marker(env: &Env, dir: &Path, group: GroupId) -> io::Result<(
 
 fn marker_file_name(group: GroupId) -> String {
     format!("{MARKER_PREFIX}{}", group.0)
+}
+
+fn cleared_file_name(group: GroupId) -> String {
+    format!("{}.cleared", marker_file_name(group))
+}
+
+/// Returns the last entry that this node had when it cleared the group's log, if it ever did.
+pub(crate) async fn cleared_log_end(
+    env: &Env,
+    dir: &Path,
+    group: GroupId,
+) -> io::Result<Option<EntryId>> {
+    let Some(mut content) = files::read(env, &dir.join(cleared_file_name(group))).await? else {
+        return Ok(None);
+    };
+    let mut next = || content.try_get_u64_le().map_err(io::Error::other);
+    Ok(Some(EntryId { term: next()?, leader_node: next()?, index: next()? }))
+}
+
+/// Durably records the last entry of a log that is about to be cleared, unless an earlier log of
+/// the group had a later one.
+pub(crate) async fn write_cleared_log_end(
+    env: &Env,
+    dir: &Path,
+    group: GroupId,
+    end: EntryId,
+) -> io::Result<()> {
+    let end = cleared_log_end(env, dir, group).await?.map_or(end, |earlier| earlier.max(end));
+    let content = [end.term, end.leader_node, end.index].map(u64::to_le_bytes).concat();
+    files::write(env, dir, &cleared_file_name(group), content.into()).await
 }
 
 /// Returns true if a file name in the data directory is that of a marker, which records that a Raft

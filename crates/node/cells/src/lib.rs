@@ -10,6 +10,7 @@
 //! of a running cell if its log for that cell is empty (see [`group_markers`]). The `topology` crate
 //! decides which cells exist.
 
+mod former;
 pub mod group_markers;
 pub mod group_view;
 pub mod intake_hook;
@@ -69,6 +70,8 @@ pub struct CellHost {
 struct Shared {
     deps: CellHostDeps,
     cells: RwLock<BTreeMap<CellId, Arc<LocalCell>>>,
+    /// Held while replicas are started or deleted.
+    starting: tokio::sync::Mutex<()>,
 }
 
 /// Dependencies needed to start cell replicas.
@@ -104,6 +107,8 @@ pub struct CellHostDeps {
     pub hook: Option<Arc<IntakeHookClient>>,
     /// The audit log, in which leaders record staff reads.
     pub audit: cell_handlers::AuditLogSlot,
+    /// The budgets of anonymous visitors.
+    pub anonymous: config::AnonymousConfig,
     /// Canceled when the node shuts down.
     pub stop: CancellationToken,
 }
@@ -144,7 +149,8 @@ impl CellHost {
 
     /// Creates a manager without replicas. [`Self::watch_control_state`] starts them.
     pub fn new(deps: CellHostDeps) -> Self {
-        Self { shared: Opaque::new(Arc::new(Shared { deps, cells: RwLock::default() })) }
+        let shared = Shared { deps, cells: RwLock::default(), starting: Default::default() };
+        Self { shared: Opaque::new(Arc::new(shared)) }
     }
 
     /// Returns the external intake hook, if one is configured.
@@ -234,6 +240,7 @@ impl CellHost {
         let mut control = self.shared.deps.control.clone();
         let (mut failed_cleanups, mut removed) = (BTreeSet::new(), BTreeSet::new());
         loop {
+            let starting = self.shared.starting.lock().await;
             let state = control.latest_and_mark_seen();
             for abandoned in state.abandoned_cells.keys() {
                 if !removed.contains(abandoned) && self.remove_abandoned(*abandoned).await {
@@ -262,11 +269,24 @@ impl CellHost {
                     }
                 }
             }
+            drop(starting);
             if control.changed().await.is_err() {
                 // The control replica has stopped, so the node is shutting down.
                 std::future::pending::<()>().await;
             }
         }
+    }
+
+    /// Stops a cell's local replica and its tasks. Returns false if none was running.
+    async fn stop_replica(&self, id: CellId) -> bool {
+        let local = self.shared.cells.write().remove(&id);
+        let Some(local) = local else {
+            return false;
+        };
+        self.shared.deps.forwarder.unregister_group(id.0);
+        local.stop.token().cancel();
+        local.group.shutdown().await;
+        true
     }
 
     /// Stops the local replica of an abandoned cell (one given up after permanently losing its
@@ -275,12 +295,9 @@ impl CellHost {
     /// The data is never read again, and its log entries would prevent the shared log segments from
     /// being reclaimed.
     async fn remove_abandoned(&self, abandoned: CellId) -> bool {
-        let local = self.shared.cells.write().remove(&abandoned);
-        if let Some(local) = local {
-            self.shared.deps.forwarder.unregister_group(abandoned.0);
-            local.stop.token().cancel();
-            local.group.shutdown().await;
-            tracing::warn!(cell = local.name, "stopped the local replica of an abandoned cell");
+        if self.stop_replica(abandoned).await {
+            let cell = abandoned.name();
+            tracing::warn!(cell, "stopped the local replica of an abandoned cell");
         }
         let log = self.shared.deps.wal.group(GroupId(abandoned.0));
         let Some(last) = log.last() else { return true };
@@ -319,13 +336,14 @@ impl CellHost {
         // A node that was not yet a voter had no log to lose.
         let ran_here = cell.running && self.is_voter_in(cell);
         group_markers::prepare_group(start_context, group, (&name, ran_here)).await?;
+        let cleared_log_end = group_markers::cleared_log_end(&deps.env, &deps.dir, group).await?;
         let (replica, view) = self.replica(id);
         let spec = GroupSpec {
             group,
             name: cell.name.as_str().into(),
             wal: deps.wal.clone(),
             snapshots: deps.snapshots.clone(),
-            options: deps.options.clone(),
+            options: GroupOptions { cleared_log_end, ..deps.options.clone() },
         };
         let handle = deps.host.start_group(spec, replica).await?;
         let stop = deps.stop.child_token().drop_guard();
@@ -372,7 +390,13 @@ impl CellHost {
         let shard_map = Arc::new(ControlShardMap::new(deps.control.clone()));
         let hook = deps.hook.clone().map(|hook| hook as Arc<dyn IntakeHook>);
         let control = deps.control.clone();
+        let limits = cell_handlers::AnonymousLimits {
+            conversations_per_day: deps.anonymous.conversations_per_day,
+            open_conversations: deps.anonymous.open_conversations,
+            total_factor: deps.anonymous.total_factor,
+        };
         cell_handlers::LeaderHandler::new(id, cell)
+            .with_anonymous_limits(limits)
             .with_control_records(Arc::new(move || control.records()))
             .with_peers(shard_map, Arc::new(deps.forwarder.clone()))
             .with_routing_hook(hook)
@@ -624,6 +648,11 @@ impl CellHost {
             view
         };
         self.all().into_iter().map(view).collect()
+    }
+
+    /// Returns the archive that all of this node's cells share.
+    pub fn node_archive(&self) -> &NodeArchive {
+        &self.shared.deps.archive
     }
 
     /// Returns the status of this node's archive.

@@ -90,6 +90,21 @@ impl RecordStore for ClusterRecords {
     }
 }
 
+impl CellHost {
+    /// Reads the value of one of a cell's records from the cell's leader.
+    pub async fn read_record(
+        &self,
+        cell: CellId,
+        kind: &str,
+        id: &str,
+    ) -> Result<Option<Vec<u8>>, Refusal> {
+        let request = codec::records::query_to_wire(Query::Get(records::Key::new(kind, id)), None);
+        let found = codec::records::query_result(self.call_leader(cell, request).await?);
+        let found = found.map_err(|error| internal(error.to_string()))?;
+        Ok(found.records.first().map(|record| record.value.to_vec()))
+    }
+}
+
 struct CellReplica(ReplicaView);
 
 impl RecordReplica for CellReplica {

@@ -7,7 +7,8 @@
 //! deadline.
 //!
 //! Each listener stays within its share of the open file limit (`descriptors`). When it is full, an
-//! idle connection makes room for a new one (`eviction`).
+//! idle connection, or one of a network with many unauthenticated ones, makes room for a new one
+//! (`eviction`).
 //!
 //! The services are defined in the `api`, `raft` and `forward` crates.
 
@@ -42,6 +43,7 @@ use platform::{
 };
 use requests::limits::CONNECTIONS_MAX;
 use requests::metrics::{RpcMetrics, StatusOverride};
+use requests::network::network_of;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -50,12 +52,13 @@ use tonic::service::Routes;
 use tower::Service as _;
 
 use self::descriptors::DescriptorShare;
-use self::eviction::{Activity, EvictionPolicy, Evictor, Slot};
+use self::eviction::{EvictionPolicy, Evictor, Slot};
 use self::preface::{HttpProtocol, PrefacedConn};
 
 pub use self::client_address::client_address;
 pub use api_tls::ApiTls;
 pub use descriptors::{OPEN_FILES_MIN, Port};
+pub use eviction::Activity;
 pub use health::Health;
 
 /// Delay after a failed accept, for example when the process is out of file descriptors.
@@ -343,11 +346,12 @@ async fn accept(
         // No other task acquires permits, so the count cannot rise between this check and the
         // acquire.
         let limit = shared.connection_limit();
+        let network = network_of(from.ip());
         if CONNECTIONS_MAX - open.available_permits() >= limit {
             if full_log.is_due(REFUSAL_LOG_INTERVAL) {
                 tracing::warn!(limit, "connection limit reached; closing idle or new connections");
             }
-            if !evictor.evict().await {
+            if !evictor.evict(network).await {
                 continue;
             }
         }
@@ -360,7 +364,7 @@ async fn accept(
             from,
             deadline,
             shared: shared.clone(),
-            slot: evictor.admit(permit, shared.aborting.child_token()),
+            slot: evictor.admit(network, permit, shared.aborting.child_token()),
         };
         let executor = shared.callers.accepting();
         match &shared.callers {
@@ -427,6 +431,7 @@ impl AcceptedConn {
     /// Secures a node-to-node connection, and attaches the caller's identity to its requests.
     async fn serve_peer(mut self, mut services: ServiceSet) {
         let Some(security) = self.shared.limits.peer_security.clone() else {
+            self.slot.activity.record_authentication();
             return self.serve(services).await;
         };
         let abort = self.slot.abort.clone();
@@ -444,7 +449,10 @@ impl AcceptedConn {
         let router = services.routes.into_axum_router();
         services.routes = Routes::from(router.layer(axum::Extension(identity))).prepare();
         match identity.member {
-            Some(_) => self.serve(services).await,
+            Some(_) => {
+                self.slot.activity.record_authentication();
+                self.serve(services).await;
+            }
             None => drop(tokio::time::timeout(GUEST_CONNECTION_MAX, self.serve(services)).await),
         }
     }
@@ -647,6 +655,7 @@ impl CallHandler {
         let verdict = StatusOverride::default();
         request.extensions_mut().insert(verdict.clone());
         request.extensions_mut().insert(RemoteAddress(self.from));
+        request.extensions_mut().insert(self.activity.clone());
         let mut answering = std::pin::pin!(self.routes.call(request));
         match tokio::time::timeout(self.timeout, answering.as_mut()).await {
             Ok(answered) => answered,

@@ -11,6 +11,11 @@ use crate::normalize;
 /// The scope with which an API key may act for any customer.
 const SCOPE: &str = "conversations:write";
 
+/// Returns true for a customer whose identity is not verified. Any client can become one.
+pub fn is_anonymous(caller: Option<&Principal>) -> bool {
+    caller.is_some_and(|caller| caller.role() == Role::Customer && !caller.verified)
+}
+
 /// The customers that a caller may act for.
 #[derive(Debug, Clone, Copy)]
 pub enum CustomerAccess<'a> {

@@ -4,11 +4,15 @@
 //! - [`normalize`] gives each customer ID and tag a single spelling.
 //! - [`field_limits`] enforces the limits that the `.proto` files declare.
 //! - [`validate`] has the other checks of a request's fields that read no state.
+//! - [`link_tokens`] hides a customer's credentials in their messages.
 //! - [`errors`] maps every refusal and failure to a stable reason and a gRPC status.
+//! - [`visibility`] decides which staff may see a request and its customer.
 //! - [`limits`] defines the size limits, timeouts and retry hints.
+//! - [`budget`] and [`slots`] share a rate or a resource among the clients of each [`network`].
 //! - [`metrics`] counts, times and traces each RPC.
 
 pub mod bot_records;
+pub mod budget;
 pub mod customer_access;
 pub mod customer_records;
 pub mod disk_room;
@@ -19,12 +23,16 @@ pub mod field_limits;
 #[cfg(test)]
 mod field_limits_test;
 pub mod limits;
+pub mod link_tokens;
 pub mod methods;
 pub mod metrics;
+pub mod network;
 pub mod normalize;
 pub mod retention;
+pub mod slots;
 pub mod staff_scope;
 pub mod validate;
+pub mod visibility;
 
 /// The Raft group ID of the control group.
 pub const CONTROL_GROUP: u32 = 0;

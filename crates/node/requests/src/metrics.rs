@@ -43,7 +43,7 @@ pub const DURATION: MetricDesc = MetricDesc {
 pub const RATE_LIMITED: MetricDesc = MetricDesc {
     name: "antiphon_rpc_rate_limited_total",
     kind: MetricKind::Counter,
-    help: "Calls refused and stream messages delayed by a rate limit: address, visitor, user or api_key.",
+    help: "Calls refused and stream messages delayed by a rate limit: address, visitor, user, api_key or text.",
     labels: &["limit"],
 };
 /// Gauge of open client streams.

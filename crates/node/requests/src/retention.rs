@@ -15,6 +15,7 @@ use records::{Key, Query, QueryResult, Records};
 /// The position of the class in an expiry. The start of the period is below it.
 const CLASS_SHIFT: u32 = 56;
 const DAY_MS: u64 = 86_400_000;
+const DEFAULT_PURGE_HOURS: u32 = 24;
 
 /// Data that shares a retention period. The numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +72,10 @@ pub struct Retention {
     /// The period of [`DataClass::Audit`].
     #[prost(uint32, tag = "6")]
     pub audit_days: u32,
+    /// The time within which an erased customer's bytes leave the disks, in hours. 0 stands for
+    /// the default.
+    #[prost(uint32, tag = "7")]
+    pub purge_hours: u32,
 }
 
 impl Retention {
@@ -83,6 +88,14 @@ impl Retention {
     /// the control group holds its part of it in memory.
     pub fn initial() -> Self {
         Self { audit_days: 365, ..Self::default() }
+    }
+
+    /// Returns the deadline for purging an erased customer's bytes, in hours.
+    pub fn purge_deadline_hours(&self) -> u32 {
+        match self.purge_hours {
+            0 => DEFAULT_PURGE_HOURS,
+            hours => hours,
+        }
     }
 
     /// Returns the query for the record.

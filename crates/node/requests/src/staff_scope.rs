@@ -4,86 +4,69 @@
 //! only if their limits name it.
 
 use proto_api::v1::{Principal, RealtimeStats, Refusal, Role};
-use types::ids::{AgentId, QueueId};
-use types::routing_config::{AgentProfile, RoutingConfig};
+use types::routing_config::RoutingConfig;
 
 use crate::errors::permission_denied;
+use crate::visibility::{
+    AgentVisibility, RequestFacts, agent_profile, allows, is_unlimited, manages_agent, may_see,
+};
 
 /// The sites and queues that a caller is limited to. An empty list is no limit.
 #[derive(Debug, Clone, Default)]
 pub struct StaffScope {
-    sites: Vec<String>,
-    queues: Vec<String>,
+    supervisor: Principal,
 }
 
 impl StaffScope {
     /// Returns a caller's limits. Only supervisors have any.
     pub fn of(principal: Option<&Principal>) -> Self {
         let supervisor = principal.filter(|principal| principal.role() == Role::Supervisor);
-        supervisor.map_or_else(Self::default, |supervisor| Self {
-            sites: supervisor.sites.clone(),
-            queues: supervisor.queues.clone(),
-        })
+        Self { supervisor: supervisor.cloned().unwrap_or_default() }
     }
 
     /// Returns true if there is no limit.
     pub fn is_unlimited(&self) -> bool {
-        self.sites.is_empty() && self.queues.is_empty()
+        is_unlimited(&self.supervisor)
     }
 
     /// Returns true if the caller may see the totals of a site.
     pub fn covers_site(&self, site: &str) -> bool {
-        self.is_unlimited() || self.sites.iter().any(|own| own == site)
+        self.is_unlimited() || self.supervisor.sites.iter().any(|own| own == site)
     }
 
     /// Returns true if the caller may see the totals of a queue.
     pub fn covers_queue(&self, queue: &str) -> bool {
-        self.is_unlimited() || self.queues.iter().any(|own| own == queue)
+        self.is_unlimited() || self.supervisor.queues.iter().any(|own| own == queue)
     }
 
     /// Returns true if the caller may pause a queue, which affects every site.
     pub fn controls_queue(&self, queue: &str) -> bool {
-        self.sites.is_empty() && self.covers_queue(queue)
+        self.supervisor.sites.is_empty() && self.covers_queue(queue)
     }
 
     /// Returns true if the queue limit, if any, includes `queue`.
     pub fn allows_queue(&self, queue: &str) -> bool {
-        self.queues.is_empty() || self.covers_queue(queue)
+        allows(&self.supervisor.queues, queue)
     }
 
     /// Returns true if the site limit, if any, includes `site`.
     pub fn allows_site(&self, site: &str) -> bool {
-        self.sites.is_empty() || self.covers_site(site)
+        allows(&self.supervisor.sites, site)
     }
 
-    /// Returns true if the agent is at one of the sites and is eligible for one of the queues. The
+    /// Returns true if the agent is at one of the sites and belongs to one of the queues. The
     /// configured profile decides, so reassigning an agent does not change who supervises them.
     pub fn covers_agent(&self, config: Option<&RoutingConfig>, agent: &str) -> bool {
         let covers = |config: &RoutingConfig| {
-            let profile = AgentId::new(agent).ok();
-            let profile = profile.and_then(|agent| config.agents.get(&agent));
-            profile.is_some_and(|profile| self.covers_profile(config, profile))
+            let profile = agent_profile(config, agent);
+            profile.is_some_and(|profile| manages_agent(config, &self.supervisor, profile))
         };
         self.is_unlimited() || config.is_some_and(covers)
     }
 
-    fn covers_profile(&self, config: &RoutingConfig, profile: &AgentProfile) -> bool {
-        let names = self.queues.iter();
-        let mut queues = names.filter_map(|name| config.queues.get(&QueueId::new(name).ok()?));
-        self.allows_site(profile.site.as_str())
-            && (self.queues.is_empty() || queues.any(|queue| queue.is_eligible(profile)))
-    }
-
-    /// Returns true if a conversation is in one of the queues, and it or its agent belongs to one
-    /// of the sites.
-    pub fn covers_parts(
-        &self,
-        config: Option<&RoutingConfig>,
-        (queue, site, agent): (&str, &str, &str),
-    ) -> bool {
-        let profile = || config?.agents.get(&AgentId::new(agent).ok()?);
-        let is_agent_in_scope = || profile().is_some_and(|one| self.allows_site(one.site.as_str()));
-        self.allows_queue(queue) && (self.allows_site(site) || is_agent_in_scope())
+    /// Returns true if the limits, if any, include a conversation.
+    pub fn covers(&self, config: Option<&RoutingConfig>, conversation: &RequestFacts<'_>) -> bool {
+        self.is_unlimited() || may_see(config, AgentVisibility::Own, &self.supervisor, conversation)
     }
 
     /// Removes the rows that the caller may not see.

@@ -26,9 +26,9 @@ const DELIVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay for a customer whose message got a non-retryable refusal, for example because the
 /// queue is closed or the channel account was deleted.
 const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Number of customers whose messages are delivered concurrently. At 200 ms each, 10,000 messages
-/// take a minute.
-const DELIVERY_CONCURRENCY: usize = 32;
+/// Number of customers whose messages are delivered concurrently. At 200 ms for a message and
+/// 200 ms for its customer's tombstone, 10,000 messages take a minute.
+const DELIVERY_CONCURRENCY: usize = 64;
 
 /// A spooled message that the cell currently refuses, regardless of which node sends it. The
 /// customer's next message either gets the same refusal or succeeds.
@@ -85,7 +85,7 @@ impl Spool {
         self.0.quorum_probe.reaches_cell_quorum(cell) || self.0.forwarder.is_relayed(cell.0)
     }
 
-    fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {
+    pub(super) fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {
         match (&spooled.message, &spooled.open) {
             (Some(message), _) => {
                 let id = requests::validate::conversation(&message.conversation_id);
@@ -102,12 +102,15 @@ impl Spool {
         &self,
         messages: Vec<(u64, Arc<SpoolRecord>)>,
     ) -> Option<RefusedDelivery> {
+        // Delivery would bring an erased customer back, and even a refused message enters the log.
+        // One read covers all of the customer's messages. If it fails, none is sent.
+        self.drop_erased(&messages).await.ok()?;
         for (number, spooled) in messages {
             if !self.0.store.contains(number) {
-                // An operator dropped this message while earlier ones were being delivered.
+                // The message was erased, or an operator dropped it during the delivery.
                 continue;
             }
-            let SpoolRecord { message, open, principal } = (*spooled).clone();
+            let SpoolRecord { message, open, principal, .. } = (*spooled).clone();
             let sender = principal.as_ref();
             let opening = open.unwrap_or_default();
             let sent = match message {
@@ -191,7 +194,7 @@ impl Spool {
         self.call_leader(home.0, opening, sender).await
     }
 
-    fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
+    pub(super) fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
         let shard_map = ControlShardMap::new(self.0.control.clone());
         cell_handlers::CellLocator::cell_for_customer(
             &shard_map,

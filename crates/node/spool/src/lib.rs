@@ -13,6 +13,7 @@
 
 mod admin;
 mod deliver;
+mod erased;
 mod order;
 mod store;
 
@@ -74,7 +75,7 @@ pub struct SpoolDeps {
     pub control: ControlStateWatch,
     /// Reports whether this node can reach a quorum of a cell.
     pub quorum_probe: QuorumProbe,
-    /// The clock used for business hours.
+    /// The clock used for business hours and for the time of spooling.
     pub clock: Arc<dyn WallClock>,
     /// Throttles warnings about messages that cannot be spooled.
     pub warn_throttle: Throttle,
@@ -183,6 +184,7 @@ impl Spool {
             message: None,
             open: Some(access.bind_open(call.request()?).ok()?),
             principal: Some(sender.clone()),
+            spooled_wall_ms: self.0.clock.now_ms(),
         };
         self.store_and_replicate(spooled).await
     }
@@ -282,6 +284,7 @@ impl Spool {
             message: Some(message.clone()),
             open: None,
             principal: Some(sender.clone()),
+            spooled_wall_ms: self.0.clock.now_ms(),
         };
         match self
             .0
@@ -303,6 +306,7 @@ impl Spool {
             open: Some(self.fallback_open_request(message, sender)?),
             principal: Some(sender.clone()),
             message: Some(message.clone()),
+            spooled_wall_ms: self.0.clock.now_ms(),
         };
         self.store_and_replicate(spooled).await
     }

@@ -15,6 +15,7 @@ use platform::Env;
 use prost::Message as _;
 use proto_api::v1::Attachment;
 use proto_internal::raft::v1::SpoolRecord;
+use requests::customer_access::is_anonymous;
 use storage::files;
 use tokio::sync::watch;
 
@@ -141,6 +142,17 @@ impl SpoolStore {
         Ok(())
     }
 
+    /// Deletes the files of interrupted writes and of corrupt messages.
+    pub(super) async fn remove_unreadable(&self) -> io::Result<()> {
+        let _guard = self.write_lock.lock().await;
+        for name in self.env.disk.list(&self.dir).await? {
+            if !parse_file_name(&name).is_some_and(|number| self.contains(number)) {
+                files::remove(&self.env, &self.dir, &name).await?;
+            }
+        }
+        Ok(())
+    }
+
     fn publish_count(&self) {
         self.pending_count.send_replace(self.index.lock().messages.len());
     }
@@ -259,7 +271,9 @@ impl SpoolIndex {
             return Err(SpoolError::CustomerFull);
         }
         let bytes = self.bytes + message.encoded_len();
-        if self.messages.len() >= MESSAGES_MAX || bytes > BYTES_MAX {
+        // The last fifth of the spool is for customers who are known.
+        let fifths = if is_anonymous(message.principal.as_ref()) { 4 } else { 5 };
+        if self.messages.len() * 5 >= MESSAGES_MAX * fifths || bytes * 5 > BYTES_MAX * fifths {
             return Err(SpoolError::Full);
         }
         Ok(Some(self.last + 1))

@@ -106,6 +106,8 @@ methods! { "Cell";
     AgentPresence(AgentPresenceRequest) -> AgentPresenceResponse;
     /// Compares the cell's remote agent requests and reservations with those of another cell.
     ReconcileReservations(ReconcileReservationsRequest) -> ReconcileReservationsResponse;
+    /// Removes erased customers from the cell's state and from the digests of its archive.
+    Purge(store::Purge) -> PurgeResponse;
 }
 
 methods! { "Control";

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outbound::http::{read_body, root_cause};
+use outbound::http::{Clients, read_body, root_cause};
 use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{field_invalid, refusal};
 use reqwest::header::CONTENT_TYPE;
 use serde_json::Value;
 use service_kit::{
-    ChatReply, ChatRequest, CircuitBreaker, Embeddings, Models, ServiceContext, account_config,
-    not_allowed,
+    ChatReply, ChatRequest, CircuitBreaker, Embeddings, Models, SecretPurpose, ServiceContext,
+    account_config, not_allowed,
 };
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 use types::routing_config::Residency;
 
@@ -77,8 +77,7 @@ struct Gate {
 
 pub(crate) struct Client {
     context: ServiceContext,
-    /// Created on first use.
-    http: OnceCell<reqwest::Client>,
+    http: Clients,
     /// By endpoint name and operation.
     gates: Mutex<BTreeMap<(String, &'static str), Arc<Gate>>>,
     metrics: Metrics,
@@ -88,7 +87,7 @@ impl Client {
     pub(crate) fn new(context: ServiceContext, metrics: &telemetry::metrics::Registry) -> Self {
         Self {
             context,
-            http: OnceCell::new(),
+            http: Clients::default(),
             gates: Mutex::default(),
             metrics: Metrics::new(metrics),
         }
@@ -228,11 +227,8 @@ impl Client {
         endpoint: &Endpoint,
         path: &str,
     ) -> Result<reqwest::RequestBuilder, Failure> {
-        let http = self.http.get_or_try_init(|| async {
-            let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
-            let builder = outbound::http::client(&self.context.env, ("webhooks.ca_file", &ca_file));
-            builder.await?.build().map_err(std::io::Error::other)
-        });
+        let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
+        let http = self.http.get(&self.context.env, &ca_file, endpoint.allow_private_host);
         let http = (http.await).map_err(|error| Failure::Failed(root_cause(&error)))?;
         let post = http.post(format!("{}{path}", endpoint.url));
         let post = post.header(CONTENT_TYPE, "application/json");
@@ -240,9 +236,8 @@ impl Client {
         if name.is_empty() {
             return Ok(post);
         }
-        let key = self.context.vault.get(&format!("secret/{name}"));
-        let missing = || Failure::Failed(format!("the secret {name} is not set"));
-        let key = key.ok().flatten().ok_or_else(missing)?;
+        let key = self.context.vault.secret(name, SecretPurpose::Model, &endpoint.url);
+        let key = key.map_err(|refused| Failure::Failed(refused.message))?;
         Ok(post.bearer_auth(String::from_utf8_lossy(&key).trim()))
     }
 }

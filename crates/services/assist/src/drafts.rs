@@ -132,6 +132,7 @@ async fn latest_messages(
 async fn articles(assist: &Assist, dialogue: &Dialogue, messages: &[Message]) -> Vec<ArticleMatch> {
     let query = ArticleQuery {
         account: dialogue.account.clone(),
+        customer: String::new(),
         language: dialogue.language.clone(),
         text: model::latest_question(messages),
         limit: ARTICLES_MAX,

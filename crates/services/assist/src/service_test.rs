@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use service_kit::testing::{self, FixedCluster};
 use service_kit::{
     ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
-    Dialogue, Dialogues, Dispatcher, Knowledge, Models as _, PersonalData as _, Transaction,
+    Dialogue, Dialogues, Dispatcher, Knowledge, Models as _, PersonalData as _, SecretPurpose,
+    Transaction,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use types::ids::{AccountId, SiteId};
@@ -204,6 +205,7 @@ impl Fixture {
         v1::ModelEndpoint {
             name: name.to_owned(),
             url: format!("{}/{name}/", self.url),
+            allow_private_host: true,
             chat_model: "chat".to_owned(),
             embedding_model: "vectors".to_owned(),
             sites: sites.iter().map(|&site| site.to_owned()).collect(),
@@ -351,7 +353,8 @@ async fn a_request_has_the_stored_key_and_the_lower_token_limit() {
     assert_eq!(fixture.chat("web-us").await, Err(ErrorReason::NodeUnreachable));
     let context = &fixture.assist.context;
     let mut writes = Transaction::default();
-    writes.put(&context.vault.seal("secret/llm", b"key\n"));
+    let url = fixture.endpoint("us", &[]).url;
+    writes.put(&context.vault.seal("secret/llm", b"key\n").bind(SecretPurpose::Model, &url));
     context.store.commit(CONTROL_GROUP, writes).await.unwrap();
     fixture.server.say("<think>Hm.</think>\n\u{1b}Hi", "stop");
 
@@ -361,6 +364,36 @@ async fn a_request_has_the_stored_key_and_the_lower_token_limit() {
     assert!(head.starts_with("POST /us/chat/completions "), "{head}");
     assert!(head.contains("authorization: Bearer key\r\n"), "{head}");
     assert_eq!(body["max_tokens"], 20);
+}
+
+#[tokio::test]
+async fn a_secret_goes_only_to_the_endpoint_that_it_was_stored_for() {
+    let fixture = Fixture::new().await;
+    let endpoint =
+        v1::ModelEndpoint { secret_name: "llm".to_owned(), ..fixture.endpoint("us", &[]) };
+    fixture.configure(vec![endpoint.clone()]).await.unwrap();
+    let context = &fixture.assist.context;
+    let sealed = context.vault.seal("secret/llm", b"key");
+    for foreign in [
+        sealed.clone(),
+        sealed.clone().bind(SecretPurpose::Crm, &endpoint.url),
+        sealed.bind(SecretPurpose::Model, "https://llm.example.com/v1"),
+    ] {
+        let mut writes = Transaction::default();
+        writes.put(&foreign);
+        context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+        assert_eq!(fixture.chat("web-us").await, Err(ErrorReason::NodeUnreachable));
+        let changed = v1::ModelEndpoint { name: "new".to_owned(), ..endpoint.clone() };
+        assert_eq!(fixture.configure(vec![changed]).await, Err(ErrorReason::FieldInvalid));
+    }
+    assert!(fixture.server.take_called().is_empty());
+}
+
+#[tokio::test]
+async fn a_private_endpoint_needs_an_allowance() {
+    let fixture = Fixture::new().await;
+    let endpoint = v1::ModelEndpoint { allow_private_host: false, ..fixture.endpoint("us", &[]) };
+    assert_eq!(fixture.configure(vec![endpoint]).await, Err(ErrorReason::FieldInvalid));
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
 use reqwest::Url;
-use service_kit::{ServiceContext, Stored};
+use service_kit::{SecretPurpose, ServiceContext, Stored};
 use tokio::time::Instant;
 use types::routing_config::RoutingConfig;
 
@@ -58,6 +58,7 @@ async fn get(assist: &Assist) -> Result<v1::GetAssistSettingsResponse, Refusal> 
         embedding_model: endpoint.embedding_model,
         sites: endpoint.sites,
         reply_tokens_max: endpoint.reply_tokens_max,
+        allow_private_host: endpoint.allow_private_host,
     };
     Ok(v1::GetAssistSettingsResponse {
         features: Some(settings.features()),
@@ -105,7 +106,19 @@ fn parse_endpoint(config: &RoutingConfig, given: &v1::ModelEndpoint) -> Result<E
         embedding_model: given.embedding_model.clone(),
         sites,
         reply_tokens_max: given.reply_tokens_max,
+        allow_private_host: given.allow_private_host,
     })
+}
+
+/// Checks that an endpoint's address is allowed, and that its key was stored for it.
+async fn check_server(context: &ServiceContext, endpoint: &Endpoint) -> Result<(), Refusal> {
+    let url = &endpoint.url;
+    let name = &endpoint.secret_name;
+    context.check_url("url", url, endpoint.allow_private_host).await?;
+    if !name.is_empty() {
+        context.vault.check_secret("secret_name", name, SecretPurpose::Model, url).await?;
+    }
+    Ok(())
 }
 
 async fn set(
@@ -120,10 +133,14 @@ async fn set(
         summaries: features.summaries,
         translation: features.translation,
     };
+    let before = assist.context.store.settings::<Settings>(SETTINGS_ID).await?.value;
     for given in &request.endpoints {
         let endpoint = parse_endpoint(&*assist.context.routing_config()?, given)?;
         if settings.endpoints.iter().any(|endpoint| endpoint.name == given.name) {
             return Err(field_invalid("name", "is already the name of another endpoint"));
+        }
+        if !before.endpoints.contains(&endpoint) {
+            check_server(&assist.context, &endpoint).await?;
         }
         settings.endpoints.push(endpoint);
     }

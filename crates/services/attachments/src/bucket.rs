@@ -9,6 +9,7 @@ use config::AttachmentsConfig;
 use object_store::ObjectStoreExt as _;
 use object_store::aws::AmazonS3;
 use object_store::path::Path;
+use outbound::address_guard::AddressPolicy;
 use outbound::s3;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
@@ -98,6 +99,7 @@ impl Bucket {
         let options = s3::BucketOptions {
             bucket: s3::split_url(&config.bucket).0,
             endpoint: &config.endpoint,
+            policy: AddressPolicy::Any,
             region: &config.region,
             credentials: (&config.access_key_id, &String::from_utf8_lossy(&secret)),
             ca_file: ("attachments.ca_file", &config.ca_file),

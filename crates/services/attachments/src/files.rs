@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use proto_api::v1::customer_transcript_item::Content;
+use proto_api::v1::{Attachment, ErrorReason, GetTranscriptRequest, Refusal};
 use requests::errors::{exhausted, field_invalid, no_routing_config, not_found, refusal};
 use serde_json::{Value, json};
 use service_kit::{
@@ -22,6 +23,9 @@ use crate::{Attachments, MAIL_BYTES_MAX, MIB, content, settings};
 const INCOMPLETE_MS: u64 = 15 * MINUTE_MS;
 /// How long a file is kept if its owner starts no conversation.
 pub(crate) const UNCLAIMED_MS: u64 = 6 * 60 * MINUTE_MS;
+/// How long any other upload is kept if no message uses it. Deleting its bytes must fit into the rest
+/// of the day.
+pub(crate) const UNSENT_MS: u64 = 23 * 60 * MINUTE_MS;
 /// How long a file counts against its owner's quota. Files can be kept forever.
 const COUNTED_MS: u64 = 365 * DAY_MS;
 /// The number of an owner's files that one transaction changes.
@@ -42,7 +46,8 @@ impl Quota {
     const ANONYMOUS_OWNER: Self = Self::new(50, 100);
     const OWNER_UNCLAIMED: Self = Self::new(10, 25);
     const IMAGES: Self = Self::new(5_000, 4_096);
-    const CELL_UNCLAIMED: Self = Self::new(500, 256);
+    const NETWORK_UNCLAIMED: Self = Self::new(250, 128);
+    const CELL_UNCLAIMED: Self = Self::new(1_000, 512);
 
     const fn new(files: usize, mib: u64) -> Self {
         let bytes = mib * MIB;
@@ -139,14 +144,21 @@ impl Attachments {
             size_bytes: bytes.len() as u64,
             in_bucket: self.bucket.is_within(&residency),
             is_unclaimed: grant.is_unclaimed,
+            is_draft: grant.is_draft,
+            network_group: grant.network_group,
             expires_wall_ms: self.context.now_ms() + INCOMPLETE_MS,
             ..File::default()
         };
+        if new.is_unclaimed {
+            new.conversation_id.clone_from(&grant.conversation_id);
+        }
         new.blob = model::new_blob(cell, &new, env.random.next_u64());
         // A repeated upload writes the bytes again, which also replaces copies that were lost.
         let reserved = self.reserve(cell, &new, grant.is_anonymous).await?;
         let mut file = reserved.value.clone();
         file.is_unclaimed = grant.is_unclaimed;
+        file.is_draft = grant.is_draft;
+        file.conversation_id.clone_from(&new.conversation_id);
         if file.in_bucket {
             self.bucket.put(&file.blob, bytes).await?;
             self.complete(cell, &reserved, &file).await?;
@@ -204,18 +216,24 @@ impl Attachments {
         };
         let scan = Scan::prefix(File::KIND, Order::IndexKey, &model::counted_key(&new.owner));
         let owned: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
-        let unclaimed = owned.iter().filter(|file| file.value.is_unclaimed);
+        let unclaimed = owned.iter().filter(|file| file.value.is_early());
         let since = DataClass::Files.expiry(self.context.now_ms().saturating_sub(COUNTED_MS));
         let recent = (owned.iter())
             .filter(|file| !file.value.is_retained() || file.value.expires_wall_ms >= since);
         if !quota.admits(recent, new)
-            || (new.is_unclaimed && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
+            || (new.is_early() && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
         {
             return Err(not_allowed(format!("{owner} has reached the limit for stored files")));
         }
-        if new.is_unclaimed && is_anonymous {
+        if new.is_early() && is_anonymous {
             let scan = Scan::prefix(File::KIND, Order::IndexKey, UNCLAIMED);
-            let all = store.scan::<File>(cell, scan).await?.items;
+            let mut all: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
+            all.retain(|file| file.value.is_early());
+            let nearby = all.iter().filter(|file| file.value.network_group == new.network_group);
+            if !Quota::NETWORK_UNCLAIMED.admits(nearby, new) {
+                let what = "files without a conversation from this address";
+                return Err(exhausted(what, Quota::NETWORK_UNCLAIMED.files));
+            }
             if !Quota::CELL_UNCLAIMED.admits(all.iter(), new) {
                 let what = "files without a conversation";
                 return Err(exhausted(what, Quota::CELL_UNCLAIMED.files));
@@ -249,10 +267,15 @@ impl Attachments {
             let holders = BTreeSet::from_iter(file.holders.iter().chain(&written.holders));
             file.holders = holders.into_iter().cloned().collect();
             file.is_complete = true;
-            file.is_unclaimed &= written.is_unclaimed;
+            file.is_draft |= file.is_unclaimed && written.is_draft;
+            if !written.is_unclaimed {
+                file.claim();
+            } else if file.is_unclaimed && !written.conversation_id.is_empty() {
+                file.conversation_id.clone_from(&written.conversation_id);
+            }
             file.expires_wall_ms = match file.owner == IMAGES_OWNER {
                 true => u64::MAX,
-                false => file.expires_wall_ms.max(self.expiry(file.is_unclaimed)),
+                false => file.expires_wall_ms.max(self.expiry(&file)),
             };
             writes.update(&found, &file);
             if store.commit(cell, writes).await?.is_some() {
@@ -262,26 +285,68 @@ impl Attachments {
         Err(contended())
     }
 
-    pub(crate) fn expiry(&self, is_unclaimed: bool) -> u64 {
-        match is_unclaimed {
-            true => self.context.now_ms() + UNCLAIMED_MS,
-            false => DataClass::Files.expiry(self.context.now_ms()),
+    /// Returns when `file` expires if its period starts now.
+    pub(crate) fn expiry(&self, file: &File) -> u64 {
+        let now_ms = self.context.now_ms();
+        match file.is_unclaimed {
+            true if file.is_early() => now_ms + UNCLAIMED_MS,
+            true => now_ms + UNSENT_MS,
+            false => DataClass::Files.expiry(now_ms),
         }
     }
 
-    /// Gives the normal retention to the unclaimed files of an owner who has a conversation.
-    pub(crate) async fn claim(&self, cell: u32, owner: &str) -> Result<(), Refusal> {
-        let expiry = self.expiry(false);
+    /// Gives the normal retention to those of an owner's unclaimed files that a message in their
+    /// conversation uses. The others that had no conversation now wait for a message in this one.
+    pub(crate) async fn claim(
+        &self,
+        cell: u32,
+        owner: &str,
+        conversation_id: &str,
+    ) -> Result<(), Refusal> {
+        if !self.owned(cell, owner).await?.iter().any(|file| file.value.is_unclaimed) {
+            return Ok(());
+        }
+        let sent = self.sent_files(conversation_id).await?;
         self.change_owned(cell, owner, |writes, found| {
             let mut file = found.value.clone();
-            if std::mem::take(&mut file.is_unclaimed) {
-                if file.is_complete {
-                    file.expires_wall_ms = expiry;
-                }
-                writes.update(found, &file);
+            let expires_wall_ms = if file.is_unclaimed && sent.contains(&file.sha256) {
+                file.claim();
+                self.expiry(&file)
+            } else if file.lacks_conversation() {
+                conversation_id.clone_into(&mut file.conversation_id);
+                file.expires_wall_ms.max(file.created_wall_ms + UNSENT_MS)
+            } else {
+                return;
+            };
+            if file.is_complete {
+                file.expires_wall_ms = expires_wall_ms;
             }
+            writes.update(found, &file);
         })
         .await
+    }
+
+    /// Returns the IDs of the files in a conversation's messages. One that is gone has none.
+    pub(crate) async fn sent_files(&self, id: &str) -> Result<BTreeSet<String>, Refusal> {
+        let mut sent = BTreeSet::new();
+        let mut request =
+            GetTranscriptRequest { conversation_id: id.to_owned(), ..Default::default() };
+        loop {
+            let page = match self.context.api.call_as_system(&request).await {
+                Ok(page) => page,
+                Err(refused) if service_kit::is_transient(&refused) => return Err(refused),
+                Err(_) => return Ok(sent),
+            };
+            for item in page.items {
+                request.after_sequence = item.sequence;
+                if let Some(Content::Message(message)) = item.content {
+                    sent.extend(message.attachments.into_iter().map(|file| file.id));
+                }
+            }
+            if !page.has_more {
+                return Ok(sent);
+            }
+        }
     }
 
     /// Commits the writes that `change` adds for each of an owner's files.
@@ -344,6 +409,22 @@ impl Files for Attachments {
         let grant = Grant {
             owner: Some(self.uploading_owner(owner)?),
             name: name.to_owned(),
+            ..Grant::default()
+        };
+        self.store(&grant, bytes).await
+    }
+
+    async fn put_draft(
+        &self,
+        owner: &Address,
+        name: &str,
+        bytes: Bytes,
+    ) -> Result<Attachment, Refusal> {
+        let grant = Grant {
+            owner: Some(self.uploading_owner(owner)?),
+            name: name.to_owned(),
+            is_unclaimed: true,
+            is_draft: true,
             ..Grant::default()
         };
         self.store(&grant, bytes).await

@@ -9,6 +9,7 @@ use proto_api::v1::{
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, permission_denied, refusal};
 use requests::validate;
+use service_kit::block_list::visitor_block_ids;
 use service_kit::{Address, MINUTE_MS, principal};
 
 use crate::stored::Grant;
@@ -39,8 +40,7 @@ impl Attachments {
             true => &caller.conversation_id,
             false => &request.conversation_id,
         };
-        let is_unclaimed = is_customer && conversation_id.is_empty();
-        let owner = match is_unclaimed {
+        let owner = match is_customer && conversation_id.is_empty() {
             true => customer(caller),
             false => Address::of(&self.writable(conversation_id, call).await?),
         };
@@ -51,9 +51,16 @@ impl Attachments {
             attachment_id: String::new(),
             name: request.name.clone(),
             size_bytes: request.size_bytes,
+            block_ids: match is_customer {
+                true => visitor_block_ids(&owner, caller.verified),
+                false => Vec::new(),
+            },
             is_customer,
             is_anonymous: is_customer && !caller.verified,
-            is_unclaimed,
+            is_unclaimed: true,
+            is_draft: false,
+            conversation_id: conversation_id.clone(),
+            network_group: 0,
         });
         Ok(v1::CreateUploadResponse { path })
     }
@@ -67,7 +74,7 @@ impl Attachments {
         let owner = self.owner(&owner)?;
         let (cell, file) = self.find(&owner, &request.attachment_id).await?;
         if file.is_unclaimed {
-            self.claim(cell, &owner.hash).await?;
+            self.claim(cell, &owner.hash, &request.conversation_id).await?;
         }
         let caller = principal(call)?;
         let is_customer = caller.role() == Role::Customer;

@@ -34,11 +34,11 @@ impl Attachments {
                 return Ok(None);
             };
             let mut file = found.value.clone();
-            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(false));
+            file.claim();
+            file.expires_wall_ms = file.expires_wall_ms.max(self.expiry(&file));
             file.ticket_ids.retain(|other| other != ticket_id);
             file.ticket_ids.insert(0, ticket_id.to_owned());
             file.ticket_ids.truncate(TICKETS_MAX);
-            file.is_unclaimed = false;
             let mut writes = Transaction::default();
             writes.update(&found, &file);
             if file == found.value || store.commit(cell, writes).await?.is_some() {

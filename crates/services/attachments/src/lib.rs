@@ -70,7 +70,7 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
         context: context.clone(),
         local: local::LocalFiles::new(context),
         bucket: bucket::Bucket::new(context),
-        transfers: routes::Transfers::default(),
+        transfers: routes::Transfers::new(context),
         health: health::Health::new(&registry.metrics),
     });
     context.problems.add_source(&service);
@@ -80,6 +80,8 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
     (links.kept_files).set(&(service.clone() as Arc<dyn KeptFiles>));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
+    let copies: Arc<dyn service_kit::LocalCopies> = service.clone();
+    links.local_copies.lock().push(Arc::downgrade(&copies));
     let peer_handler: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(copies::METHOD, &peer_handler);
 

@@ -27,6 +27,8 @@ const DIRECTORY: &str = "attachments";
 pub(crate) const CHUNK_BYTES: usize = 512 * 1024;
 /// The age at which an unfinished transfer is deleted.
 const TRANSFER_AGE_MAX: Duration = Duration::from_secs(5 * 60);
+/// How often a purge checks whether the unfinished transfers are gone.
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of log segments that must still fit on the disk. With less space, the node would
 /// start to delete its audit journal.
 const RESERVED_SEGMENTS: u64 = 64;
@@ -368,6 +370,18 @@ impl LocalFiles {
             self.change_total(&mut totals, &dir, |total| total.saturating_sub(cost(name)));
         }
         Ok(())
+    }
+
+    /// Waits until the transfers that exist now have finished, or are old enough to be deleted.
+    pub(crate) async fn outwait_transfers(&self) -> io::Result<()> {
+        let names = Vec::from_iter(self.transfers.lock().keys().cloned());
+        loop {
+            self.remove_unfinished().await?;
+            if !names.iter().any(|name| self.transfers.lock().contains_key(name)) {
+                return Ok(());
+            }
+            tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
+        }
     }
 
     /// Deletes the remains of transfers that did not finish.

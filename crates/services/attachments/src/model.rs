@@ -1,5 +1,7 @@
 //! The records of files, and the names under which their bytes are stored.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use platform::Env;
 use proto_api::v1::Attachment;
@@ -11,7 +13,7 @@ use service_kit::{
 use crate::MAIL_BYTES_MAX;
 use crate::stored::{Claim, File, Removal};
 
-/// The prefix of the index key of unclaimed files. The account follows it.
+/// The prefix of the index key of unclaimed files without a conversation. The account follows it.
 pub(crate) const UNCLAIMED: &str = "unclaimed/";
 /// The owner of the images that belong to no customer. No customer's hash equals it.
 pub(crate) const IMAGES_OWNER: &str = "images";
@@ -23,7 +25,7 @@ service_kit::entity!(|file| File {
     kind: "attachment",
     id: file_id(&file.owner, &file.sha256),
     index_keys: {
-        let unclaimed = file.is_unclaimed.then(|| format!("{UNCLAIMED}{}", file.account));
+        let unclaimed = file.lacks_conversation().then(|| format!("{UNCLAIMED}{}", file.account));
         let counted = (!file.is_mail).then(|| counted_key(&file.owner));
         Vec::from_iter(unclaimed.into_iter().chain(counted))
     },
@@ -51,6 +53,24 @@ impl File {
     /// Returns true if the retention period of files applies, and not a fixed time.
     pub(crate) fn is_retained(&self) -> bool {
         DataClass::Files.owns(self.expires_wall_ms)
+    }
+
+    /// Returns true for an unclaimed file whose owner is not known to have a conversation.
+    pub(crate) fn lacks_conversation(&self) -> bool {
+        self.is_unclaimed && self.conversation_id.is_empty()
+    }
+
+    /// Returns true for a file that a customer uploaded before they had a conversation.
+    pub(crate) fn is_early(&self) -> bool {
+        self.lacks_conversation() && !self.is_draft
+    }
+
+    /// Records that a message or a ticket uses the file.
+    pub(crate) fn claim(&mut self) {
+        self.is_unclaimed = false;
+        self.is_draft = false;
+        self.conversation_id.clear();
+        self.network_group = 0;
     }
 
     pub(crate) fn to_attachment(&self) -> Attachment {
@@ -92,6 +112,12 @@ pub(crate) fn counted_key(owner: &str) -> String {
 
 pub(crate) fn is_content_hash(id: &str) -> bool {
     id.len() == 64 && is_hex(id)
+}
+
+/// Returns the value of `File::network_group` for a client's network.
+pub(crate) fn network_group(network: IpAddr) -> u32 {
+    let hash = digest::digest(&digest::SHA256, network.to_string().as_bytes());
+    hash.as_ref().first_chunk().map_or(0, |start| u16::from_be_bytes(*start).into())
 }
 
 pub(crate) fn owner_hash(owner: &Address) -> String {

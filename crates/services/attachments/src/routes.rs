@@ -3,30 +3,40 @@
 //! A transfer holds its file in memory, so it is bounded in time and draws on a budget of bytes.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, Uri};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use requests::budget::{Budget, DAY, RefusalLog};
 use requests::errors::{
     REASON_HEADER, code, exhausted, field_invalid, permission_denied, reason_text, refusal,
 };
+use requests::network::ClientNetwork;
+use requests::slots::{Slot, Slots};
 use serde_json::{Value, json};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use service_kit::ServiceContext;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::Code;
 
 use crate::stored::{File, Grant};
-use crate::{Attachments, MIB, content};
+use crate::{Attachments, MIB, content, model};
 
 /// The memory for the transfers of one class, in MiB. A transfer takes at least 1.
-const BUDGET_MIB: usize = 128;
+const BUDGET_MIB: u32 = 128;
+/// The part of it that the customers of one network can use, in MiB.
+const NETWORK_BUDGET_MIB: u32 = 32;
+const BUDGET_NAME: &str = "MiB of files in transfer";
+/// The least that a file counts against the budget for uploads, because its record has a cost too.
+const UPLOAD_BYTES_MIN: u64 = 256 * 1024;
 /// How long a transfer waits for its share of the budget.
 const BUDGET_WAIT: Duration = Duration::from_secs(5);
 /// How long a client may take to send or receive a file.
@@ -37,35 +47,44 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// The budgets of the transfers. Anonymous visitors, verified customers and staff cannot use up each
-/// other's.
+/// other's, and the customers of one network get only a share.
 pub(crate) struct Transfers {
-    anonymous: Arc<Semaphore>,
-    verified: Arc<Semaphore>,
-    others: Arc<Semaphore>,
-}
-
-impl Default for Transfers {
-    fn default() -> Self {
-        let budget = || Arc::new(Semaphore::new(BUDGET_MIB));
-        Self { anonymous: budget(), verified: budget(), others: budget() }
-    }
+    anonymous: Slots,
+    verified: Slots,
+    others: Slots,
+    /// The bytes that anonymous visitors may store.
+    uploads: Budget,
+    refusals: RefusalLog,
 }
 
 impl Transfers {
+    pub(crate) fn new(context: &ServiceContext) -> Self {
+        let config = context.config.borrow().anonymous.clone();
+        let upload_bytes = u64::from(config.upload_mib_per_day) * MIB;
+        let total_bytes = upload_bytes * u64::from(config.total_factor);
+        Self {
+            anonymous: Slots::new(BUDGET_NAME, NETWORK_BUDGET_MIB, BUDGET_MIB),
+            verified: Slots::new(BUDGET_NAME, NETWORK_BUDGET_MIB, BUDGET_MIB),
+            others: Slots::new(BUDGET_NAME, BUDGET_MIB, BUDGET_MIB),
+            uploads: Budget::new("files", DAY, upload_bytes, total_bytes),
+            refusals: RefusalLog::default(),
+        }
+    }
+
     pub(crate) async fn admit(
         &self,
         grant: &Grant,
+        network: Option<IpAddr>,
         bytes: u64,
-    ) -> Result<OwnedSemaphorePermit, Refusal> {
+    ) -> Result<Slot, Refusal> {
         let budget = match (grant.is_customer, grant.is_anonymous) {
             (true, true) => &self.anonymous,
             (true, false) => &self.verified,
             (false, _) => &self.others,
         };
-        let mib = bytes.div_ceil(MIB).clamp(1, BUDGET_MIB as u64) as u32;
-        let permit = timeout(BUDGET_WAIT, budget.clone().acquire_many_owned(mib)).await;
-        let permit = permit.ok().and_then(Result::ok);
-        permit.ok_or_else(|| exhausted("MiB of files in transfer", BUDGET_MIB))
+        let mib = bytes.div_ceil(MIB).clamp(1, BUDGET_MIB.into()) as u32;
+        let slot = timeout(BUDGET_WAIT, budget.take(network, mib)).await;
+        slot.map_err(|_| exhausted(BUDGET_NAME, BUDGET_MIB as usize))
     }
 }
 
@@ -139,14 +158,26 @@ async fn upload(
     State(service): State<Arc<Attachments>>,
     request: Request,
 ) -> Result<Response, Failure> {
-    let grant = service.verify(request.uri().path())?;
+    let mut grant = service.verify(request.uri().path())?;
     if !grant.attachment_id.is_empty() {
         return Err(permission_denied("the path permits only a download").into());
     }
-    let _permit = service.transfers.admit(&grant, grant.size_bytes).await?;
+    // The path may have been issued before a block.
+    if let Some(owner) = grant.owner.as_ref().filter(|_| grant.is_customer) {
+        service.context.admit_by_ids(&owner.account, &grant.block_ids, None)?;
+    }
+    let network = ClientNetwork::of(&request);
+    let _permit = service.transfers.admit(&grant, network, grant.size_bytes).await?;
     let reading = read_body(request.into_body(), grant.size_bytes as usize);
     let bytes = timeout(TRANSFER_TIMEOUT, reading).await;
     let bytes = bytes.map_err(|_| too_slow())??;
+    // A path can be used many times and from anywhere, so each use counts.
+    if grant.is_anonymous {
+        let transfers = &service.transfers;
+        let charged = transfers.uploads.charge(network, grant.size_bytes.max(UPLOAD_BYTES_MIN));
+        charged.inspect_err(|refused| transfers.refusals.record(refused))?;
+        grant.network_group = network.map_or(0, model::network_group);
+    }
     Ok(respond(&to_json(&service.store(&grant, bytes).await?)))
 }
 
@@ -169,14 +200,18 @@ async fn read_body(body: Body, size: usize) -> Result<Bytes, Refusal> {
     }
 }
 
-async fn download(State(service): State<Arc<Attachments>>, uri: Uri) -> Result<Response, Failure> {
-    let grant = service.verify(uri.path())?;
+async fn download(
+    State(service): State<Arc<Attachments>>,
+    request: Request,
+) -> Result<Response, Failure> {
+    let network = ClientNetwork::of(&request);
+    let grant = service.verify(request.uri().path())?;
     if grant.attachment_id.is_empty() {
         return Err(permission_denied("the path permits only an upload").into());
     }
     let owner = grant.owner.clone().unwrap_or_default();
     let (_, file) = service.find(&owner, &grant.attachment_id).await?;
-    let permit = service.transfers.admit(&grant, file.size_bytes).await?;
+    let permit = service.transfers.admit(&grant, network, file.size_bytes).await?;
     let bytes = service.fetch(&file).await?;
     // A task owns the content, so that a client that stops reading cannot keep it in memory.
     let (sender, mut receiver) = mpsc::channel(1);

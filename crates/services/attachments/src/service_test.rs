@@ -1,5 +1,7 @@
 //! Tests of three nodes at three sites that share their record stores.
 
+mod unsent_test;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,14 +94,29 @@ struct Cluster {
     _engine: Arc<dyn Dispatcher>,
 }
 
+/// Returns the transcript of `CONVERSATION`, whose only message has a file with the text `receipt`.
+fn transcript() -> GetTranscriptResponse {
+    use proto_api::v1::customer_transcript_item::Content;
+    use proto_api::v1::{CustomerMessage, CustomerTranscriptItem};
+    let id = service_kit::hex(ring::digest::digest(&ring::digest::SHA256, b"receipt").as_ref());
+    let attachments = vec![Attachment { id, ..Attachment::default() }];
+    let content = Some(Content::Message(CustomerMessage { attachments, ..Default::default() }));
+    let items = vec![CustomerTranscriptItem { content, ..Default::default() }];
+    GetTranscriptResponse { items, ..Default::default() }
+}
+
 fn engine(handlers: &mut Handlers<()>) {
     handlers.add::<GetTranscriptRequest>(|(), _, call| {
         Box::pin(async {
             match principal(call)?.name.as_str() {
-                "ann" => Ok(GetTranscriptResponse::default()),
+                "ann" => Ok(transcript()),
+                _ if principal(call)?.role() == Role::Admin => Ok(transcript()),
                 _ => Err(refusal(ErrorReason::ConversationNotFound, "not found")),
             }
         })
+    });
+    handlers.add::<proto_api::v1::ListConversationsRequest>(|(), _, _| {
+        Box::pin(async { Ok(proto_api::v1::ListConversationsResponse::default()) })
     });
     handlers.add::<GetConversationRequest>(|(), _, _| {
         let found = GetConversationResponse {
@@ -607,7 +624,7 @@ async fn anonymous_flood_does_not_stop_a_verified_customer() {
     let fra = &cluster.nodes[0];
     let mut writes = Transaction::default();
     writes.put(&File {
-        size_bytes: 256 << 20,
+        size_bytes: 512 << 20,
         is_unclaimed: true,
         expires_wall_ms: fra.context.now_ms() + UNCLAIMED_MS,
         ..Default::default()
@@ -616,7 +633,7 @@ async fn anonymous_flood_does_not_stop_a_verified_customer() {
     let refused = cluster.upload("eve", "", b"a").await;
     assert_eq!(refused["code"], "resource_exhausted");
     let slow = fra.verify(&cluster.upload_path("eve", "", 1).await).unwrap();
-    let _all = cluster.nodes[1].transfers.admit(&slow, u64::MAX).await;
+    let _all = cluster.nodes[1].transfers.admit(&slow, None, u64::MAX).await;
 
     let verified = Principal { verified: true, ..caller((Role::Customer, "ann")) };
     let request = v1::CreateUploadRequest { size_bytes: 1, ..Default::default() };

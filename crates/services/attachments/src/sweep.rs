@@ -25,7 +25,7 @@ use crate::copies::{Spread, allows};
 use crate::health::{Circumstances, Finding};
 use crate::model::parse_blob;
 use crate::stored::peer_request::Operation;
-use crate::stored::{Blobs, File};
+use crate::stored::{Blobs, File, Removal};
 
 /// How often a node looks for a change that calls for a sweep.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -124,7 +124,43 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
     edge.spawn("attachment sweep", task).detach();
 }
 
+fn unchecked(error: impl std::fmt::Display) -> String {
+    format!("cannot check the files: {error}")
+}
+
+#[async_trait::async_trait]
+impl service_kit::LocalCopies for Attachments {
+    async fn purge(&self) -> Result<(), String> {
+        self.local.count().await.map_err(unchecked)?;
+        self.local.outwait_transfers().await.map_err(unchecked)?;
+        let circumstances = self.circumstances();
+        let tally = self.pass(&circumstances, Pass::Count).await;
+        if let Some(error) = tally.map_err(unchecked)?.cell_error {
+            return Err(unchecked(error));
+        }
+        match self.has_objects_to_remove().await {
+            Ok(false) => Ok(()),
+            Ok(true) => Err("deleted files are still in the bucket".to_owned()),
+            Err(refused) => Err(unchecked(refused.message)),
+        }
+    }
+}
+
 impl Attachments {
+    /// Returns true if one of this node's cells has yet to delete an object from the bucket.
+    async fn has_objects_to_remove(&self) -> Result<bool, Refusal> {
+        let store = &self.context.store;
+        for cell in store.cells().into_iter().filter(|cell| store.replica(*cell).is_some()) {
+            let mut pages = store.pages(cell, Scan::prefix(Removal::KIND, Order::Id, ""));
+            while let Some(removals) = pages.next_page::<Removal>().await? {
+                if removals.iter().any(|removal| removal.value.in_bucket) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// Sweeps once. Returns true if every file was checked and has enough copies.
     pub(crate) async fn sweep(&self) -> io::Result<bool> {
         self.local.count().await?;

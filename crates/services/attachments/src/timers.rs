@@ -1,8 +1,8 @@
-//! Expires files, deletes their bytes, and keeps the files of customers who start a conversation.
+//! Expires files, deletes their bytes, and keeps the files that messages use.
 
 use std::sync::Arc;
 
-use proto_api::v1::Refusal;
+use proto_api::v1::{ListConversationsRequest, Refusal};
 use records::Record;
 use service_kit::{
     Address, DAY_MS, DataClass, Entity, FeedEvent, Registry, Retention, Snapshot, Stored, Timer,
@@ -18,7 +18,7 @@ use crate::stored::{Claim, File, Removal};
 const TICKET_CHECK_MS: u64 = 7 * DAY_MS;
 /// How long a new file waits for its ticket to keep it, even if the retention period is shorter.
 const KEEP_WAIT_MS: u64 = 14 * DAY_MS;
-/// The events after which a conversation's customer has no unclaimed files.
+/// The events after which a conversation's customer has no files without a conversation.
 const CLAIMING_EVENTS: [&str; 6] = [
     "conversation.opened",
     "conversation.queued",
@@ -87,7 +87,7 @@ impl Timer for Claims {
         };
         if let Some(conversation) = found {
             let owner = model::owner_hash(&Address::of(&conversation));
-            self.0.claim(group, &owner).await?;
+            self.0.claim(group, &owner, &due.value.conversation_id).await?;
         }
         let mut writes = Transaction::default();
         writes.require_unchanged(&due);
@@ -107,6 +107,35 @@ impl Expiry {
             Ok(unscheduled.into_iter().chain(scheduled).any(|since_ms| since_ms <= wall_ms))
         };
         self.0.context.store.read_local(cell, is_pending).await
+    }
+
+    /// Returns true if a message uses an unclaimed file. A draft can outlast its conversation, so the
+    /// owner's open conversations count too. The files of those that have ended are kept by tickets.
+    async fn is_sent(&self, file: &File) -> Result<bool, Refusal> {
+        if self.0.sent_files(&file.conversation_id).await?.contains(&file.sha256) {
+            return Ok(true);
+        }
+        let api = &self.0.context.api;
+        let list = async {
+            let found = api.conversation_as_system(&file.conversation_id).await?;
+            let request = ListConversationsRequest {
+                account: found.account,
+                customer: found.customer,
+                ..Default::default()
+            };
+            api.call_as_system(&request).await
+        };
+        let open = match list.await {
+            Ok(listed) => listed.conversations,
+            Err(refused) if is_transient(&refused) => return Err(refused),
+            Err(_) => return Ok(false),
+        };
+        for other in open {
+            if self.0.sent_files(&other.conversation_id).await?.contains(&file.sha256) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the new expiry of a file that must stay although its time has come: one that a ticket
@@ -166,6 +195,13 @@ impl Timer for Expiry {
             return Ok(());
         }
         let mut writes = Transaction::default();
+        if file.is_complete && !file.conversation_id.is_empty() && self.is_sent(file).await? {
+            let mut sent = file.clone();
+            sent.claim();
+            sent.expires_wall_ms = DataClass::Files.expiry(file.created_wall_ms);
+            writes.update(&due, &sent).use_reserve();
+            return self.0.context.store.commit(group, writes).await.map(drop);
+        }
         if let Some(expires_wall_ms) = self.later_expiry(file).await? {
             writes.update(&due, &File { expires_wall_ms, ..file.clone() }).use_reserve();
             return self.0.context.store.commit(group, writes).await.map(drop);

@@ -28,6 +28,7 @@ async fn reauthenticate(
 ) -> Result<Stored<User>, Refusal> {
     let user = auth.own_record(service_kit::principal(call)?).await?;
     user.value.require_local()?;
+    let _turn = auth.throttle.turn(call).await;
     let attempt = auth.throttle.admit(&user.value.name, &call.client_address)?;
     let matches = auth.password_matches(Some(&user.value), given, &attempt).await;
     if matches == Ok(false) {
@@ -48,7 +49,8 @@ async fn change_password(
         let read =
             reauthenticate(auth, call, "current_password", &request.current_password).await?;
         let mut user = read.value.clone();
-        user.set_password(auth.hasher.hash("new_password", &request.new_password).await?);
+        let password = auth.hasher.hash("new_password", &request.new_password, &user).await?;
+        user.set_password(password);
         user.kept_session.clone_from(&caller.credential_id);
         let mut transaction = Transaction::default();
         transaction.update(&read, &user).use_reserve();
@@ -63,26 +65,17 @@ async fn enroll_totp(
     call: &ForwardCall,
 ) -> Result<v1::EnrollTotpResponse, Refusal> {
     let name = &service_kit::principal(call)?.name;
-    let vault = &auth.context.vault;
     let rule = || async {
         let user = reauthenticate(auth, call, "password", &request.password).await?;
         if user.value.totp {
             let message = "you already have a second factor; an admin must reset it first";
             return Err(not_allowed(message));
         }
-        let pending =
-            vault.seal(&totp::pending_name(name), &auth.random::<{ totp::SECRET_BYTES }>());
-        let mut transaction = Transaction::default();
-        transaction.require_unchanged(&user).put(&pending);
-        // The log keeps the response for retries, so it holds the secret encrypted.
-        Ok((transaction, pending))
+        Ok(auth.begin_enrollment(&user))
     };
     let pending: SealedValue =
         auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
-    let secret = data_encoding::BASE32_NOPAD.encode(&vault.open(&pending)?);
-    let label: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
-    let uri = format!("otpauth://totp/Antiphon:{label}?secret={secret}&issuer=Antiphon");
-    Ok(v1::EnrollTotpResponse { secret, uri })
+    auth.show_enrollment(name, &pending)
 }
 
 async fn confirm_totp(
@@ -91,27 +84,16 @@ async fn confirm_totp(
     call: &ForwardCall,
 ) -> Result<v1::ConfirmTotpResponse, Refusal> {
     let caller = service_kit::principal(call)?;
-    let vault = &auth.context.vault;
     let rule = || async {
         let read = auth.own_record(caller).await?;
         let pending = auth.get::<SealedValue>(&totp::pending_name(&caller.name)).await?;
         let not_started = || not_allowed("no enrollment is in progress; enroll first");
         let pending = pending.ok_or_else(not_started)?;
-        let secret = vault.open(&pending.value)?;
-        let step = totp::verify(&secret, &request.code, auth.context.now_ms());
-        let step = step.ok_or_else(|| field_invalid("code", "is not the current code"))?;
-        let user = User { totp: true, ..read.value.clone() };
-        let mut transaction = Transaction::default();
-        transaction
-            .update(&read, &user)
-            .require_unchanged(&pending)
-            .delete::<SealedValue>(&pending.value.name)
-            .put(&vault.seal(&totp::secret_name(&caller.name), &secret))
-            .use_reserve();
-        Ok((transaction, step))
+        let transaction = auth.finish_enrollment(&caller.name, &pending, &request.code)?;
+        let mut transaction =
+            transaction.ok_or_else(|| field_invalid("code", "is not the current code"))?;
+        transaction.update(&read, &User { totp: true, ..read.value.clone() });
+        Ok((transaction, v1::ConfirmTotpResponse {}))
     };
-    let step: u64 =
-        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
-    auth.used_codes.consume(&caller.name, step);
-    Ok(v1::ConfirmTotpResponse {})
+    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }

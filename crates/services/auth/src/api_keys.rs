@@ -20,7 +20,7 @@ use crate::stored::ApiKey;
 use crate::{Auth, jwt, tokens, users, v1};
 
 /// The scopes that an API key can have.
-pub const SCOPES: [&str; 28] = [
+pub const SCOPES: [&str; 29] = [
     "agents:write",
     "audit:read",
     "bots:write",
@@ -30,6 +30,7 @@ pub const SCOPES: [&str; 28] = [
     "cluster:write",
     "conversations:write",
     "customers:read",
+    "customers:verify",
     "customers:write",
     "events:read",
     "incidents:read",

@@ -61,6 +61,20 @@ async fn secret_is_set_listed_and_deleted() {
     assert_eq!(reason(node.call(delete).await), Some(NotFound));
 }
 
+#[tokio::test]
+async fn secret_is_stored_with_its_purpose_and_endpoint() {
+    let node = Node::start(1, false).await;
+    let mut set = v1::SetSecretRequest { purpose: v1::SecretPurpose::Model.into(), ..set_secret() };
+    assert_eq!(reason(node.call(set.clone()).await), Some(FieldInvalid));
+    set.endpoint_url = "https://LLM.example.com:443/v1/".into();
+    node.call(set).await.unwrap();
+    let read = |url| node.context.vault.secret("smtp", service_kit::SecretPurpose::Model, url);
+    assert_eq!(read("https://llm.example.com/v1").unwrap(), b"hunter2");
+    assert!(read("https://llm.example.com/other").is_err());
+    let listed = node.call(v1::ListSecretsRequest::default()).await.unwrap();
+    assert_eq!(listed.secrets[0].purpose(), v1::SecretPurpose::Model);
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_changed_credentials_and_key_rotation_are_announced() {
     let node = Node::start(1, false).await;

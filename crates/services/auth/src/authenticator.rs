@@ -1,15 +1,18 @@
 //! Verifies the credential of every request, from this node's keyring and control replica alone.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ports::Authenticator;
 use proto_api::v1::{Principal, Refusal, Role};
 use records::Query;
+use service_kit::block_list::{BLOCK_KIND, DISABLED_WIDGET_KIND};
 use service_kit::{CONTROL_GROUP, Entity as _};
 use tokio::sync::watch;
 
-use crate::stored::{ApiKey, User};
+use crate::policy::POLICY_ID;
+use crate::stored::{ApiKey, SignInPolicy, User};
 use crate::tokens::{self, Session, Subject};
 use crate::{Auth, DEV_TOKEN, api_keys};
 
@@ -18,6 +21,14 @@ const KEYRING_POLL: Duration = Duration::from_secs(1);
 
 impl Authenticator for Auth {
     fn authenticate(&self, token: &str) -> Result<Principal, Refusal> {
+        self.authenticate_from(token, None)
+    }
+
+    fn authenticate_from(
+        &self,
+        token: &str,
+        address: Option<IpAddr>,
+    ) -> Result<Principal, Refusal> {
         if token == DEV_TOKEN && self.deps.dev_credentials {
             return Ok(system_admin("system:dev", 0));
         }
@@ -27,7 +38,10 @@ impl Authenticator for Auth {
         let claims = self.signer().verify(token, self.context.now_ms())?;
         match claims.subject {
             Subject::Recovery => Ok(system_admin("system:recovery", claims.expires_wall_ms)),
-            Subject::Visitor(visitor) => Ok(visitor.into_principal(claims.expires_wall_ms)),
+            Subject::Visitor(visitor) => {
+                self.admit_visitor(&visitor, address)?;
+                Ok(visitor.into_principal(claims.expires_wall_ms))
+            }
             Subject::Staff(session) => self.staff(session, claims.expires_wall_ms),
         }
     }
@@ -49,7 +63,8 @@ impl Auth {
         let is_current = user.generation == session.generation || user.kept_session == session.id;
         let is_ended = user.ended_sessions.iter().any(|ended| ended.id == session.id);
         let is_allowed = !user.disabled && (!user.sample || self.deps.dev_credentials);
-        match is_current && !is_ended && is_allowed {
+        let policy = self.context.store.local_settings::<SignInPolicy>(POLICY_ID)?;
+        match is_current && !is_ended && is_allowed && !policy.requires_enrollment(&user) {
             true => Ok(user.into_principal(session.id, expires_wall_ms)),
             false => Err(tokens::invalid()),
         }
@@ -67,8 +82,8 @@ fn system_admin(name: &str, expires_wall_ms: u64) -> Principal {
     }
 }
 
-/// Returns a task that notifies subscribers whenever a user, an API key or the active cluster key
-/// changes after this call, until the node stops.
+/// Returns a task that notifies subscribers whenever a user, an API key, the sign-in policy, a block,
+/// a disabled widget or the active cluster key changes after this call, until the node stops.
 pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
     let replica = auth.context.store.replica(CONTROL_GROUP);
     let mut revisions = replica.map_or_else(|| watch::channel(0).1, |replica| replica.revisions());
@@ -89,7 +104,9 @@ pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
                     records.query(&Query::Changes { kind: kind.to_owned(), after: seen_revision });
                 result.truncated || !result.changed.is_empty()
             };
-            if key != seen_key || has_changed(User::KIND) || has_changed(ApiKey::KIND) {
+            let kinds =
+                [User::KIND, ApiKey::KIND, SignInPolicy::KIND, BLOCK_KIND, DISABLED_WIDGET_KIND];
+            if key != seen_key || kinds.into_iter().any(has_changed) {
                 auth.changes.send_modify(|count| *count += 1);
             }
             (seen_revision, seen_key) = (records.revision(), key);

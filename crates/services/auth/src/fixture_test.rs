@@ -28,6 +28,8 @@ pub(crate) struct Node {
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) is_leaving: Arc<AtomicBool>,
     pub(crate) routing: Routing,
+    /// The address from which calls come.
+    pub(crate) address: Mutex<String>,
     registry: Registry,
     _api: Arc<dyn Dispatcher>,
 }
@@ -67,9 +69,23 @@ impl Node {
             authenticator,
             is_leaving,
             routing,
+            address: Mutex::default(),
             registry,
             _api: api,
         }
+    }
+
+    /// Restarts the service, which then shares only the records with its earlier self, as another
+    /// node does.
+    pub(crate) async fn restart(&mut self) {
+        let deps = AuthDeps {
+            audit: self.audit.clone(),
+            is_staying: Arc::new(|| true),
+            dev_credentials: false,
+        };
+        self.registry = Registry::default();
+        self.authenticator =
+            crate::register(&self.context, &mut self.registry, deps).await.unwrap();
     }
 
     /// Calls as an admin, or with `token`. An empty request ID is generated.
@@ -85,6 +101,7 @@ impl Node {
         if let Some(token) = token {
             call.principal = Some(Box::new(self.authenticator.authenticate(token)?));
         }
+        call.client_address = self.address.lock().clone();
         let Dispatch::Local(handlers) = &self.registry.methods.get(R::PATH).unwrap().dispatch
         else {
             panic!("the method is not local");

@@ -18,7 +18,11 @@ mod fixture_test;
 mod jwt;
 mod oidc;
 mod password;
+mod password_rules;
+mod policy;
 mod samples;
+#[cfg(test)]
+mod second_factor_test;
 mod secrets;
 mod sign_in;
 mod sso;
@@ -77,7 +81,6 @@ struct Auth {
     deps: AuthDeps,
     hasher: password::Hasher,
     throttle: throttle::SignInThrottle,
-    used_codes: totp::UsedCodes,
     /// The OpenID Connect provider, if one is configured.
     provider: Option<oidc::Provider>,
     changes: watch::Sender<u64>,
@@ -99,7 +102,6 @@ pub async fn register(
         deps,
         hasher: password::Hasher::new(&context.env),
         throttle: throttle::SignInThrottle::new(context.env.random.next_u64()),
-        used_codes: totp::UsedCodes::default(),
         provider: oidc::Provider::new(&context.env, oidc).await?,
         changes: watch::Sender::new(0),
     });
@@ -108,6 +110,7 @@ pub async fn register(
     let handlers = [
         account::declare,
         api_keys::declare,
+        policy::declare,
         secrets::declare,
         sign_in::declare,
         sso::declare,

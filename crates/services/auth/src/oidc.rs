@@ -95,7 +95,8 @@ impl Provider {
                 "single sign-on needs oidc.client_id, and an https:// or loopback URL as oidc.issuer",
             ));
         }
-        let http = outbound::http::client(env, ("oidc.ca_file", &config.ca_file)).await?;
+        let policy = outbound::address_guard::AddressPolicy::Any;
+        let http = outbound::http::client(env, ("oidc.ca_file", &config.ca_file), policy).await?;
         Ok(Some(Self {
             http: http.timeout(REQUEST_TIMEOUT).build().map_err(io::Error::other)?,
             config,

@@ -12,7 +12,8 @@ use requests::errors::{exhausted, field_invalid, internal};
 use tokio::sync::Semaphore;
 
 use crate::jwt::secrets_match;
-use crate::stored::PasswordHash;
+use crate::password_rules;
+use crate::stored::{PasswordHash, User};
 
 /// The memory cost in KiB and the number of passes that OWASP recommends for one lane.
 const MEMORY_KIB: u32 = 19 * 1024;
@@ -23,8 +24,6 @@ const HASH_BYTES: usize = 32;
 const WAITING_MAX: usize = 64;
 /// Maximum number of further waiting hashes, for users at an address where they have signed in.
 const RESERVED_MAX: usize = 16;
-/// The minimum length of a password (NIST SP 800-63B).
-const CHARS_MIN: usize = 8;
 
 /// Computes password hashes with bounded concurrency.
 pub(crate) struct Hasher {
@@ -44,14 +43,16 @@ impl Hasher {
         }
     }
 
-    /// Validates the new password in the request's `field`, and hashes it with a random salt.
+    /// Validates a user's new password in the request's `field`, and hashes it with a random salt.
     pub(crate) async fn hash(
         &self,
         field: &'static str,
         password: &str,
+        user: &User,
     ) -> Result<PasswordHash, Refusal> {
-        if password.chars().count() < CHARS_MIN {
-            return Err(field_invalid(field, format!("must have at least {CHARS_MIN} characters")));
+        if let Some(problem) = password_rules::problem(password, &[&user.name, &user.display_name])
+        {
+            return Err(field_invalid(field, problem));
         }
         let mut hashed = self.new_parameters();
         hashed.hash = self.compute(password, hashed.clone(), false).await?.into();

@@ -1,13 +1,15 @@
 //! Write-only secrets, such as the credentials of external services.
 //!
-//! Other services read a secret from the vault as `secret/NAME`. No RPC returns a value.
+//! A secret is in the vault as `secret/NAME`, with the purpose and the endpoint that it may be used
+//! for. Neither can change without the value, and no RPC returns a value.
 
 use std::sync::Arc;
 
+use outbound::address_guard::parse_url;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
-use service_kit::{CONTROL_GROUP, SealedValue, Transaction};
+use service_kit::{CONTROL_GROUP, SealedValue, SecretPurpose, Transaction, require};
 
 use crate::{Auth, v1};
 
@@ -17,6 +19,12 @@ pub(crate) const IDENTITY_PREFIX: &str = "identity-";
 /// The minimum length of an HS256 key (RFC 7518, section 3.2). Customers see what it signs, so they
 /// could guess a weak key offline.
 const IDENTITY_BYTES_MIN: usize = 32;
+const PURPOSES: [(v1::SecretPurpose, SecretPurpose); 4] = [
+    (v1::SecretPurpose::Model, SecretPurpose::Model),
+    (v1::SecretPurpose::Crm, SecretPurpose::Crm),
+    (v1::SecretPurpose::Bot, SecretPurpose::Bot),
+    (v1::SecretPurpose::Backup, SecretPurpose::Backup),
+];
 
 /// Returns the name of the sealed value that holds a secret.
 pub(crate) fn sealed_name(name: &str) -> String {
@@ -29,6 +37,21 @@ service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
     v1::DeleteSecretRequest => delete(auth, request, call).await,
 });
 
+/// Returns a request's purpose, after checking that the endpoint fits it.
+fn check_purpose(request: &v1::SetSecretRequest) -> Result<Option<SecretPurpose>, Refusal> {
+    let found = PURPOSES.into_iter().find(|(api, _)| *api == request.purpose());
+    let purpose = found.map(|(_, purpose)| purpose);
+    let url = &request.endpoint_url;
+    match purpose {
+        None => require(url.is_empty(), "purpose", "is required with endpoint_url")?,
+        Some(SecretPurpose::Backup) if url.is_empty() => {}
+        Some(_) => {
+            parse_url(url).map_err(|error| field_invalid("endpoint_url", error))?;
+        }
+    }
+    Ok(purpose)
+}
+
 async fn set(
     auth: &Auth,
     request: &v1::SetSecretRequest,
@@ -39,10 +62,15 @@ async fn set(
             format!("must have at least {IDENTITY_BYTES_MIN} bytes for an identity secret");
         return Err(field_invalid("value", problem));
     }
+    let purpose = check_purpose(request)?;
     let name = sealed_name(&request.name);
     let rule = || async {
+        let mut sealed = auth.context.vault.seal(&name, request.value.as_bytes());
+        if let Some(purpose) = purpose {
+            sealed = sealed.bind(purpose, &request.endpoint_url);
+        }
         let mut transaction = Transaction::default();
-        transaction.put(&auth.context.vault.seal(&name, request.value.as_bytes()));
+        transaction.put(&sealed);
         // Replacing a leaked secret must work while the store is full.
         if auth.get::<SealedValue>(&name).await?.is_some() {
             transaction.use_reserve();
@@ -58,9 +86,12 @@ async fn list(
 ) -> Result<v1::ListSecretsResponse, Refusal> {
     let page = auth.list::<SealedValue>(PREFIX, &request.page_token).await?;
     let secrets = page.items.into_iter().filter_map(|sealed| {
+        let found = PURPOSES.into_iter().find(|(_, known)| known.name() == sealed.value.purpose);
         Some(v1::Secret {
             name: sealed.value.name.strip_prefix(PREFIX)?.to_owned(),
             updated_wall_ms: sealed.value.updated_wall_ms,
+            purpose: found.map_or(v1::SecretPurpose::Unspecified, |(api, _)| api).into(),
+            endpoint_url: sealed.value.endpoint_url,
         })
     });
     Ok(v1::ListSecretsResponse { secrets: secrets.collect(), next_page_token: page.next_cursor })

@@ -1,16 +1,17 @@
 //! Staff sessions: signing in with a password, and signing out.
 //!
-//! Invariant: signing in writes nothing, and an unknown user, a disabled user and a wrong password
-//! cost the same work and get the same refusal.
+//! Invariant: signing in writes nothing unless it uses a second factor, and an unknown user, a
+//! disabled user and a wrong password cost the same work and get the same refusal.
 
 use std::sync::Arc;
 
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{permission_denied, refusal, unauthenticated};
-use service_kit::{CONTROL_GROUP, HOUR_MS, Stored, Transaction};
+use requests::errors::{RefusalExt as _, permission_denied, refusal, unauthenticated};
+use service_kit::{CONTROL_GROUP, HOUR_MS, SealedValue, Stored, Transaction, not_allowed};
 
-use crate::stored::{EndedSession, User};
+use crate::policy::POLICY_ID;
+use crate::stored::{EndedSession, SignInPolicy, User};
 use crate::throttle::Attempt;
 use crate::tokens::{Claims, Session, Subject};
 use crate::{Auth, DEV_TOKEN, jwt, samples, totp, v1};
@@ -20,12 +21,17 @@ const ENDED_SESSIONS_MAX: usize = 32;
 
 service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
     v1::SignInRequest => sign_in(auth, request, call).await,
+    v1::StartEnrollmentRequest => start_enrollment(auth, request, call).await,
     v1::SignOutRequest => sign_out(auth, request, call).await,
     v1::GetIdentityRequest => {
         let principal = Some(service_kit::principal(call)?.clone());
         Ok(v1::GetIdentityResponse { principal })
     },
 });
+
+fn wrong_credentials() -> Refusal {
+    unauthenticated("the user name, password or code is wrong")
+}
 
 async fn sign_in(
     auth: &Auth,
@@ -35,7 +41,11 @@ async fn sign_in(
     if request.password == DEV_TOKEN {
         samples::create(auth).await?;
     }
-    let attempt = auth.throttle.admit(&request.name, &call.client_address)?;
+    let _turn = auth.throttle.turn(call).await;
+    let mut attempt = match request.totp_code.is_empty() {
+        true => auth.throttle.admit(&request.name, &call.client_address)?,
+        false => auth.throttle.admit_with_code(&request.name, &call.client_address)?,
+    };
     let user = match auth.get_available::<User>(&request.name).await {
         Ok(user) => user,
         Err(refused) => {
@@ -44,42 +54,136 @@ async fn sign_in(
         }
     };
     let known_name = if user.is_some() { request.name.as_str() } else { "" };
-    let result = check_credentials(auth, user, request, &attempt).await;
+    let result = Box::pin(check_credentials(auth, user, request, &mut attempt)).await;
+    let over_limit = attempt.over_limit.clone();
     auth.throttle.settle(attempt, &result);
-    let refused = result.as_ref().err();
-    // An attempt that the node was too busy to check is not charged, so it is not recorded either.
-    if refused.is_none_or(|refused| refused.reason() != ErrorReason::ResourceExhausted) {
-        auth.audit(call, "AuthService.SignIn", known_name, refused).await;
-    }
-    let (token, principal) = auth.start_session(result?);
+    audit_attempt(auth, call, "AuthService.SignIn", known_name, result.as_ref().err()).await;
+    let user = result.map_err(|refused| match refused.reason() {
+        ErrorReason::Unauthenticated | ErrorReason::RateLimited => over_limit.unwrap_or(refused),
+        _ => refused,
+    })?;
+    let (token, principal) = auth.start_session(user);
     Ok(v1::SignInResponse { token, principal: Some(principal) })
+}
+
+/// Records an attempt, unless the node was too busy to check it. That is not charged either.
+async fn audit_attempt(
+    auth: &Auth,
+    call: &ForwardCall,
+    action: &str,
+    user: &str,
+    refused: Option<&Refusal>,
+) {
+    if refused.is_none_or(|refused| refused.reason() != ErrorReason::ResourceExhausted) {
+        auth.audit(call, action, user, refused).await;
+    }
+}
+
+/// Returns the user if they exist, are enabled and have this password.
+async fn check_password(
+    auth: &Auth,
+    user: Option<Stored<User>>,
+    password: &str,
+    attempt: &Attempt,
+) -> Result<Stored<User>, Refusal> {
+    let record = user.as_ref().map(|user| &user.value);
+    let matches = auth.password_matches(record, password, attempt).await?;
+    user.filter(|user| matches && !user.value.disabled).ok_or_else(wrong_credentials)
 }
 
 async fn check_credentials(
     auth: &Auth,
     user: Option<Stored<User>>,
     request: &v1::SignInRequest,
-    attempt: &Attempt,
+    attempt: &mut Attempt,
 ) -> Result<Stored<User>, Refusal> {
-    let wrong = || unauthenticated("the user name, password or code is wrong");
-    let matches = auth
-        .password_matches(user.as_ref().map(|user| &user.value), &request.password, attempt)
-        .await?;
-    let user = user.filter(|user| matches && !user.value.disabled).ok_or_else(wrong)?;
+    let name = &request.name;
+    let code = &request.totp_code;
+    // The secret is read first, so that a wrong code takes as long with the right password.
+    let secret = match code.is_empty() {
+        true => None,
+        false => auth.open_available(&totp::secret_name(name)).await?,
+    };
+    let user = check_password(auth, user, &request.password, attempt).await?;
     if !user.value.totp {
-        return Ok(user);
+        if attempt.over_limit.is_some() {
+            return Err(wrong_credentials());
+        }
+        let policy = auth.context.store.local_settings::<SignInPolicy>(POLICY_ID)?;
+        return match policy.requires_enrollment(&user.value) {
+            true => enroll(auth, user, code).await,
+            false => Ok(user),
+        };
     }
-    if request.totp_code.is_empty() {
+    if code.is_empty() {
         let message = "this user must also send the code from their authenticator app";
         return Err(refusal(ErrorReason::SecondFactorRequired, message));
     }
-    let secret = auth.open_available(&totp::secret_name(&request.name)).await?;
-    let step =
-        secret.and_then(|secret| totp::verify(&secret, &request.totp_code, auth.context.now_ms()));
-    match step.is_some_and(|step| auth.used_codes.consume(&request.name, step)) {
+    auth.throttle.admit_code(attempt, name, user.value.generation)?;
+    let step = secret.and_then(|secret| totp::verify(&secret, code, auth.context.now_ms()));
+    let step = step.ok_or_else(wrong_credentials)?;
+    match auth.use_code(name, step).await? {
         true => Ok(user),
-        false => Err(wrong()),
+        false => Err(wrong_credentials()),
     }
+}
+
+/// Finishes the enrollment of a user who must have a second factor, and returns their new record.
+async fn enroll(auth: &Auth, read: Stored<User>, code: &str) -> Result<Stored<User>, Refusal> {
+    let required = || {
+        let message = "this user's role requires a second factor; enroll an authenticator app";
+        refusal(ErrorReason::SecondFactorRequired, message).with("enroll", true)
+    };
+    if code.is_empty() {
+        return Err(required());
+    }
+    let name = &read.value.name;
+    let pending = auth.get::<SealedValue>(&totp::pending_name(name)).await?;
+    let pending = pending.ok_or_else(required)?;
+    let transaction = auth.finish_enrollment(name, &pending, code)?;
+    let mut transaction = transaction.ok_or_else(wrong_credentials)?;
+    let mut user = User { totp: true, ..read.value.clone() };
+    // Otherwise the sessions that the policy has ended would work again.
+    user.revoke_tokens();
+    transaction.update(&read, &user);
+    let revision = auth.context.store.commit(CONTROL_GROUP, transaction).await?;
+    Ok(Stored { value: user, revision: revision.ok_or_else(wrong_credentials)? })
+}
+
+async fn start_enrollment(
+    auth: &Auth,
+    request: &v1::StartEnrollmentRequest,
+    call: &ForwardCall,
+) -> Result<v1::StartEnrollmentResponse, Refusal> {
+    let store = &auth.context.store;
+    let _turn = auth.throttle.turn(call).await;
+    let attempt = auth.throttle.admit(&request.name, &call.client_address)?;
+    let mut known_name = "";
+    let checked = match auth.get::<User>(&request.name).await {
+        Ok(user) => {
+            if user.is_some() {
+                known_name = request.name.as_str();
+            }
+            check_password(auth, user, &request.password, &attempt).await
+        }
+        Err(refused) => Err(refused),
+    };
+    let checked = checked.and_then(|user| {
+        let policy = store.local_settings::<SignInPolicy>(POLICY_ID)?;
+        match policy.requires_enrollment(&user.value) {
+            true => Ok(user),
+            false => Err(not_allowed("this user does not have to enroll a second factor; sign in")),
+        }
+    });
+    auth.throttle.settle(attempt, &checked);
+    let action = "AuthService.StartEnrollment";
+    audit_attempt(auth, call, action, known_name, checked.as_ref().err()).await;
+    let user = checked?;
+    let rule = || std::future::ready(Ok(auth.begin_enrollment(&user)));
+    let pending: SealedValue =
+        store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+    let v1::EnrollTotpResponse { secret, uri } = auth.show_enrollment(&request.name, &pending)?;
+    Ok(v1::StartEnrollmentResponse { secret, uri })
 }
 
 async fn sign_out(

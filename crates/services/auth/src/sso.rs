@@ -11,7 +11,7 @@ use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal, permission_denied, refusal, unauthenticated};
 use requests::{limits, normalize};
-use service_kit::{CONTROL_GROUP, Stored, Transaction, not_allowed};
+use service_kit::{CONTROL_GROUP, ClusterNode, Stored, Transaction, not_allowed};
 
 use crate::oidc::{Attempt, Identity, Provider};
 use crate::stored::User;
@@ -38,13 +38,28 @@ fn sealing_name(auth: &Auth) -> String {
     format!("sso attempt of {}", auth.context.cluster_id)
 }
 
+/// Returns true for the console's sign-in page on a node, and for the CLI's loopback address
+/// (RFC 8252, section 7.3). The text must match exactly, because parsers of URLs disagree.
+fn is_own_redirect(uri: &str, nodes: &[ClusterNode]) -> bool {
+    let port =
+        uri.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.strip_suffix("/callback"));
+    let is_cli = port.is_some_and(|port| !port.starts_with('+') && port.parse::<u16>().is_ok());
+    let is_console = |node: &ClusterNode| {
+        let page = url::Url::parse(&node.public_url).and_then(|origin| origin.join("/sign-in"));
+        page.is_ok_and(|page| page.as_str() == uri)
+    };
+    is_cli || nodes.iter().any(is_console)
+}
+
 async fn start(
     auth: &Auth,
     request: &v1::StartSsoRequest,
 ) -> Result<v1::StartSsoResponse, Refusal> {
     let provider = provider(auth)?;
-    if url::Url::parse(&request.redirect_uri).is_err() {
-        return Err(field_invalid("redirect_uri", "must be an absolute URL"));
+    if !is_own_redirect(&request.redirect_uri, &auth.context.cluster.nodes()) {
+        let problem =
+            "must be /sign-in at a node's listen.public_url, or http://127.0.0.1:PORT/callback";
+        return Err(field_invalid("redirect_uri", problem));
     }
     let attempt = Attempt {
         state: jwt::encode(auth.random::<16>()),
@@ -77,6 +92,7 @@ async fn finish(
     let mismatch =
         || unauthenticated("the attempt has expired or does not match the state; sign in again");
     let attempt = open_attempt(auth, request).ok_or_else(mismatch)?;
+    let _turn = auth.throttle.turn(call).await;
     // The user is not known yet, so failures count against the attempt and the address.
     let charge = auth.throttle.admit(&format!("sso:{}", attempt.state), &call.client_address)?;
     let secret = auth.open_available(&secrets::sealed_name(CLIENT_SECRET)).await?;
@@ -166,4 +182,30 @@ async fn admit(
 async fn is_agent_free(auth: &Auth, agent: &str) -> Result<bool, Refusal> {
     let key = users::agent_key(agent);
     Ok(auth.context.store.find::<User>(CONTROL_GROUP, &key).await?.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_console_and_the_cli_are_redirect_addresses() {
+        let public_url = "https://fra.example.com:443".to_owned();
+        let nodes = [ClusterNode { public_url, ..ClusterNode::default() }, ClusterNode::default()];
+        for uri in ["https://fra.example.com/sign-in", "http://127.0.0.1:7499/callback"] {
+            assert!(is_own_redirect(uri, &nodes), "{uri}");
+        }
+        for uri in [
+            "https://example.org/sign-in",
+            "http://fra.example.com/sign-in",
+            "https://fra.example.com.example.org/sign-in",
+            "https://fra.example.com@example.org/sign-in",
+            "https://fra.example.com/sign-in?next=//example.org",
+            "https://fra.example.com/widget",
+            "http://127.0.0.1:1@example.org/callback",
+            "/sign-in",
+        ] {
+            assert!(!is_own_redirect(uri, &nodes), "{uri}");
+        }
+    }
 }

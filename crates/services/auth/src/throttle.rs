@@ -6,7 +6,10 @@
 //! trigger.
 //!
 //! One address cannot exhaust a user's limit, because the limit for the pair is stricter. Many
-//! addresses can, but the user's limit does not apply where the user has signed in before.
+//! addresses can, but the user's limit does not apply where the user has signed in before. Nor
+//! does it keep out a user with a second factor: an attempt with a code is still checked, and gets
+//! the limit's refusal unless both the password and the code are right. It therefore tells a guesser
+//! nothing about the password. Codes have their own limit, which only the right password can exhaust.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -14,7 +17,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, refusal};
+use requests::network::client_network;
+use requests::slots::{self, Slots};
 use ring::hmac;
 use tokio::time::Instant;
 
@@ -28,6 +34,11 @@ struct Limit {
 const PER_PAIR: Limit = Limit { burst: 10, interval: Duration::from_secs(60) };
 const PER_USER: Limit = Limit { burst: 30, interval: Duration::from_secs(10) };
 const PER_ADDRESS: Limit = Limit { burst: 100, interval: Duration::from_secs(1) };
+/// Three of a million codes are valid at a time, so a day of guesses has a chance of 1 in 2,000.
+const PER_CODE: Limit = Limit { burst: 10, interval: Duration::from_secs(600) };
+/// Maximum number of sign-ins in progress from one network. It is a quarter of the places in the
+/// queue for password hashes, and half of the requests to an identity provider.
+const TURNS_PER_NETWORK: u32 = 16;
 
 type Slot = u16;
 
@@ -35,6 +46,7 @@ type Slot = u16;
 pub(crate) struct SignInThrottle {
     salt: hmac::Key,
     state: Mutex<State>,
+    turns: Slots,
 }
 
 #[derive(Default)]
@@ -45,10 +57,34 @@ struct State {
     known_pairs: BTreeMap<Slot, u64>,
 }
 
+impl State {
+    /// Adds a failure to each bucket, or returns `RATE_LIMITED` if one of them is full.
+    fn charge(&mut self, buckets: &[(Limit, Slot)]) -> Result<(), Refusal> {
+        let now = Instant::now();
+        let waits = buckets.iter().filter_map(|bucket| {
+            let level = self.empty_at.get(bucket)?.saturating_duration_since(now);
+            level.checked_sub(bucket.0.interval * (bucket.0.burst - 1))
+        });
+        if let Some(wait) = waits.max().filter(|wait| !wait.is_zero()) {
+            let wait_ms = (wait.as_millis() as u64).max(1);
+            let seconds = wait_ms.div_ceil(1_000);
+            let message = format!("too many failed sign-ins; try again in {seconds} s");
+            return Err(refusal(ErrorReason::RateLimited, message).retry(wait_ms));
+        }
+        for bucket in buckets {
+            let empty_at = self.empty_at.entry(*bucket).or_insert(now);
+            *empty_at = now.max(*empty_at) + bucket.0.interval;
+        }
+        Ok(())
+    }
+}
+
 /// A charged attempt. Dropping it counts it as a failure.
 pub(crate) struct Attempt {
     /// True if the user has signed in from this address before.
     pub(crate) is_known: bool,
+    /// The refusal of the user's limit, if the attempt was admitted only because it has a code.
+    pub(crate) over_limit: Option<Refusal>,
     pair: u64,
     buckets: Vec<(Limit, Slot)>,
 }
@@ -58,36 +94,59 @@ impl SignInThrottle {
         Self {
             salt: hmac::Key::new(hmac::HMAC_SHA256, &salt.to_be_bytes()),
             state: Mutex::default(),
+            turns: Slots::new("sign-ins in progress", TURNS_PER_NETWORK, u32::MAX),
         }
+    }
+
+    /// Waits until the caller's network has room for another sign-in in progress.
+    pub(crate) async fn turn(&self, call: &ForwardCall) -> slots::Slot {
+        self.turns.take(client_network(call), 1).await
     }
 
     /// Charges an attempt, or returns `RATE_LIMITED` with a retry hint.
     pub(crate) fn admit(&self, user: &str, address: &str) -> Result<Attempt, Refusal> {
+        self.admit_attempt(user, address, true)
+    }
+
+    /// Like [`Self::admit`], but only the limits of the address refuse the attempt.
+    pub(crate) fn admit_with_code(&self, user: &str, address: &str) -> Result<Attempt, Refusal> {
+        self.admit(user, address).or_else(|refused| {
+            let attempt = self.admit_attempt(user, address, false)?;
+            Ok(Attempt { over_limit: Some(refused), ..attempt })
+        })
+    }
+
+    /// Also charges an attempt with the right password as a guess of the code. A new password starts
+    /// a new `generation` of the user, and with it a new limit.
+    pub(crate) fn admit_code(
+        &self,
+        attempt: &mut Attempt,
+        user: &str,
+        generation: u64,
+    ) -> Result<(), Refusal> {
+        let bucket = (PER_CODE, self.hash(&format!("{generation}/{user}")) as Slot);
+        self.state.lock().charge(&[bucket])?;
+        attempt.buckets.push(bucket);
+        Ok(())
+    }
+
+    fn admit_attempt(
+        &self,
+        user: &str,
+        address: &str,
+        limits_user: bool,
+    ) -> Result<Attempt, Refusal> {
         let network = network(address);
         let pair = self.hash(&format!("{network}/{user}"));
         let mut buckets =
             vec![(PER_PAIR, pair as Slot), (PER_ADDRESS, self.hash(&network) as Slot)];
-        let now = Instant::now();
         let mut state = self.state.lock();
         let is_known = state.known_pairs.get(&(pair as Slot)) == Some(&pair);
-        if !is_known {
+        if limits_user && !is_known {
             buckets.push((PER_USER, self.hash(user) as Slot));
         }
-        let waits = buckets.iter().filter_map(|bucket| {
-            let level = state.empty_at.get(bucket)?.saturating_duration_since(now);
-            level.checked_sub(bucket.0.interval * (bucket.0.burst - 1))
-        });
-        if let Some(wait) = waits.max().filter(|wait| !wait.is_zero()) {
-            let wait_ms = (wait.as_millis() as u64).max(1);
-            let seconds = wait_ms.div_ceil(1_000);
-            let message = format!("too many failed sign-ins; try again in {seconds} s");
-            return Err(refusal(ErrorReason::RateLimited, message).retry(wait_ms));
-        }
-        for bucket in &buckets {
-            let empty_at = state.empty_at.entry(*bucket).or_insert(now);
-            *empty_at = now.max(*empty_at) + bucket.0.interval;
-        }
-        Ok(Attempt { is_known, pair, buckets })
+        state.charge(&buckets)?;
+        Ok(Attempt { is_known, over_limit: None, pair, buckets })
     }
 
     /// Refunds an attempt, unless its `result` says that a credential was wrong.
@@ -95,6 +154,12 @@ impl SignInThrottle {
         let mut state = self.state.lock();
         match result {
             Err(refused) if refused.reason() == ErrorReason::Unauthenticated => return,
+            // A refund would reveal that the password was right.
+            Err(refused)
+                if attempt.over_limit.is_some() && refused.reason() == ErrorReason::RateLimited =>
+            {
+                return;
+            }
             Err(_) => {}
             Ok(_) => {
                 state.known_pairs.insert(attempt.pair as Slot, attempt.pair);

@@ -1,16 +1,22 @@
 //! Time-based one-time passwords (RFC 6238), with the parameters that all authenticator apps
 //! support: SHA-1, six digits and 30-second steps.
+//!
+//! Invariant: a code works once in the cluster, because its use commits in the control group before
+//! it is accepted.
 
-use std::collections::BTreeMap;
-
-use parking_lot::Mutex;
+use proto_api::v1::Refusal;
 use ring::hmac;
+use service_kit::{CONTROL_GROUP, SealedValue, Stored, Transaction};
 
 use crate::jwt::secrets_match;
+use crate::stored::{UsedCode, User};
+use crate::{Auth, v1};
 
 /// The length of a secret (RFC 4226, section 4).
-pub(crate) const SECRET_BYTES: usize = 20;
+const SECRET_BYTES: usize = 20;
 const STEP_MS: u64 = 30_000;
+
+service_kit::entity!(|used| UsedCode { kind: "used_code", id: used.user.clone() });
 
 /// Returns the name of the sealed value that holds a user's secret.
 pub(crate) fn secret_name(user: &str) -> String {
@@ -40,18 +46,66 @@ pub(crate) fn verify(secret: &[u8], given: &str, now_ms: u64) -> Option<u64> {
         .map(|wall_ms| wall_ms / STEP_MS)
 }
 
-/// The last time step that each enrolled user has used on this node.
-#[derive(Default)]
-pub(crate) struct UsedCodes(Mutex<BTreeMap<String, u64>>);
+impl Auth {
+    /// Returns the writes that give a user a new secret to confirm, and that secret. It is
+    /// encrypted, because the log keeps a response for retries.
+    pub(crate) fn begin_enrollment(&self, user: &Stored<User>) -> (Transaction, SealedValue) {
+        let name = pending_name(&user.value.name);
+        let pending = self.context.vault.seal(&name, &self.random::<SECRET_BYTES>());
+        let mut transaction = Transaction::default();
+        transaction.require_unchanged(user).put(&pending).use_reserve();
+        (transaction, pending)
+    }
 
-impl UsedCodes {
-    /// Marks a step as used. Returns false if this step or a later one was already used.
-    pub(crate) fn consume(&self, user: &str, step: u64) -> bool {
-        let mut used = self.0.lock();
-        let last = used.entry(user.to_owned()).or_default();
-        let is_new = step > *last;
-        *last = step.max(*last);
-        is_new
+    /// Returns a pending secret in the forms that authenticator apps read.
+    pub(crate) fn show_enrollment(
+        &self,
+        user: &str,
+        pending: &SealedValue,
+    ) -> Result<v1::EnrollTotpResponse, Refusal> {
+        let secret = data_encoding::BASE32_NOPAD.encode(&self.context.vault.open(pending)?);
+        let label: String = url::form_urlencoded::byte_serialize(user.as_bytes()).collect();
+        let uri = format!("otpauth://totp/Antiphon:{label}?secret={secret}&issuer=Antiphon");
+        Ok(v1::EnrollTotpResponse { secret, uri })
+    }
+
+    /// Returns the writes that activate a user's pending secret, or `None` unless `given` is its
+    /// current code. The caller writes the user's record.
+    pub(crate) fn finish_enrollment(
+        &self,
+        user: &str,
+        pending: &Stored<SealedValue>,
+        given: &str,
+    ) -> Result<Option<Transaction>, Refusal> {
+        let vault = &self.context.vault;
+        let secret = vault.open(&pending.value)?;
+        let Some(step) = verify(&secret, given, self.context.now_ms()) else {
+            return Ok(None);
+        };
+        let mut transaction = Transaction::default();
+        transaction
+            .require_unchanged(pending)
+            .delete::<SealedValue>(&pending.value.name)
+            .put(&vault.seal(&secret_name(user), &secret))
+            .put(&UsedCode { user: user.to_owned(), step })
+            .use_reserve();
+        Ok(Some(transaction))
+    }
+
+    /// Marks a time step as used. Returns false if the user has used it or a later one, or is using
+    /// one at the same moment.
+    ///
+    /// # Errors
+    /// Fails while the control group has no quorum.
+    pub(crate) async fn use_code(&self, user: &str, step: u64) -> Result<bool, Refusal> {
+        let last = self.get::<UsedCode>(user).await?;
+        if last.as_ref().is_some_and(|last| step <= last.value.step) {
+            return Ok(false);
+        }
+        let used = UsedCode { user: user.to_owned(), step };
+        let mut transaction = Transaction::default();
+        transaction.create_or_update(last.as_ref(), &used).use_reserve();
+        Ok(self.context.store.commit(CONTROL_GROUP, transaction).await?.is_some())
     }
 }
 

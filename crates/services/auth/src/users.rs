@@ -202,7 +202,7 @@ async fn new_user(auth: &Auth, request: &v1::AddUserRequest) -> Result<User, Ref
     user.assign(request.role(), &request.agent, [&request.sites, &request.queues])?;
     check_limits(auth, request.role(), [&request.sites, &request.queues]).await?;
     if !user.sample {
-        user.password = Some(auth.hasher.hash("password", &request.password).await?);
+        user.password = Some(auth.hasher.hash("password", &request.password, &user).await?);
     }
     Ok(user)
 }
@@ -357,7 +357,9 @@ async fn reset_password(
     request: &v1::ResetPasswordRequest,
     call: &ForwardCall,
 ) -> Result<v1::ResetPasswordResponse, Refusal> {
-    let password = auth.hasher.hash("password", &request.password).await?;
+    let owner = auth.get::<User>(&request.name).await?;
+    let owner = owner.ok_or_else(|| not_found(User::KIND, &request.name))?.value;
+    let password = auth.hasher.hash("password", &request.password, &owner).await?;
     let updated = update(auth, call, (&request.request_id, &request.name), |user, _| {
         user.require_local()?;
         user.set_password(password.clone());

@@ -114,6 +114,8 @@ async fn invalid_users_are_refused() {
         ("system:dev", Role::Agent, PASSWORD, FieldInvalid),
         ("bob", Role::Integration, PASSWORD, FieldInvalid),
         ("bob", Role::Agent, "dev", FieldInvalid),
+        ("bob", Role::Agent, "password", FieldInvalid),
+        ("bob.marlowe", Role::Agent, "Bob.Marlowe1", FieldInvalid),
     ] {
         let request = v1::AddUserRequest {
             name: name.into(),

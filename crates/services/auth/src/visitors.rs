@@ -6,21 +6,23 @@
 //! links new identities.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal, unauthenticated};
 use requests::{normalize, validate};
 use serde::Deserialize;
 use serde_json::Value;
+use service_kit::block_list::ANONYMOUS_PREFIX;
 use service_kit::{Address, DAY_MS, VisitorTokens};
 
 use crate::jwt::{self, Unverified};
 use crate::tokens::{Claims, Subject, Visitor};
 use crate::{Auth, secrets, v1};
 
-const ANONYMOUS_PREFIX: &str = "anonymous:";
 /// Maximum length of a token, which must fit into the 8 KiB of a request's headers.
 const TOKEN_BYTES_MAX: usize = 4 * 1024;
 /// How long a sign-in waits for the identities in its JWT to be linked.
@@ -55,6 +57,19 @@ impl Visitor {
     }
 }
 
+impl Auth {
+    /// Checks that a visitor is not blocked, and that their account's widget is not disabled.
+    pub(crate) fn admit_visitor(
+        &self,
+        visitor: &Visitor,
+        address: Option<IpAddr>,
+    ) -> Result<(), Refusal> {
+        let account = visitor.account.clone();
+        let identity = Address { account, customer: visitor.customer.clone() };
+        self.context.admit_visitor(&identity, visitor.verified, address)
+    }
+}
+
 /// The token is not verified, because a link can be forwarded. It lasts a day and is not renewed.
 impl VisitorTokens for Auth {
     fn issue(&self, customer: &Address, conversation_id: &str) -> Result<(String, u64), Refusal> {
@@ -73,13 +88,15 @@ impl VisitorTokens for Auth {
 }
 
 service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
-    v1::CreateVisitorTokenRequest => create(auth, request).await,
+    v1::CreateVisitorTokenRequest => create(auth, request, call).await,
 });
 
 async fn create(
     auth: &Auth,
     request: &v1::CreateVisitorTokenRequest,
+    call: &ForwardCall,
 ) -> Result<v1::CreateVisitorTokenResponse, Refusal> {
+    let address = requests::network::client_network(call);
     // The transcript of a mail thread has the private answers of third parties.
     let channel = auth.context.links.channels.get().ok().and_then(|all| all.info(&request.account));
     if channel.is_some_and(|channel| channel.is_email) {
@@ -90,7 +107,7 @@ async fn create(
     let visitor = match (request.identity_jwt.is_empty(), request.previous_token.is_empty()) {
         (true, true) => Visitor {
             account: request.account.clone(),
-            customer: format!("{ANONYMOUS_PREFIX}{}", auth.context.env.random.uuid()),
+            customer: auth.context.new_visitor_id(address),
             ..Visitor::default()
         },
         (true, false) => renew(auth, request)?,
@@ -106,6 +123,7 @@ async fn create(
             return Err(field_invalid("previous_token", "cannot be combined with identity_jwt"));
         }
     };
+    auth.admit_visitor(&visitor, address)?;
     let subject = Subject::Visitor(visitor.clone());
     let token = auth.signer().sign(&Claims { expires_wall_ms, subject });
     if token.len() > TOKEN_BYTES_MAX {

@@ -1,6 +1,7 @@
 //! Schedules, runs and verifies backups on the control group's leader.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::{join_all, try_join, try_join_all};
 use proto_api::v1::{ErrorReason, Refusal};
@@ -10,6 +11,7 @@ use service_kit::{
     CONTROL_GROUP, Entity as _, MINUTE_MS, Order, Registry, RetryPolicy, Scan, Stored, Timer,
     Transaction, group_name,
 };
+use tokio::time::{Instant, sleep};
 use types::version::first_release;
 
 use crate::jobs::Target;
@@ -24,6 +26,9 @@ use crate::{BackupError, Result, Service};
 /// How soon a scheduled backup follows one that failed, or that was in its way.
 const RETRY: RetryPolicy = RetryPolicy::fixed(5 * MINUTE_MS);
 const ERROR_BYTES_MAX: usize = 1_024;
+/// How long a backup waits for its node to finish a purge.
+const PURGE_WAIT: Duration = Duration::from_secs(15 * 60);
+const PURGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
     registry.timers.push(Arc::new(Scheduler(service.clone())));
@@ -144,7 +149,7 @@ impl Service {
                 state: BackupState::Running.into(),
                 started_wall_ms: self.context.now_ms(),
                 requested_by: requested_by.to_owned(),
-                encrypted: settings.encrypt,
+                encrypted: !settings.unencrypted,
                 recovery_key_id: self.current_key_id().await?,
                 ..Backup::default()
             }),
@@ -279,7 +284,7 @@ impl Service {
     ) -> Result<LocatedPart> {
         let parent = parent.and_then(|parent| parent.part_in(target.group, &target.destination));
         let previous = parent.map_or("", LocatedPart::node);
-        let node = self.choose_node(&target, previous).await?;
+        let node = self.choose_writer(&target, previous).await?;
         let job = Job::Write(WritePart {
             backup_id: backup.backup_id.clone(),
             recovery_key_id: backup.recovery_key_id.clone(),
@@ -295,12 +300,39 @@ impl Service {
         })
     }
 
-    /// Chooses the first candidate that sees the destination's mark, among those that have dropped
-    /// the least of the group's archive.
+    /// Chooses a node that has finished its purge. Waits for the usual one first, because another
+    /// one has to upload its whole archive.
+    async fn choose_writer(&self, target: &Target, previous: &str) -> Result<String> {
+        let usual = self.choose_node(target, previous).await?;
+        let deadline = Instant::now() + PURGE_WAIT;
+        while Instant::now() < deadline {
+            if !self.replicas.is_purging(&usual) {
+                return Ok(usual);
+            }
+            sleep(PURGE_POLL_INTERVAL).await;
+        }
+        let mut purged = self.candidates(target, previous)?;
+        purged.retain(|node| !self.replicas.is_purging(node));
+        if purged.is_empty() {
+            return Err(BackupError::Cluster(format!(
+                "{usual} has not finished purging erased customers; run `antiphon retention purge` \
+                 to see why"
+            )));
+        }
+        self.choose_among(purged, target).await
+    }
+
+    /// Chooses one of the candidates, like [`Self::choose_among`].
     pub(crate) async fn choose_node(&self, target: &Target, previous: &str) -> Result<String> {
+        self.choose_among(self.candidates(target, previous)?, target).await
+    }
+
+    /// Chooses the first node that sees the destination's mark, among those that have dropped the
+    /// least of the group's archive.
+    async fn choose_among(&self, nodes: Vec<String>, target: &Target) -> Result<String> {
         let mut best: Option<(u64, String)> = None;
         let mut failure = None;
-        for node in self.candidates(target, previous)? {
+        for node in nodes {
             let job = Job::Inspect(Inspect { marks: false });
             match self.run_job(&node, target, job).await {
                 Err(error) => failure = failure.or(Some(error)),

@@ -7,7 +7,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, refusal};
 use service_kit::{
-    CONTROL_GROUP, Entity as _, OutboundPause, SealedValue, Transaction, not_allowed,
+    CONTROL_GROUP, Entity as _, OutboundPause, SecretPurpose, Transaction, not_allowed,
 };
 
 use crate::key::vault_name;
@@ -65,15 +65,31 @@ async fn validate(
             let message = "a backup in the node's data directory would be lost together with it";
             return Err(not_allowed(message));
         }
-        let name = format!("secret/{}", destination.secret);
-        if is_bucket(&destination)
-            && context.store.get::<SealedValue>(CONTROL_GROUP, &name).await?.is_none()
-        {
-            let problem = "must name a secret that was stored with `antiphon secret set`";
-            return Err(field_invalid("destination.secret", problem));
-        }
     }
+    for own in &settings.cells {
+        check_bucket(service, own.destination.as_ref()).await?;
+    }
+    check_bucket(service, settings.destination.as_ref()).await?;
     Ok(settings)
+}
+
+/// Checks that a bucket's address is allowed, and that its secret was stored for that address.
+async fn check_bucket(
+    service: &Service,
+    destination: Option<&v1::Destination>,
+) -> Result<(), Refusal> {
+    let Some(destination) = destination.filter(|destination| is_bucket(destination)) else {
+        return Ok(());
+    };
+    let context = &service.context;
+    let url = &destination.endpoint;
+    if !url.is_empty() {
+        context.check_url("destination.endpoint", url, destination.allow_private_host).await?;
+    }
+    let field = "destination.secret";
+    let secret = context.vault.check_secret(field, &destination.secret, SecretPurpose::Backup, url);
+    let problem = "must name a secret that was stored with `antiphon secret set NAME --for backup`";
+    secret.await?.map(drop).ok_or_else(|| field_invalid(field, problem))
 }
 
 async fn set_settings(
@@ -171,6 +187,7 @@ async fn resume(
     call: &ForwardCall,
 ) -> Result<v1::ResumeOutboundResponse, Refusal> {
     let rule = || async {
+        crate::erasures::check_applied(&service.context.store).await?;
         let mut writes = Transaction::default();
         writes.delete::<OutboundPause>(OutboundPause::ID);
         Ok((writes, v1::ResumeOutboundResponse {}))

@@ -179,6 +179,7 @@ impl Service {
                     ..Part::default()
                 });
             }
+            Job::ListErasures(_) => self.list_erasures(root, group).await?,
             Job::Publish(manifest) => self.publish(&cluster, manifest).await?,
             Job::Verify(part) => {
                 let objects = self.objects_of(&storage, &part).await?;
@@ -208,8 +209,9 @@ impl Service {
         let name = &destination.secret;
         let mut secret = Vec::new();
         if is_bucket(destination) {
-            let missing = || BackupError::Cluster(format!("the secret {name} is not set"));
-            secret = self.context.vault.get(&format!("secret/{name}"))?.ok_or_else(missing)?;
+            let purpose = service_kit::SecretPurpose::Backup;
+            let found = self.context.vault.secret(name, purpose, &destination.endpoint);
+            secret = found.map_err(|refused| BackupError::Cluster(refused.message))?;
         }
         Ok(Storage::open(&self.context.env, destination, &String::from_utf8_lossy(&secret)).await?)
     }

@@ -1,4 +1,4 @@
-//! The recovery key, which signs backups and encrypts the cluster key in them.
+//! The recovery key, which signs and encrypts backups. No backup can be restored without it.
 
 use std::fmt;
 use std::str::FromStr;

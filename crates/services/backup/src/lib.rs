@@ -11,6 +11,7 @@
 //! | `jobs`, `writer` | The work on the node that writes to a destination. |
 //! | `storage`, `format`, `key` | Directories and buckets, the files in them, and the recovery key. |
 //! | `mark`, `watch` | Recognizing a destination, and the checks between backups. |
+//! | `erasures` | The list of erased customers, which a restore applies. |
 //! | `reader` | Listing, verifying and extracting backups without a cluster. |
 //!
 //! A destination has these files:
@@ -19,12 +20,14 @@
 //! antiphon-backups.id
 //! CLUSTER_ID/BACKUP_ID.manifest
 //! CLUSTER_ID/GROUP/BACKUP_ID.NUMBER
+//! erasures-FINGERPRINT/CLUSTER_ID.GROUP
 //! ```
 //!
 //! Invariant: a backup refers only to its own objects and to those that the previous complete backup
 //! refers to. Pruning never touches the objects of a later backup, so it needs no lock.
 
 mod coordinator;
+mod erasures;
 mod format;
 mod handlers;
 mod jobs;
@@ -122,8 +125,17 @@ pub trait Replicas: Send + Sync + 'static {
     /// lack of space, or 0 if it has all that the cell retains.
     fn dropped_upto(&self, group: u32) -> u64;
 
+    /// Returns how often erased conversations were removed from a cell's archive, according to the
+    /// local replica.
+    fn archive_rewrites(&self, group: u32) -> u64;
+
+    /// Returns true if a node's replicas have not completed a purge that has started, and may still
+    /// hold erased customers.
+    fn is_purging(&self, node: &str) -> bool;
+
     /// Captures the local replica of a group. For a cell, the files in `archive/CELL` then have every
-    /// conversation that has left this state, apart from the dropped ones.
+    /// conversation that has left this state, apart from the dropped ones and those that a rewrite
+    /// has removed.
     ///
     /// # Errors
     /// Fails if the node has no usable replica, or if its archive is incomplete.
@@ -163,6 +175,7 @@ fn start(
     metrics::register(&service, &registry.metrics);
     watch::start(&service);
     coordinator::register(&service, registry);
+    registry.timers.push(Arc::new(erasures::Lister(service.clone())));
     registry.serve(&v1::SCHEMA, &[handlers::declare], service.clone());
     service
 }

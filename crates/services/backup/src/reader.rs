@@ -9,6 +9,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use keyring::Keyring;
 use platform::Env;
+use service_kit::erasures::Tombstone;
 use service_kit::{CONTROL_GROUP, group_name};
 use types::version::NEWEST_VERSION;
 
@@ -43,8 +44,12 @@ impl Sources {
     /// # Errors
     /// Fails if the settings of a bucket are malformed.
     pub async fn open(env: &Env, destinations: &[v1::Destination], secret: &str) -> Result<Self> {
-        let roots = destinations.iter().map(|destination| Storage::open(env, destination, secret));
-        let roots = futures::future::try_join_all(roots).await?;
+        let mut roots = Vec::new();
+        for destination in destinations {
+            // The addresses come from the operator's command line, and not from the API.
+            let destination = v1::Destination { allow_private_host: true, ..destination.clone() };
+            roots.push(Storage::open(env, &destination, secret).await?);
+        }
         Ok(Self {
             env: env.clone(),
             roots,
@@ -232,6 +237,12 @@ impl StoredBackup {
         let opened = self.key.cipher().open(CLUSTER_KEY_NAME, &self.manifest.cluster_key);
         let keyring = opened.and_then(|bytes| Keyring::decode(&bytes));
         keyring.map_err(|error| BackupError::Damaged(error.to_string()))
+    }
+
+    /// Returns the erasures that the sources know of and that the backup may lack.
+    pub async fn later_erasures(&self) -> Result<Vec<Tombstone>> {
+        let keyring = self.cluster_key()?;
+        crate::erasures::since(&self.sources.roots, &keyring, self.manifest.started_wall_ms).await
     }
 
     /// Finds a group's part among the sources.

@@ -37,6 +37,8 @@ struct World {
     newer_by: Mutex<u32>,
     /// How much of the archive of cell 1 was deleted for lack of space.
     dropped_upto: Mutex<u64>,
+    archive_rewrites: Mutex<u64>,
+    is_purging: Mutex<bool>,
     /// The attachments of every cell. `None` is one that cannot be read.
     files: Mutex<BTreeMap<&'static str, Option<&'static str>>>,
 }
@@ -65,6 +67,14 @@ impl Replicas for World {
 
     fn dropped_upto(&self, group: u32) -> u64 {
         *self.dropped_upto.lock() * u64::from(group == 1)
+    }
+
+    fn archive_rewrites(&self, group: u32) -> u64 {
+        *self.archive_rewrites.lock() * u64::from(group == 1)
+    }
+
+    fn is_purging(&self, _: &str) -> bool {
+        *self.is_purging.lock()
     }
 
     async fn export(&self, group: u32) -> io::Result<ReplicaState> {
@@ -157,8 +167,13 @@ fn directory(url: &str) -> v1::Destination {
     v1::Destination { url: url.to_owned(), ..Default::default() }
 }
 
-fn settings() -> v1::BackupSettings {
+fn default_settings() -> v1::BackupSettings {
     v1::BackupSettings { destination: Some(directory("/backups")), ..Default::default() }
+}
+
+/// Returns settings without encryption, so that tests can find an object by its content.
+fn settings() -> v1::BackupSettings {
+    v1::BackupSettings { unencrypted: true, ..default_settings() }
 }
 
 impl Fixture {
@@ -362,9 +377,62 @@ async fn later_backup_rewrites_only_the_pages_of_attachments_that_changed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn backup_is_encrypted_by_default() {
+    let node = Fixture::with(default_settings()).await;
+    assert!(node.back_up().await.encrypted);
+    assert!(!has_stored(&node, b"secret of 1"));
+}
+
+fn has_stored(node: &Fixture, text: &[u8]) -> bool {
+    let contents = node.stored().into_iter().map(|path| node.disk.content(&path).unwrap());
+    Vec::from_iter(contents).concat().windows(text.len()).any(|window| window == text)
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_after_a_purge_shares_no_object_with_erased_bytes() {
+    let node = Fixture::with(v1::BackupSettings { keep_last: 1, ..settings() }).await;
+    node.append_to_archive(0, b"1 erased-text").await;
+    node.world.files.lock().insert("file", Some("erased-file"));
+    node.back_up().await;
+    assert!(has_stored(&node, b"erased-text") && has_stored(&node, b"erased-file"));
+    // The rewritten segment has the same name and size, and another header.
+    node.append_to_archive(0, b"2 others-text").await;
+    node.world.files.lock().clear();
+    node.back_up().await;
+    assert!(!has_stored(&node, b"erased-text") && !has_stored(&node, b"erased-file"));
+    node.read(node.key()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_waits_for_the_purge_of_its_node_and_fails_if_that_takes_too_long() {
+    let node = Fixture::with(settings()).await;
+    *node.world.is_purging.lock() = true;
+    assert_eq!(node.back_up().await.state(), BackupState::Running);
+    sleep(Duration::from_secs(16 * 60)).await;
+    let failed = node.list().await.remove(0);
+    assert!(failed.error.contains("fra-n1 has not finished purging"), "{failed:?}");
+    assert_eq!(node.back_up().await.state(), BackupState::Running);
+    *node.world.is_purging.lock() = false;
+    assert_eq!(node.list().await[0].state(), BackupState::Complete);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cell_is_captured_again_if_its_archive_is_rewritten_meanwhile() {
+    let node = Fixture::with(settings()).await;
+    *node.world.hangs.lock() = true;
+    node.start().await.unwrap();
+    node.list().await;
+    *node.world.archive_rewrites.lock() = 1;
+    *node.world.hangs.lock() = false;
+    let backup = node.list().await.remove(0);
+    assert_eq!(backup.state(), BackupState::Complete);
+    assert!(backup.parts[0].uploaded_bytes > backup.parts[1].uploaded_bytes + 11, "{backup:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn damage_to_any_file_is_detected() {
     for encrypt in [false, true] {
-        let node = Fixture::with(v1::BackupSettings { encrypt, ..settings() }).await;
+        let node = Fixture::with(v1::BackupSettings { unencrypted: !encrypt, ..settings() }).await;
         node.append_to_archive(0, b"archived").await;
         node.world.files.lock().insert("file", Some("picture"));
         node.back_up().await;
@@ -402,7 +470,7 @@ async fn manifest_that_was_rewritten_without_the_key_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn backup_needs_its_own_key_and_a_release_that_is_new_enough() {
-    let node = Fixture::with(v1::BackupSettings { encrypt: true, ..settings() }).await;
+    let node = Fixture::with(default_settings()).await;
     let first = node.back_up().await.backup_id;
     let rotate = v1::RotateRecoveryKeyRequest { request_id: node.id() };
     let rotated = node.call(rotate.clone()).await.unwrap();
@@ -514,6 +582,34 @@ async fn restricted_cell_is_stored_only_within_its_sites() {
     assert_eq!(node.back_up().await.parts[1].url, "/europe");
     assert!(!node.stored().iter().any(|path| path.iter().any(|part| part == "c2")));
     node.read(node.key()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn bucket_needs_an_allowed_address_and_its_own_secret() {
+    use service_kit::SecretPurpose::{Backup, Model};
+
+    let node = Fixture::new();
+    let endpoint = "http://10.0.0.1:9000";
+    for (purpose, url, allow_private_host, expected) in [
+        (Backup, endpoint, false, Err(ErrorReason::FieldInvalid)),
+        (Model, endpoint, true, Err(ErrorReason::FieldInvalid)),
+        (Backup, "https://s3.example.com", true, Err(ErrorReason::FieldInvalid)),
+        (Backup, endpoint, true, Ok(())),
+    ] {
+        let mut writes = Transaction::default();
+        writes.put(&node.context.vault.seal("secret/s3", b"key").bind(purpose, url));
+        node.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+        let destination = Some(v1::Destination {
+            url: "s3://acme".to_owned(),
+            endpoint: endpoint.to_owned(),
+            access_key_id: "ID".to_owned(),
+            secret: "s3".to_owned(),
+            allow_private_host,
+            ..Default::default()
+        });
+        let configured = node.configure(v1::BackupSettings { destination, ..settings() }).await;
+        assert_eq!(configured, expected, "{purpose:?}, {url}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

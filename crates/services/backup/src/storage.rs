@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use object_store::aws::AmazonS3;
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
+use outbound::address_guard::AddressPolicy;
 use outbound::s3;
 use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 
@@ -66,6 +67,7 @@ impl Storage {
             let options = s3::BucketOptions {
                 bucket,
                 endpoint: &destination.endpoint,
+                policy: AddressPolicy::of(destination.allow_private_host),
                 region: Some(&*destination.region)
                     .filter(|region| !region.is_empty())
                     .unwrap_or("us-east-1"),

@@ -2,6 +2,9 @@
 //!
 //! A cell can have millions of attachments, so they are listed in pages. The records and the previous
 //! backup's pages have the same order, and only one page of each is in memory.
+//!
+//! Invariant: an earlier object is reused only if this node has the same content now, so a backup
+//! holds nothing that was purged before it began. A rewritten archive segment has a new header.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -28,6 +31,8 @@ const PIECE_BYTES: usize = 1 << 20;
 const HEADER_BYTES: usize = 64;
 /// How long the local replica may take to catch up with its leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a cell is captured while purges keep rewriting its archive.
+const CAPTURES_MAX: usize = 3;
 /// The number of unreadable attachments at which a backup fails instead of leaving them out.
 const MISSING_FILES_MAX: u32 = 100;
 /// The average number of attachments in a page.
@@ -124,8 +129,23 @@ impl Service {
 }
 
 impl PartWriter<'_> {
-    async fn write(&self, previous: PreviousPages) -> Result<Part> {
-        let replica = self.catch_up().await?;
+    /// Stores a state and the archive files that match its digests. Returns the state's log index.
+    async fn capture(&self) -> Result<(u64, PartIndex)> {
+        let replicas = &self.service.replicas;
+        for _ in 0..CAPTURES_MAX {
+            let rewrites = replicas.archive_rewrites(self.group);
+            let (log_index, mut index) = self.copy_state().await?;
+            if self.group != CONTROL_GROUP {
+                index.files = self.copy_archive().await?;
+            }
+            if replicas.archive_rewrites(self.group) == rewrites {
+                return Ok((log_index, index));
+            }
+        }
+        Err(BackupError::Cluster("a purge kept rewriting the archive during the backup".to_owned()))
+    }
+
+    async fn copy_state(&self) -> Result<(u64, PartIndex)> {
         let state = self.service.replicas.export(self.group).await?;
         let mut chunks = state.chunks;
         let mut index = PartIndex::default();
@@ -142,9 +162,14 @@ impl PartWriter<'_> {
             index.rows.push(self.store(chunk.map_err(io::Error::other)?.into(), None).await?);
             rows = rest;
         }
+        Ok((state.index, index))
+    }
+
+    async fn write(&self, previous: PreviousPages) -> Result<Part> {
+        let replica = self.catch_up().await?;
+        let (log_index, mut index) = self.capture().await?;
         let mut copied = Copied::default();
         if self.group != CONTROL_GROUP {
-            index.files = self.copy_archive().await?;
             copied = self.copy_attachments(&*replica, previous).await?;
         }
         index.pages = copied.pages;
@@ -162,7 +187,7 @@ impl PartWriter<'_> {
                 group: group_name(self.group),
                 url: String::new(),
                 node: self.service.context.node_name.clone(),
-                log_index: state.index,
+                log_index,
                 size_bytes: size_bytes + copied.size_bytes,
                 uploaded_bytes: self.uploaded_bytes.load(Relaxed),
                 files: index.files.len() as u64 + copied.files,

@@ -35,6 +35,7 @@ impl Service {
         let search = |question, record_miss| {
             let query = ArticleQuery {
                 account: turn.conversation.account.clone(),
+                customer: turn.conversation.customer.clone(),
                 language: session.language.clone(),
                 text: question,
                 limit: MATCHES_MAX,

@@ -1,13 +1,13 @@
 //! Calls external bots by signed webhook or gRPC, and checks their responses.
 //!
 //! Both transports carry the messages of `antiphon.bots.external.v1`, and reach only the addresses
-//! that webhooks may reach.
+//! that the bot's address policy allows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use outbound::address_guard::Guard;
+use outbound::address_guard::parse_url;
 use outbound::http::root_cause;
 use outbound::{ExternalService, signing};
 use parking_lot::Mutex;
@@ -17,10 +17,9 @@ use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions,
 };
 use proto_api::v1::Refusal;
-use requests::errors::{field_invalid, internal};
+use requests::errors::field_invalid;
 use reqwest::Url;
-use service_kit::{CONTROL_GROUP, SealedValue, ServiceContext};
-use tokio::sync::OnceCell;
+use service_kit::{SecretPurpose, ServiceContext, address_refusal};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
@@ -44,14 +43,16 @@ const SECRET_PROBLEM: &str =
 /// A node's connections, which are created on first use.
 #[derive(Default)]
 pub(crate) struct Clients {
-    http: OnceCell<reqwest::Client>,
-    /// The address and the working channel of each account's gRPC bot.
-    grpc: Mutex<BTreeMap<String, (String, Channel)>>,
+    http: outbound::http::Clients,
+    /// The server and the working channel of each account's gRPC bot.
+    grpc: Mutex<BTreeMap<String, (GrpcServer, Channel)>>,
 }
 
-fn guard(context: &ServiceContext) -> std::io::Result<Guard> {
-    let allowed = &context.config.borrow().webhooks.allowed_networks;
-    Guard::new(context.env.network.clone(), allowed)
+/// What a gRPC channel was created for.
+#[derive(Clone, PartialEq, Eq)]
+struct GrpcServer {
+    address: String,
+    allow_private_host: bool,
 }
 
 fn parse_key(secret: &[u8]) -> Option<Vec<u8>> {
@@ -60,15 +61,16 @@ fn parse_key(secret: &[u8]) -> Option<Vec<u8>> {
 
 /// Checks that a bot's address is allowed and that its secret is usable.
 pub(crate) async fn check(context: &ServiceContext, bot: &Bot) -> Result<(), Refusal> {
-    let guard = guard(context).map_err(|error| internal(error.to_string()))?;
-    let url = guard.check(&bot.url).await;
-    let url = url.map_err(|problem| field_invalid("bot.url", problem))?;
+    let refused = |error| address_refusal("bot.url", error);
+    let url = parse_url(&bot.url).map_err(refused)?;
+    let host = url.host_str().unwrap_or_default();
+    context.guard(bot.allow_private_host).check_host(host).await.map_err(refused)?;
     if bot.kind() == BotKind::Grpc && (url.path() != "/" || url.query().is_some()) {
         return Err(field_invalid("bot.url", "must have no path for a gRPC bot"));
     }
-    let name = format!("secret/{}", bot.secret_name);
-    let sealed = (context.store.get::<SealedValue>(CONTROL_GROUP, &name)).await?;
-    let secret = sealed.map(|sealed| context.vault.open(&sealed.value)).transpose()?;
+    let name = &bot.secret_name;
+    let secret = context.vault.check_secret("bot.secret_name", name, SecretPurpose::Bot, &bot.url);
+    let secret = secret.await?;
     let key = secret.and_then(|secret| parse_key(&secret));
     (key.map(drop)).ok_or_else(|| field_invalid("bot.secret_name", SECRET_PROBLEM))
 }
@@ -173,32 +175,28 @@ impl Service {
         bot: &Bot,
         request: TakeTurnRequest,
     ) -> Result<TakeTurnResponse, String> {
-        let guard = guard(&self.context).map_err(|error| error.to_string())?;
-        let url = (guard.parse(&bot.url)).map_err(|problem| format!("the URL {problem}"))?;
-        let secret = (self.context.vault).get(&format!("secret/{}", bot.secret_name));
-        let key = secret.ok().flatten().and_then(|secret| parse_key(&secret));
+        let url = parse_url(&bot.url).map_err(|problem| format!("the URL {problem}"))?;
+        let secret = self.context.vault.secret(&bot.secret_name, SecretPurpose::Bot, &bot.url);
+        let key = parse_key(&secret.map_err(|refused| refused.message)?);
         let key = key.ok_or_else(|| format!("the bot {SECRET_PROBLEM}"))?;
         match bot.kind() {
-            BotKind::Grpc => self.send_grpc((guard, url), &key, request).await,
-            _ => self.send_http((guard, url), &key, &request).await,
+            BotKind::Grpc => self.send_grpc(url, bot.allow_private_host, &key, request).await,
+            _ => self.send_http(url, bot.allow_private_host, &key, &request).await,
         }
     }
 
     async fn send_http(
         &self,
-        (guard, url): (Guard, Url),
+        url: Url,
+        allow_private_host: bool,
         key: &[u8],
         request: &TakeTurnRequest,
     ) -> Result<TakeTurnResponse, String> {
-        let client = self.clients.http.get_or_try_init(|| async {
-            let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
-            let ca_file = ("webhooks.ca_file", ca_file.as_str());
-            let builder = outbound::http::client(&self.context.env, ca_file).await;
-            let builder = builder.map_err(|error| error.to_string())?;
-            (builder.dns_resolver(guard).build()).map_err(|error| error.to_string())
-        });
+        let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
+        let client = self.clients.http.get(&self.context.env, &ca_file, allow_private_host).await;
+        let client = client.map_err(|error| error.to_string())?;
         let body = to_json(request).ok_or("the request cannot be encoded")?;
-        let post = (client.await?.post(url)).header("content-type", "application/json");
+        let post = client.post(url).header("content-type", "application/json");
         let post = signing::sign(post, key, &request.turn_id, self.context.now_ms() / 1_000, body);
         let response = (post.send().await).map_err(|error| root_cause(&error.without_url()))?;
         if !response.status().is_success() {
@@ -209,21 +207,23 @@ impl Service {
         from_json(&body).ok_or_else(|| "the response is not a TakeTurnResponse".to_owned())
     }
 
-    async fn connect(&self, guard: Guard, address: &str) -> std::io::Result<Channel> {
+    async fn connect(&self, server: &GrpcServer) -> std::io::Result<Channel> {
         let ca_file = self.context.config.borrow().webhooks.ca_file.clone();
         let service = ExternalService {
             ca_file_key: "webhooks.ca_file",
-            address,
+            address: &server.address,
             ca_file: &ca_file,
             connect_timeout: CONNECT_TIMEOUT,
         };
+        let guard = self.context.guard(server.allow_private_host);
         let env = Env { network: Arc::new(guard), ..self.context.env.clone() };
         Ok(service.connector(&env).await?.connection())
     }
 
     async fn send_grpc(
         &self,
-        (guard, url): (Guard, Url),
+        url: Url,
+        allow_private_host: bool,
         key: &[u8],
         request: TakeTurnRequest,
     ) -> Result<TakeTurnResponse, String> {
@@ -231,11 +231,12 @@ impl Service {
         let port = url.port_or_known_default();
         let (host, port) = host.zip(port).ok_or("the URL has no host")?;
         let address = format!("{}://{host}:{port}", url.scheme());
+        let server = GrpcServer { address, allow_private_host };
         let account = request.account.clone();
         let cached = self.clients.grpc.lock().get(&account).cloned();
-        let channel = match cached.filter(|(cached, _)| *cached == address) {
+        let channel = match cached.filter(|(cached, _)| *cached == server) {
             Some((_, channel)) => channel,
-            None => (self.connect(guard, &address).await).map_err(|error| root_cause(&error))?,
+            None => self.connect(&server).await.map_err(|error| root_cause(&error))?,
         };
         // A host that loses power does not close its connections, so a failure discards the channel.
         let mut discard = Discard(Some((&self.clients, &account)));
@@ -259,7 +260,7 @@ impl Service {
         let response = client.unary::<_, _, tonic_prost::ProstCodec<_, _>>(call, path, codec);
         let response = (response.await).map_err(|status| describe(&status))?;
         discard.0 = None;
-        (self.clients.grpc.lock()).insert(account.clone(), (address, channel));
+        (self.clients.grpc.lock()).insert(account.clone(), (server, channel));
         Ok(response.into_inner())
     }
 }

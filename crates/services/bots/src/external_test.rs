@@ -25,17 +25,17 @@ use crate::wire::{TakeTurnRequest, TakeTurnResponse};
 
 const KEY: [u8; 32] = [7; 32];
 const CA_FILE: &str = "/etc/ca.pem";
-/// The allowed network and the CA file for a local bot without TLS.
-const LOCAL: (&str, &str) = ("127.0.0.1", "");
+const GRPC_URL: &str = "http://127.0.0.1:7500";
 
-async fn service(env: &Env, (allowed, ca_file): (&str, &str)) -> Service {
+/// Creates a service that has the secret of the bot at `url`.
+async fn service(env: &Env, url: &str, ca_file: &str) -> Service {
     let mut config = config::Config::default();
-    config.webhooks.allowed_networks = vec![allowed.to_owned()];
     config.webhooks.ca_file = ca_file.to_owned();
     let (context, _) = testing::context(env.clone(), config);
     let secret = signing::format_secret(&KEY);
     let mut writes = Transaction::default();
-    writes.put(&context.vault.seal("secret/bot", secret.as_bytes()));
+    let sealed = context.vault.seal("secret/bot", secret.as_bytes());
+    writes.put(&sealed.bind(service_kit::SecretPurpose::Bot, url));
     context.store.commit(CONTROL_GROUP, writes).await.unwrap();
     Service {
         context,
@@ -46,7 +46,13 @@ async fn service(env: &Env, (allowed, ca_file): (&str, &str)) -> Service {
 }
 
 fn bot(kind: BotKind, url: &str) -> Bot {
-    Bot { kind: kind.into(), url: url.to_owned(), secret_name: "bot".to_owned(), ..Bot::default() }
+    Bot {
+        kind: kind.into(),
+        url: url.to_owned(),
+        secret_name: "bot".to_owned(),
+        allow_private_host: true,
+        ..Bot::default()
+    }
 }
 
 async fn ask(
@@ -121,7 +127,7 @@ async fn bots_over_tls_need_the_configured_ca() {
         let url = format!("https://{}", port.local_addr().unwrap());
         let webhook = axum::routing::post(async || r#"{"text": "Hi"}"#);
         let _server = serve(&env, tls.wrap(port), grpc_bot(&env).route("/", webhook));
-        let service = service(&env, ("127.0.0.1", CA_FILE)).await;
+        let service = service(&env, &url, CA_FILE).await;
         for kind in [BotKind::Webhook, BotKind::Grpc] {
             let found = ask(&service, (kind, &url), "Hi").await;
             let found = found.map_or_else(|error| error, |response| response.text);
@@ -135,9 +141,9 @@ async fn loops_hand_off_without_opening_the_circuit() {
     let env = platform::memory::env(1);
     let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
     let _server = serve(&env, port.unwrap(), grpc_bot(&env));
-    let service = service(&env, LOCAL).await;
+    let service = service(&env, GRPC_URL, "").await;
     let mut turn = Turn::default();
-    turn.bot = bot(BotKind::Grpc, "http://127.0.0.1:7500");
+    turn.bot = bot(BotKind::Grpc, GRPC_URL);
     let session = Session { last_answer: "Again".to_owned(), ..Session::default() };
     let answer = |text: &str| service.answer(&turn, &session, Query::Question(text.to_owned()));
     for _ in 0..5 {
@@ -161,7 +167,7 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
     let port = port.await.unwrap();
     let url = format!("http://{}/bot", port.local_addr().unwrap());
     let _server = serve(&env, port, axum::Router::new().route("/bot", axum::routing::post(bot)));
-    let allowed = service(&env, LOCAL).await;
+    let allowed = service(&env, &url, "").await;
     let target = (BotKind::Webhook, &*url);
     let valid = json!({"text": "Hi", "handOff": true, "later": 1}).to_string();
     let response = ask(&allowed, target, &valid).await.unwrap();
@@ -171,8 +177,13 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
         let error = ask(&allowed, target, garbage).await.unwrap_err();
         assert!(error.starts_with("the response is"), "{error}");
     }
-    let refused = ask(&service(&env, ("10.0.0.1", "")).await, target, &valid).await;
-    assert!(refused.unwrap_err().contains("no public address"));
+    for kind in [BotKind::Webhook, BotKind::Grpc] {
+        let public = Bot { allow_private_host: false, ..self::bot(kind, &url) };
+        let error = allowed.send(&public, TakeTurnRequest::default()).await.unwrap_err();
+        assert!(error.contains("no public address"), "{kind:?}: {error}");
+    }
+    let moved = ask(&allowed, (BotKind::Webhook, "http://127.0.0.1:9/bot"), &valid).await;
+    assert!(moved.unwrap_err().contains("another purpose or address"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -180,8 +191,8 @@ async fn grpc_bot_receives_a_signed_call() {
     let env = platform::memory::env(1);
     let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
     let _server = serve(&env, port.unwrap(), grpc_bot(&env));
-    let service = service(&env, LOCAL).await;
-    let target = (BotKind::Grpc, "http://127.0.0.1:7500");
+    let service = service(&env, GRPC_URL, "").await;
+    let target = (BotKind::Grpc, GRPC_URL);
     assert_eq!(ask(&service, target, "Hi").await.unwrap().text, "Hi");
     let failed = ask(&service, target, "fail").await;
     assert_eq!(failed.unwrap_err(), "gRPC status Internal");

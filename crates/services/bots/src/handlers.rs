@@ -59,11 +59,14 @@ impl Service {
         let settings = Settings { account: account.clone(), bot: Some(bot.clone()) };
         let rule = || async {
             self.context.channel_account(account)?;
+            let read = store.get::<Settings>(CONTROL_GROUP, account).await?;
+            let before = read.as_ref().and_then(|read| read.value.bot.as_ref());
+            let is_unchanged = before.is_some_and(|before| before.has_same_server(bot));
+            service_kit::authorize_private_host(call, bot.allow_private_host, is_unchanged)?;
             // Disabling a bot must work even if its host or its secret is gone.
             if bot.enabled && bot.is_external() {
                 external::check(&self.context, bot).await?;
             }
-            let read = store.get::<Settings>(CONTROL_GROUP, account).await?;
             check_revision(
                 Settings::KIND,
                 read.as_ref().map_or(0, |read| read.revision),

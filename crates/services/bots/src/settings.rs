@@ -27,6 +27,14 @@ impl Bot {
         matches!(self.kind(), BotKind::Webhook | BotKind::Grpc)
     }
 
+    /// Returns true if both bots reach the same server in the same way.
+    pub(crate) fn has_same_server(&self, other: &Self) -> bool {
+        self.kind == other.kind
+            && self.url == other.url
+            && self.secret_name == other.secret_name
+            && self.allow_private_host == other.allow_private_host
+    }
+
     pub(crate) fn threshold_or_default(&self) -> u32 {
         or(self.threshold_percent, ArticleMatch::DEFAULT_THRESHOLD_PERCENT)
     }

@@ -11,6 +11,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{exhausted, field_invalid, permission_denied, refusal};
 use requests::{limits, normalize, validate};
+use service_kit::block_list::Blocked;
 use service_kit::{
     Entity as _, Event, Scan, ServiceContext, Transaction, has_ended, not_allowed, principal,
 };
@@ -140,8 +141,9 @@ impl Attempt<'_> {
         self.caller.role() == Role::Customer && !self.caller.verified
     }
 
-    /// Opens a conversation with the customer's message. The call has the system's rights, so the
-    /// restrictions on a visitor's own `Open` are applied here.
+    /// Opens a conversation with the customer's message. An anonymous visitor makes the call
+    /// themselves, so that it counts against their budgets. For others it has the system's rights, so
+    /// the restrictions on a customer's own `Open` are applied here.
     async fn open(&self) -> Result<String, Refusal> {
         let context = self.context;
         let request = &self.request;
@@ -172,7 +174,11 @@ impl Attempt<'_> {
             context.store.check_room_for_anonymous(cell)?;
         }
         self.admit(cell, &open.account, &open.customer, account.queue.as_str()).await?;
-        Ok(context.api.call_as_system(&open).await?.conversation_id)
+        let opened = match self.is_anonymous() {
+            true => context.api.call_as_caller(&open, self.call).await?,
+            false => context.api.call_as_system(&open).await?,
+        };
+        Ok(opened.conversation_id)
     }
 
     /// Checks that the account offers calls, and that an anonymous visitor is within the limits.
@@ -187,6 +193,9 @@ impl Attempt<'_> {
         if !offer(self.context, account, queue)?.phone {
             let message = format!("the channel account {account} does not offer phone callbacks");
             return Err(not_allowed(message));
+        }
+        if self.context.is_blocked(Blocked::Phone(&self.request.phone)) {
+            return Err(not_allowed("this phone number cannot be called back"));
         }
         if !self.is_anonymous() {
             return Ok(());

@@ -10,8 +10,10 @@ use platform::memory::ManualClock;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use records::{Key, Record, Txn};
 use requests::errors::refusal;
 use requests::methods::Handlers;
+use service_kit::block_list::{BLOCK_KIND, Blocked};
 use service_kit::testing::{self, FixedCluster, MemoryStore};
 use service_kit::{
     DataSubject, Dispatcher, Event, Incidents, RegionFacts, Regions, Registry, Runner,
@@ -246,6 +248,16 @@ async fn bad_requests_open_nothing() {
         breakage(&mut request, &mut by);
         assert_eq!(fixture.call(by, &request).await, Err(reason));
     }
+    assert!(fixture.world.conversations.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocked_number_gets_no_callback() {
+    let fixture = Fixture::new();
+    let key = Key::new(BLOCK_KIND, &Blocked::Phone("+49691234567").id());
+    let puts = vec![Record::new(key, Vec::new())];
+    fixture.memory.groups[0].apply(&Txn { puts, quota_bytes: u64::MAX, ..Txn::default() });
+    assert_eq!(fixture.call(visitor("ann"), &call_me("")).await, Err(ErrorReason::NotAllowed));
     assert!(fixture.world.conversations.lock().is_empty());
 }
 

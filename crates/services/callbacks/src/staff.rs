@@ -3,7 +3,7 @@
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::{
-    Answers, Entity as _, Order, Scan, ServiceContext, allows, locate_conversation, principal,
+    Answers, Entity as _, Order, RequestFacts, Scan, ServiceContext, locate_conversation, principal,
 };
 
 use crate::lifecycle::OPEN_PREFIX;
@@ -40,8 +40,13 @@ async fn list(
     scan.limit = LISTED_MAX as u32;
     let position = |callback: &Callback| format!("{:020}", callback.requested_wall_ms);
     let select = |callback: Callback| {
-        let is_visible =
-            allows(&caller.queues, &callback.queue) && allows(&caller.sites, &callback.site);
+        let request = RequestFacts {
+            account: &callback.account,
+            queue: &callback.queue,
+            site: &callback.site,
+            ..RequestFacts::default()
+        };
+        let is_visible = context.may_see(caller, &request);
         is_visible.then(|| v1::Callback::from(callback))
     };
     let read = |cell| store.scan_run(cell, scan.clone(), PAGES_MAX, position, select);

@@ -87,6 +87,9 @@ pub struct InboundMail {
     pub html: String,
     /// The mail as it arrived. Empty if only its start was fetched.
     pub original: Bytes,
+    /// When the mailbox's server received it, in Unix milliseconds, or 0 if unknown. Unlike
+    /// [`InboundMessage::sent_ms`], the sender cannot choose it.
+    pub received_ms: u64,
     /// True if it failed the sender checks of the receiving server.
     pub fails_checks: bool,
     /// True if it came from a list or a program, and so gets no automatic answer.

@@ -7,7 +7,7 @@ use std::str::FromStr;
 #[derive(Debug, Clone, Copy)]
 pub struct OptionSpec {
     /// The name, such as `imap_host`. An option that names a server must end in `_host`, `_port` or
-    /// `_url`, so that changing it requires the secrets again.
+    /// `_url`, so that it is checked, and changing it requires the secrets again.
     pub name: &'static str,
     /// What the option does, in one sentence.
     pub description: &'static str,
@@ -58,7 +58,10 @@ impl OptionError {
 
 /// The value of every option of one adapter. It contains secrets, so it does not implement `Debug`.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Options(BTreeMap<&'static str, String>);
+pub struct Options {
+    values: BTreeMap<&'static str, String>,
+    allows_private_host: bool,
+}
 
 impl Options {
     /// Combines the given values with the defaults. An empty value counts as not set.
@@ -84,12 +87,27 @@ impl Options {
             let problem = format!("is unknown; the adapter has: {names}");
             return Err(OptionError::new(unknown, problem));
         }
-        missing.map_or(Ok(Self(values)), |name| Err(OptionError::new(name, "is required")))
+        match missing {
+            Some(name) => Err(OptionError::new(name, "is required")),
+            None => Ok(Self { values, allows_private_host: false }),
+        }
+    }
+
+    /// Sets whether the account's servers may be in a private network. By default, they may not.
+    #[must_use]
+    pub fn with_private_host(self, allows_private_host: bool) -> Self {
+        Self { allows_private_host, ..self }
+    }
+
+    /// Returns true if the account's servers may be in a private network. Every connection of an
+    /// adapter must use the address policy that follows from this.
+    pub fn allows_private_host(&self) -> bool {
+        self.allows_private_host
     }
 
     /// Returns an option's value, which is empty if it has none.
     pub fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
+        self.values.get(name).map_or("", String::as_str)
     }
 
     /// Parses an option's value. `expected` describes a valid one, such as `a port number`.

@@ -12,18 +12,30 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::fakes_test::Servers;
 
+const BASE: [(&str, &str); 6] = [
+    ("address", "help@acme.test"),
+    ("password", "hunter2"),
+    ("imap_host", "127.0.0.1"),
+    ("imap_security", "none"),
+    ("smtp_host", "127.0.0.1"),
+    ("smtp_security", "none"),
+];
+
 async fn build(env: &Env, extra: &[(&str, &str)]) -> Result<Arc<dyn Adapter>, OptionError> {
-    let base = [
-        ("address", "help@acme.test"),
-        ("password", "hunter2"),
-        ("imap_host", "127.0.0.1"),
-        ("imap_security", "none"),
-        ("smtp_host", "127.0.0.1"),
-        ("smtp_security", "none"),
-    ];
     let factory = crate::factories().remove(0);
-    let options = Options::new(factory.spec().options, base.iter().chain(extra).copied())?;
-    factory.build("mail", &options, env).await
+    let options = Options::new(factory.spec().options, BASE.iter().chain(extra).copied())?;
+    factory.build("mail", &options.with_private_host(true), env).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn private_server_is_not_dialed_without_an_allowance() {
+    let env = platform::memory::env(1);
+    let _servers = Servers::start(&env).await;
+    let factory = crate::factories().remove(0);
+    let options = Options::new(factory.spec().options, BASE).unwrap();
+    let adapter = factory.build("mail", &options, &env).await.unwrap();
+    let error = adapter.probe().await.unwrap_err().to_string();
+    assert!(error.contains("no public address"), "{error}");
 }
 
 async fn start(extra: &[(&str, &str)]) -> (Servers, Arc<dyn Adapter>) {
@@ -135,7 +147,11 @@ async fn renumbered_mailbox_is_read_again_with_the_same_ids() {
     servers.state().validity = 2;
     let after = adapter.poll(&before.cursor).await.unwrap();
     assert_eq!(after.events.len(), 2);
-    assert_eq!(after.events[1], before.events[0]);
+    let (Event::Message(first), Event::Message(again)) = (&before.events[0], &after.events[1])
+    else {
+        panic!("{after:?}");
+    };
+    assert_eq!((&again.provider_id, &again.text), (&first.provider_id, &first.text));
     assert!(servers.has_received("OR UNSEEN SINCE 31-Dec-2025"));
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use channel_adapter::{OptionError, Options, ProviderError};
+use outbound::address_guard::AddressPolicy;
 use platform::Env;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -80,7 +81,9 @@ impl OAuth {
                 "is required without a refresh token",
             ));
         }
-        let builder = outbound::http::client(env, ("ca_file", options.get("ca_file"))).await;
+        let policy = AddressPolicy::of(options.allows_private_host());
+        let builder =
+            outbound::http::client(env, ("ca_file", options.get("ca_file")), policy).await;
         let client = builder
             .ok()
             .and_then(|builder| builder.timeout(REQUEST_TIMEOUT).build().ok())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use channel_adapter::{
     DeliveryReport, DeliveryStatus, Event, InboundMail, InboundMessage, Suspended, SuspensionCause,
 };
-use mail_parser::HeaderValue;
+use mail_parser::{DateTime, HeaderValue};
 
 use crate::checks::{self, Verdict};
 use crate::classify::{self, Kind};
@@ -173,6 +173,7 @@ fn message(
             references: thread::safe_ids(references.iter().copied()),
             html: content.html,
             original: original.clone(),
+            received_ms: received_ms(mail).unwrap_or(0),
             fails_checks: author.fails_checks,
             is_bulk,
             sending_mailbox: mail.field(MAILBOX_HEADER).unwrap_or_default(),
@@ -181,6 +182,13 @@ fn message(
         sender_name: author.mailbox.name,
         ..InboundMessage::default()
     })
+}
+
+/// Returns the time of the top `Received` header, which the mailbox's own server has added.
+fn received_ms(mail: &Part<'_>) -> Option<u64> {
+    let (_, date) = mail.fields("Received").next()?.rsplit_once(';')?;
+    let date = DateTime::parse_rfc822(&format!("{}\n", date.trim())).filter(DateTime::is_valid)?;
+    Some(u64::try_from(date.to_timestamp()).ok()? * 1000)
 }
 
 fn ids<'h>(value: &'h HeaderValue<'_>) -> impl Iterator<Item = &'h str> {

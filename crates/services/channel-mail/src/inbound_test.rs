@@ -59,6 +59,15 @@ fn mail_has_its_headers_and_its_original() {
 }
 
 #[test]
+fn time_of_arrival_is_that_of_the_top_received_header() {
+    let relayed = message(concat!(
+        "Received: by mx.acme.test (a; b);\n Thu, 1 Jan 2026 01:00:00 +0100 (CET)\n",
+        "Received: by forger.test; Mon, 1 Dec 2025 00:00:00 +0000\n\nHello"
+    ));
+    assert_eq!(mail_of(&relayed).received_ms, 1_767_225_600_000);
+}
+
+#[test]
 fn reply_carries_the_tokens_of_this_domain_and_bounded_references() {
     let foreign = SENT.replace("new@acme", "foreign@other");
     let many = Vec::from_iter((0..99).map(|number| format!("<{number}@x>"))).join(" ");

@@ -164,9 +164,7 @@ impl Mailbox {
                     let reference = format!("{}/{uid}/{}", cursor.validity, fingerprint(&raw));
                     let mut event = parse(account, raw, size_bytes).await;
                     match &mut event {
-                        Some(Event::Message(message)) if !message.files.is_empty() => {
-                            message.files_reference = reference;
-                        }
+                        Some(Event::Message(message)) => message.files_reference = reference,
                         Some(Event::Suspended(suspended)) => suspended.reference = reference,
                         _ => {}
                     }

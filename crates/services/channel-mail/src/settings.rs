@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use channel_adapter::{AdapterSpec, OptionError, OptionSpec, Options};
 use lettre::Address;
+use outbound::address_guard::{AddressPolicy, Guard};
 use platform::Env;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
@@ -88,6 +89,7 @@ pub(crate) struct Server {
 
 /// One mail account, and the means to reach its servers.
 pub(crate) struct Account {
+    /// The node's environment, with a network that reaches only the allowed addresses.
     pub env: Env,
     pub address: Address,
     pub origin: Origin,
@@ -135,8 +137,10 @@ impl Account {
             username: given("smtp_username").unwrap_or_else(|| username.clone()),
             secret: given("smtp_password").map_or_else(|| secret.clone(), Secret::Password),
         });
+        let policy = AddressPolicy::of(options.allows_private_host());
+        let network = Arc::new(Guard::new(env.network.clone(), policy));
         Ok(Self {
-            env: env.clone(),
+            env: Env { network, ..env.clone() },
             origin: Origin {
                 address: address.to_string().to_ascii_lowercase(),
                 name: options.get("sender_name").to_owned(),

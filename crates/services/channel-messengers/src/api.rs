@@ -8,6 +8,7 @@ use channel_adapter::{
     formatting,
 };
 use http::header::{LOCATION, RETRY_AFTER};
+use outbound::address_guard::AddressPolicy;
 use outbound::http::{parse_retry_after, root_cause};
 use platform::{Env, Opaque};
 use reqwest::multipart::Part;
@@ -79,7 +80,9 @@ impl Api {
             .filter(|ms| (100..=3_600_000).contains(ms))
             .ok_or_else(|| OptionError::new("probe_interval_ms", "must be from 100 to 3600000"))?;
         let unreadable = || OptionError::new("ca_file", "must name a PEM file with certificates");
-        let builder = outbound::http::client(env, ("ca_file", options.get("ca_file"))).await;
+        let policy = AddressPolicy::of(options.allows_private_host());
+        let builder =
+            outbound::http::client(env, ("ca_file", options.get("ca_file")), policy).await;
         let builder = builder.map_err(|_| unreadable())?;
         Ok(Self {
             client: Opaque::new(builder.build().map_err(|_| unreadable())?),

@@ -97,3 +97,25 @@ async fn only_the_base_url_and_the_providers_domains_are_trusted() {
         assert_eq!(trusted, expected, "{url}");
     }
 }
+
+#[tokio::test]
+async fn private_provider_is_not_called_without_an_allowance() {
+    let fake = Fake::start().await;
+    let given = [("api_url", fake.url.as_str()), ("secret", CUSTOM_SECRET)];
+    let options = Options::new(crate::custom::SPEC.options, given).unwrap();
+    let api = Api::new(&options, &platform::memory::env(1)).await.unwrap();
+    let adapter = crate::custom::create(api, &options).unwrap();
+    fake.respond(200, "internal");
+    let error = adapter.download("file", 1_024).await.unwrap_err().to_string();
+    assert!(error.contains("no public address"), "{error}");
+    let [] = fake.take();
+}
+
+#[tokio::test]
+async fn allowed_provider_cannot_redirect_a_download_to_another_private_host() {
+    let (adapter, fake) = connect("custom").await;
+    let internal = Fake::start().await;
+    fake.respond(format!("302\r\nlocation: {}/", internal.url), "");
+    assert!(matches!(adapter.download("file", 1_024).await, Err(ProviderError::Refused(_))));
+    let [] = internal.take();
+}

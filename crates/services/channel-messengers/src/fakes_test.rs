@@ -116,7 +116,7 @@ pub(crate) async fn build(name: &str, overrides: &[(&str, &str)]) -> crate::Crea
     let mut factories = crate::factories().into_iter();
     let factory = factories.find(|f| f.spec().name == name).unwrap();
     let given = valid.chain(overrides.iter().copied());
-    let options = Options::new(factory.spec().options, given)?;
+    let options = Options::new(factory.spec().options, given)?.with_private_host(true);
     let env = platform::memory::env(1);
     factory.build("a", &options, &env).await
 }

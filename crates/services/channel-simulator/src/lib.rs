@@ -16,7 +16,7 @@ mod service_test;
 use std::sync::Arc;
 
 use channel_adapter::AdapterFactory;
-use service_kit::{Registry, ServiceContext};
+use service_kit::{PersonalData, Registry, ServiceContext};
 
 service_kit::include_messages!("antiphon.simulator", stored);
 
@@ -31,5 +31,11 @@ pub fn register(
 ) -> Option<Arc<dyn AdapterFactory>> {
     let simulator = service::Simulator { context: context.clone(), is_dev };
     registry.serve(&v1::SCHEMA, &[service::declare], simulator);
-    is_dev.then(|| Arc::new(adapter::Factory(context.store.clone())) as _)
+    if !is_dev {
+        return None;
+    }
+    let factory = Arc::new(adapter::Factory(context.store.clone()));
+    let personal_data: Arc<dyn PersonalData> = factory.clone();
+    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
+    Some(factory)
 }

@@ -1,10 +1,14 @@
-//! The simulated provider's records.
+//! The simulated provider's records, and their erasure.
 
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
-use service_kit::{DAY_MS, Entity as _, Snapshot, Stored, Transaction};
+use service_kit::{
+    CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, PersonalData, Scan, Snapshot, Stored,
+    Transaction,
+};
 
+use crate::adapter::Factory;
 use crate::stored::{Entry, Outage};
 
 /// The number of messages that an account keeps.
@@ -95,4 +99,28 @@ pub(crate) fn append(records: &Snapshot, entry: &Entry) -> Result<Transaction, R
         }
     }
     Ok(writes)
+}
+
+/// A real provider keeps its own copies, but the simulated one keeps them in the cluster.
+#[async_trait::async_trait]
+impl PersonalData for Factory {
+    async fn export(
+        &self,
+        _subject: &DataSubject,
+    ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        let key = thread_key(&subject.identity.account, &subject.identity.customer);
+        let scan = Scan::index_key(Entry::KIND, &key);
+        let mut writes = Transaction::default();
+        for entry in self.0.scan_values::<Entry>(CONTROL_GROUP, scan).await? {
+            writes.delete::<Entry>(&entry.id());
+        }
+        if !writes.is_empty() {
+            self.0.commit(CONTROL_GROUP, writes).await?;
+        }
+        Ok(())
+    }
 }

@@ -5,6 +5,7 @@ use channel_adapter::{InboundMail, InboundMessage};
 use proto_api::v1::Attachment;
 use requests::limits::{SHORT_BYTES_MAX, TEXT_BYTES_MAX};
 use requests::validate;
+use requests::visibility::PARTICIPANT_NOTICE;
 use service_kit::{
     Address, EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageFile, MessageRelation,
     SenderDoubt, truncate,
@@ -53,10 +54,25 @@ fn identifiers(all: &[String], count_max: usize) -> Vec<String> {
     all.iter().take(count_max).map(|id| shortened(id, ID_BYTES_MAX)).collect()
 }
 
+/// Returns a mailbox's display name, or an empty string if it contains another mail address.
+fn display_name(name: &str, address: &str) -> String {
+    let plain = name.replace(['＠', '﹫'], "@").to_lowercase();
+    let own = address.to_lowercase();
+    let mut words = plain.split(|c: char| c.is_whitespace() || "<>()[],;:\"'".contains(c));
+    let is_address = |word: &str| {
+        word.split_once('@')
+            .is_some_and(|(local, domain)| !local.is_empty() && domain.contains('.'))
+    };
+    match words.any(|word| is_address(word) && word != own) {
+        true => String::new(),
+        false => shortened(name, SHORT_BYTES_MAX),
+    }
+}
+
 fn to_mailbox(given: &channel_adapter::Mailbox) -> Mailbox {
     Mailbox {
         address: shortened(&given.address, ID_BYTES_MAX),
-        name: shortened(&given.name, SHORT_BYTES_MAX),
+        name: display_name(&given.name, &given.address),
     }
 }
 
@@ -124,7 +140,10 @@ impl Incoming {
             owner_customer: sender.customer.clone(),
             account: sender.account,
             sender: sender.customer,
-            sender_name: shortened(&message.sender_name, SHORT_BYTES_MAX),
+            sender_name: match message.mail.is_some() {
+                true => display_name(&message.sender_name, &message.sender),
+                false => shortened(&message.sender_name, SHORT_BYTES_MAX),
+            },
             language: shortened(&message.language, SHORT_BYTES_MAX),
             sent_ms: message.sent_ms,
             is_automatic: message.is_automatic,
@@ -159,7 +178,7 @@ impl Incoming {
     /// Makes a contact form's mail a new request of its user, who is already the sender. The form's
     /// other headers say nothing about that user.
     pub(crate) fn attribute_to_form_user(&mut self, name: &str) {
-        self.sender_name = shortened(name, SHORT_BYTES_MAX);
+        self.sender_name = display_name(name, &self.sender);
         self.reply_address.clear();
         self.reply_tokens.clear();
         self.is_automatic = false;
@@ -213,8 +232,17 @@ impl Incoming {
         !matches!(self.role(), SenderRole::Participant | SenderRole::Stranger)
     }
 
+    /// Returns true for a mail in another customer's ticket. It stays out of that customer's
+    /// transcript, from which its sender's erasure could not remove it.
+    fn is_only_in_timeline(&self) -> bool {
+        self.mail.is_some() && !self.is_from_customer()
+    }
+
     /// Returns the files that a transcript shows.
     pub(crate) fn attachments(&self) -> Vec<Attachment> {
+        if self.is_only_in_timeline() {
+            return Vec::new();
+        }
         let attached = self.files.iter().filter(|file| file.content_id.is_empty());
         attached.take(ATTACHMENTS_MAX).map(FileReference::to_attachment).collect()
     }
@@ -232,6 +260,9 @@ impl Incoming {
 
     /// Returns the text of the transcript item, which says in words what a timeline shows otherwise.
     pub(crate) fn plain_text(&self) -> String {
+        if self.is_only_in_timeline() {
+            return PARTICIPANT_NOTICE.to_owned();
+        }
         let body = self.annotated_text(true);
         let body = match self.relation() {
             RelationKind::Unspecified => body,
@@ -305,6 +336,16 @@ fn join_lines(lines: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn display_name_with_another_address_is_dropped() {
+        for name in ["ann@example.com", "Ann <ann@example.com>", "ann＠example.com"] {
+            assert_eq!(display_name(name, "eve@example.com"), "");
+        }
+        for name in ["Eve", "Eve @ Acme Inc.", "Eve (Eve@Example.com)"] {
+            assert_eq!(display_name(name, "eve@example.com"), name);
+        }
+    }
 
     #[test]
     fn text_is_split_at_spaces_and_never_inside_a_character() {

@@ -10,8 +10,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
 use service_kit::{
-    OutboxMessage, Thread, Transaction, agent_profile, allows, contended, has_ended,
-    locate_conversation, not_allowed, principal, require,
+    Address, OutboxMail, OutboxMessage, Thread, Transaction, agent_profile, contended, has_ended,
+    locales, locate_conversation, not_allowed, principal, require, sees_everything,
 };
 
 use crate::model::{WEEK_MS, hash, identity};
@@ -45,7 +45,7 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::MoveConversationRequest => move_conversation(service, request, call).await,
     v1::SendTemplateRequest => send_template(service, request, call).await,
     v1::StartConversationRequest => start(service, request, call).await,
-    v1::CreateResumeLinkRequest => create_link(service, request, call).await,
+    v1::SendResumeLinkRequest => send_link(service, request, call).await,
     v1::FindMovedConversationRequest => find_moved(service, request, call).await,
     v1::RedeemResumeLinkRequest => redeem(service, request).await,
 });
@@ -75,6 +75,30 @@ impl Service {
     pub(crate) fn resume_url(&self, resume: &Resume) -> String {
         let url = |origin| format!("{origin}/resume#{}", resume.sign(&self.context));
         self.site_urls().first().map(url).unwrap_or_default()
+    }
+
+    /// Returns the routes that may receive a link to a ticket's open conversation: those of the
+    /// conversation's own customer, who may not be the ticket's after a merge.
+    pub(crate) async fn link_routes(&self, thread: &Thread) -> Result<Vec<Route>, Refusal> {
+        let found = self.context.api.conversation_as_system(&thread.conversation_id).await?;
+        let owner = Address::of(&found);
+        match self.may_use_widget(&owner) {
+            true => self.verified_routes(&owner).await,
+            false => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns the route for a resume link, which is the ticket's current one if possible.
+    async fn link_recipient(&self, thread: &Thread) -> Result<Route, Refusal> {
+        let current = self.routing(thread).await?.route().identity();
+        let mut routes = self.link_routes(thread).await?;
+        routes.sort_by_key(|route| route.identity() != current);
+        for route in routes {
+            if self.can_send(thread.cell, &route, Purpose::Announcement).await? {
+                return Ok(route);
+            }
+        }
+        Err(not_allowed("the customer has no verified address that takes a message now"))
     }
 
     async fn check_visible(&self, ticket_id: &str, call: &ForwardCall) -> Result<(), Refusal> {
@@ -364,8 +388,7 @@ async fn start(
     let is_allowed = match caller.role() {
         Role::Admin | Role::Integration => true,
         Role::Supervisor => {
-            allows(&caller.queues, config.queue.as_str())
-                && (*agent == caller.agent || service.context.is_within_sites(caller, agent))
+            *agent == caller.agent || service.context.supervises_agent(caller, agent)
         }
         Role::Agent => *agent == caller.agent,
         Role::Customer | Role::Unspecified => false,
@@ -384,6 +407,9 @@ async fn start(
         return Err(refusal(ErrorReason::AgentNotEligible, message));
     }
     let to = identity(&request.account, &request.address);
+    if !sees_everything(caller) {
+        service.context.links.customer_requests.get()?.check_contact(caller, &to).await?;
+    }
     if !service.is_mailbox(&to.account) {
         let tickets = service.context.links.tickets.get()?;
         let own = tickets.latest_thread(&to).await?.filter(|thread| thread.is_conversation_open);
@@ -408,22 +434,47 @@ async fn start(
     })
 }
 
-async fn create_link(
+async fn send_link(
     service: &Service,
-    request: &v1::CreateResumeLinkRequest,
+    request: &v1::SendResumeLinkRequest,
     call: &ForwardCall,
-) -> Result<v1::CreateResumeLinkResponse, Refusal> {
+) -> Result<v1::SendResumeLinkResponse, Refusal> {
     let nonce = scoped_id(call, &request.request_id)?;
     let thread = service.managed_thread(&request.ticket_id, &request.conversation_id, call).await?;
     if !service.may_use_widget(&thread.customer) {
         return Err(not_allowed("an email ticket cannot continue in the widget; reply by email"));
     }
-    require_open(&thread)?;
-    let resume = Resume::new(&thread.conversation_id, &nonce, service.context.now_ms());
-    Ok(v1::CreateResumeLinkResponse {
-        url: service.resume_url(&resume),
-        expires_wall_ms: resume.expires_wall_ms,
-    })
+    let rule = || async {
+        require_open(&thread)?;
+        let to = Box::pin(service.link_recipient(&thread)).await?;
+        let resume = Resume::new(&thread.conversation_id, &nonce, service.context.now_ms());
+        let url = service.resume_url(&resume);
+        if url.is_empty() {
+            return Err(not_allowed("no node has a public URL for the link"));
+        }
+        let language = service.language_of(&thread).await;
+        let subject = locales::text(&language, "server.channels.linkSubject").to_owned();
+        let message = OutboxMessage {
+            thread: format!("resume/{}/{}", thread.ticket_id, resume.nonce),
+            sequence: 1,
+            customer: thread.customer.clone(),
+            recipient: Some(to.identity()),
+            purpose: service_kit::Purpose::Announcement,
+            text: locales::format(&language, "server.channels.link", &[("link", url.as_str())]),
+            mail: OutboxMail { subject, ..OutboxMail::default() },
+            give_up_ms: resume.expires_wall_ms,
+            ..OutboxMessage::default()
+        };
+        let mut writes = Transaction::default();
+        service.add_to_outbox(&mut writes, &service.to_queued(&message));
+        writes.audit_detail("account", to.account);
+        let response = v1::SendResumeLinkResponse {
+            channel_display_name: to.display_name,
+            expires_wall_ms: resume.expires_wall_ms,
+        };
+        Ok((writes, response))
+    };
+    service.context.store.write(call, (thread.cell, &request.request_id), rule).await
 }
 
 async fn find_moved(

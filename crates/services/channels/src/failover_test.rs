@@ -21,6 +21,21 @@ async fn account_of(node: &Fixture, id: &str) -> String {
     node.delivery(id).await.route.unwrap().account
 }
 
+/// Has a link to `c1-1` sent, and returns the token that its customer receives.
+async fn sent_link(node: &Fixture) -> String {
+    // The messenger splits the link into many parts.
+    node.configure(CHAT, |settings| settings.reply_quota = 100).await;
+    let request = SendResumeLinkRequest {
+        request_id: node.id(),
+        conversation_id: "c1-1".into(),
+        ticket_id: String::new(),
+    };
+    node.call(request).await.unwrap();
+    wait(1).await;
+    assert_eq!(node.last_sent(CHAT).recipient, "ann");
+    node.sent(CHAT).concat().rsplit_once('#').unwrap().1.to_owned()
+}
+
 fn redeeming(node: &Fixture, token: &str) -> RedeemResumeLinkRequest {
     RedeemResumeLinkRequest { request_id: node.id(), token: token.to_owned() }
 }
@@ -177,14 +192,7 @@ async fn staff_move_only_to_verified_identities_and_the_route_stays() {
 #[tokio::test(start_paused = true)]
 async fn canceled_reply_ends_the_earlier_resume_links() {
     let node = linked().await;
-    let create = || async {
-        let request = CreateResumeLinkRequest {
-            request_id: node.id(),
-            conversation_id: "c1-1".into(),
-            ticket_id: String::new(),
-        };
-        node.call(request).await.unwrap().url.split_once('#').unwrap().1.to_owned()
-    };
+    let create = || sent_link(&node);
     let earlier = create().await;
     node.skip(1_000).await;
     let not_before_ms = node.context.now_ms() + HOUR_MS;
@@ -201,14 +209,7 @@ async fn canceled_reply_ends_the_earlier_resume_links() {
 #[tokio::test(start_paused = true)]
 async fn resume_link_works_once_and_expires() {
     let node = linked().await;
-    let create = || async {
-        let request = CreateResumeLinkRequest {
-            request_id: node.id(),
-            conversation_id: "c1-1".into(),
-            ticket_id: String::new(),
-        };
-        node.call(request).await.unwrap().url.split_once('#').unwrap().1.to_owned()
-    };
+    let create = || sent_link(&node);
     let token = create().await;
     let unused = create().await;
     let request = redeeming(&node, &token);
@@ -226,8 +227,19 @@ async fn resume_link_works_once_and_expires() {
     node.write(CHAT, "ann", "back").await;
     node.reply("T1-1", "in the chat").await;
     wait(1).await;
-    assert_eq!(node.sent(CHAT), ["in the chat"]);
+    assert_eq!(node.last_sent(CHAT).text, "in the chat");
     assert_eq!(node.states("T1-1"), [Delivery::InWidget, Delivery::Sent]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resume_link_that_a_mail_quotes_is_hidden_from_staff() {
+    let node = linked().await;
+    let token = sent_link(&node).await;
+    let quoted = format!("> https://fra.example.com/resume#{token}");
+    node.receive(MAIL, mail(ADDRESS, "Out of office", &quoted)).await;
+    let text = node.last_envelope().text;
+    assert!(text.contains("/resume#xxx") && !text.contains(&token), "{text}");
+    assert!(requests::link_tokens::hide(&token).ends_with("xxxx"), "{token}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -239,7 +251,7 @@ async fn email_ticket_never_continues_in_the_widget() {
     node.configure(MAIL, |settings| settings.fallback_accounts = vec![WEB.into(), CHAT.into()])
         .await;
     node.receive(MAIL, mail(ADDRESS, "Invoice", "another matter")).await;
-    let request = CreateResumeLinkRequest {
+    let request = SendResumeLinkRequest {
         request_id: node.id(),
         ticket_id: "T2-2".into(),
         conversation_id: String::new(),

@@ -662,6 +662,14 @@ impl Fixture {
         response.await.unwrap().status().as_u16()
     }
 
+    /// Calls the webhook with a body that never arrives.
+    pub(crate) async fn post_headers(&self, account: &str) {
+        let never = futures::stream::pending::<std::io::Result<Vec<u8>>>();
+        let request = axum::http::Request::post(format!("/channels/{account}"));
+        let request = request.body(axum::body::Body::from_stream(never)).unwrap();
+        self.router.clone().oneshot(request).await.unwrap();
+    }
+
     /// Delivers an event, and lets the service handle it.
     pub(crate) async fn deliver(&self, account: &str, event: Event) {
         match account {

@@ -148,7 +148,7 @@ impl Service {
 
     /// Returns the local replica of a cell, for its usage only. A node without one sees no records,
     /// and so relies on the quota of the whole store.
-    fn local_records(&self, cell: u32) -> Snapshot {
+    pub(crate) fn local_records(&self, cell: u32) -> Snapshot {
         let replica = self.context.store.replica(cell);
         Snapshot(replica.map(|found| found.records()).unwrap_or_default())
     }

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use channel_adapter::{Event, InboundMessage};
 use futures::StreamExt as _;
 use proto_api::rpc::Rpc;
@@ -16,6 +17,7 @@ use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
 use requests::{normalize, validate};
 use service_kit::{Envelope, Headroom, Thread, Transaction, locate_conversation, not_allowed};
 
+use crate::screening::Screening;
 use crate::senders::form_user;
 use crate::service::Service;
 use crate::stored::{Heard, Incoming, MailThread, RelationKind, Seen, Wake};
@@ -144,7 +146,9 @@ impl Service {
                 Event::Message(message) if self.is_own_mail(&message) => {
                     Box::pin(self.suspend_own_mail(account, &message)).await
                 }
-                Event::Message(message) => self.accept(account, &message).await,
+                Event::Message(message) => {
+                    self.accept(account, &message, Screening::Required).await
+                }
                 Event::Report(report) => self.store_report(account, &report).await,
                 Event::Suspended(data) => Box::pin(self.accept_doubtful(account, data)).await,
             };
@@ -161,9 +165,14 @@ impl Service {
         &self,
         account: &str,
         message: &InboundMessage,
+        screening: Screening,
     ) -> Result<(), Refusal> {
+        let original = message.mail.as_ref().map(|mail| mail.original.clone()).unwrap_or_default();
+        let message = &self.masked(message).await;
         match Box::pin(self.identify(account, message)).await {
-            Ok(incoming) => Box::pin(self.store_message(incoming, message)).await,
+            Ok(incoming) => {
+                Box::pin(self.store_message(incoming, message, original, screening)).await
+            }
             Err(refused) if is_permanent(&refused) => {
                 Box::pin(self.suspend_senderless(account, message, refused.message)).await
             }
@@ -175,6 +184,8 @@ impl Service {
         &self,
         mut incoming: Incoming,
         message: &InboundMessage,
+        original: Bytes,
+        screening: Screening,
     ) -> Result<(), Refusal> {
         let account = incoming.account.clone();
         let (is_seen, ahead) = futures::join!(self.is_seen(&incoming), self.first_held(&incoming));
@@ -190,6 +201,12 @@ impl Service {
         }
         // Without its ticket, the message is held with files that belong to its sender.
         let placed = self.place(&mut incoming).await;
+        let is_request = !matches!(placed, Ok(Some(_)));
+        if screening == Screening::Required
+            && let Some(objection) = Box::pin(self.screen(&incoming, message, is_request)).await
+        {
+            return Box::pin(self.suspend_screened(incoming, message, original, objection)).await;
+        }
         self.store_files(&mut incoming, message).await?;
         let reason = match ahead {
             Some(earlier) => earlier.reason,

@@ -18,6 +18,7 @@ use crate::inbound::has_no_leader;
 use crate::model::pending_key;
 use crate::service::Service;
 use crate::stored::{Account, Held, InboundBacklog, Wake};
+use crate::suspended_room;
 
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a refusal is reported if nothing else arrives. A failed poll is repeated sooner.
@@ -161,14 +162,25 @@ impl ProblemSource for Service {
     }
 
     fn quotas(&self) -> Vec<Quota> {
-        let quota = |(cell, records): (u32, Snapshot)| Quota {
-            name: "held_messages",
-            scope: group_name(cell),
-            used: used_bytes(&records),
-            limit: self.held_quota_bytes(cell),
-            advice: "at 100%, a message that cannot be stored stops its channel; \
-                     `antiphon channel list` shows why they are held",
-        };
-        self.led_cells().into_iter().map(quota).collect()
+        let mut quotas = Vec::new();
+        for (cell, records) in self.led_cells() {
+            quotas.push(Quota {
+                name: "held_messages",
+                scope: group_name(cell),
+                used: used_bytes(&records),
+                limit: self.held_quota_bytes(cell),
+                advice: "at 100%, a message that cannot be stored stops its channel; \
+                         `antiphon channel list` shows why they are held",
+            });
+            quotas.push(Quota {
+                name: "suspended_messages",
+                scope: group_name(cell),
+                used: suspended_room::used_bytes(&records),
+                limit: self.suspended_quota_bytes(cell),
+                advice: "at 100%, a further suspended message stops its channel; \
+                         release or delete some",
+            });
+        }
+        quotas
     }
 }

@@ -12,7 +12,8 @@
 //! | `webhook`, `inbound`, `inbound_files` | Storing what providers send. |
 //! | `senders`, `threads` | The customer and the ticket of an inbound message. |
 //! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
-//! | `suspended`, `release` | Messages that wait for a person's decision. |
+//! | `screening`, `budget` | Blocked senders, and senders who write too much. |
+//! | `suspended`, `suspended_room`, `release` | Messages that wait for a person's decision. |
 //! | `outbox`, `sending`, `reports` | Sending messages in order, and reporting their states. |
 //! | `routing`, `failover`, `schedule` | Where a ticket's replies go, failover and failback. |
 //! | `health`, `tasks` | Probes, polling and the other loops of each account. |
@@ -22,6 +23,7 @@
 //! their own transactions, and the outbox sends them afterward.
 
 mod breaker;
+mod budget;
 mod compose;
 mod delivery;
 mod failover;
@@ -39,6 +41,7 @@ mod inbound_health;
 mod links;
 #[cfg(test)]
 mod mail_test;
+mod masking;
 mod metrics;
 mod model;
 mod outbox;
@@ -50,6 +53,9 @@ mod reports;
 mod routing;
 mod rules;
 mod schedule;
+mod screening;
+#[cfg(test)]
+mod screening_test;
 mod senders;
 mod sending;
 mod service;
@@ -57,6 +63,7 @@ mod service;
 mod service_test;
 mod settings;
 mod suspended;
+mod suspended_room;
 mod tasks;
 mod threads;
 #[cfg(test)]
@@ -81,7 +88,11 @@ pub fn register(
     registry: &mut Registry,
     factories: Vec<Arc<dyn AdapterFactory>>,
 ) {
-    service_kit::use_links!(registry, context.links, [customers, files, tickets, visitor_tokens]);
+    service_kit::use_links!(
+        registry,
+        context.links,
+        [customer_requests, customers, files, tickets, visitor_tokens]
+    );
     let metrics = metrics::Metrics::new(&registry.metrics);
     let service = Arc::new(Service::new(context.clone(), factories, metrics));
     let peer: Arc<dyn PeerHandler> = service.clone();

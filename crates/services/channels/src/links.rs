@@ -4,18 +4,21 @@ use channel_adapter::ProviderError;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, refusal};
 use serde_json::{Value, json};
+use service_kit::erasures::IdentitySearch;
 use service_kit::{
     Address, ChannelInfo, Channels, DataSubject, Entity, OutboxMessage, PersonalData, Scan, Stored,
     Transaction, not_allowed,
 };
 
+use crate::masking::{mask_mail, mask_text};
 use crate::model::{hash, identity, identity_id, identity_key};
 use crate::rules::{self, Obstacle, millis};
 use crate::service::{Service, no_adapter};
+use crate::settings::is_listed;
 use crate::stored::peer_request::Action;
 use crate::stored::{
-    Account, Alias, Contact, Heard, Held, OptOut, Outgoing, Purpose, Queued, Routing, Seen,
-    SuspendedBody, Synonym, Usage,
+    Account, Alias, Contact, Heard, Held, OptOut, Outgoing, OutgoingMail, Purpose, Queued, Routing,
+    Seen, SuspendedBody, Synonym, Usage,
 };
 use crate::tokens::revocation_id;
 use crate::v1::{Route, SuspendedMessage};
@@ -63,6 +66,12 @@ impl Channels for Service {
         fallback.or_else(|| mailboxes.into_iter().next())
     }
 
+    fn always_allows(&self, sender: &Address) -> bool {
+        let settings = self.settings(&sender.account);
+        is_listed(&settings.allowed_senders, &sender.customer)
+            || is_listed(&settings.form_senders, &sender.customer)
+    }
+
     fn enqueue(&self, writes: &mut Transaction, message: &OutboxMessage) {
         self.add_to_outbox(writes, &self.to_queued(message));
     }
@@ -90,6 +99,8 @@ impl Channels for Service {
         }
         let cell = self.cell_of(&to)?;
         let mut allowance = self.allowance(cell, &to).await?;
+        let subject = text.split_once('\n').map_or("", |(first, _)| first).to_owned();
+        let mail = OutgoingMail { subject, ..OutgoingMail::default() };
         let message = Outgoing {
             recipient: allowance.recipient(&to.customer),
             text: text.to_owned(),
@@ -98,6 +109,7 @@ impl Channels for Service {
         };
         let purpose = Purpose::Announcement;
         for (index, mut part) in rules::split(message, &allowance.limits).into_iter().enumerate() {
+            part.mail = Some(mail.clone());
             part.key =
                 hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
             let sent = Seen { id: part.key.clone(), wall_ms: self.context.now_ms() };
@@ -142,8 +154,8 @@ fn suspended_json(body: &SuspendedBody) -> Value {
         "subject": entry.subject,
         "reason": entry.reason,
         "receivedWallMs": entry.received_wall_ms,
-        "text": body.plain_text(),
-        "data": String::from_utf8_lossy(&body.raw),
+        "text": mask_text(&body.plain_text()),
+        "data": String::from_utf8_lossy(&mask_mail(&body.raw)),
     })
 }
 
@@ -183,7 +195,7 @@ impl Service {
             data.push((SuspendedMessage::KIND, suspended_json(&body)));
         }
         for queued in store.scan_values::<Queued>(cell, of_identity::<Queued>(identity)).await? {
-            let text = queued.content.unwrap_or_default().text;
+            let text = mask_text(&queued.content.unwrap_or_default().text);
             data.push((Queued::KIND, json!({"queuedWallMs": queued.queued_wall_ms, "text": text})));
         }
         for routing in store.scan_values::<Routing>(cell, of_identity::<Routing>(identity)).await? {
@@ -226,6 +238,14 @@ impl PersonalData for Service {
             data.extend(self.export_cell(cell, &subject.identity).await?);
         }
         Ok(data)
+    }
+
+    async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let of_contact = |contact: &Contact| vec![identity(&contact.account, &contact.address)];
+        search.scan::<Contact>(store, of_contact).await?;
+        let of_entry = |entry: &SuspendedMessage| vec![identity(&entry.account, &entry.sender)];
+        search.scan::<SuspendedMessage>(store, of_entry).await
     }
 
     /// An opt-out stays, because the address must still receive nothing. It holds only a hash.

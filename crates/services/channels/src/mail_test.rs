@@ -90,7 +90,9 @@ async fn two_subjects_are_two_tickets_and_an_answer_finds_its_own_from_any_mailb
     assert_eq!((ticket_count(&node), last_doubt(&node)), (2, None));
 
     node.receive(MAIL, with_token("bob@example.com", &token, "me too")).await;
-    assert_eq!(node.texts("c2-3")[1], "me too\n[Sent from bob@example.com]");
+    // Bob's erasure could not remove his words from Ann's transcript.
+    let placeholder = "[Another participant has written. The mail is in the ticket.]";
+    assert_eq!(node.texts("c2-3")[1], placeholder);
     assert_eq!(last_doubt(&node), Some(SenderDoubt::NewParticipant));
     assert_eq!(node.delivery("T2-1").await.route.unwrap().address, ANN);
     let altered = token.replacen("t2-1", "t2-2", 1);

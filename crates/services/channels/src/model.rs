@@ -3,6 +3,7 @@
 //! Invariant: an ID or an index key contains a hash of a customer's address, never the address.
 
 use ring::digest;
+use service_kit::block_list::without_alias;
 use service_kit::{Address, DAY_MS, DataClass, hex};
 
 use crate::stored::{
@@ -342,7 +343,9 @@ service_kit::entity!(|body| SuspendedBody {
     id: body.entry().id,
     index_keys: {
         let entry = body.entry();
-        vec![identity_key(&identity(&entry.account, &entry.sender))]
+        let mut keys = sender_keys(&identity(&entry.account, &entry.sender));
+        keys.extend(body.size_key());
+        keys
     },
     due_at_ms: body.release_wall_ms,
     expires_at_ms: if body.release_wall_ms == 0 { body.entry().expiry_ms() } else { 0 },
@@ -357,6 +360,14 @@ service_kit::entity!(|entry| SuspendedMessage {
     ],
     expires_at_ms: entry.expiry_ms(),
 });
+
+/// Returns the keys of a sender and of the address that it is an alias of, which is erased with it.
+fn sender_keys(sender: &Address) -> Vec<String> {
+    let base = identity(&sender.account, &without_alias(&sender.customer));
+    let mut keys = vec![identity_key(sender), identity_key(&base)];
+    keys.dedup();
+    keys
+}
 
 fn queued_keys(queued: &Queued) -> Vec<String> {
     let mut keys = vec![identity_key(&queued.customer())];
@@ -380,5 +391,18 @@ fn contact_keys(contact: &Contact) -> Vec<String> {
     match contact.is_mailbox && contact.ticket_id.is_empty() {
         true => Vec::new(),
         false => vec![format!("{}{:013}", recent_prefix(&contact.account), contact.wall_ms)],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suspended_mail_from_an_alias_is_found_under_the_plain_address() {
+        let plain = identity("mail-us", "ann@example.com");
+        let alias = identity("mail-us", "Ann+shop@example.com");
+        assert_eq!(sender_keys(&alias), [identity_key(&alias), identity_key(&plain)]);
+        assert_eq!(sender_keys(&plain), [identity_key(&plain)]);
     }
 }

@@ -21,6 +21,7 @@ use crate::inbound_files::ORIGINAL_NAME;
 use crate::model::identity;
 use crate::reports::REASON_BYTES_MAX;
 use crate::rules::RETRY;
+use crate::screening::Screening;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Download, Incoming, SuspendedBody};
@@ -85,7 +86,7 @@ impl Service {
             let remark = format!("[Only the first {bytes} of {size} bytes could be read.]");
             message.text = format!("{remark}\n{}", message.text);
         }
-        self.accept(&entry.account, &message).await
+        self.accept(&entry.account, &message, Screening::Waived).await
     }
 
     async fn deliver_incoming(&self, mut incoming: Incoming) -> Result<(), Refusal> {

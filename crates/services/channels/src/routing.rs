@@ -179,18 +179,33 @@ impl Service {
         writes
     }
 
+    /// Returns the language of a ticket, or else of its customer's profile. It may be empty.
+    pub(crate) async fn language_of(&self, thread: &Thread) -> String {
+        match thread.language.is_empty() {
+            true => self.profile(&thread.customer).await.unwrap_or_default().language,
+            false => thread.language.clone(),
+        }
+    }
+
+    /// Returns true if a link to a ticket's open conversation may go to `recipient`.
+    async fn may_receive_link(&self, thread: &Thread, recipient: &Address) -> bool {
+        if !thread.is_conversation_open || !self.may_use_widget(&thread.customer) {
+            return false;
+        }
+        let routes = Box::pin(self.link_routes(thread)).await.unwrap_or_default();
+        routes.iter().any(|route| route.identity() == *recipient)
+    }
+
     /// Returns the first message on a new route. A sentence whose value is empty is left out.
     async fn announcement(&self, thread: &Thread, routing: &Routing) -> OutboxMessage {
         let now_ms = self.context.now_ms();
-        let mut language = thread.language.clone();
-        if language.is_empty() {
-            language = self.profile(&routing.owner()).await.unwrap_or_default().language;
-        }
+        let language = self.language_of(thread).await;
         let down = routing.home.clone().filter(|home| !self.is_usable(&home.account));
         let down = down.unwrap_or_default();
         let hotline = self.settings(&down.account).hotline;
         let mut link = String::new();
-        if thread.is_conversation_open && self.may_use_widget(&thread.customer) {
+        let recipient = routing.route().identity();
+        if self.may_receive_link(thread, &recipient).await {
             let nonce = hash(&[&routing.ticket_id, &now_ms.to_string()]);
             link = self.resume_url(&Resume::new(&thread.conversation_id, &nonce, now_ms));
         }
@@ -207,7 +222,7 @@ impl Service {
             thread: routing.ticket_id.clone(),
             is_ticket: true,
             customer: routing.owner(),
-            recipient: Some(routing.route().identity()),
+            recipient: Some(recipient),
             purpose: service_kit::Purpose::Announcement,
             text: Vec::from_iter(lines.into_iter().flatten()).join("\n"),
             give_up_ms: now_ms + RESUME_TTL_MS,

@@ -61,7 +61,7 @@ impl Service {
     }
 
     /// Returns true if an address has written before, as far as that can be found out now.
-    async fn is_known(&self, address: &Address) -> bool {
+    pub(crate) async fn is_known(&self, address: &Address) -> bool {
         let contact = self.get_near::<Contact>(address, &identity_id(address)).await;
         if contact.is_ok_and(|contact| contact.is_some()) {
             return true;

@@ -14,6 +14,7 @@ use service_kit::{
 };
 use tokio::sync::Semaphore;
 
+use crate::budget::Budget;
 use crate::health::Monitor;
 use crate::inbound_health::Waiting;
 use crate::metrics::Metrics;
@@ -22,7 +23,7 @@ use crate::rules::{self, Allowance};
 use crate::stored::{Account, Contact, OptOut, Usage};
 use crate::v1::{ChannelSettings, Route};
 
-/// The webhook requests of one account that a node handles at the same time.
+/// The authentic webhook requests of one account that a node handles at the same time.
 const WEBHOOKS_MAX: usize = 128;
 /// How long a read waits for a leader before it uses the local replica.
 pub(crate) const LEADER_WAIT: Duration = Duration::from_millis(1_500);
@@ -42,6 +43,7 @@ pub(crate) struct Local {
     adapter: tokio::sync::Mutex<Option<(u64, Arc<dyn Adapter>)>>,
     pub(crate) webhooks: Arc<Semaphore>,
     pub(crate) monitor: Monitor,
+    pub(crate) budget: Mutex<Budget>,
     /// Why the last inbound events could be neither stored nor held, and when that happened.
     pub(crate) inbound_refusal: Mutex<Option<(String, tokio::time::Instant)>>,
 }
@@ -79,6 +81,7 @@ impl Service {
                 adapter: tokio::sync::Mutex::default(),
                 webhooks: Arc::new(Semaphore::new(WEBHOOKS_MAX)),
                 monitor: Monitor::default(),
+                budget: Mutex::default(),
                 inbound_refusal: Mutex::default(),
             })
         };
@@ -150,7 +153,7 @@ impl Service {
             _ => {
                 let mut options = self.secrets(control.get(&secret_name(name))?)?;
                 options.extend(settings.options.clone());
-                let built = self.build(name, &settings.adapter, &options).await;
+                let built = self.build(name, &settings, &options).await;
                 let adapter = built.map_err(|error| internal(error.to_string()))?;
                 *cached = Some((account.revision, adapter.clone()));
                 adapter
@@ -163,13 +166,14 @@ impl Service {
     pub(crate) async fn build(
         &self,
         account: &str,
-        adapter: &str,
+        settings: &ChannelSettings,
         options: &BTreeMap<String, String>,
     ) -> Result<Arc<dyn Adapter>, OptionError> {
         let missing = || OptionError::new("adapter", "names an adapter that this node lacks");
-        let factory = self.factories.get(adapter).ok_or_else(missing)?;
+        let factory = self.factories.get(settings.adapter.as_str()).ok_or_else(missing)?;
         let given = options.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let options = Options::new(factory.spec().options, given)?;
+        let options = options.with_private_host(settings.allow_private_host);
         factory.build(account, &options, &self.context.env).await
     }
 

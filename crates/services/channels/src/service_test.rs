@@ -65,6 +65,17 @@ async fn webhook_is_acknowledged_only_after_commit_and_redelivery_is_ignored() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn requests_that_send_only_headers_do_not_stop_the_provider() {
+    let node = Fixture::start().await;
+    let idle = futures::future::join_all((0..1_000).map(|_| node.post_headers(CHAT)));
+    let signed = async {
+        wait(1).await;
+        node.post(CHAT, "signed", vec![Event::Message(written("ann", "hello"))]).await
+    };
+    assert_eq!(tokio::join!(idle, signed).1, 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn provider_must_retry_its_webhook_until_a_restored_cluster_is_resumed() {
     let node = Fixture::start().await;
     let hello = || vec![Event::Message(written("ann", "hello"))];
@@ -133,6 +144,46 @@ async fn secrets_are_required_again_when_the_server_changes() {
         options.insert("api_url".into(), "https://other.example.com".into());
         let refused = node.call(request).await.err().map(|refusal| refusal.reason());
         assert_eq!(refused, (!gives_secret).then_some(ErrorReason::FieldInvalid));
+    }
+}
+
+/// Points an account at `url`, and returns why that is refused. An empty `token` keeps the stored one.
+async fn point_at(
+    node: &Fixture,
+    role: proto_api::v1::Role,
+    (url, token): (&str, &str),
+    allow_private_host: bool,
+) -> Option<ErrorReason> {
+    let revision = node.call(GetChannelRequest { account: CHAT.into() }).await.unwrap().revision;
+    let mut request = SetChannelRequest { revision, ..node.setting(CHAT, &[]) };
+    let settings = request.settings.as_mut().unwrap();
+    settings.allow_private_host = allow_private_host;
+    settings.options = [("api_url".into(), url.into()), ("token".into(), token.into())].into();
+    settings.options.retain(|_, value| !value.is_empty());
+    let caller =
+        proto_api::v1::Principal { role: role.into(), name: "caller".into(), ..Default::default() };
+    node.call_as(caller, request).await.err().map(|refusal| refusal.reason())
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_admin_chooses_a_private_server() {
+    use ErrorReason::{FieldInvalid, PermissionDenied};
+    use proto_api::v1::Role::{Admin, Integration};
+
+    let node = Fixture::start().await;
+    let bridge = ("http://10.0.0.1/bridge", "hunter2");
+    for (role, server, allow_private_host, expected) in [
+        (Integration, ("http://127.0.0.1:7402/", "hunter2"), false, Some(FieldInvalid)),
+        (Integration, bridge, true, Some(PermissionDenied)),
+        (Admin, bridge, false, Some(FieldInvalid)),
+        (Admin, ("http://169.254.169.254/", "hunter2"), true, Some(FieldInvalid)),
+        (Admin, bridge, true, None),
+        (Integration, ("http://10.0.0.1/admin", "hunter2"), true, Some(PermissionDenied)),
+        (Integration, ("http://10.0.0.1/bridge", "own"), true, Some(PermissionDenied)),
+        (Integration, ("http://10.0.0.1/bridge", ""), true, None),
+    ] {
+        let refused = point_at(&node, role, server, allow_private_host).await;
+        assert_eq!(refused, expected, "{role:?}, {server:?}");
     }
 }
 

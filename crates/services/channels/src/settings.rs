@@ -10,8 +10,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::{CONTROL_GROUP, normalize, validate};
 use service_kit::{
-    Entity as _, Scan, SealedValue, Stored, Transaction, check_revision, not_allowed, principal,
-    require,
+    Entity as _, Scan, SealedValue, Stored, Transaction, authorize_private_host, check_revision,
+    not_allowed, principal, require,
 };
 use tokio::time::{Instant, timeout};
 use types::routing_config::ChannelAccountConfig;
@@ -260,6 +260,36 @@ fn check_kept_secrets(
     }
 }
 
+/// Checks the servers that the options name, if the options or the allowance have changed.
+async fn check_servers(
+    service: &Service,
+    call: &ForwardCall,
+    before: &ChannelSettings,
+    settings: &ChannelSettings,
+) -> Result<(), Refusal> {
+    let allow_private_host = settings.allow_private_host;
+    // Stored settings contain no secrets, so giving one is a change too.
+    let is_unchanged = before.allow_private_host == allow_private_host
+        && before.adapter == settings.adapter
+        && before.options == settings.options;
+    authorize_private_host(call, allow_private_host, is_unchanged)?;
+    if is_unchanged {
+        return Ok(());
+    }
+    for (name, value) in BTreeMap::from_iter(&settings.options) {
+        if value.is_empty() {
+            continue;
+        }
+        let field = format!("options.{name}");
+        if name.ends_with("_url") {
+            service.context.check_url(&field, value, allow_private_host).await?;
+        } else if name.ends_with("_host") {
+            service.context.check_host(&field, value, allow_private_host).await?;
+        }
+    }
+    Ok(())
+}
+
 async fn set(
     service: &Service,
     request: &v1::SetChannelRequest,
@@ -285,8 +315,9 @@ async fn set(
             request.revision,
         )?;
         let mut account = value_or_default(stored.as_ref());
+        let before = account.settings();
         let mut options = BTreeMap::new();
-        if account.settings().adapter == settings.adapter {
+        if before.adapter == settings.adapter {
             check_kept_secrets(factory.spec(), &account, settings)?;
             options = service.secrets(store.get(CONTROL_GROUP, &secret_name(name)).await?)?;
         } else {
@@ -295,8 +326,9 @@ async fn set(
             account.connected_wall_ms = service.context.now_ms();
         }
         options.extend(settings.options.clone());
-        let built = service.build(name, &settings.adapter, &options).await;
+        let built = service.build(name, settings, &options).await;
         built.map_err(|error| field_invalid(&format!("options.{}", error.name), error.problem))?;
+        check_servers(service, call, &before, settings).await?;
         options.retain(|_, value| !value.is_empty());
         let (secrets, public): (BTreeMap<_, _>, _) =
             options.into_iter().partition(|option| is_secret(&option.0));

@@ -7,29 +7,32 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use channel_adapter::{InboundMessage, Suspended};
-use proto_api::v1::{Principal, Refusal, Role};
+use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use requests::{normalize, validate};
 use service_kit::{
-    Answers, Entity as _, Headroom, Order, Scan, Stored, Transaction, account_config,
-    agent_profile, allows, check_time_token, is_transient, is_unlimited, merge_runs, not_allowed,
-    principal, staffs, truncate,
+    Answers, Entity as _, Headroom, Order, Scan, Stored, Transaction, check_time_token,
+    is_transient, merge_runs, not_allowed, principal, truncate,
 };
-use types::routing_config::RoutingConfig;
 
 use crate::compose::ID_BYTES_MAX;
 use crate::inbound_files::ORIGINAL_NAME;
+use crate::masking::{mask_mail, mask_text};
 use crate::model::{hash, identity, suspended_prefix};
 use crate::reports::REASON_BYTES_MAX;
+use crate::screening::Screening;
 use crate::senders::form_user;
 use crate::service::Service;
 use crate::settings::is_listed;
 use crate::stored::{Incoming, Seen, SuspendedBody};
+use crate::suspended_room::no_room;
 use crate::v1::{self, SuspendedMessage, SuspensionCause};
 
 const RAW_BYTES_MAX: usize = 192 * 1024;
 const TEXT_BYTES_MAX: usize = 16 * 1024;
+/// The text that is kept of a mail that is only listed.
+const EXCERPT_BYTES_MAX: usize = 512;
 const SUBJECT_BYTES_MAX: usize = 256;
 const PAGE_SIZE: usize = 100;
 /// The pages of one cell that a listing reads to find entries that the caller may see.
@@ -114,7 +117,7 @@ impl Service {
             && !self.is_own_mail(message)
             && is_exempt(message)
         {
-            return self.accept(account, message).await;
+            return self.accept(account, message, Screening::Required).await;
         }
         self.suspend_data(account, data, cause, read.as_ref()).await
     }
@@ -191,7 +194,7 @@ impl Service {
 
     /// Keeps data, with the message that it could become. A redelivery is ignored, even after a
     /// person has decided about the first one.
-    async fn suspend_data(
+    pub(crate) async fn suspend_data(
         &self,
         account: &str,
         data: Suspended,
@@ -207,12 +210,17 @@ impl Service {
             sender: truncate(sender, ID_BYTES_MAX).to_owned(),
             size_bytes: data.size_bytes,
             cause: cause.into(),
-            subject: mail.map_or("", |mail| truncate(&mail.subject, SUBJECT_BYTES_MAX)).to_owned(),
+            subject: mask_text(mail.map_or("", |mail| truncate(&mail.subject, SUBJECT_BYTES_MAX))),
             releasable: read.is_some(),
             ..self.new_entry(account, &key, &data.reason)?
         };
         let mut file_id = String::new();
-        if start.len() < data.raw.len() {
+        let has_room = self.has_room_for_content(account).await?;
+        let is_only_listed = !has_room && !data.reference.is_empty();
+        if start.len() < data.raw.len() && !is_only_listed {
+            if !has_room {
+                return Err(no_room());
+            }
             let files = self.context.links.files.get()?;
             let owner = identity(account, &entry.sender);
             match files.put_mail(&owner, ORIGINAL_NAME, data.raw.clone()).await {
@@ -226,11 +234,12 @@ impl Service {
         }
         let mut writes = Transaction::default();
         writes.create(&Seen { id: key, wall_ms: entry.received_wall_ms });
+        let text_bytes_max = if is_only_listed { EXCERPT_BYTES_MAX } else { TEXT_BYTES_MAX };
         let body = SuspendedBody {
-            raw: start,
+            raw: if is_only_listed { Bytes::new() } else { start },
             file_id,
             reference: data.reference,
-            text: read.map_or("", |message| truncate(&message.text, TEXT_BYTES_MAX)).to_owned(),
+            text: read.map_or("", |message| truncate(&message.text, text_bytes_max)).to_owned(),
             ..SuspendedBody::default()
         };
         self.store_suspended(writes, entry, body).await
@@ -242,12 +251,22 @@ impl Service {
         incoming: &Incoming,
         reason: &str,
     ) -> Result<(), Refusal> {
-        let mail = incoming.mail.as_ref();
-        let original = mail.and_then(|mail| mail.original.as_ref());
         let cause = match incoming.is_automatic {
             true => SuspensionCause::Automatic,
             false => SuspensionCause::Refused,
         };
+        self.suspend_incoming_as(incoming, cause, reason).await
+    }
+
+    /// Keeps a message whose files are stored.
+    pub(crate) async fn suspend_incoming_as(
+        &self,
+        incoming: &Incoming,
+        cause: SuspensionCause,
+        reason: &str,
+    ) -> Result<(), Refusal> {
+        let mail = incoming.mail.as_ref();
+        let original = mail.and_then(|mail| mail.original.as_ref());
         let entry = SuspendedMessage {
             sender: incoming.sender.clone(),
             size_bytes: original.map_or(incoming.text.len() as u64, |file| file.size_bytes),
@@ -268,11 +287,13 @@ impl Service {
         mut body: SuspendedBody,
     ) -> Result<(), Refusal> {
         let account = entry.account.clone();
+        let cell = self.account_cell(&account)?;
+        self.check_room_to_suspend(cell)?;
         writes.put(&entry);
         body.entry = Some(entry);
         // A flood of spam must not use the room that replies and workers need.
         writes.put(&body).use_headroom(Headroom::Traffic);
-        let committed = self.context.store.commit(self.account_cell(&account)?, writes).await?;
+        let committed = self.context.store.commit(cell, writes).await?;
         let result = if committed.is_some() { "suspended" } else { "duplicate" };
         self.metrics.count_inbound(&account, result);
         Ok(())
@@ -286,25 +307,6 @@ impl SuspendedBody {
     }
 }
 
-/// Returns true if the caller may serve an account's new customers.
-fn may_see(config: &RoutingConfig, caller: &Principal, account: &str) -> bool {
-    let account = account_config(config, account);
-    match caller.role() {
-        Role::Admin | Role::Integration => true,
-        Role::Supervisor => account.map_or(is_unlimited(caller), |account| {
-            allows(&caller.queues, account.queue.as_str())
-                && allows(&caller.sites, account.site.as_str())
-        }),
-        Role::Agent => {
-            account.zip(agent_profile(config, &caller.agent)).is_some_and(|(account, agent)| {
-                account.residency.allows(&agent.site)
-                    && staffs(config, agent, account.queue.as_str())
-            })
-        }
-        Role::Customer | Role::Unspecified => false,
-    }
-}
-
 async fn list(
     service: &Service,
     request: &v1::ListSuspendedMessagesRequest,
@@ -312,7 +314,6 @@ async fn list(
 ) -> Result<v1::ListSuspendedMessagesResponse, Refusal> {
     check_time_token(&request.page_token)?;
     let caller = principal(call)?;
-    let config = service.context.routing_config()?;
     let prefix = suspended_prefix(&request.account, request.automatic);
     let mut scan = Scan {
         reverse: true,
@@ -324,8 +325,9 @@ async fn list(
     }
     let store = &service.context.store;
     let position = |entry: &SuspendedMessage| entry.position();
-    let select =
-        |entry: SuspendedMessage| may_see(&config, caller, &entry.account).then_some(entry);
+    let select = |entry: SuspendedMessage| {
+        service.context.may_see_account(caller, &entry.account).then_some(entry)
+    };
     let read = |cell| store.scan_run(cell, scan.clone(), PAGES_MAX, position, select);
     let Answers { found, missing_cells, .. } = store.ask_cells(read).await;
     let (messages, next_page_token) = merge_runs(found, PAGE_SIZE);
@@ -346,10 +348,10 @@ async fn visible(
     call: &ForwardCall,
 ) -> Result<Stored<SuspendedBody>, Refusal> {
     let caller = principal(call)?;
-    let config = service.context.routing_config()?;
     let body = service.context.store.get::<SuspendedBody>(cell_of(service, id)?, id).await?;
     let body = body.filter(|body| {
-        body.value.release_wall_ms == 0 && may_see(&config, caller, &body.value.entry().account)
+        body.value.release_wall_ms == 0
+            && service.context.may_see_account(caller, &body.value.entry().account)
     });
     body.ok_or_else(|| not_found(SuspendedMessage::KIND, id))
 }
@@ -360,8 +362,9 @@ async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetSuspendedMessageResponse, Refusal> {
     let body = visible(service, &request.id, call).await?.value;
-    let text = body.plain_text();
-    let raw = if body.message.is_some() { Bytes::from(text.clone()) } else { body.raw };
+    let text = mask_text(&body.plain_text());
+    // The stored data keeps its reply tokens, with which a released mail finds its ticket.
+    let raw = if body.message.is_some() { Bytes::from(text.clone()) } else { mask_mail(&body.raw) };
     Ok(v1::GetSuspendedMessageResponse { message: body.entry, raw, text })
 }
 

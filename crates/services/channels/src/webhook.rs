@@ -1,27 +1,63 @@
 //! The HTTP route at which providers deliver events.
 //!
-//! Invariant: the response is 200 only after every event is committed or spooled.
+//! Invariant: the response is 200 only after every event is committed or spooled. A request takes
+//! one of its account's permits only once it has arrived in full and is known to be authentic.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use bytes::{Bytes, BytesMut};
 use channel_adapter::WebhookRequest;
+use futures::StreamExt as _;
+use requests::network::ClientNetwork;
+use requests::slots::Slots;
 use tokio::time::timeout;
 
 use crate::service::Service;
 use crate::stored::Account;
 
 const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The part of each body that counts against no limit, in KiB. Most events are smaller.
+const FREE_BODY_KIB: usize = 16;
+/// Maximum size of the rest of the unverified bodies from one network, in KiB.
+const BODIES_PER_NETWORK_KIB: u32 = 32 * 1024;
+/// Maximum size of the rest of the unverified bodies from all networks, in KiB.
+const BODIES_KIB: u32 = 16 * BODIES_PER_NETWORK_KIB;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn router(service: Arc<Service>) -> axum::Router {
     let route = axum::routing::get(receive).post(receive);
-    axum::Router::new().route("/channels/{account}", route).with_state(service)
+    let bodies = Slots::new("KiB of webhook requests", BODIES_PER_NETWORK_KIB, BODIES_KIB);
+    axum::Router::new().route("/channels/{account}", route).with_state((service, bodies))
+}
+
+/// Reads a body, whose bytes count against the share of `network` until they are dropped.
+async fn read_body(
+    body: Body,
+    bodies: &Slots,
+    network: Option<IpAddr>,
+) -> Result<Bytes, StatusCode> {
+    let busy = |_| StatusCode::SERVICE_UNAVAILABLE;
+    let mut slot = bodies.try_take(network, 0).map_err(busy)?;
+    let mut pieces = body.into_data_stream();
+    let mut bytes = BytesMut::new();
+    while let Some(piece) = pieces.next().await {
+        let piece = piece.map_err(|_| StatusCode::BAD_REQUEST)?;
+        let size = bytes.len() + piece.len();
+        if size > BODY_BYTES_MAX {
+            return Err(StatusCode::PAYLOAD_TOO_LARGE);
+        }
+        slot.grow_to((size / 1024).saturating_sub(FREE_BODY_KIB)).map_err(busy)?;
+        bytes.extend_from_slice(&piece);
+    }
+    Ok(slot.attach(bytes.freeze()))
 }
 
 fn retry_later() -> Response {
@@ -34,7 +70,7 @@ fn webhook_url(origin: &str, account: &str) -> String {
 }
 
 async fn receive(
-    State(service): State<Arc<Service>>,
+    State((service, bodies)): State<(Arc<Service>, Slots)>,
     Path(account): Path<String>,
     request: Request,
 ) -> Response {
@@ -49,13 +85,12 @@ async fn receive(
     if service.context.store.is_outbound_paused() {
         return retry_later();
     }
-    let Ok(permit) = service.local(&account).webhooks.clone().try_acquire_owned() else {
-        return retry_later();
-    };
+    let network = ClientNetwork::of(&request);
     let (head, body) = request.into_parts();
-    let body = match timeout(BODY_TIMEOUT, axum::body::to_bytes(body, BODY_BYTES_MAX)).await {
+    let body = match timeout(BODY_TIMEOUT, read_body(body, &bodies, network)).await {
         Ok(Ok(body)) => body,
-        Ok(Err(_)) => return StatusCode::PAYLOAD_TOO_LARGE.into_response(),
+        Ok(Err(status)) if status.is_server_error() => return retry_later(),
+        Ok(Err(status)) => return status.into_response(),
         Err(_) => return StatusCode::REQUEST_TIMEOUT.into_response(),
     };
     let nodes = service.context.cluster.nodes();
@@ -74,9 +109,7 @@ async fn receive(
     let stop = service.context.stop.clone();
     let task = edge.spawn("channel webhook", async move {
         let handled = timeout(STORE_TIMEOUT, service.handle_webhook(&account, request));
-        let response = stop.run_until_cancelled(handled).await;
-        drop(permit);
-        response?.ok()?
+        stop.run_until_cancelled(handled).await?.ok()?
     });
     task.await.ok().flatten().unwrap_or_else(retry_later)
 }
@@ -97,6 +130,8 @@ impl Service {
                 return Some((StatusCode::UNAUTHORIZED, unauthentic.0).into_response());
             }
         };
+        drop(request);
+        let _permit = self.local(account).webhooks.clone().try_acquire_owned().ok()?;
         self.accept_all(account, webhook.events).await.ok()?;
         let media_type = match webhook.response_type {
             "" => "text/plain; charset=utf-8",

@@ -135,8 +135,9 @@ impl KeyService {
             if Keyring::sealed_by(&read.value.ciphertext) < active {
                 match context.vault.open(&read.value) {
                     Ok(plaintext) => {
-                        let mut sealed = context.vault.seal(&read.value.name, &plaintext);
-                        sealed.updated_wall_ms = read.value.updated_wall_ms;
+                        let ciphertext =
+                            context.vault.seal(&read.value.name, &plaintext).ciphertext;
+                        let sealed = SealedValue { ciphertext, ..read.value.clone() };
                         batch.update(read, &sealed).use_reserve();
                     }
                     Err(refused) => tracing::warn!(reason = refused.message, "skipping a secret"),

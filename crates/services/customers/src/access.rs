@@ -1,22 +1,33 @@
 //! Decides which profiles a caller may see and change, and which identities may share a profile.
+//!
+//! Staff see a customer if [`may_see`] shows them a request that the customer has made.
 
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{
-    Address, Entity as _, Stored, agent_profile, allows, is_unlimited, not_allowed, principal,
+    Address, AgentVisibility, Entity as _, RequestFacts, Standing, Stored, may_see, not_allowed,
+    principal, sees_everything,
 };
 use types::routing_config::ChannelAccountConfig;
 
 use crate::Service;
+use crate::history::{CELL_DEADLINE_MS, open_request};
 use crate::stored::Profile;
 
-/// Refuses to verify an identity on the word of an agent or a supervisor.
+/// The scope with which the company's backend vouches for identities.
+const VERIFY_SCOPE: &str = "customers:verify";
+
+/// Refuses to verify an identity on the word of anyone but an admin or the company's backend.
 pub(crate) fn require_may_verify(caller: &Principal) -> Result<(), Refusal> {
     match caller.role() {
-        Role::Admin | Role::Integration => Ok(()),
+        Role::Admin => Ok(()),
+        Role::Integration if caller.scopes.iter().any(|scope| scope == VERIFY_SCOPE) => Ok(()),
         _ => Err(permission_denied(
-            "only admins and API keys can mark an identity as verified; send a one-time code",
+            "only admins and the scope customers:verify can mark an identity as \
+             verified; send a one-time code",
         )),
     }
 }
@@ -46,22 +57,118 @@ impl Service {
         }
     }
 
-    /// Returns false if a profile's residency excludes every site at which the caller works.
-    pub(crate) fn may_see(&self, caller: &Principal, profile: &Profile) -> bool {
-        let sites = match caller.role() {
-            Role::Agent => {
-                let config = self.context.cluster.routing_config();
-                let agent = config.as_deref();
-                let agent = agent.and_then(|config| agent_profile(config, &caller.agent));
-                Vec::from_iter(agent.map(|agent| agent.site.to_string()))
+    /// Returns true if the caller sees a ticket of one of these identities. Identities without any
+    /// request count as new requests on their accounts.
+    pub(crate) async fn sees_by_tickets(
+        &self,
+        caller: &Principal,
+        identities: &[Address],
+    ) -> Result<bool, Refusal> {
+        let context = &self.context;
+        if sees_everything(caller) {
+            return Ok(true);
+        }
+        if !self.is_resident(caller, identities) {
+            return Ok(false);
+        }
+        let requests = context.links.customer_requests.get()?;
+        let mut reads = FuturesUnordered::new();
+        for identity in identities {
+            reads.push(requests.standing(caller, identity));
+        }
+        let is_served = |identity: &Address| context.may_see_account(caller, &identity.account);
+        let mut verdict = Ok(identities.iter().any(is_served));
+        // A cell that is down does not hide a customer who has a visible request in another.
+        while let Some(standing) = reads.next().await {
+            match standing {
+                Ok(Standing::Visible) => return Ok(true),
+                Ok(Standing::Hidden) => verdict = verdict.and(Ok(false)),
+                Ok(Standing::NoRequests) => {}
+                Err(refused) => verdict = Err(refused),
             }
-            Role::Supervisor if !caller.sites.is_empty() => caller.sites.clone(),
-            _ => return true,
-        };
-        self.accounts(profile).iter().all(|account| {
-            let mut allowed = account.residency.sites();
-            account.residency.is_anywhere() || allowed.any(|site| sites.contains(&site.to_string()))
+        }
+        verdict
+    }
+
+    fn is_resident(&self, caller: &Principal, identities: &[Address]) -> bool {
+        let mut accounts = identities.iter().map(|identity| identity.account.as_str());
+        accounts.all(|account| self.context.may_see(caller, &RequestFacts::given_on(account)))
+    }
+
+    /// Returns true if the caller handles or supervises an open request of an identity. Its ticket
+    /// can lag behind that.
+    async fn serves_now(&self, caller: &Principal, identity: &Address) -> bool {
+        let request = open_request(identity);
+        let read = self.context.api.call_as_system_with_deadline(&request, CELL_DEADLINE_MS);
+        let open = read.await.unwrap_or_default().conversations;
+        let config = self.context.cluster.routing_config();
+        open.iter().filter(|conversation| !conversation.outbound).any(|conversation| {
+            let is_involved = !caller.agent.is_empty() && conversation.agent == caller.agent;
+            let request = RequestFacts { is_involved, ..RequestFacts::of(conversation) };
+            may_see(config.as_deref(), AgentVisibility::Own, caller, &request)
         })
+    }
+
+    /// Returns true if the caller may see the customer who has these identities.
+    pub(crate) async fn sees(
+        &self,
+        caller: &Principal,
+        identities: &[Address],
+    ) -> Result<bool, Refusal> {
+        let verdict = self.sees_by_tickets(caller, identities).await;
+        if matches!(verdict, Ok(true)) || !self.is_resident(caller, identities) {
+            return verdict;
+        }
+        let mut reads = Vec::new();
+        for identity in identities {
+            reads.push(self.serves_now(caller, identity));
+        }
+        match join_all(reads).await.contains(&true) {
+            true => Ok(true),
+            false => verdict,
+        }
+    }
+
+    /// Returns true if an identity has made requests, and the caller sees none of them.
+    pub(crate) async fn is_hidden(
+        &self,
+        caller: &Principal,
+        identity: &Address,
+    ) -> Result<bool, Refusal> {
+        if sees_everything(caller) {
+            return Ok(false);
+        }
+        let requests = self.context.links.customer_requests.get()?;
+        let standing = requests.standing(caller, identity).await?;
+        Ok(standing == Standing::Hidden && !self.serves_now(caller, identity).await)
+    }
+
+    /// Refuses to put a hidden identity in a profile, through which the caller would then see it.
+    pub(crate) async fn check_claim(
+        &self,
+        caller: &Principal,
+        identities: &[Address],
+    ) -> Result<(), Refusal> {
+        for identity in identities {
+            if self.is_hidden(caller, identity).await? {
+                return Err(outside_scope());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the profile that a read has found, if the caller may see it.
+    pub(crate) async fn if_visible(
+        &self,
+        caller: &Principal,
+        found: Option<Stored<Profile>>,
+    ) -> Result<Option<Stored<Profile>>, Refusal> {
+        let Some(found) = found else {
+            return Ok(None);
+        };
+        let identities = found.value.identities();
+        let is_visible = Box::pin(self.sees(caller, &identities)).await?;
+        Ok(is_visible.then_some(found))
     }
 
     /// Returns a profile that the caller may see.
@@ -72,25 +179,20 @@ impl Service {
     ) -> Result<Stored<Profile>, Refusal> {
         let caller = principal(call)?;
         let found = self.resolve(id).await?;
-        let found = found.filter(|found| self.may_see(caller, &found.value));
+        let found = self.if_visible(caller, found).await?;
         found.ok_or_else(|| not_found(Profile::KIND, id))
     }
+}
 
-    /// Refuses an agent, and a supervisor whose limits include none of the profile's accounts.
-    pub(crate) fn require_supervises(
-        &self,
-        caller: &Principal,
-        profile: &Profile,
-    ) -> Result<(), Refusal> {
-        let covers = self.accounts(profile).iter().any(|account| {
-            allows(&caller.sites, account.site.as_str())
-                && allows(&caller.queues, account.queue.as_str())
-        });
-        match caller.role() != Role::Agent && (is_unlimited(caller) || covers) {
-            true => Ok(()),
-            false => Err(permission_denied(
-                "only an admin or a supervisor of the customer's channel account can do this",
-            )),
-        }
+/// Returns `PERMISSION_DENIED` for a customer that the caller would not see.
+pub(crate) fn outside_scope() -> Refusal {
+    permission_denied("this customer is outside your queues or sites; ask a supervisor")
+}
+
+/// Refuses an agent. A supervisor may change every profile that they see.
+pub(crate) fn require_supervisor(caller: &Principal) -> Result<(), Refusal> {
+    match caller.role() {
+        Role::Agent => Err(permission_denied("only an admin or a supervisor can do this")),
+        _ => Ok(()),
     }
 }

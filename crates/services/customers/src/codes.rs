@@ -1,4 +1,7 @@
 //! One-time codes, which prove that a conversation's customer also owns another identity.
+//!
+//! Invariant: the customer has written both the address and the code in their conversation. A staff
+//! member who receives a code at their own address cannot link it by having the customer repeat digits.
 
 use std::sync::Arc;
 
@@ -7,9 +10,8 @@ use proto_api::v1::{ConversationSummary, Refusal, SupervisorServiceGetTranscript
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::validate;
-use service_kit::{Address, Stored, Transaction, locales, not_allowed, principal};
+use service_kit::{Address, Stored, Transaction, VERIFICATION_CODE_PREFIX, locales, not_allowed};
 
-use crate::access::require_may_verify;
 use crate::model::{address_of, cell_of, hash_of};
 use crate::profiles::require_member;
 use crate::stored::{Code, Profile};
@@ -21,6 +23,8 @@ const ATTEMPTS_MAX: u32 = 5;
 const SENDS_MAX: usize = 3;
 /// The number of items at the end of a transcript in which the customer's code is looked for.
 const RECENT_ITEMS: u64 = 50;
+/// How many final digits identify a phone number, which customers write without its country code.
+const NUMBER_DIGITS: usize = 9;
 
 service_kit::entity!(|code| Code {
     kind: "customer_code",
@@ -71,7 +75,8 @@ async fn send(
         writes.create_or_update(before.as_ref(), &code);
         service.commit(cell, writes).await?;
     }
-    let values = [("code", code.digits.as_str())];
+    let marked = format!("{VERIFICATION_CODE_PREFIX}{}", code.digits);
+    let values = [("code", marked.as_str())];
     let text =
         locales::format(&profile.details().language, "server.customers.verificationCode", &values);
     let key = format!("code-{}", request.request_id);
@@ -79,32 +84,58 @@ async fn send(
     Ok(v1::SendVerificationCodeResponse {})
 }
 
-/// Returns true if a recent message from the customer contains the code, with any separators.
-async fn has_written(
+fn digits_of(text: &str) -> String {
+    text.replace(|character: char| !character.is_ascii_digit(), "")
+}
+
+/// Returns true if a text names an address: a number with any separators, or else the whole address.
+fn names_address(text: &str, address: &str) -> bool {
+    let number = address.trim_start_matches('+');
+    if number.bytes().all(|byte| byte.is_ascii_digit()) {
+        return digits_of(text).contains(&number[number.len().saturating_sub(NUMBER_DIGITS)..]);
+    }
+    let text = text.to_lowercase();
+    let address = address.to_lowercase();
+    let continues =
+        |character: char| character.is_ascii_alphanumeric() || "._-+@".contains(character);
+    text.match_indices(&address).any(|(at, _)| {
+        let after = text[at + address.len()..].trim_start_matches('.');
+        !text[..at].ends_with(continues) && !after.starts_with(continues)
+    })
+}
+
+/// Returns a message without the excerpt that a messenger quotes, which staff may have written.
+fn own_words(text: &str) -> &str {
+    let quoted = text.strip_prefix("[In reply to: ").and_then(|rest| rest.rsplit_once("]\n"));
+    quoted.map_or(text, |(_, own)| own)
+}
+
+/// Returns the customer's recent messages.
+async fn customer_texts(
     service: &Service,
     conversation: &ConversationSummary,
-    code: &str,
     call: &ForwardCall,
-) -> Result<bool, Refusal> {
+) -> Result<Vec<String>, Refusal> {
     let read = SupervisorServiceGetTranscriptRequest {
         conversation_id: conversation.conversation_id.clone(),
         after_sequence: conversation.last_sequence.saturating_sub(RECENT_ITEMS),
         ..Default::default()
     };
     let page = service.context.api.call_as_caller(&read, call).await?;
-    Ok(page.items.into_iter().any(|item| match item.content {
+    let texts = page.items.into_iter().filter_map(|item| match item.content {
         Some(Content::Message(message)) => {
-            let digits = message.text.replace(|character: char| !character.is_ascii_digit(), "");
             let author = message.author.unwrap_or_default();
-            author.kind() == author::Kind::Customer && digits.contains(code)
+            (author.kind() == author::Kind::Customer).then(|| own_words(&message.text).to_owned())
         }
-        _ => false,
-    }))
+        _ => None,
+    });
+    Ok(texts.collect())
 }
 
-/// Returns the identity of the open conversation in which the customer gave the code.
+/// Returns the identity of the open conversation in which the customer gave `identity` and its code.
 async fn witness(
     service: &Service,
+    identity: &Address,
     request: &v1::ConfirmVerificationCodeRequest,
     call: &ForwardCall,
 ) -> Result<Address, Refusal> {
@@ -120,11 +151,12 @@ async fn witness(
             "an email does not prove its sender; send the code to the email address, and ask for it on another channel",
         ));
     }
-    // Otherwise an agent could send the code to their own phone, and link that to the customer.
-    if require_may_verify(principal(call)?).is_err()
-        && !has_written(service, &conversation, request.code.trim(), call).await?
-    {
+    let texts = customer_texts(service, &conversation, call).await?;
+    if !texts.iter().any(|text| digits_of(text).contains(request.code.trim())) {
         return Err(not_allowed("the customer has not written this code in the conversation"));
+    }
+    if !texts.iter().any(|text| names_address(text, &identity.customer)) {
+        return Err(not_allowed("the customer has not written this address in the conversation"));
     }
     Ok(Address::of(&conversation))
 }
@@ -138,7 +170,7 @@ async fn confirm(
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
         require_member(&profile, identity)?;
-        let witness = witness(service, request, call).await?;
+        let witness = witness(service, identity, request, call).await?;
         if profile.member(&witness).is_none() {
             let problem = "is not a conversation of this customer";
             return Err(field_invalid("conversation_id", problem));
@@ -168,4 +200,24 @@ async fn confirm(
     };
     let target = (request.customer_id.as_str(), request.request_id.as_str());
     service.change(call, target, rule).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quoted_message_is_not_the_customers_own() {
+        assert_eq!(own_words("[In reply to: Is it [1]\n555 010 0199?]\nWhy?"), "Why?");
+    }
+
+    #[test]
+    fn address_is_named_only_as_a_whole() {
+        assert!(names_address("It is (555) 010-0199.", "+15550100199"));
+        assert!(!names_address("It is (555) 010-0198.", "+15550100199"));
+        assert!(names_address("邮箱是Anna@example.com.", "anna@example.com"));
+        for other in ["joanna@example.com", "jo.anna@example.com", "anna@example.com.au"] {
+            assert!(!names_address(other, "anna@example.com"), "{other}");
+        }
+    }
 }

@@ -29,7 +29,8 @@ service_kit::entity!(|contact| Contact {
 });
 
 impl Service {
-    /// Returns the profile of a conversation's customer, and creates it if there is none.
+    /// Returns the profile of a conversation's customer, and creates it if there is none. A person
+    /// who writes from an identity that another profile only claims gets a profile of their own.
     pub(crate) async fn profile_for(
         &self,
         conversation: &ConversationSummary,
@@ -40,6 +41,10 @@ impl Service {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.lookup(&identity).await?;
             if let Some(profile) = found.profile {
+                if !conversation.outbound && profile.value.only_claims(&identity) {
+                    Box::pin(self.drop_claim(&profile, &identity)).await?;
+                    continue;
+                }
                 self.renew(&profile).await;
                 if found.pointer.map(|pointer| pointer.0) != home {
                     // The region has moved. After a failure, the next contact tries again.
@@ -70,6 +75,17 @@ impl Service {
             }
         }
         Err(busy())
+    }
+
+    /// Removes an identity from a profile, unless the profile has changed since it was read.
+    async fn drop_claim(&self, found: &Stored<Profile>, identity: &Address) -> Result<(), Refusal> {
+        let mut profile = found.value.clone();
+        profile.members.retain(|member| !member.is(identity));
+        let writes = self.save(Some(found), profile)?;
+        if self.context.store.commit(cell_of(&found.value.id)?, writes).await?.is_some() {
+            self.settle(&found.value.id).await;
+        }
+        Ok(())
     }
 
     /// Restarts a profile's retention period, at most once a day.

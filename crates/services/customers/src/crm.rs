@@ -5,14 +5,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbound::http::Clients;
 use outbound::signing;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
 use reqwest::Url;
 use serde_json::{Value, json};
-use service_kit::{Address, Crm, CrmOrder, truncate};
-use tokio::sync::{OnceCell, Semaphore};
+use service_kit::{
+    Address, CONTROL_GROUP, Crm, CrmOrder, SecretPurpose, authorize_private_host, check_revision,
+    truncate,
+};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::stored::{CrmSettings, Endpoint, Member, Profile};
@@ -35,15 +39,15 @@ impl service_kit::Settings for CrmSettings {
     }
 }
 
-/// A node's HTTP client, which is created on first use, and its limit on concurrent calls.
+/// A node's HTTP clients, and its limit on concurrent calls.
 pub(crate) struct Caller {
-    client: OnceCell<reqwest::Client>,
+    clients: Clients,
     permits: Semaphore,
 }
 
 impl Default for Caller {
     fn default() -> Self {
-        Self { client: OnceCell::new(), permits: Semaphore::new(CONCURRENT_CALLS_MAX) }
+        Self { clients: Clients::default(), permits: Semaphore::new(CONCURRENT_CALLS_MAX) }
     }
 }
 
@@ -60,6 +64,7 @@ async fn get_settings(service: &Service) -> Result<v1::GetCrmSettingsResponse, R
         secret_name: endpoint.secret_name,
         timeout_ms: endpoint.timeout_ms,
         accounts: endpoint.accounts,
+        allow_private_host: endpoint.allow_private_host,
     });
     Ok(v1::GetCrmSettingsResponse { endpoints: endpoints.collect(), revision: read.revision })
 }
@@ -86,7 +91,31 @@ fn parse_endpoint(service: &Service, given: &v1::CrmEndpoint) -> Result<Endpoint
         secret_name: given.secret_name.clone(),
         timeout_ms: given.timeout_ms,
         accounts: given.accounts.clone(),
+        allow_private_host: given.allow_private_host,
     })
+}
+
+/// Checks an endpoint's address and secret, unless one of the `stored` endpoints has the same.
+async fn check_server(
+    service: &Service,
+    call: &ForwardCall,
+    stored: &[Endpoint],
+    endpoint: &Endpoint,
+) -> Result<(), Refusal> {
+    let is_unchanged = stored.iter().any(|other| {
+        other.url == endpoint.url
+            && other.secret_name == endpoint.secret_name
+            && other.allow_private_host == endpoint.allow_private_host
+    });
+    authorize_private_host(call, endpoint.allow_private_host, is_unchanged)?;
+    if is_unchanged {
+        return Ok(());
+    }
+    let context = &service.context;
+    let url = &endpoint.url;
+    context.check_url("url", url, endpoint.allow_private_host).await?;
+    let name = &endpoint.secret_name;
+    context.vault.check_secret("secret_name", name, SecretPurpose::Crm, url).await.map(drop)
 }
 
 async fn set_settings(
@@ -98,7 +127,16 @@ async fn set_settings(
     for given in &request.endpoints {
         settings.endpoints.push(parse_endpoint(service, given)?);
     }
-    service.context.store.set_settings(call, &request.request_id, &settings, request.revision).await
+    let store = &service.context.store;
+    let rule = || async {
+        let before = store.settings::<CrmSettings>(SETTINGS_ID).await?;
+        check_revision("crm_settings", before.revision, request.revision)?;
+        for endpoint in &settings.endpoints {
+            check_server(service, call, &before.value.endpoints, endpoint).await?;
+        }
+        Ok((store.replace(&settings, request.revision).await?, v1::SetCrmSettingsResponse {}))
+    };
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn get_records(
@@ -204,9 +242,10 @@ fn request_body<'a>(
     json!({"type": "customer.lookup", "data": data}).to_string()
 }
 
-fn signing_key(service: &Service, name: &str) -> Result<Vec<u8>, String> {
-    let secret = service.context.vault.get(&format!("secret/{name}"));
-    let secret = secret.ok().flatten().unwrap_or_default();
+fn signing_key(service: &Service, endpoint: &Endpoint) -> Result<Vec<u8>, String> {
+    let name = &endpoint.secret_name;
+    let secret = service.context.vault.secret(name, SecretPurpose::Crm, &endpoint.url);
+    let secret = secret.map_err(|refused| refused.message)?;
     let key = signing::parse_secret(String::from_utf8_lossy(&secret).trim());
     key.ok_or_else(|| format!("the secret {name} must be whsec_ and 24 to 64 bytes in Base64"))
 }
@@ -215,17 +254,14 @@ fn signing_key(service: &Service, name: &str) -> Result<Vec<u8>, String> {
 async fn ask(service: &Service, endpoint: &Endpoint, body: String) -> Result<Value, String> {
     let permit = service.crm.permits.try_acquire();
     let _permit = permit.map_err(|_| "too many calls to the CRM are in progress")?;
-    let key = signing_key(service, &endpoint.secret_name)?;
+    let key = signing_key(service, endpoint)?;
     let env = &service.context.env;
-    let client = service.crm.client.get_or_try_init(|| async {
-        let ca_file = service.context.config.borrow().webhooks.ca_file.clone();
-        let builder = outbound::http::client(env, ("webhooks.ca_file", &ca_file)).await;
-        let builder = builder.map_err(|error| error.to_string())?;
-        builder.build().map_err(|error| error.to_string())
-    });
+    let ca_file = service.context.config.borrow().webhooks.ca_file.clone();
+    let client = service.crm.clients.get(env, &ca_file, endpoint.allow_private_host).await;
+    let client = client.map_err(|error| error.to_string())?;
     let id = env.random.uuid();
     let now_s = service.context.now_ms() / 1_000;
-    let request = (client.await?.post(&endpoint.url)).header("content-type", "application/json");
+    let request = client.post(&endpoint.url).header("content-type", "application/json");
     let request = signing::sign(request, &key, &id, now_s, body.into());
     let response = request.send().await.map_err(|error| {
         tracing::warn!(error = ?error.without_url(), "cannot reach the CRM");

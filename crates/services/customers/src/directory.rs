@@ -249,16 +249,18 @@ impl Service {
 
     /// Tries to apply a profile's pending pointer updates, so that the next conversation sees them.
     pub(crate) async fn settle(&self, id: &str) {
-        let settle = async {
-            let cell = cell_of(id)?;
-            let scan = service_kit::Scan::prefix(PointerUpdate::KIND, service_kit::Order::Id, id);
-            let pending = self.context.store.scan::<PointerUpdate>(cell, scan).await?;
-            for update in pending.items {
-                self.apply(cell, &update.value).await?;
-            }
-            Ok::<(), Refusal>(())
-        };
-        drop(timeout(INLINE_UPDATE_TIMEOUT, Box::pin(settle)).await);
+        drop(timeout(INLINE_UPDATE_TIMEOUT, Box::pin(self.apply_pending(id))).await);
+    }
+
+    /// Applies and deletes a profile's pending pointer updates.
+    pub(crate) async fn apply_pending(&self, id: &str) -> Result<(), Refusal> {
+        let cell = cell_of(id)?;
+        let scan = service_kit::Scan::prefix(PointerUpdate::KIND, service_kit::Order::Id, id);
+        let pending = self.context.store.scan::<PointerUpdate>(cell, scan).await?;
+        for update in pending.items {
+            self.apply(cell, &update.value).await?;
+        }
+        Ok(())
     }
 
     async fn apply(&self, cell: u32, update: &PointerUpdate) -> Result<(), Refusal> {

@@ -20,7 +20,7 @@ use crate::{Service, v1};
 const HISTORY_MAX: usize = 100;
 /// How long a list waits for a cell before it reports the cell as missing. It is shorter than
 /// [`service_kit::CELL_WAIT`], because two lists are read in turn within a client's attempt of 5 s.
-const CELL_DEADLINE_MS: u64 = 2_000;
+pub(crate) const CELL_DEADLINE_MS: u64 = 2_000;
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ListCustomerConversationsRequest => list(service, request, call).await,
@@ -83,8 +83,14 @@ async fn list(
 ) -> Result<v1::ListCustomerConversationsResponse, Refusal> {
     let profile = service.visible(&request.customer_id, call).await?.value;
     let mut reads = Vec::new();
-    for identity in profile.identities() {
-        reads.push(list_identity(service, identity, call));
+    for member in &profile.members {
+        let identity = member.identity();
+        // An identity that an agent merely added may belong to another person.
+        let is_hidden = !profile.is_established(member)
+            && service.is_hidden(principal(call)?, &identity).await.unwrap_or(true);
+        if !is_hidden {
+            reads.push(list_identity(service, identity, call));
+        }
     }
     let mut conversations = Vec::new();
     let mut missing_cells = Vec::new();
@@ -142,10 +148,13 @@ async fn transcript(
         let own = GetConversationRequest { conversation_id };
         current = api.call_as_caller(&own, call).await?.conversation;
         let is_own = |conversation: &ConversationSummary| {
-            conversation.agent == caller.agent && conversation.ended_wall_ms == 0
+            conversation.agent == caller.agent
+                && conversation.ended_wall_ms == 0
+                && !conversation.outbound
         };
         if caller.agent.is_empty() || !current.as_ref().is_some_and(is_own) {
-            let message = "current_conversation_id must be a conversation that you are handling";
+            let message = "current_conversation_id must be a conversation that you are handling, \
+                           and in which the customer has written";
             return Err(permission_denied(message));
         }
         api.call_as_system(&read).await?

@@ -10,7 +10,8 @@
 //! | `profiles`, `merge`, `search` | Reading and editing profiles. |
 //! | `contacts` | Profiles that are created on first contact. |
 //! | `proof`, `codes`, `import` | The ways in which identities become verified. |
-//! | `history`, `privacy` | Conversations, export and erasure. |
+//! | `history`, `privacy` | Conversations, export and the request to erase. |
+//! | `erasure`, `restored` | The jobs that erase a customer, and that do so again after a restore. |
 //! | `crm` | The call to the company's CRM. |
 //!
 //! Invariant: sharing a profile proves nothing. Only identities in one verification group may
@@ -21,6 +22,7 @@ mod codes;
 mod contacts;
 mod crm;
 mod directory;
+mod erasure;
 mod history;
 mod import;
 mod merge;
@@ -28,6 +30,7 @@ mod model;
 mod privacy;
 mod profiles;
 mod proof;
+mod restored;
 mod search;
 #[cfg(test)]
 mod service_test;
@@ -48,7 +51,7 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    service_kit::use_links!(registry, context.links, [channels]);
+    service_kit::use_links!(registry, context.links, [channels, customer_requests]);
     let service = Arc::new(Service { context: context.clone(), crm: crm::Caller::default() });
     let link: Arc<dyn Customers> = service.clone();
     context.links.customers.set(&link);
@@ -59,6 +62,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     timers.push(Arc::new(contacts::ContactTimer(service.clone())));
     timers.push(Arc::new(contacts::ProfileExpiry(service.clone())));
     timers.push(Arc::new(directory::PointerTimer(service.clone())));
+    timers.push(Arc::new(erasure::Eraser(service.clone())));
+    timers.push(Arc::new(restored::RestoredEraser(service.clone())));
     let handlers = [
         codes::declare,
         crm::declare,

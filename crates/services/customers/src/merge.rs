@@ -10,6 +10,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use service_kit::{Entity as _, Event, Stored, Transaction, not_allowed, principal};
 
+use crate::access::require_supervisor;
 use crate::directory::{LEASE_MS, busy};
 use crate::model::cell_of;
 use crate::stored::{Member, Merged, Profile};
@@ -73,8 +74,7 @@ async fn merge(
         if other.value.id == profile.id {
             return Err(not_allowed("these IDs name the same profile"));
         }
-        service.require_supervises(caller, &profile)?;
-        service.require_supervises(caller, &other.value)?;
+        require_supervisor(caller)?;
         service.absorb(&mut profile, &other.value)?;
         let mut writes = service.save(Some(&found), profile)?;
         writes.event(Event {
@@ -104,7 +104,7 @@ async fn unmerge(
     }
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
-        service.require_supervises(principal(call)?, &profile)?;
+        require_supervisor(principal(call)?)?;
         if !profile.has_merged(id) {
             return Err(not_merged());
         }

@@ -122,6 +122,11 @@ impl Profile {
         first == Some(member) || self.is_owner(member)
     }
 
+    /// Returns true if the profile has an identity only because it was added without proof.
+    pub(crate) fn only_claims(&self, identity: &Address) -> bool {
+        self.member(identity).is_some_and(|member| !self.is_established(member))
+    }
+
     /// Adds an unverified identity, unless the profile has it.
     pub(crate) fn add(&mut self, identity: &Address) -> Result<(), Refusal> {
         if self.member(identity).is_none() {

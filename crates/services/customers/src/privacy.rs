@@ -1,49 +1,36 @@
-//! Exports and erases everything that is stored about a customer.
-//!
-//! Erasure goes from the leaves to the root: the other services need the conversations' IDs, which
-//! the tombstones hide, and a repeat needs the profile. So it can be repeated after any step.
+//! The RPCs that export and erase everything that is stored about a customer. The erasure itself is
+//! in [`crate::erasure`].
 //!
 //! A profile is optional: tickets and transcripts can outlive it, and a ticket does not create one.
-//!
-//! Until the tombstones are written, a service can still read a conversation and store something
-//! about it, such as a translation. The services therefore erase once more after that. A ticket can also
-//! open a conversation until it is deleted, so the erasure repeats while one is open.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use futures::future::try_join_all;
 use proto_api::v1::{
-    ConversationState, ConversationSummary, EndConversationRequest, ErrorReason,
-    ListConversationsRequest, ListConversationsResponse, Refusal,
+    ConversationState, ConversationSummary, ErrorReason, ListConversationsRequest,
+    ListConversationsResponse, Refusal,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
-use requests::{customer_records, limits, validate};
+use requests::errors::{RefusalExt as _, field_invalid, outcome_unknown, refusal};
+use requests::limits;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DAY_MS, DataSubject, Event, PersonalData, Stored, Transaction, invalid_page_token,
-    not_allowed, principal,
+    Address, DataSubject, PersonalData, Stored, Transaction, invalid_page_token, not_allowed,
+    principal,
 };
+use tokio::time::timeout;
 
-use crate::directory::{busy, within_lease};
+use crate::directory::within_lease;
 use crate::history::{ended_request, open_request};
-use crate::model::{address_of, cell_of, hash_of};
-use crate::stored::{Erasure, Profile};
+use crate::model::{address_of, cell_of};
+use crate::stored::{ErasureJob, Profile};
 use crate::{Service, v1};
 
 /// Starts the token of a further page of open conversations. A customer has one for each mail thread.
 const OPEN_PAGE: &str = "open/";
-const CONCURRENT_ENDS: usize = 32;
-/// How often an erasure runs before it gives up on a customer who keeps opening conversations.
-const ROUNDS_MAX: usize = 3;
-
-// A tombstone never expires, because a backup or a longer retention can outlast any fixed time.
-service_kit::entity!(|erasure| Erasure {
-    kind: customer_records::TOMBSTONE,
-    reserved: true,
-    id: erasure.id.clone(),
-});
+/// How long `EraseCustomer` waits for the erasure to complete.
+const ERASURE_WAIT: Duration = Duration::from_secs(20);
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ExportCustomerRequest => export(service, request, call).await,
@@ -51,7 +38,7 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 });
 
 /// Refuses a list that lacks some cells' conversations, or some that are being repaired.
-fn require_complete(missing_cells: &[String], damaged: u32) -> Result<(), Refusal> {
+pub(crate) fn require_complete(missing_cells: &[String], damaged: u32) -> Result<(), Refusal> {
     let message = match (missing_cells, damaged) {
         ([], 0) => return Ok(()),
         ([], _) => "some of the customer's conversations are being repaired; retry".to_owned(),
@@ -85,7 +72,7 @@ impl Service {
         Ok(Target::Identity(identity))
     }
 
-    fn personal_data(&self) -> Vec<Arc<dyn PersonalData>> {
+    pub(crate) fn personal_data(&self) -> Vec<Arc<dyn PersonalData>> {
         let services = self.context.links.personal_data.lock();
         services.iter().filter_map(Weak::upgrade).collect()
     }
@@ -103,7 +90,10 @@ impl Service {
     }
 
     /// Returns all of an identity's conversations that have not ended for the customer.
-    async fn unended(&self, identity: &Address) -> Result<Vec<ConversationSummary>, Refusal> {
+    pub(crate) async fn unended(
+        &self,
+        identity: &Address,
+    ) -> Result<Vec<ConversationSummary>, Refusal> {
         let mut found = Vec::new();
         let mut token = String::new();
         loop {
@@ -147,7 +137,7 @@ impl Service {
     }
 
     /// Returns all conversations of an identity, and when the last ended one was opened.
-    async fn subject(&self, identity: Address) -> Result<(DataSubject, u64), Refusal> {
+    pub(crate) async fn subject(&self, identity: Address) -> Result<(DataSubject, u64), Refusal> {
         let mut conversation_ids = Vec::new();
         let mut latest_ms = 0;
         let mut token = String::new();
@@ -204,87 +194,33 @@ impl Service {
         Ok(false)
     }
 
-    async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for service in self.personal_data() {
-            service.erase(subject).await?;
+    /// Refuses to erase a profile that only claims an identity from which a person has written.
+    async fn check_claims_unused(&self, profile: &Profile) -> Result<(), Refusal> {
+        for identity in profile.identities() {
+            if !profile.only_claims(&identity) {
+                continue;
+            }
+            let (conversations, next) = self.list_page(&identity, "").await?;
+            if !next.is_empty() || conversations.iter().any(|conversation| !conversation.outbound) {
+                return Err(not_allowed(format!(
+                    "the identity on {} has requests that may be another person's; verify or \
+                     remove it before the erasure",
+                    identity.account
+                )));
+            }
         }
         Ok(())
     }
 
-    async fn end(&self, open: &ConversationSummary) -> Result<(), Refusal> {
-        let request = EndConversationRequest {
-            conversation_id: open.conversation_id.clone(),
-            request_id: self.context.env.random.uuid(),
-            supervisor: "system".to_owned(),
-            reason: "The customer's data was erased.".to_owned(),
+    /// Waits for an erasure that a client has asked for.
+    async fn await_erasure(&self, cell: u32, id: &str) -> Result<(), Refusal> {
+        let unfinished = |_| Refusal {
+            message: "the erasure has begun but is not complete, perhaps because a cell does not \
+                      respond; it continues by itself; repeat the request to wait for it"
+                .to_owned(),
+            ..outcome_unknown()
         };
-        match self.context.api.call_as_system(&request).await {
-            Err(refused) if refused.reason() != ErrorReason::ConversationClosed => Err(refused),
-            _ => Ok(()),
-        }
-    }
-
-    async fn erase_identity(&self, identity: Address) -> Result<(), Refusal> {
-        let mut open = self.unended(&identity).await?;
-        for _ in 0..ROUNDS_MAX {
-            self.erase_once(identity.clone(), &open).await?;
-            open = self.unended(&identity).await?;
-            if open.is_empty() {
-                return Ok(());
-            }
-        }
-        Err(busy())
-    }
-
-    async fn erase_once(
-        &self,
-        identity: Address,
-        open: &[ConversationSummary],
-    ) -> Result<(), Refusal> {
-        let mut latest_ms = self.context.now_ms();
-        for batch in open.chunks(CONCURRENT_ENDS) {
-            let mut ends = Vec::new();
-            for conversation in batch {
-                latest_ms = latest_ms.max(conversation.opened_wall_ms);
-                ends.push(self.end(conversation));
-            }
-            try_join_all(ends).await?;
-        }
-        let mut cells = BTreeSet::from_iter(self.cells(&identity)?);
-        let (subject, opened_ms) = self.subject(identity).await?;
-        self.erase_in_services(&subject).await?;
-        for id in &subject.conversation_ids {
-            cells.insert(validate::conversation(id)?.cell.0);
-        }
-        let id = hash_of(&subject.identity);
-        for cell in cells {
-            let before = self.context.store.get::<Erasure>(cell, &id).await?;
-            let earlier_ms = before.as_ref().map_or(0, |erasure| erasure.value.erased_wall_ms);
-            let tombstone = Erasure {
-                // A cell's clock can be ahead of this node's.
-                erased_wall_ms: latest_ms.max(opened_ms).max(earlier_ms),
-                id: id.clone(),
-            };
-            let mut writes = Transaction::default();
-            writes.create_or_update(before.as_ref(), &tombstone);
-            self.commit(cell, writes).await?;
-        }
-        self.erase_in_services(&subject).await
-    }
-
-    /// Empties the record of a merged profile. For a repeat, its ID still resolves for a while.
-    async fn erase_merged(&self, id: &str, merged_into: &str) -> Result<(), Refusal> {
-        if self.read(id).await?.is_none() {
-            return Ok(());
-        }
-        let mut writes = Transaction::default();
-        writes.put(&Profile {
-            merged_into: merged_into.to_owned(),
-            expires_wall_ms: self.context.now_ms() + 7 * DAY_MS,
-            ..Profile::new(id.to_owned(), 0)
-        });
-        writes.use_reserve();
-        self.commit(cell_of(id)?, writes).await
+        timeout(ERASURE_WAIT, self.until_erased(cell, id)).await.map_err(unfinished)
     }
 }
 
@@ -353,17 +289,22 @@ async fn erase_without_profile(
     request_id: &str,
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {
-    let cell = service.cells(identity)?.first().copied();
-    let cell = cell.ok_or_else(|| internal("the cluster has no cell"))?;
+    let store = &service.context.store;
+    let cell = service.erasure_cell(identity)?;
+    let job = ErasureJob::of_identity(identity, principal(call)?.label(), service.context.now_ms());
     let rule = || async {
-        let identities = u32::from(service.has_data(identity.clone()).await?);
-        service.erase_identity(identity.clone()).await?;
-        // The transaction carries only the audit entry and the response.
         let mut writes = Transaction::default();
         writes.use_reserve();
+        if store.get::<ErasureJob>(cell, &job.id).await?.is_some() {
+            return Ok((writes, v1::EraseCustomerResponse { identities: 1 }));
+        }
+        writes.create(&job);
+        let identities = u32::from(service.has_data(identity.clone()).await?);
         Ok((writes, v1::EraseCustomerResponse { identities }))
     };
-    within_lease(service.context.store.write(call, (cell, request_id), rule)).await
+    let response = within_lease(store.write(call, (cell, request_id), rule)).await?;
+    service.await_erasure(cell, &job.id).await?;
+    Ok(response)
 }
 
 async fn erase_profile(
@@ -372,28 +313,30 @@ async fn erase_profile(
     request_id: &str,
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {
+    let target = service.resolve(id).await?;
+    let target = target.map_or_else(|| id.to_owned(), |found| found.value.id);
     let rule = |found: Stored<Profile>| async move {
         let profile = &found.value;
-        service.check_unlocked(profile)?;
-        let mut erasures = Vec::new();
-        for identity in profile.identities() {
-            erasures.push(service.erase_identity(identity));
-        }
-        let identities = try_join_all(erasures).await?.len() as u32;
-        for merged in &profile.merged {
-            service.erase_merged(&merged.id, &profile.id).await?;
-        }
+        let running = service.context.store.get::<ErasureJob>(cell_of(&profile.id)?, &profile.id);
         let mut writes = Transaction::default();
-        writes.require_unchanged(&found);
-        writes.delete::<Profile>(&profile.id);
-        writes.put(&service.pointer_update(&profile.id, profile.members.clone()));
-        writes.event(Event {
-            kind: "customer.erased".to_owned(),
-            subject: profile.id.clone(),
-            principal: principal(call)?.label(),
-            data: Vec::new(),
-        });
+        if running.await?.is_none() {
+            service.check_unlocked(profile)?;
+            Box::pin(service.check_claims_unused(profile)).await?;
+            // The lock keeps the identities as they are until the erasure deletes the profile.
+            let locked = Profile {
+                merged_into: String::new(),
+                locked_until_wall_ms: u64::MAX,
+                ..profile.clone()
+            };
+            let requested_by = principal(call)?.label();
+            writes.update(&found, &locked);
+            writes.create(&ErasureJob::of_profile(profile, requested_by, service.context.now_ms()));
+        }
+        writes.use_reserve();
+        let identities = profile.members.len() as u32;
         Ok((writes, v1::EraseCustomerResponse { identities }))
     };
-    service.change(call, (id, request_id), rule).await
+    let response = service.change(call, (id, request_id), rule).await?;
+    service.await_erasure(cell_of(&target)?, &target).await?;
+    Ok(response)
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{already_exists, field_invalid, not_found, permission_denied};
+use requests::errors::{already_exists, field_invalid, not_found};
 use service_kit::{Address, Entity as _, Stored, check_revision, not_allowed, principal};
 
-use crate::access::require_may_verify;
+use crate::access::{outside_scope, require_may_verify, require_supervisor};
 use crate::directory::within_lease;
 use crate::model::{address, address_of, profile_id};
 use crate::stored::{Details, Profile};
@@ -33,13 +33,17 @@ async fn get(
         (false, None, true) => service.visible(id, call).await?.value,
         (true, Some(key), true) => {
             let found = service.lookup(&address_of(Some(key))?).await?.profile;
-            let found = found.filter(|found| service.may_see(caller, &found.value));
+            let found = service.if_visible(caller, found).await?;
             found.ok_or_else(|| not_found(Profile::KIND, "with this identity"))?.value
         }
         (true, None, false) => {
             let api = &service.context.api;
             let conversation = api.conversation_as_caller(conversation_id, call).await?;
-            service.profile_for(&conversation).await?
+            let profile = service.profile_for(&conversation).await?;
+            if conversation.outbound && !service.sees(caller, &profile.identities()).await? {
+                return Err(not_found(Profile::KIND, "of this conversation"));
+            }
+            profile
         }
         _ => {
             let problem = "or identity or conversation_id is required; set only one of them";
@@ -60,14 +64,13 @@ fn parse_identity(given: &v1::Identity, call: &ForwardCall) -> Result<Address, R
 
 /// Sets a profile's details. The level and the external ID need a supervisor.
 fn set_details(
-    service: &Service,
     profile: &mut Profile,
     details: &Details,
     call: &ForwardCall,
 ) -> Result<(), Refusal> {
     let before = profile.details();
     if before.level != details.level || before.external_id != details.external_id {
-        service.require_supervises(principal(call)?, profile)?;
+        require_supervisor(principal(call)?)?;
     }
     profile.details = Some(details.clone());
     Ok(())
@@ -96,11 +99,12 @@ async fn create(
     }
     let identities = profile.identities();
     service.check_residency(&profile, &identities)?;
-    if !service.may_see(caller, &profile) {
-        let message = "the channel account's residency excludes your site";
-        return Err(permission_denied(message));
+    service.check_claim(caller, &identities).await?;
+    // The profile shows the orders of its first identity, so another cannot make it visible.
+    if !service.sees(caller, &[first]).await? {
+        return Err(outside_scope());
     }
-    set_details(service, &mut profile, &details, call)?;
+    set_details(&mut profile, &details, call)?;
     let rule = || async {
         if service.read(&id).await?.is_some() {
             return Err(already_exists(Profile::KIND, &id));
@@ -125,7 +129,7 @@ async fn update(
     let rule = |found: Stored<Profile>| async move {
         check_revision("profile", found.value.revision, request.revision)?;
         let mut profile = found.value.clone();
-        set_details(service, &mut profile, details, call)?;
+        set_details(&mut profile, details, call)?;
         let writes = service.save(Some(&found), profile)?;
         Ok((writes, v1::UpdateCustomerResponse {}))
     };
@@ -143,6 +147,7 @@ async fn add(
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
         service.check_residency(&profile, added)?;
+        service.check_claim(principal(call)?, added).await?;
         profile.add(&added[0])?;
         if given.verified {
             profile.vouch_for(&added[0]);
@@ -163,7 +168,7 @@ async fn remove(
     let identity = &address_of(request.identity.as_ref())?;
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();
-        service.require_supervises(principal(call)?, &profile)?;
+        require_supervisor(principal(call)?)?;
         let origin = &require_member(&profile, identity)?.origin;
         if !origin.is_empty() {
             let message = format!("the identity came with a merge; unmerge {origin} first");

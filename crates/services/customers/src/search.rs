@@ -239,12 +239,19 @@ async fn search(
             (!query.is_empty() || current.id == profile.id).then_some(current)
         });
     }
+    let mut profiles: Vec<Profile> = Vec::new();
     for profile in join_all(resolving).await.into_iter().flatten() {
-        let customers = &mut response.customers;
-        let is_new = customers.iter().all(|customer| customer.customer_id != profile.id);
-        if is_new && service.may_see(caller, &profile) {
-            customers.push(profile.to_api());
+        if profiles.iter().all(|listed| listed.id != profile.id) {
+            profiles.push(profile);
         }
     }
+    let mut checks = Vec::new();
+    for profile in &profiles {
+        checks.push(async move {
+            let verdict = service.sees_by_tickets(caller, &profile.identities()).await;
+            matches!(verdict, Ok(true)).then(|| profile.to_api())
+        });
+    }
+    response.customers.extend(join_all(checks).await.into_iter().flatten());
     Ok(response)
 }

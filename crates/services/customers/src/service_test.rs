@@ -13,13 +13,14 @@ use proto_api::v1::{self as engine, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_records::{RoutingFacts, Tombstone};
 use requests::methods::{Dispatch, Handlers, MethodTable};
+use service_kit::erasures::RestoredErasures;
 use service_kit::testing::{FixedCluster, MemoryStore, context, serve_api};
 use service_kit::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use types::routing_config::{Residency, RoutingConfig};
 
 use crate::model::{cell_of, hash_of};
-use crate::stored::{Erasure, Pointer};
+use crate::stored::{Erasure, ErasureJob, Pointer};
 use crate::v1::*;
 
 /// The identities of the conversations `c1-1`, `c1-2` and so on. The agent `li-wei` has them all.
@@ -79,6 +80,17 @@ impl PersonalData for Others {
     }
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         self.0.lock().extend(subject.conversation_ids.clone());
+        Ok(())
+    }
+}
+
+/// Agents see every customer, except those on the account `web-de`.
+#[async_trait::async_trait]
+impl CustomerRequests for Others {
+    async fn standing(&self, _: &Principal, identity: &Address) -> Result<Standing, Refusal> {
+        Ok(if identity.account == "web-de" { Standing::Hidden } else { Standing::Visible })
+    }
+    async fn check_contact(&self, _: &Principal, _: &Address) -> Result<(), Refusal> {
         Ok(())
     }
 }
@@ -193,6 +205,7 @@ impl Fixture {
         china.residency = Residency::restricted_to([china.site.clone()].into());
         context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
         let others = Arc::new(Others::default());
+        context.links.customer_requests.set(&(others.clone() as Arc<dyn CustomerRequests>));
         context.links.channels.set(&(others.clone() as Arc<dyn Channels>));
         let data = Arc::downgrade(&(others.clone() as Arc<dyn PersonalData>));
         context.links.personal_data.lock().push(data);
@@ -414,6 +427,42 @@ async fn identity_that_an_agent_adds_gains_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn person_who_writes_from_a_claimed_identity_gets_their_own_profile_and_is_not_erased() {
+    let fixture = Fixture::new();
+    let eve = fixture.id_of("c1-3").await;
+    fixture.add(Role::Agent, &eve, identity(MAIL, false)).await.unwrap();
+    let erase = || EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id: eve.clone(),
+        reason: "request 8".to_owned(),
+        identity: None,
+    };
+    assert_eq!(fixture.call(erase()).await.unwrap_err().reason(), ErrorReason::NotAllowed);
+    let ann = fixture.id_of("c1-2").await;
+    assert_ne!(ann, eve);
+    assert_eq!(fixture.call(erase()).await.unwrap().identities, 1);
+    assert!(!fixture.others.0.lock().contains(&"c1-2".to_owned()));
+    assert_eq!(fixture.id_of(MAIL).await, ann);
+}
+
+#[tokio::test(start_paused = true)]
+async fn customer_with_only_hidden_requests_is_not_found_listed_or_claimed() {
+    let fixture = Fixture::new();
+    fixture.import("name,identity.web-de\nBob,bob\n").await;
+    let customer_id = fixture.id_of("web-de:bob").await;
+    let get = GetCustomerRequest { customer_id: customer_id.clone(), ..Default::default() };
+    let refused = fixture.call_as(Role::Agent, get).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::NotFound);
+    let refused = fixture.call_as(Role::Agent, GetCrmRecordsRequest { customer_id }).await;
+    assert_eq!(refused.unwrap_err().reason(), ErrorReason::NotFound);
+    let listed = fixture.call_as(Role::Agent, SearchCustomersRequest::default()).await;
+    assert!(listed.unwrap().customers.is_empty());
+    let own = fixture.id_of("c1-3").await;
+    let claimed = fixture.add(Role::Agent, &own, identity("web-de:zoe", false)).await;
+    assert_eq!(claimed, Err(ErrorReason::PermissionDenied));
+}
+
+#[tokio::test(start_paused = true)]
 async fn identity_has_one_profile_and_one_residency() {
     let fixture = Fixture::new();
     let ann = fixture.id_of("c1-2").await;
@@ -467,6 +516,15 @@ async fn level_reaches_a_cell_that_was_down() {
     }
 }
 
+fn write_as(fixture: &Fixture, kind: engine::author::Kind, text: &str) {
+    let mut message = engine::Message { text: text.to_owned(), ..Default::default() };
+    message.author.get_or_insert_default().set_kind(kind);
+    fixture.items.lock().push(engine::TranscriptItem {
+        content: Some(engine::transcript_item::Content::Message(message)),
+        ..Default::default()
+    });
+}
+
 #[tokio::test(start_paused = true)]
 async fn code_verifies_within_five_attempts_and_never_by_email() {
     for (conversation, guesses, is_proven) in
@@ -485,7 +543,8 @@ async fn code_verifies_within_five_attempts_and_never_by_email() {
         fixture.call(send).await.unwrap();
         let digits =
             fixture.others.0.lock()[0].replace(|character: char| !character.is_ascii_digit(), "");
-        for code in std::iter::repeat_n("wrong", guesses).chain([digits.as_str()]) {
+        write_as(&fixture, engine::author::Kind::Customer, &format!("{phone} 0000000 {digits}"));
+        for code in std::iter::repeat_n("0000000", guesses).chain([digits.as_str()]) {
             let confirm = ConfirmVerificationCodeRequest {
                 request_id: fixture.id(),
                 customer_id: customer_id.clone(),
@@ -500,7 +559,7 @@ async fn code_verifies_within_five_attempts_and_never_by_email() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn agent_confirms_only_a_code_that_the_customer_wrote() {
+async fn agent_confirms_only_an_address_and_a_code_that_the_customer_wrote() {
     use engine::author::Kind;
     let fixture = Fixture::new();
     let customer_id = fixture.id_of("c1-1").await;
@@ -515,16 +574,14 @@ async fn agent_confirms_only_a_code_that_the_customer_wrote() {
     fixture.call_as(Role::Agent, send).await.unwrap();
     let code =
         fixture.others.0.lock()[0].replace(|character: char| !character.is_ascii_digit(), "");
-    for (kind, proven) in [(Kind::Agent, 0), (Kind::Customer, 1)] {
-        let mut message = engine::Message {
-            text: format!("It is {} {}.", &code[..3], &code[3..]),
-            ..Default::default()
-        };
-        message.author.get_or_insert_default().set_kind(kind);
-        fixture.items.lock().push(engine::TranscriptItem {
-            content: Some(engine::transcript_item::Content::Message(message)),
-            ..Default::default()
-        });
+    let spaced = format!("It is {} {}.", &code[..3], &code[3..]);
+    for (kind, text, proven) in [
+        (Kind::Agent, spaced.as_str(), 0),
+        (Kind::Customer, spaced.as_str(), 0),
+        (Kind::Agent, "Is your number 555 010 0199?", 0),
+        (Kind::Customer, "My number is 555 010 0199.", 1),
+    ] {
+        write_as(&fixture, kind, text);
         let confirm = ConfirmVerificationCodeRequest {
             request_id: fixture.id(),
             customer_id: customer_id.clone(),
@@ -637,6 +694,49 @@ async fn erasure_can_be_repeated_after_a_cell_failed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn erasure_that_failed_halfway_resumes_by_itself_and_keeps_no_identity() {
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
+    let customer_id = fixture.id_of(MAIL).await;
+    let cell = cell_of(&customer_id).unwrap();
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id: customer_id.clone(),
+        reason: "request 12".to_owned(),
+        identity: None,
+    };
+    // Only the request for the purge needs the control group.
+    fixture.memory.groups[0].set_quorum(false);
+    assert_eq!(fixture.call(erase).await.unwrap_err().reason(), ErrorReason::OutcomeUnknown);
+    let job = async || fixture.context.store.get::<ErasureJob>(cell, &customer_id).await.unwrap();
+    assert!(job().await.unwrap().value.identities.is_empty());
+    fixture.memory.groups[0].set_quorum(true);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(job().await.is_none() && fixture.get(MAIL).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_applies_only_the_erasures_that_its_backup_lacks() {
+    let fixture = Fixture::new();
+    fixture.import("identity.web-us\nlost\nreturned\n").await;
+    let erased_wall_ms = fixture.context.now_ms();
+    let tombstones = ["web-us:lost", "web-us:returned", "web-us:unknown"]
+        .map(|text| erasures::Tombstone { erased_wall_ms, id: hash_of(&at(text)) });
+    let store = &fixture.context.store;
+    let mut known = Transaction::default();
+    known.put(&tombstones[1]);
+    store.commit(1, known).await.unwrap();
+    let mut restored = Transaction::default();
+    restored.put(&RestoredErasures { id: "backup/0".to_owned(), tombstones: tombstones.to_vec() });
+    store.commit(0, restored).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(fixture.get("web-us:lost").await.is_err());
+    assert!(fixture.get("web-us:returned").await.is_ok());
+    assert!(store.get::<Erasure>(1, &tombstones[2].id).await.unwrap().is_some());
+    assert!(store.get::<RestoredErasures>(0, "backup/0").await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_an_identity_without_a_profile_is_exported_and_erased_by_itself() {
     let fixture = Fixture::new();
     fixture.import(ANN).await;
@@ -708,6 +808,30 @@ async fn data_that_is_stored_during_an_erasure_is_erased() {
     assert!(!*translator.has_data.lock());
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_an_admin_chooses_a_private_crm() {
+    let fixture = Fixture::new();
+    let denied = Some(ErrorReason::PermissionDenied);
+    for (role, url, allow_private_host, expected) in [
+        (Role::Integration, "http://10.0.0.1/crm", false, Some(ErrorReason::FieldInvalid)),
+        (Role::Integration, "http://10.0.0.1/crm", true, denied),
+        (Role::Admin, "http://10.0.0.1/crm", true, None),
+        (Role::Integration, "http://10.0.0.1/admin", true, denied),
+        (Role::Integration, "http://10.0.0.1/crm", true, None),
+    ] {
+        let revision = fixture.call(GetCrmSettingsRequest {}).await.unwrap().revision;
+        let endpoints = vec![CrmEndpoint {
+            url: url.to_owned(),
+            secret_name: "crm".to_owned(),
+            allow_private_host,
+            ..CrmEndpoint::default()
+        }];
+        let request = SetCrmSettingsRequest { request_id: fixture.id(), endpoints, revision };
+        let refused = fixture.call_as(role, request).await.err().map(|refusal| refusal.reason());
+        assert_eq!(refused, expected, "{role:?}, {url}");
+    }
+}
+
 #[tokio::test]
 #[allow(clippy::disallowed_types, reason = "the HTTP client uses real sockets")]
 async fn crm_call_is_signed_and_has_a_deadline() {
@@ -715,10 +839,13 @@ async fn crm_call_is_signed_and_has_a_deadline() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let secret = format!("whsec_{}", STANDARD.encode([7; 32]));
     let mut writes = Transaction::default();
-    writes.put(&fixture.context.vault.seal("secret/crm", secret.as_bytes()));
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let sealed = fixture.context.vault.seal("secret/crm", secret.as_bytes());
+    writes.put(&sealed.bind(service_kit::SecretPurpose::Crm, &url));
     fixture.context.store.commit(0, writes).await.unwrap();
     let endpoint = CrmEndpoint {
-        url: format!("http://{}/", listener.local_addr().unwrap()),
+        url,
+        allow_private_host: true,
         secret_name: "crm".to_owned(),
         timeout_ms: 5_000,
         accounts: Vec::new(),

@@ -12,7 +12,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use service_kit::{
-    DAY_MS, Entity as _, Order, Scan, Transaction, locate_conversation, principal, truncate,
+    DAY_MS, Entity as _, Order, RequestFacts, Scan, Transaction, locate_conversation, not_allowed,
+    principal, truncate,
 };
 
 use crate::Desk;
@@ -153,8 +154,15 @@ async fn invite(
     let mut writes = Transaction::default();
     for (name, found) in users.iter().zip(found) {
         let user = desk.staff.get(name)?.ok_or_else(|| not_found("user", name))?;
+        if !desk.context.may_see(&user.principal(), &RequestFacts::given_on(&conversation.account))
+        {
+            return Err(not_allowed(format!(
+                "{name} works at a site that the channel account's residency excludes"
+            )));
+        }
         let mut grant = Grant {
             conversation_id: id.to_owned(),
+            account: conversation.account.clone(),
             user: user.name,
             user_display_name: user.display_name,
             customer_display_name: conversation.customer_display_name.clone(),
@@ -198,7 +206,8 @@ async fn end_consultation(
 }
 
 async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, Refusal> {
-    let prefix = format!("{}/", principal(call)?.name);
+    let caller = principal(call)?;
+    let prefix = format!("{}/", caller.name);
     let scan = Scan {
         reverse: true,
         limit: INBOX_ITEMS_MAX,
@@ -208,6 +217,9 @@ async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, 
     let answers = store.ask_cells(|cell| store.scan::<Grant>(cell, scan.clone())).await;
     let now_ms = desk.context.now_ms();
     let grants = answers.found.iter().flat_map(|page| &page.items);
+    let grants = grants.filter(|grant| {
+        desk.context.may_see(caller, &RequestFacts::given_on(&grant.value.account))
+    });
     let mut items = Vec::from_iter(grants.flat_map(|grant| grant.value.items(now_ms)));
     items.sort_by_key(|item| Reverse(item.wall_ms));
     items.truncate(INBOX_ITEMS_MAX as usize);

@@ -15,6 +15,8 @@ use requests::errors::{quorum_lost, refusal};
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
 use service_kit::{ConversationTags, DAY_MS, Dispatcher, Registry, Snapshot, Store};
+use types::ids::AccountId;
+use types::routing_config::Residency;
 
 use crate::stored::Grant;
 use crate::v1::*;
@@ -26,9 +28,13 @@ const OWNER: &str = "li-wei";
 const COLLEAGUE: &str = "wang-fang";
 /// An agent who transferred the conversation and is still in wrap-up.
 const FORMER: &str = "former";
+/// An agent at a site that the residency of the conversation's channel account excludes.
+const ABROAD: &str = "grace-miller";
+const ACCOUNT: &str = "web-cn";
 const STAFF: FixedStaff = FixedStaff(&[
     (OWNER, Role::Agent),
     (COLLEAGUE, Role::Agent),
+    (ABROAD, Role::Agent),
     ("root", Role::Admin),
     ("sue", Role::Supervisor),
 ]);
@@ -63,6 +69,7 @@ async fn get_conversation(
             true => engine::ConversationState::Closed.into(),
             false => 0,
         },
+        account: ACCOUNT.to_owned(),
         queue: "travel-en".to_owned(),
         agent: OWNER.to_owned(),
         ..Default::default()
@@ -133,7 +140,9 @@ impl Fixture {
         let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let (mut context, memory) = context(env, Config::default());
-        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let china = routing.channel_accounts.get_mut(&AccountId::new(ACCOUNT).unwrap()).unwrap();
+        china.residency = Residency::restricted_to([china.site.clone()].into());
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
         let tags: Arc<dyn ConversationTags> = Arc::new(TicketTags::default());
         context.links.conversation_tags.set(&tags);
@@ -341,6 +350,15 @@ async fn consulted_colleague_can_read_but_not_pass_on_or_annotate() {
     assert_eq!(desk.grants(), 0);
     // A retry succeeds although the colleague has lost access.
     desk.ok(COLLEAGUE, end(COLLEAGUE)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_who_is_excluded_by_residency_is_neither_mentioned_nor_consulted() {
+    let desk = Fixture::start();
+    assert_eq!(desk.refused(OWNER, mention(&[COLLEAGUE, ABROAD])).await, ErrorReason::NotAllowed);
+    assert_eq!(desk.refused("root", consult("a", ABROAD)).await, ErrorReason::NotAllowed);
+    assert_eq!(desk.grants(), 0);
+    assert!(desk.ok(ABROAD, ListInboxRequest {}).await.items.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

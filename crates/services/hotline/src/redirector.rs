@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use rsipstack::sip::Method;
 use service_kit::ServiceContext;
+use service_kit::block_list::Blocked;
 use tokio::time::Instant;
 use types::routing_config::RoutingConfig;
 
@@ -126,17 +127,21 @@ impl Redirector {
         if let Some(earlier) = self.answers.get(&key) {
             return earlier.clone();
         }
-        let answer = self.answer(&request.number, source);
+        let answer = self.answer(request, source);
         self.answers.insert(key, answer.clone());
         self.answered.push_back((Instant::now(), key));
         answer
     }
 
-    fn answer(&mut self, number: &str, source: IpAddr) -> Answer {
+    fn answer(&mut self, request: &Request, source: IpAddr) -> Answer {
+        let number = request.number.as_str();
         let is_dialed = |plan: &&mut Plan| plan.settings.number == number && plan.admits(source);
         let Some(plan) = self.plans.iter_mut().find(is_dialed) else {
             return Answer::NotFound;
         };
+        if self.context.is_blocked(Blocked::Phone(&request.caller)) {
+            return Answer::Decline;
+        }
         if let Some(uri) = announcement_uri(&self.context, &plan.account) {
             return Answer::Redirect(vec![uri.into()]);
         }

@@ -35,6 +35,8 @@ pub(crate) struct Request {
     pub(crate) method: Method,
     /// The user part of the request URI.
     pub(crate) number: String,
+    /// The user part of the URI in `From`.
+    pub(crate) caller: String,
     /// A hash that the request shares only with its retransmissions.
     pub(crate) transaction: u64,
     reply_to: SocketAddr,
@@ -49,6 +51,8 @@ pub(crate) enum Answer {
     /// At most 16 URIs, in order of preference.
     Redirect(Vec<Arc<str>>),
     NotFound,
+    /// The caller is on the block list.
+    Decline,
     MethodNotAllowed,
     Unavailable,
 }
@@ -93,6 +97,7 @@ pub(crate) fn parse(datagram: &[u8], source: SocketAddr) -> Option<Message> {
     Some(Message::Request(Request {
         method: request.method,
         number: number.replace("%2B", "+").replace("%2b", "+"),
+        caller: caller_of(from),
         transaction,
         reply_to,
         echoed: format!(
@@ -100,6 +105,19 @@ pub(crate) fn parse(datagram: &[u8], source: SocketAddr) -> Option<Message> {
              CSeq: {sequence}\r\n"
         ),
     }))
+}
+
+/// Returns the user part of the URI in a `From` header, without the separators of a phone number. The
+/// international prefix `00` becomes `+`.
+fn caller_of(from: &str) -> String {
+    let uri = from.rsplit('<').next().unwrap_or_default();
+    let rest = uri.split_once(':').map_or("", |(_, rest)| rest);
+    let user = rest.split(['@', ';', '>']).next().unwrap_or_default();
+    let user = user.replace("%2B", "+").replace("%2b", "+").replace(['-', '.', '(', ')'], "");
+    match user.strip_prefix("00") {
+        Some(digits) => format!("+{digits}"),
+        None => user,
+    }
 }
 
 fn values<'a>(headers: &'a Headers, name: &'static str) -> impl Iterator<Item = &'a str> {
@@ -136,6 +154,7 @@ impl Request {
             Answer::Ok => ("200 OK", ALLOW.to_owned()),
             Answer::Redirect(uris) => ("302 Moved Temporarily", contacts(uris)),
             Answer::NotFound => ("404 Not Found", String::new()),
+            Answer::Decline => ("603 Decline", String::new()),
             Answer::MethodNotAllowed => ("405 Method Not Allowed", ALLOW.to_owned()),
             Answer::Unavailable => {
                 ("503 Service Unavailable", format!("Retry-After: {RETRY_AFTER_S}\r\n"))
@@ -182,4 +201,20 @@ pub(crate) fn pbx_address(uri: &str) -> Option<SocketAddr> {
     let is_plain = parsed.scheme == Some(Scheme::Sip) && parsed.headers.is_empty();
     let is_unicast = !ip.is_unspecified() && !ip.is_multicast() && port != 0;
     (is_safe_uri(uri) && is_plain && is_unicast).then(|| SocketAddr::new(ip.to_canonical(), port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::caller_of;
+
+    #[test]
+    fn caller_is_the_number_in_any_form_of_from() {
+        for from in [
+            "\"Eve: <x>\" <sip:+49691234567@carrier.example;user=phone>;tag=1",
+            "sip:0049691234567@carrier.example;tag=1",
+            "<tel:%2B49-69-1234567>",
+        ] {
+            assert_eq!(caller_of(from), "+49691234567", "{from}");
+        }
+    }
 }

@@ -246,6 +246,7 @@ async fn record(
         display_name: found.customer_display_name.clone(),
         language: found.language.clone(),
         conversation_id: found.conversation_id.clone(),
+        queue: found.queue.clone(),
         wall_ms: service.context.now_ms(),
         ..Affected::default()
     };

@@ -6,7 +6,9 @@ use std::time::Duration;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::already_exists;
-use service_kit::{Answers, CONTROL_GROUP, Scan, ask_groups_within, locales, principal};
+use service_kit::{
+    Answers, CONTROL_GROUP, RequestFacts, Scan, ask_groups_within, locales, principal,
+};
 
 use crate::Service;
 use crate::model::{self, label, parts_of};
@@ -30,13 +32,19 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListAffectedCustomersResponse, Refusal> {
     let incident = service.incident(&request.incident_id).await?;
-    service.require_control(principal(call)?, incident.scope())?;
+    let caller = principal(call)?;
+    service.require_control(caller, incident.scope())?;
     let store = &service.context.store;
     let scan = Scan { limit: PAGE_ITEMS, ..parts_of::<Affected>(incident.number) };
     let (page, missing_cells) =
         store.scan_in_turn::<Affected>(store.cells(), scan, &request.page_token).await?;
+    // The scope can have changed since a customer was recorded, and it ignores data residency.
+    let visible = page.items.into_iter().map(|stored| stored.value).filter(|found| {
+        let request = RequestFacts { queue: &found.queue, ..RequestFacts::new_on(&found.account) };
+        service.context.may_see(caller, &request)
+    });
     Ok(v1::ListAffectedCustomersResponse {
-        customers: page.items.into_iter().map(|stored| to_api(stored.value, &incident)).collect(),
+        customers: visible.map(|found| to_api(found, &incident)).collect(),
         next_page_token: page.next_cursor,
         missing_cells,
     })

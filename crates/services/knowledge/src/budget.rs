@@ -1,19 +1,22 @@
-//! Limits the work that anonymous callers can cause on one node.
+//! Limits the work that anonymous callers can cause on one node. One network gets at most half of
+//! each budget.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::Instant;
+use requests::budget::Budget;
+use requests::slots::{Slot, Slots};
 
 /// How many operations a budget allows in a burst.
 pub(crate) const BURST: u32 = 30;
 /// Maximum number of anonymous reads in progress, which leaves room in the compute pool's queue.
-pub(crate) const READS_MAX: usize = 16;
+pub(crate) const READS_MAX: u32 = 16;
 /// Maximum number of image reads in progress. They can wait for other nodes, so they have their own
 /// limit.
-const IMAGES_MAX: usize = 16;
+const IMAGES_MAX: u32 = 16;
+/// Maximum size of the images that clients have yet to receive, in KiB.
+const UNSENT_IMAGES_KIB: u32 = 512 * 1024;
 
 pub(crate) struct Budgets {
     /// Writes to the control group.
@@ -22,32 +25,41 @@ pub(crate) struct Budgets {
     pub(crate) failed_searches: Budget,
     /// Calls to the embeddings endpoint on behalf of search boxes.
     pub(crate) embeddings: Budget,
-    pub(crate) reads: Arc<Semaphore>,
-    pub(crate) images: Arc<Semaphore>,
+    pub(crate) reads: Slots,
+    pub(crate) images: Slots,
+    /// In KiB.
+    pub(crate) unsent_images: Slots,
 }
 
 impl Default for Budgets {
     fn default() -> Self {
         Self {
-            votes: Budget::per_second(2),
-            failed_searches: Budget::per_second(5),
-            embeddings: Budget::per_second(10),
-            reads: Arc::new(Semaphore::new(READS_MAX)),
-            images: Arc::new(Semaphore::new(IMAGES_MAX)),
+            votes: per_second("votes", 2),
+            failed_searches: per_second("failed searches", 5),
+            embeddings: per_second("semantic searches", 10),
+            reads: Slots::new("help center requests", READS_MAX / 4, READS_MAX),
+            images: Slots::new("image requests", IMAGES_MAX / 4, IMAGES_MAX),
+            unsent_images: Slots::new("KiB of images", UNSENT_IMAGES_KIB / 8, UNSENT_IMAGES_KIB),
         }
     }
+}
+
+fn per_second(what: &'static str, rate: u32) -> Budget {
+    let period = Duration::from_secs(BURST.into()) / rate;
+    Budget::new(what, period, u64::from(BURST / 2), BURST.into())
 }
 
 /// An anonymous request's permit. The default is for other callers, who need none.
 #[derive(Clone, Default)]
 pub(crate) struct Turn {
-    _permit: Option<Arc<OwnedSemaphorePermit>>,
+    /// The network that the request came from.
+    pub(crate) network: Option<IpAddr>,
+    _slot: Option<Arc<Slot>>,
 }
 
 impl Turn {
-    pub(crate) async fn wait(permits: &Arc<Semaphore>) -> Self {
-        let permit = permits.clone().acquire_owned().await;
-        Self { _permit: permit.ok().map(Arc::new) }
+    pub(crate) async fn wait(slots: &Slots, network: Option<IpAddr>) -> Self {
+        Self { network, _slot: Some(Arc::new(slots.take(network, 1).await)) }
     }
 
     /// Makes a compute job hold the permit, because a queued job outlives a dropped request.
@@ -60,42 +72,18 @@ impl Turn {
     }
 }
 
-/// A token bucket.
-pub(crate) struct Budget {
-    interval: Duration,
-    /// When the bucket is full again.
-    full_at: Mutex<Instant>,
-}
-
-impl Budget {
-    fn per_second(rate: u32) -> Self {
-        Self { interval: Duration::from_secs(1) / rate, full_at: Mutex::new(Instant::now()) }
-    }
-
-    /// Takes a token, and returns false if there is none.
-    pub(crate) fn take(&self) -> bool {
-        let mut full_at = self.full_at.lock();
-        let now = Instant::now();
-        let next = now.max(*full_at) + self.interval;
-        let is_allowed = next <= now + self.interval * BURST;
-        if is_allowed {
-            *full_at = next;
-        }
-        is_allowed
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test]
     async fn a_job_holds_the_permit_of_a_dropped_request() {
-        let permits = Arc::new(Semaphore::new(1));
-        let turn = Turn::wait(&permits).await;
-        let job = turn.hold(|| permits.available_permits());
+        let slots = Slots::new("reads", 1, 1);
+        let is_free = || slots.try_take(None, 1).is_ok();
+        let turn = Turn::wait(&slots, None).await;
+        let job = turn.hold(is_free);
         drop(turn);
-        assert_eq!(job(), 0);
-        assert_eq!(permits.available_permits(), 1);
+        assert!(!job());
+        assert!(is_free());
     }
 }

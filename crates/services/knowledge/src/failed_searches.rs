@@ -1,19 +1,27 @@
 //! Keeps the queries that found no answer, so that authors know what to write.
 //!
-//! A query is stored in a cell of its account, without the customer's ID and without the words that
-//! look like an address or a number. Each cell has a fixed number of slots, in which a new query
-//! replaces an older one with the same hash.
+//! A query is stored in a cell of its account, without the words that look like an address or a
+//! number. Each cell has a fixed number of slots, in which a new query replaces an older one with the
+//! same hash.
+//!
+//! Invariant: a query's words are stored only with the customer whose erasure deletes them, or once
+//! the query is common. A search box does not know who types, so until then it is only counted.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
+use requests::customer_records::identity_id;
 use requests::errors::no_routing_config;
 use requests::normalize;
-use service_kit::{Entity as _, Order, Scan, Transaction, account_config, allows, principal};
+use serde_json::{Value, json};
+use service_kit::{
+    DataSubject, Entity as _, Headroom, Order, PersonalData, Scan, Transaction, principal,
+};
 use tokio::time::timeout;
 
 use crate::search::Scope;
@@ -25,12 +33,17 @@ const SLOTS: u64 = 16_384;
 const RETENTION_MS: u64 = 30 * 86_400_000;
 const QUERY_CHARS_MAX: usize = 200;
 const LISTED_MAX: usize = 500;
+/// How often a query without an owner must be asked before its words are stored.
+const COMMON_COUNT: u32 = 3;
+/// The owners that a query keeps. One that more customers ask is about none of them.
+const OWNERS_MAX: usize = 8;
 /// How long a search waits for its failure to be stored.
 const WRITE_WAIT: Duration = Duration::from_millis(400);
 
 service_kit::entity!(|search| FailedSearch {
     kind: "failed_search",
     id: search.slot.to_string(),
+    index_keys: search.owners.clone(),
     expires_at_ms: search.last_wall_ms + RETENTION_MS,
 });
 
@@ -54,16 +67,68 @@ fn masked(query: &str) -> String {
     masked.chars().take(QUERY_CHARS_MAX).collect()
 }
 
+impl FailedSearch {
+    /// Returns what to store for this search, if its slot has `earlier`.
+    fn counted_with(mut self, earlier: Option<&Self>) -> Self {
+        if let Some(earlier) = earlier.filter(|earlier| earlier.hash == self.hash) {
+            self.count = earlier.count.saturating_add(1);
+            let mut owners = earlier.owners.clone();
+            owners.retain(|owner| !self.owners.contains(owner));
+            owners.append(&mut self.owners);
+            self.owners = owners.split_off(owners.len().saturating_sub(OWNERS_MAX));
+        }
+        if self.owners.is_empty() && self.count < COMMON_COUNT {
+            self.query.clear();
+        }
+        self
+    }
+}
+
+fn owned_by(subject: &DataSubject) -> Scan {
+    let identity = &subject.identity;
+    Scan::index_key(FailedSearch::KIND, &identity_id(&identity.account, &identity.customer))
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Service {
+    async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let found = self.context.store.scan_cells::<FailedSearch>(owned_by(subject)).await?;
+        let export = |(_, failed): (u32, FailedSearch)| {
+            (FailedSearch::KIND, json!({ "query": failed.query }))
+        };
+        Ok(found.into_iter().map(export).collect())
+    }
+
+    async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        for (cell, failed) in store.scan_cells::<FailedSearch>(owned_by(subject)).await? {
+            let mut writes = Transaction::default();
+            writes.delete::<FailedSearch>(&failed.id());
+            store.commit(cell, writes).await?;
+        }
+        Ok(())
+    }
+}
+
 impl Service {
-    /// Stores a failed search if that is quickly possible.
-    pub(crate) async fn record_failure(&self, scope: Scope<'_>, query: &str, tag: &str) {
+    /// Stores a failed search if that is quickly possible. `customer` is empty if it is unknown.
+    pub(crate) async fn record_failure(
+        &self,
+        scope: Scope<'_>,
+        network: Option<IpAddr>,
+        customer: &str,
+        query: &str,
+        tag: &str,
+    ) {
         let account = match scope {
             Scope::Unknown => return,
             Scope::Unrestricted => "",
             Scope::Account(account) => account,
         };
         let query = masked(query);
-        if !query.contains(char::is_alphabetic) || !self.budgets.failed_searches.take() {
+        if !query.contains(char::is_alphabetic)
+            || self.budgets.failed_searches.charge(network, 1).is_err()
+        {
             return;
         }
         let hash = xxhash_rust::xxh3::xxh3_64(format!("{account}\0{query}").as_bytes());
@@ -74,6 +139,8 @@ impl Service {
             language: language::normalize(tag).unwrap_or_default(),
             count: 1,
             last_wall_ms: self.context.now_ms(),
+            hash,
+            owners: Vec::from_iter((!customer.is_empty()).then(|| identity_id(account, customer))),
         };
         let stored = timeout(WRITE_WAIT, self.store_failure(failed)).await;
         if !matches!(stored, Ok(Ok(()))) {
@@ -81,7 +148,7 @@ impl Service {
         }
     }
 
-    async fn store_failure(&self, mut failed: FailedSearch) -> Result<(), Refusal> {
+    async fn store_failure(&self, failed: FailedSearch) -> Result<(), Refusal> {
         let store = &self.context.store;
         let cluster = &self.context.cluster;
         let is_local = |cell: &u32| store.replica(*cell).is_some();
@@ -93,15 +160,10 @@ impl Service {
             false => cluster.cell_for_customer(&failed.account, &failed.id())?,
         };
         let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
-        let is_same = |search: &FailedSearch| {
-            search.query == failed.query && search.account == failed.account
-        };
-        if let Some(earlier) = earlier.map(|stored| stored.value).filter(is_same) {
-            failed.count = earlier.count.saturating_add(1);
-        }
-        // The count is approximate, so concurrent writes need no precondition.
+        let counted = failed.counted_with(earlier.as_ref().map(|stored| &stored.value));
+        // The count is approximate, so a conflict is not retried.
         let mut writes = Transaction::default();
-        writes.put(&failed);
+        writes.create_or_update(earlier.as_ref(), &counted).use_headroom(Headroom::None);
         store.commit(cell, writes).await.map(drop)
     }
 
@@ -131,13 +193,8 @@ impl Service {
         cell: u32,
         caller: &Principal,
     ) -> Result<Vec<FailedSearch>, Refusal> {
-        let config = self.context.cluster.routing_config();
-        let is_visible = |failed: &FailedSearch| {
-            let account =
-                config.as_ref().and_then(|config| account_config(config, &failed.account));
-            allows(&caller.sites, account.map_or("", |account| account.site.as_str()))
-                && allows(&caller.queues, account.map_or("", |account| account.queue.as_str()))
-        };
+        let is_visible =
+            |failed: &FailedSearch| self.context.may_see_account(caller, &failed.account);
         let scan = Scan::prefix(FailedSearch::KIND, Order::Id, "");
         let mut found = self.context.store.scan_values(cell, scan).await?;
         found.retain(is_visible);
@@ -152,5 +209,14 @@ mod tests {
     #[test]
     fn a_number_in_short_groups_is_masked() {
         assert_eq!(masked("Call 06 12 34 56 78"), "call … … … … …");
+    }
+
+    #[test]
+    fn words_without_an_owner_are_stored_only_once_they_are_common() {
+        let search = FailedSearch { query: "visa".to_owned(), count: 1, ..FailedSearch::default() };
+        let first = search.clone().counted_with(None);
+        let second = search.clone().counted_with(Some(&first));
+        let third = search.counted_with(Some(&second));
+        assert_eq!([first.query, second.query, third.query], ["", "", "visa"]);
     }
 }

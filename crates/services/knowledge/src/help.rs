@@ -23,6 +23,7 @@ use axum::routing::get;
 use listener::RemoteAddress;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{exhausted, not_found};
+use requests::network::network_of;
 use tokio::time::timeout;
 
 use self::pages::Page;
@@ -52,10 +53,10 @@ async fn serve(State(service): State<Arc<Service>>, request: Request) -> Respons
             ["images", _] => &service.budgets.images,
             _ => &service.budgets.reads,
         };
-        let turn = Turn::wait(permits).await;
+        let turn = Turn::wait(permits, service.client_address(&request).map(network_of)).await;
         service.respond(&request, &turn).await
     };
-    let busy = |_| Err(exhausted("help center requests", budget::READS_MAX));
+    let busy = |_| Err(exhausted("help center requests", budget::READS_MAX as usize));
     let response = timeout(REQUEST_WAIT, respond).await.unwrap_or_else(busy);
     let mut response = response.unwrap_or_else(|refused| failure(&request, &refused));
     for (name, value) in [
@@ -117,7 +118,9 @@ impl Service {
             (false, ["images", id]) => {
                 self.check_image_access(id, &parameter(request, "signature").unwrap_or_default())?;
                 let (content_type, bytes) = self.image(id).await?;
-                Ok((cached(content_type), bytes).into_response())
+                let kib = u32::try_from(bytes.len() / 1024).unwrap_or(u32::MAX);
+                let slot = self.budgets.unsent_images.take(turn.network, kib).await;
+                Ok((cached(content_type), slot.attach(bytes)).into_response())
             }
             (false, []) => self.overview(request, turn).await,
             (false, [tag]) if language::normalize(tag).is_some() => {
@@ -133,7 +136,7 @@ impl Service {
                 let id = format!("{slug}.{tag}");
                 let voter = self.client_address(request);
                 let voter = voter.map(votes::network).unwrap_or_default();
-                self.vote(&id, &voter, is_helpful).await?;
+                self.vote(&id, &voter, turn.network, is_helpful).await?;
                 Ok(Redirect::to(&format!("{}?voted#vote", model::path(&id))).into_response())
             }
             _ => Err(missing()),

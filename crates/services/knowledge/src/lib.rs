@@ -29,7 +29,7 @@ mod votes;
 use std::sync::Arc;
 
 use ring::hmac;
-use service_kit::{Knowledge, Registry, ServiceContext, StaffDirectory};
+use service_kit::{Knowledge, PersonalData, Registry, ServiceContext, StaffDirectory};
 
 pub use catalog::{Catalog, Found, Search};
 pub use document::Document;
@@ -52,6 +52,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let service = Service::new(context, staff);
     let link: Arc<dyn Knowledge> = service.clone();
     context.links.knowledge.set(&link);
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
     context.problems.add_source(&service);
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(help::router(service));

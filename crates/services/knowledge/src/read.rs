@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use requests::limits::PageLimits;
+use requests::network::client_network;
 use service_kit::{Entity as _, Order, Scan, Snapshot, Stored};
 
 use crate::budget::Turn;
@@ -24,7 +26,7 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
         (service.context.env.compute).run(move || owned.list(&request)).await
     },
     v1::GetArticleRequest => service.get(request).await,
-    v1::GetHelpArticleRequest => service.get_help(request).await,
+    v1::GetHelpArticleRequest => service.get_help(request, call).await,
     v1::PreviewArticleRequest => service.preview(request).await,
 });
 
@@ -177,8 +179,9 @@ impl Service {
     async fn get_help(
         &self,
         request: &v1::GetHelpArticleRequest,
+        call: &ForwardCall,
     ) -> Result<v1::GetHelpArticleResponse, Refusal> {
-        let turn = Turn::wait(&self.budgets.reads).await;
+        let turn = Turn::wait(&self.budgets.reads, client_network(call)).await;
         let text = public(&self.context.store.local_control(), &request.article_id)?;
         let markup = self.render(&text, &turn).await;
         let article = v1::HelpArticle {

@@ -15,6 +15,7 @@ use proto_internal::raft::v1::ForwardCall;
 use records::Key;
 use requests::errors::{RefusalExt as _, internal, refusal};
 use requests::limits::{self, PageLimits};
+use requests::network::client_network;
 use service_kit::{
     ArticleMatch, ArticleQuery, Entity as _, Knowledge, Snapshot, Stored, principal,
 };
@@ -60,7 +61,7 @@ pub(crate) enum Scope<'a> {
 }
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
-    v1::SearchHelpRequest => service.help(request).await,
+    v1::SearchHelpRequest => service.help(request, call).await,
     v1::SearchArticlesRequest => service.search_for_staff(request, call).await,
 });
 
@@ -190,13 +191,13 @@ impl Service {
             is_staff: false,
             limit: RESULTS.size(request.limit),
         };
-        let semantic_scope = match self.budgets.embeddings.take() {
+        let semantic_scope = match self.budgets.embeddings.charge(turn.network, 1).is_ok() {
             true => scope,
             false => Scope::Unknown,
         };
         let (found, _) = self.find(search, semantic_scope, turn).await?;
         if request.submitted && !found.iter().any(|hit| hit.is_good) {
-            (self.record_failure(scope, &request.query, &request.language)).await;
+            (self.record_failure(scope, turn.network, "", &request.query, &request.language)).await;
         }
         Ok(found.into_iter().map(|hit| hit.entry).collect())
     }
@@ -230,8 +231,9 @@ impl Service {
     async fn help(
         &self,
         request: &v1::SearchHelpRequest,
+        call: &ForwardCall,
     ) -> Result<v1::SearchHelpResponse, Refusal> {
-        let turn = Turn::wait(&self.budgets.reads).await;
+        let turn = Turn::wait(&self.budgets.reads, client_network(call)).await;
         let scope = match request.account.as_str() {
             "" => Scope::Unknown,
             account => Scope::Account(account),
@@ -309,7 +311,7 @@ impl Knowledge for Service {
         let is_confident =
             |hit: &Found| hit.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT;
         if query.record_miss && !found.iter().any(is_confident) {
-            (self.record_failure(scope, &query.text, &query.language)).await;
+            (self.record_failure(scope, None, &query.customer, &query.text, &query.language)).await;
         }
         let records = self.context.store.local_control();
         let origin = self.origin();

@@ -177,6 +177,7 @@ impl Fixture {
     async fn ask(&self, (account, language): (&str, &str), text: &str) -> Vec<String> {
         let query = ArticleQuery {
             account: account.into(),
+            customer: "ann".into(),
             language: language.into(),
             text: text.into(),
             limit: 5,
@@ -393,6 +394,22 @@ async fn failed_searches_are_masked_counted_and_limited_to_the_supervisor() {
     );
     let limited = Principal { sites: vec!["sha".into()], ..STAFF.principal("sam") };
     assert_eq!(fixture.call_as(limited, list).await.unwrap().searches, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_search_is_exported_and_erased_with_its_customer() {
+    use service_kit::{Address, DataSubject, PersonalData as _};
+    let fixture = fixture();
+    fixture.find("Visa for Ann Miller").await;
+    let subject = |customer: &str| DataSubject {
+        identity: Address { account: "web".to_owned(), customer: customer.to_owned() },
+        conversation_ids: Vec::new(),
+    };
+    fixture.service.erase(&subject("bob")).await.unwrap();
+    assert_eq!(fixture.service.export(&subject("ann")).await.unwrap().len(), 1);
+    fixture.service.erase(&subject("ann")).await.unwrap();
+    let listed = fixture.call("sam", v1::ListFailedSearchesRequest {}).await.unwrap();
+    assert_eq!(listed.searches, []);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::exhausted;
+use requests::network::client_network;
 use ring::hmac;
 use service_kit::{CONTROL_GROUP, Transaction, principal};
 
@@ -46,7 +47,7 @@ impl Votes {
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::VoteArticleRequest => {
         let voter = voter(call)?;
-        (service.vote(&request.article_id, &voter, request.helpful)).await?;
+        (service.vote(&request.article_id, &voter, client_network(call), request.helpful)).await?;
         Ok(v1::VoteArticleResponse {})
     },
 });
@@ -73,6 +74,7 @@ impl Service {
         &self,
         id: &str,
         voter: &str,
+        network: Option<IpAddr>,
         is_helpful: bool,
     ) -> Result<(), Refusal> {
         let store = &self.context.store;
@@ -84,7 +86,7 @@ impl Service {
         if (records.get::<Votes>(id)?).is_some_and(|stored| stored.value.recent.contains(&vote)) {
             return Ok(());
         }
-        for _ in (0..ATTEMPTS_MAX).take_while(|_| self.budgets.votes.take()) {
+        for _ in (0..ATTEMPTS_MAX).take_while(|_| self.budgets.votes.charge(network, 1).is_ok()) {
             let article = store.existing::<Article>(CONTROL_GROUP, id).await?;
             let found = store.get::<Votes>(CONTROL_GROUP, id).await?;
             let mut votes = found.clone().map(|stored| stored.value).unwrap_or_default();

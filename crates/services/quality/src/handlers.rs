@@ -9,8 +9,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied};
 use requests::validate;
 use service_kit::{
-    Address, DAY_MS, Entity as _, Stored, TrainingTask, Transaction, agent_profile, not_allowed,
-    principal,
+    Address, DAY_MS, Entity as _, RequestFacts, Stored, TrainingTask, Transaction, agent_profile,
+    not_allowed, principal,
 };
 
 use crate::Reviews;
@@ -37,8 +37,13 @@ impl Reviews {
         if review.is_about(caller) {
             return review.score.is_some();
         }
-        caller.role() != Role::Agent
-            && self.context.is_within_limits(caller, &review.queue, &review.site, &review.agent)
+        let request = RequestFacts {
+            queue: &review.queue,
+            site: &review.site,
+            agent: &review.agent,
+            ..RequestFacts::default()
+        };
+        caller.role() != Role::Agent && self.context.may_see(caller, &request)
     }
 
     /// Fills in the names for display.
@@ -231,8 +236,13 @@ async fn transcript(
 ) -> Result<v1::GetReviewTranscriptResponse, Refusal> {
     let (review, _) = service.read(principal(call)?, &request.review_id).await?;
     let cursor = (request.after_sequence, request.after_note);
-    let page = Some(service.transcript_page(&review, cursor).await?);
-    Ok(v1::GetReviewTranscriptResponse { page })
+    let page = service.transcript_page(&review, cursor).await?;
+    let account = page.conversation.as_ref().map_or("", |found| found.account.as_str());
+    // The reviewed agent may have moved to a site that the account's residency excludes.
+    if !service.context.may_see(principal(call)?, &RequestFacts::given_on(account)) {
+        return Err(not_found(StoredReview::KIND, &request.review_id));
+    }
+    Ok(v1::GetReviewTranscriptResponse { page: Some(page) })
 }
 
 async fn score(
@@ -295,8 +305,8 @@ async fn assign_training(
         return Err(permission_denied("you cannot assign training to yourself"));
     }
     // A review is also visible at its conversation's site, where the agent may not work.
-    if !service.context.is_within_sites(caller, &review.agent) {
-        return Err(permission_denied(format!("{} is outside your sites", review.agent)));
+    if !service.context.supervises_agent(caller, &review.agent) {
+        return Err(permission_denied(format!("{} is outside your sites or queues", review.agent)));
     }
     if review.score.is_none() {
         return Err(not_allowed("only a submitted review can lead to training"));

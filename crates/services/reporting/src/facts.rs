@@ -101,6 +101,12 @@ impl Series {
         format!("{}/{first_number:012x}/{level}", self.prefix())
     }
 
+    /// Returns the IDs of the blocks that can have a number's fact, in the order in which they fill.
+    pub(crate) fn candidate_ids(self, number: u64) -> Vec<String> {
+        let levels = LEVEL_BITS.into_iter().enumerate();
+        levels.map(|(level, bits)| self.block_id(number >> bits << bits, level)).collect()
+    }
+
     pub(crate) fn of_block(id: &str) -> Self {
         let prefix = id.split('/').next();
         let others = [Self::Tickets, Self::SampleConversations, Self::SampleTickets];
@@ -198,8 +204,7 @@ pub(crate) fn update(
 ) -> Result<(), Refusal> {
     let mut chosen = None;
     // Retention can make room in an earlier candidate, so all are searched for the fact.
-    for (level, bits) in LEVEL_BITS.into_iter().enumerate() {
-        let id = series.block_id(number >> bits << bits, level);
+    for id in series.candidate_ids(number) {
         let block = writes.latest::<FactBlock>(records, &id)?;
         let table = block.unwrap_or_default().unpack()?;
         let index = table.facts.iter().position(|fact| fact.number == number);

@@ -12,12 +12,14 @@
 //! | `reports`, `export` | The RPCs that read, and reports as CSV and as text. |
 //! | `subscriptions` | Delivery by email. |
 //! | `history` | The link through which other services read the history. |
+//! | `personal_data` | Erasing the topics that a customer chose. |
 //! | `sample` | Generated history for demonstrations. |
 //!
 //! Invariant: nothing is aggregated in advance. Every figure is a sum over the same facts, each of
 //! which is in exactly one group and one interval, so totals agree across groupings.
 //!
-//! Invariant: the records contain neither a customer's ID nor the text of a message.
+//! Invariant: the records contain neither a customer's ID nor the text of a message. Only a topic can
+//! come from a customer.
 
 mod calendar;
 #[cfg(test)]
@@ -32,6 +34,7 @@ mod history;
 mod jobs;
 mod lookup;
 mod measures;
+mod personal_data;
 mod recorder;
 mod reports;
 mod sample;
@@ -44,7 +47,7 @@ mod subscriptions;
 
 use std::sync::Arc;
 
-use service_kit::{Registry, ServiceContext, StaffDirectory};
+use service_kit::{PersonalData, Registry, ServiceContext, StaffDirectory};
 
 pub use cells::Placement;
 pub use export::{format_value, warnings};
@@ -89,6 +92,8 @@ fn install(
     });
     context.links.history.set(&(service.clone() as _));
     context.peers.serve(cells::METHOD, &(service.clone() as _));
+    let personal_data: Arc<dyn PersonalData> = service.clone();
+    context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
     registry.workers.push(service.clone());
     let sender = subscriptions::Sender(service.clone());
     registry.timers.push(Arc::new(sender));

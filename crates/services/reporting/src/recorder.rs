@@ -15,6 +15,7 @@ use types::service_level::{Totals, service_level_bp};
 use crate::Reporting;
 use crate::facts::{self, Series};
 use crate::measures::REPEAT_WINDOW_MS;
+use crate::personal_data::TOPIC_ERASED;
 use crate::stored::{Fact, Presence, StatusDay};
 use crate::v1::ReportGrouping::{Agent, Channel, Disposition, Queue, Region, Site, Team, Topic};
 
@@ -105,6 +106,27 @@ fn may_be_reopened(data: Data<'_>) -> bool {
     is_active && data.text("changed").split(',').any(|field| field == "status")
 }
 
+/// Records that a ticket and its conversations in the same cell have become spam, or no longer are.
+fn record_spam(
+    (records, writes): (&Snapshot, &mut Transaction),
+    cell: u32,
+    entry: &FeedEvent,
+) -> Result<(), Refusal> {
+    let data = Data(&entry.event);
+    if !data.text("changed").split(',').any(|field| field == "spam") {
+        return Ok(());
+    }
+    let ids = data.text("conversations").split(',').chain([entry.event.subject.as_str()]);
+    let subjects = ids.filter_map(Series::locate).filter(|location| location.1 == cell);
+    for (series, _, number) in subjects {
+        facts::update((records, &mut *writes), (series, number), (&[], entry.wall_ms), |fact| {
+            fact.is_spam = data.flag("spam");
+            true
+        })?;
+    }
+    Ok(())
+}
+
 /// Returns what `conversation.completed` says about a conversation.
 fn completed(data: Data<'_>, ended_wall_ms: u64) -> Fact {
     let opened_wall_ms = data.number("openedWallMs").unwrap_or(ended_wall_ms);
@@ -150,15 +172,17 @@ impl Reporting {
         let [agent, team, site] = ["agent", "team", "agentSite"].map(of_agent);
         let region = data.text("region");
         let channel = data.text("channel");
-        let names = [
+        let mut names = vec![
             (Queue, data.text("queue")),
             (Site, if site.is_empty() { region } else { site }),
             (Agent, agent),
             (Team, team),
             (Channel, channel),
-            (Topic, data.text("topic")),
             (Region, region),
         ];
+        // The event at the end of a wrap-up does not repeat the topic.
+        let topic = data.text(service_kit::TOPIC_FACT);
+        names.extend((!topic.is_empty()).then_some((Topic, topic)));
         new.is_interruptible =
             config.as_deref().is_some_and(|config| is_interruptible(config, channel));
         let load = config.and_then(|config| load_permille(&config, agent, channel));
@@ -166,6 +190,7 @@ impl Reporting {
         let replace = |fact: &mut Fact| {
             new.score = fact.score;
             new.is_repeated = fact.is_repeated;
+            new.is_spam = fact.is_spam;
             if fact.is_left_message {
                 new.wait_ms = fact.wait_ms;
             }
@@ -177,7 +202,7 @@ impl Reporting {
             true
         };
         let target = (Series::Conversations, number);
-        facts::update((records, writes), target, (&names, entry.wall_ms), replace)?;
+        facts::update((records, writes), target, (names.as_slice(), entry.wall_ms), replace)?;
         let previous = Series::locate(data.text("previous")).filter(|location| location.1 == cell);
         let Some((series, _, number)) = previous else {
             return Ok(());
@@ -268,6 +293,9 @@ impl Worker for Reporting {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
+        if entry.event.kind == "ticket.updated" {
+            record_spam((records, &mut *writes), cell, entry)?;
+        }
         let target = (records, &mut *writes);
         let subject = Series::locate(&entry.event.subject);
         let subject = subject.filter(|location| location.1 == cell && !data.flag("synthetic"));
@@ -294,6 +322,10 @@ impl Worker for Reporting {
             ("conversation.disposition_set", Some((series, _, number))) => {
                 let names = [(Disposition, data.text("disposition"))];
                 facts::update(target, (series, number), (&names, entry.wall_ms), |_| true)?;
+            }
+            (TOPIC_ERASED, Some((series, _, number))) => {
+                // This always writes, because the erasure waits for the cursor.
+                facts::update(target, (series, number), (&[(Topic, "")], entry.wall_ms), |_| true)?;
             }
             ("survey.scored", Some((series, _, number))) => {
                 facts::update(target, (series, number), (&[], entry.wall_ms), |fact| {

@@ -9,7 +9,9 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::limits::PageLimits;
-use service_kit::{DAY_MS, MINUTE_MS, invalid_page_token, principal};
+use service_kit::{
+    DAY_MS, MINUTE_MS, RequestFacts, invalid_page_token, principal, sees_everything,
+};
 
 use crate::calendar::{Calendar, Intervals, ROWS_MAX, too_many_rows};
 use crate::cells::Gathered;
@@ -280,14 +282,44 @@ async fn drill_down(
     let found = promptly(service.gather(&scan)).await?;
     let (page, rest) = found.rows.split_at(found.rows.len().min(size));
     let last = page.last().filter(|_| !rest.is_empty());
+    let caller = principal(call)?;
+    let visible = page.iter().filter(|row| is_visible(service, caller, row));
     Ok(v1::DrillDownReportResponse {
-        conversations: page.iter().map(describe).collect(),
+        conversations: visible.map(describe).collect(),
         total: found.total,
         next_page_token: last
             .map_or_else(String::new, |row| format!("{}/{}", row.position, row.key)),
         missing_sites: Vec::from_iter(found.missing_sites),
         gaps: found.gaps,
     })
+}
+
+/// Returns true if the caller may see the request behind a row. A fact does not name its channel
+/// account, so each account of its channel and region must admit the caller.
+fn is_visible(service: &Reporting, caller: &Principal, row: &Row) -> bool {
+    if sees_everything(caller) {
+        return true;
+    }
+    let queue = row.name(ReportGrouping::Queue);
+    let site = row.name(ReportGrouping::Region);
+    let channel = row.name(ReportGrouping::Channel);
+    // The site of a ticket's assignee gives no access to it.
+    let agent = if is_ticket(row) { String::new() } else { row.name(ReportGrouping::Agent) };
+    let request =
+        RequestFacts { queue: &queue, site: &site, agent: &agent, ..RequestFacts::default() };
+    let context = &service.context;
+    let Some(config) = context.cluster.routing_config() else {
+        return false;
+    };
+    let mut accounts = config.channel_accounts.iter().filter(|(_, account)| {
+        account.site.as_str() == site && account.channel.as_str() == channel
+    });
+    context.may_see(caller, &request)
+        && accounts.all(|(name, _)| context.may_see(caller, &RequestFacts::given_on(name.as_str())))
+}
+
+fn is_ticket(row: &Row) -> bool {
+    row.key.strip_prefix("sample-").unwrap_or(&row.key).starts_with('T')
 }
 
 fn parse_token(token: &str) -> Result<Option<Row>, Refusal> {
@@ -301,11 +333,10 @@ fn parse_token(token: &str) -> Result<Option<Row>, Refusal> {
 fn describe(row: &Row) -> v1::ReportedConversation {
     let fact = row.fact.unwrap_or_default();
     let sums = Sums::of(&fact);
-    let sample_id = row.key.strip_prefix("sample-");
     v1::ReportedConversation {
         id: row.key.clone(),
-        is_ticket: sample_id.unwrap_or(&row.key).starts_with('T'),
-        is_sample: sample_id.is_some(),
+        is_ticket: is_ticket(row),
+        is_sample: row.key.starts_with("sample-"),
         opened_wall_ms: fact.opened_wall_ms,
         queue: row.name(ReportGrouping::Queue),
         agent: row.name(ReportGrouping::Agent),

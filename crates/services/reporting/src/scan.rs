@@ -113,6 +113,7 @@ impl CellScan {
                 if let Some((slot, _)) = self.interval(fact.opened_wall_ms)
                     && slot != SKIPPED
                     && fact.opened_wall_ms != 0
+                    && !fact.is_spam
                     && self.selects(&entry.names)
                 {
                     visit(series, slot, &entry);

@@ -186,6 +186,18 @@ async fn every_measure_matches_a_calculation_by_hand() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn spam_and_its_conversations_are_left_out_until_it_is_restored() {
+    let fixture = Fixture::with_history().await;
+    for (is_spam, expected) in [(true, [1.0, 0.0]), (false, [2.0, 1.0])] {
+        let facts = format!("status=resolved changed=spam spam={is_spam} conversations=c1-10");
+        fixture.emit(1, "ticket.updated", "T1-7", &facts);
+        fixture.pass(15 * MINUTE_MS).await;
+        let totals = [fixture.total("answered").await, fixture.total("tickets").await];
+        assert_eq!(totals.map(Option::unwrap_or_default), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn asynchronous_work_affects_no_wait_and_mail_no_handle_time() {
     let fixture = Fixture::start(64);
     let waited = "asynchronous=true waitMs=9000000";
@@ -302,6 +314,21 @@ async fn only_a_prompt_return_undoes_a_resolution() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn drill_down_omits_a_request_that_the_caller_may_not_open() {
+    let mut fixture = Fixture::start(64);
+    fixture.complete("c1-1", HOUR_MS, ANSWERED);
+    // This agent has since moved to another site.
+    fixture.complete("c1-2", HOUR_MS, &ANSWERED.replace("grace-miller", "li-wei"));
+    fixture.pass(1).await;
+    fixture.caller.sites = vec!["iad".to_owned()];
+    let request =
+        v1::DrillDownReportRequest { measure: "offered".to_owned(), ..Default::default() };
+    let found = fixture.call(request).await.unwrap();
+    assert_eq!(found.total, 2);
+    assert_eq!(Vec::from_iter(found.conversations.into_iter().map(|row| row.id)), ["c1-1"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn missing_site_is_named_and_limits_apply() {
     let mut fixture = Fixture::with_history().await;
     fixture.caller.sites = vec!["sha".to_owned()];
@@ -337,6 +364,25 @@ async fn slow_yearly_report_is_refused_until_it_is_complete() {
     fixture.complete("c1-31", HOUR_MS, ANSWERED);
     tokio::time::sleep(Duration::from_secs(600)).await;
     assert_eq!(fixture.report(year).await.total.unwrap().values["offered"], 5.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn erased_topic_leaves_the_facts_and_the_feed_and_the_conversation_still_counts() {
+    use service_kit::{DataSubject, PersonalData as _};
+    let fixture = Fixture::start(64);
+    fixture.complete("c1-1", HOUR_MS, &format!("{ANSWERED} topic=secret"));
+    fixture.complete("c1-2", HOUR_MS, &format!("{ANSWERED} topic=hotels"));
+    fixture.complete("c1-2", HOUR_MS, &format!("{ANSWERED} wrapUpMs=1000"));
+    fixture.pass(0).await;
+    let subject = DataSubject { conversation_ids: vec!["c1-1".to_owned()], ..Default::default() };
+    fixture.service.erase(&subject).await.unwrap();
+    let report = format!("{:?}", fixture.report(query(By::Topic, ReportInterval::default())).await);
+    let feed = records::Query::Events { after: 0, limit: 0 };
+    let feed = format!("{:?}", fixture.context.store.query(1, feed, None).await.unwrap());
+    for left in [report, feed] {
+        assert!(left.contains("hotels") && !left.contains("secret"), "{left}");
+    }
+    assert_eq!(fixture.total("answered").await, Some(2.0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,22 +1,47 @@
-//! The RPCs that read and change the retention periods.
+//! The retention periods, and the purges that remove erased customers' bytes from all disks.
 //!
-//! `service-kit` enforces the periods for records, and `archive` for transcripts.
+//! `service-kit` enforces the periods for records, and `archive` for transcripts. `model` has the
+//! records and rules of a purge, `schedule` starts and completes one for the cluster, and `node`
+//! carries it out on this node.
+
+mod model;
+mod node;
+#[cfg(test)]
+mod purge_test;
+mod schedule;
+
+use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::CONTROL_GROUP;
 use service_kit::{DataClass, Registry, Retention, ServiceContext, Store, Stored, check_revision};
 
+pub use model::is_purging;
+pub use node::NodeStorage;
+pub use schedule::METRICS;
+
 service_kit::include_messages!("antiphon.retention");
 
-service_kit::declare_handlers!(|store: &Store, request, call| {
-    v1::GetRetentionSettingsRequest => get(store).await,
-    v1::SetRetentionSettingsRequest => set(store, request, call).await,
+service_kit::declare_handlers!(|service: &Service, request, call| {
+    v1::GetRetentionSettingsRequest => get(&service.context.store).await,
+    v1::SetRetentionSettingsRequest => set(&service.context.store, request, call).await,
+    v1::StartPurgeRequest => service.start_purge(request, call).await,
+    v1::GetPurgeStatusRequest => service.status().await,
 });
 
+#[derive(Clone)]
+struct Service {
+    context: ServiceContext,
+    storage: Arc<dyn NodeStorage>,
+}
+
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    registry.serve(&v1::SCHEMA, &[declare], context.store.clone());
+pub fn register(context: &ServiceContext, registry: &mut Registry, storage: Arc<dyn NodeStorage>) {
+    let service = Service { context: context.clone(), storage };
+    schedule::spawn(service.clone(), &registry.metrics);
+    node::spawn(service.clone());
+    registry.serve(&v1::SCHEMA, &[declare], service);
 }
 
 async fn get(store: &Store) -> Result<v1::GetRetentionSettingsResponse, Refusal> {
@@ -28,6 +53,7 @@ async fn get(store: &Store) -> Result<v1::GetRetentionSettingsResponse, Refusal>
         file_days: value.file_days,
         report_days: value.report_days,
         audit_days: value.audit_days,
+        purge_hours: value.purge_deadline_hours(),
     });
     Ok(v1::GetRetentionSettingsResponse { settings, revision })
 }
@@ -44,6 +70,7 @@ async fn set(
         file_days: given.file_days,
         report_days: given.report_days,
         audit_days: given.audit_days,
+        purge_hours: given.purge_hours,
     });
     let rule = || async {
         let before = store.settings::<Retention>(Retention::ID).await?;
@@ -56,6 +83,11 @@ async fn set(
                 let change = format!("{}->{}", period_text(old), period_text(new));
                 writes.audit_detail(class_name(class), change);
             }
+        }
+        let old_hours = before.value.purge_deadline_hours();
+        let new_hours = periods.purge_deadline_hours();
+        if old_hours != new_hours {
+            writes.audit_detail("purge", format!("{old_hours}h->{new_hours}h"));
         }
         Ok((writes, v1::SetRetentionSettingsResponse {}))
     };
@@ -87,7 +119,8 @@ mod tests {
     async fn only_the_audit_log_expires_until_periods_are_set() {
         let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
         let store = &context.store;
-        let defaults = v1::RetentionSettings { audit_days: 365, ..Default::default() };
+        let defaults =
+            v1::RetentionSettings { audit_days: 365, purge_hours: 24, ..Default::default() };
         assert_eq!(get(store).await.unwrap().settings, Some(defaults));
         let request = v1::SetRetentionSettingsRequest {
             request_id: "r1".to_owned(),
@@ -98,6 +131,7 @@ mod tests {
                 file_days: 4,
                 report_days: 5,
                 audit_days: 0,
+                purge_hours: 6,
             }),
             revision: 0,
         };

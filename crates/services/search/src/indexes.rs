@@ -13,8 +13,8 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 use platform::Compute;
 use records::Records;
-use service_kit::{SearchSource, ServiceContext, group_name};
-use tokio::sync::watch;
+use service_kit::{LocalCopies, SearchSource, ServiceContext, group_name};
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -64,6 +64,9 @@ pub(crate) trait Indexer: Send + 'static {
     /// Applies the changes since the last call.
     async fn update(&mut self, pool: &Compute, records: Records) -> Result<View, Failure>;
 
+    /// Removes the deleted documents from the files, after an update with `records` has succeeded.
+    async fn purge(&mut self, pool: &Compute, records: Records) -> Result<(), Failure>;
+
     /// Deletes whatever the index has stored.
     fn discard(self);
 }
@@ -85,6 +88,8 @@ struct Running {
     view: watch::Receiver<(u64, Option<View>)>,
     started: Instant,
     damaged: CancellationToken,
+    /// Asks for a purge after the next update. The sender is dropped unless it succeeds.
+    purge: Mutex<Option<oneshot::Sender<()>>>,
 }
 
 impl Running {
@@ -99,6 +104,20 @@ impl Running {
         let deadline = (Instant::now() + PATIENCE).max(self.started + BUILD_WAIT);
         drop(timeout_at(deadline, view.wait_for(|view| view.0 >= number)).await);
         view.borrow().1.clone()
+    }
+
+    /// Asks for an update and a purge, and returns true if both have succeeded.
+    async fn purge(&self) -> bool {
+        let (sender, purged) = oneshot::channel();
+        *self.purge.lock() = Some(sender);
+        self.searches.send_modify(|searches| *searches += 1);
+        let mut view = self.view.clone();
+        let ended = async { while view.changed().await.is_ok() {} };
+        tokio::select! {
+            biased;
+            result = purged => result.is_ok(),
+            () = ended => false,
+        }
     }
 }
 
@@ -172,6 +191,7 @@ impl Indexes {
             view,
             started: Instant::now(),
             damaged: CancellationToken::new(),
+            purge: Mutex::default(),
         });
         all.insert(key, running.clone());
         let task = run(self.context.clone(), key, create(), running.clone(), views);
@@ -211,6 +231,37 @@ impl Indexes {
     }
 }
 
+#[async_trait::async_trait]
+impl LocalCopies for Indexes {
+    async fn purge(&self) -> Result<(), String> {
+        let Some(root) = directory::root(&self.context) else {
+            return Ok(());
+        };
+        let store = &self.context.store;
+        let mut unused = directory::names(&self.context).await;
+        for cell in store.cells().into_iter().filter(|cell| store.replica(*cell).is_some()) {
+            for source in self.sources() {
+                let name = directory_name(cell, &*source);
+                if unused.contains(&name) && !self.records(cell, &source).purge().await {
+                    return Err(format!("the search index {name} is not up to date"));
+                }
+                unused.retain(|other| *other != name);
+            }
+        }
+        for name in unused {
+            let path = root.join(&name);
+            let remove = move || {
+                directory::remove(&path);
+                !path.exists()
+            };
+            if !self.context.env.compute.run(remove).await {
+                return Err(format!("the search index {name} could not be deleted"));
+            }
+        }
+        Ok(())
+    }
+}
+
 fn count(records: &Records, source: &dyn SearchSource) -> u64 {
     records.usage_of(source.kind()).records
 }
@@ -221,6 +272,24 @@ fn disk_full(cell: u32, index: &str) -> String {
          or unindexed data is not searchable on this node; enlarge the disk or shorten the retention",
         group_name(cell)
     )
+}
+
+/// Updates an index once, and then answers a request for a purge.
+async fn update<I: Indexer>(
+    indexer: &mut I,
+    pool: &Compute,
+    records: Records,
+    purge: Option<oneshot::Sender<()>>,
+) -> Result<View, Failure> {
+    let view = indexer.update(pool, records.clone()).await?;
+    if let Some(purged) = purge.filter(|_| !view.is_outdated) {
+        match indexer.purge(pool, records).await {
+            Ok(()) => purged.send(()).unwrap_or_default(),
+            Err(Failure::Damaged) => return Err(Failure::Damaged),
+            Err(_) => {}
+        }
+    }
+    Ok(view)
 }
 
 /// Updates an index until it is damaged, or until the node no longer has the replica.
@@ -241,13 +310,14 @@ async fn run<I: Indexer>(
     let is_damaged = loop {
         let number = *searches.borrow_and_update();
         let started = Instant::now();
+        let purge = running.purge.lock().take();
         let Some(records) = context.store.replica(cell).map(|replica| replica.records()) else {
             // The replica may return, so its directory is left to the sweep.
             break false;
         };
         let result = match running.damaged.is_cancelled() {
             true => Err(Failure::Damaged),
-            false => indexer.update(&pool, records).await,
+            false => update(&mut indexer, &pool, records, purge).await,
         };
         let is_full = match &result {
             Ok(view) => view.is_outdated,
@@ -297,6 +367,10 @@ mod tests {
         async fn update(&mut self, _: &Compute, _: Records) -> Result<View, Failure> {
             sleep(Duration::from_secs(1)).await;
             self.0.take().ok_or(Failure::Behind)
+        }
+
+        async fn purge(&mut self, _: &Compute, _: Records) -> Result<(), Failure> {
+            Ok(())
         }
 
         fn discard(self) {}

@@ -18,7 +18,7 @@ mod service_test;
 
 use std::sync::Arc;
 
-use service_kit::{PeerHandler, Search, ServiceContext};
+use service_kit::{LocalCopies, PeerHandler, Search, ServiceContext};
 
 #[allow(missing_docs, clippy::all, reason = "generated code")]
 mod stored {
@@ -57,6 +57,8 @@ fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Service> {
     let search: Arc<dyn Search> = service.clone();
     let peer: Arc<dyn PeerHandler> = service.clone();
     context.links.search.set(&search);
+    let copies: Arc<dyn LocalCopies> = service.indexes.clone();
+    context.links.local_copies.lock().push(Arc::downgrade(&copies));
     context.peers.serve(lookup::METHOD, &peer);
     service
 }

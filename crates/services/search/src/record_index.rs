@@ -291,6 +291,16 @@ impl Indexer for RecordIndex {
         blocking(pool, update).await
     }
 
+    async fn purge(&mut self, pool: &Compute, records: Records) -> Result<(), Failure> {
+        let expected = records.usage_of(self.source.kind()).records;
+        // Further documents belong to deleted records that the sweep has yet to find.
+        let is_swept = |state: &mut Arc<Mutex<State>>| state.lock().index.documents() == expected;
+        let state = self.state.take_if(is_swept).and_then(Arc::into_inner);
+        let state = state.ok_or(Failure::Behind)?.into_inner();
+        // The next update opens the index again.
+        blocking(pool, move || Ok(state.writer.expunge()?)).await
+    }
+
     fn discard(self) {
         drop(self.state);
         if let Some(path) = &self.directory {

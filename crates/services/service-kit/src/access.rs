@@ -1,49 +1,33 @@
-//! Checks the site and queue limits of a staff user.
+//! Asks [`may_see`] what a staff user may see, with this node's configuration and settings.
 
 use proto_api::v1::{ConversationState, ConversationSummary, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
-use types::routing_config::{AgentProfile, RoutingConfig};
+use requests::staff_scope::StaffScope;
 
-use crate::{ServiceContext, agent_profile, principal, staffs};
-
-/// Returns true if a limit, such as a supervisor's sites, is empty or contains `name`.
-pub fn allows(limit: &[String], name: &str) -> bool {
-    limit.is_empty() || limit.iter().any(|allowed| allowed == name)
-}
-
-/// Returns true if the caller is limited neither to sites nor to queues.
-pub fn is_unlimited(caller: &Principal) -> bool {
-    caller.sites.is_empty() && caller.queues.is_empty()
-}
-
-/// Returns true if the agent is at one of the caller's sites, and [`staffs`] one of their queues.
-pub fn manages_agent(config: &RoutingConfig, caller: &Principal, agent: &AgentProfile) -> bool {
-    let queues = &caller.queues;
-    allows(&caller.sites, agent.site.as_str())
-        && (queues.is_empty() || queues.iter().any(|queue| staffs(config, agent, queue)))
-}
+use crate::{AgentVisibility, RequestFacts, ServiceContext, may_see, principal, sees_everything};
 
 impl ServiceContext {
-    /// Returns true if the caller is not limited to sites, or the agent works at one of them.
-    pub fn is_within_sites(&self, caller: &Principal, agent: &str) -> bool {
-        let config = self.cluster.routing_config();
-        let profile = config.as_deref().and_then(|config| agent_profile(config, agent));
-        caller.sites.is_empty()
-            || profile.is_some_and(|profile| allows(&caller.sites, profile.site.as_str()))
+    /// Returns true if the caller may see a request.
+    pub fn may_see(&self, caller: &Principal, request: &RequestFacts<'_>) -> bool {
+        let setting = match caller.role() {
+            Role::Agent => AgentVisibility::from_replica(&self.store.local_control().0),
+            _ => AgentVisibility::default(),
+        };
+        may_see(self.cluster.routing_config().as_deref(), setting, caller, request)
     }
 
-    /// Returns true if work in `queue` is within the caller's queues, and its `site` or the site of
-    /// its `agent` is within their sites.
-    pub fn is_within_limits(
-        &self,
-        caller: &Principal,
-        queue: &str,
-        site: &str,
-        agent: &str,
-    ) -> bool {
-        allows(&caller.queues, queue)
-            && (allows(&caller.sites, site) || self.is_within_sites(caller, agent))
+    /// Returns true if the caller may see what has arrived on an account, and is in no queue yet.
+    /// Agents and limited supervisors see nothing of an account that is not configured.
+    pub fn may_see_account(&self, caller: &Principal, account: &str) -> bool {
+        sees_everything(caller)
+            || (self.channel_account(account).is_ok()
+                && self.may_see(caller, &RequestFacts::new_on(account)))
+    }
+
+    /// Returns true if a supervisor's limits, if any, include the agent. It does not check the role.
+    pub fn supervises_agent(&self, caller: &Principal, agent: &str) -> bool {
+        StaffScope::of(Some(caller)).covers_agent(self.cluster.routing_config().as_deref(), agent)
     }
 
     /// Returns true if the caller has accepted the conversation, supervises it, or is an admin or an
@@ -52,13 +36,8 @@ impl ServiceContext {
         let is_owner = !caller.agent.is_empty()
             && caller.agent == found.agent
             && found.state() != ConversationState::Offered;
-        let supervises = match caller.role() {
-            Role::Admin | Role::Integration => true,
-            Role::Supervisor => {
-                self.is_within_limits(caller, &found.queue, &found.site, &found.agent)
-            }
-            Role::Agent | Role::Customer | Role::Unspecified => false,
-        };
+        let supervises =
+            caller.role() != Role::Agent && self.may_see(caller, &RequestFacts::of(found));
         is_owner || supervises
     }
 

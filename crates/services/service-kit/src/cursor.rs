@@ -3,7 +3,7 @@
 use proto_api::v1::Refusal;
 use records::FeedEvent;
 
-use crate::{Snapshot, Transaction, Worker};
+use crate::{Snapshot, Store, Transaction, Worker};
 
 /// The number of gaps that a cursor tells apart. Beyond it, the two oldest become one.
 const GAPS_MAX: usize = 16;
@@ -75,6 +75,18 @@ impl Cursor {
             let merged = self.gaps.remove(0);
             self.gaps[0].from_wall_ms = merged.from_wall_ms;
         }
+    }
+}
+
+impl Store {
+    /// Returns the sequence number up to which a worker's writes have committed in a group. It may
+    /// stay behind events that need no write.
+    ///
+    /// # Errors
+    /// Returns a failure to reach the leader.
+    pub async fn worker_position(&self, group: u32, worker: &str) -> Result<u64, Refusal> {
+        let cursor = self.get::<Cursor>(group, worker).await?;
+        Ok(cursor.map_or(0, |cursor| cursor.value.sequence))
     }
 }
 

@@ -6,12 +6,10 @@
 use std::sync::Arc;
 
 use opening_hours::Hours;
-use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
-use types::ids::{AccountId, AgentId, QueueId};
-use types::routing_config::{
-    AgentProfile, ChannelAccountConfig, OverflowStep, Pool, QueueConfig, Requirement, RoutingConfig,
-};
+use requests::visibility::{account_config, belongs_to, queue_config};
+use types::routing_config::{AgentProfile, ChannelAccountConfig, RoutingConfig};
 
 use crate::ServiceContext;
 
@@ -26,6 +24,18 @@ pub struct StaffUser {
     pub role: Role,
     /// The agent that the user works as. Empty if the user handles no conversations.
     pub agent: String,
+}
+
+impl StaffUser {
+    /// Returns the user as a caller, without a supervisor's limits. Those apply when they read.
+    pub fn principal(&self) -> Principal {
+        Principal {
+            role: self.role.into(),
+            name: self.name.clone(),
+            agent: self.agent.clone(),
+            ..Principal::default()
+        }
+    }
 }
 
 /// The enabled staff users. Lookups return `INTERNAL` if a stored user is corrupt.
@@ -84,48 +94,17 @@ pub struct ClusterNode {
     pub is_leaving: bool,
 }
 
-/// Returns the configured profile of the agent with this ID.
-pub fn agent_profile<'a>(config: &'a RoutingConfig, agent: &str) -> Option<&'a AgentProfile> {
-    config.agents.get(&AgentId::new(agent).ok()?)
-}
-
-/// Returns the configuration of the channel account with this name.
-pub fn account_config<'a>(
-    config: &'a RoutingConfig,
-    account: &str,
-) -> Option<&'a ChannelAccountConfig> {
-    config.channel_accounts.get(&AccountId::new(account).ok()?)
-}
-
-/// Returns the configuration of the queue with this name.
-pub fn queue_config<'a>(config: &'a RoutingConfig, queue: &str) -> Option<&'a QueueConfig> {
-    config.queues.get(&QueueId::new(queue).ok()?)
-}
-
 /// Returns a queue's opening hours. As in routing, a queue without valid hours is always open.
 pub fn queue_hours(config: &RoutingConfig, queue: &str) -> Option<Hours> {
     let schedule = config.hours.get(queue_config(config, queue)?.hours.as_ref()?)?;
     Hours::from_config(&schedule.time_zone, &schedule.open).ok()
 }
 
-/// Returns true if schedules count the agent toward a queue: they are eligible before its
-/// service-level threshold has passed. Later overflow steps may only admit their site or the reserve
-/// pool, because the last step often admits everyone. Every channel account that defaults to the
-/// queue must allow their site.
+/// Returns true if schedules count the agent toward a queue: they belong to it, and every channel
+/// account that defaults to the queue allows their site.
 pub fn staffs(config: &RoutingConfig, agent: &AgentProfile, queue: &str) -> bool {
-    let Some(rules) = queue_config(config, queue) else {
-        return false;
-    };
-    let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
-    let steps = rules.overflow.iter().take_while(is_in_time).count();
-    let is_met = |requirement: &Requirement| match requirement {
-        Requirement::Sites(_) => true,
-        Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
-        _ => requirement.is_met_by(agent),
-    };
     let mut accounts = config.channel_accounts.values();
-    rules.is_eligible(agent)
-        && rules.requirements_at(steps).iter().all(is_met)
+    queue_config(config, queue).is_some_and(|rules| belongs_to(agent, rules))
         && accounts
             .all(|account| account.queue.as_str() != queue || account.residency.allows(&agent.site))
 }

@@ -11,6 +11,7 @@
 mod access;
 pub mod agent_plans;
 mod api;
+pub mod block_list;
 mod breaker;
 #[cfg(test)]
 mod breaker_test;
@@ -22,6 +23,7 @@ mod deletion_log;
 mod directory;
 mod disk_room;
 mod entity;
+pub mod erasures;
 mod idle;
 mod links;
 #[cfg(test)]
@@ -34,6 +36,8 @@ mod paging;
 mod paging_test;
 mod pause;
 mod peers;
+mod private_hosts;
+mod purge;
 mod registry;
 #[cfg(test)]
 mod registry_test;
@@ -73,42 +77,45 @@ use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use access::{allows, is_unlimited, manages_agent};
 pub use api::{ApiClient, Dispatcher};
 pub use breaker::CircuitBreaker;
 pub use cells::{Answers, CELL_WAIT, CELL_WAIT_MS, ask_groups, ask_groups_within};
 pub use cursor::{FeedGap, WorkerBacklog};
-pub use directory::{
-    ClusterNode, ClusterView, StaffDirectory, StaffUser, account_config, agent_profile,
-    queue_config, queue_hours, staffs,
-};
+pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, queue_hours, staffs};
 pub use disk_room::report_disk_room;
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
     Address, AgentTotals, ArticleMatch, ArticleQuery, ChannelChange, ChannelInfo, Channels,
     ChatMessage, ChatReply, ChatRequest, ChatRole, Coaching, ConversationTags, Crm, CrmOrder,
-    CustomerProfile, Customers, DataSubject, Delivery, Dialogue, Dialogues, EarlierMessage,
-    Embeddings, Envelope, Files, Forecasts, History, HistoryRows, Incidents, IntervalNeed,
-    KeptFiles, Knowledge, Link, Links, MailAddress, MailEnvelope, MessageFile, MessageRelation,
-    Models, NewTicket, OutboxMail, OutboxMessage, PersonalData, Purpose, Quality, QueueDemand,
-    QueueNeed, RegionFacts, RegionWaits, Regions, Schedules, Search, SearchDocument, SearchHit,
-    SearchQuery, SearchSource, SenderDoubt, StatusPeriod, StoredFile, StoredFiles, Thread,
-    TicketOrigin, TicketSummary, Tickets, TrainingTask, VisitorTokens,
+    CustomerProfile, CustomerRequests, Customers, DataSubject, Delivery, Dialogue, Dialogues,
+    EarlierMessage, Embeddings, Envelope, Files, Forecasts, History, HistoryRows, Incidents,
+    IntervalNeed, KeptFiles, Knowledge, Link, Links, MailAddress, MailEnvelope, MessageFile,
+    MessageRelation, Models, NewTicket, OutboxMail, OutboxMessage, PersonalData, Purpose, Quality,
+    QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, Schedules, Search, SearchDocument,
+    SearchHit, SearchQuery, SearchSource, SenderDoubt, Standing, StatusPeriod, StoredFile,
+    StoredFiles, Thread, TicketOrigin, TicketSummary, Tickets, TrainingTask,
+    VERIFICATION_CODE_PREFIX, VisitorTokens,
 };
 pub use paging::{Pages, Run, check_time_token, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use ports::{ProblemSource, Quota};
-pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan};
+pub use private_hosts::{address_refusal, authorize_private_host};
+pub use purge::{LocalCopies, Purges};
+pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan, TOPIC_FACT};
 pub use registry::{Declare, Registry, Responses};
 pub use requests::CONTROL_GROUP;
 pub use requests::retention::{DataClass, Retention};
+pub use requests::visibility::{
+    AgentVisibility, RequestFacts, account_config, agent_profile, allows, is_unlimited,
+    manages_agent, may_see, queue_config, sees_everything,
+};
 pub use retry::{RetryPolicy, is_transient};
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use settings::{Settings, check_revision};
 pub use store::Store;
 pub use transaction::{Headroom, Transaction};
-pub use vault::{SealedValue, Vault};
+pub use vault::{SealedValue, SecretPurpose, Vault};
 // For `declare_handlers!`.
 #[doc(hidden)]
 pub use {proto_api::rpc::Rpc, requests::methods};

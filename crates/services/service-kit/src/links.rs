@@ -19,15 +19,18 @@ mod search;
 mod tickets;
 mod workforce;
 
-pub use channels::{ChannelInfo, Channels, MessageFile, OutboxMail, OutboxMessage, Purpose};
+pub use channels::{
+    ChannelInfo, Channels, MessageFile, OutboxMail, OutboxMessage, Purpose,
+    VERIFICATION_CODE_PREFIX,
+};
 pub use history::{AgentTotals, History, HistoryRows, QueueDemand, RegionWaits, StatusPeriod};
 pub use knowledge::{ArticleMatch, ArticleQuery, Knowledge};
 pub use models::{ChatMessage, ChatReply, ChatRequest, ChatRole, Embeddings, Models};
 pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
 pub use tickets::{
-    ChannelChange, Delivery, Dialogue, Dialogues, EarlierMessage, Envelope, MailAddress,
-    MailEnvelope, MessageRelation, NewTicket, SenderDoubt, Thread, TicketOrigin, TicketSummary,
-    Tickets,
+    ChannelChange, CustomerRequests, Delivery, Dialogue, Dialogues, EarlierMessage, Envelope,
+    MailAddress, MailEnvelope, MessageRelation, NewTicket, SenderDoubt, Standing, Thread,
+    TicketOrigin, TicketSummary, Tickets,
 };
 pub use workforce::{
     Coaching, Forecasts, IntervalNeed, Quality, QueueNeed, RegionFacts, Regions, Schedules,
@@ -47,6 +50,8 @@ pub struct Links {
     pub customers: Link<dyn Customers>,
     /// Provided by `tickets`.
     pub conversation_tags: Link<dyn ConversationTags>,
+    /// Provided by `tickets`.
+    pub customer_requests: Link<dyn CustomerRequests>,
     /// Provided by `tickets`.
     pub dialogues: Link<dyn Dialogues>,
     /// Provided by `incidents`.
@@ -81,6 +86,8 @@ pub struct Links {
     pub search_sources: Arc<parking_lot::Mutex<Vec<Weak<dyn SearchSource>>>>,
     /// Every service that stores something about customers, apart from `customers` itself.
     pub personal_data: Arc<parking_lot::Mutex<Vec<Weak<dyn PersonalData>>>>,
+    /// Every service that keeps customer data on this node's disk, outside the record store.
+    pub local_copies: Arc<parking_lot::Mutex<Vec<Weak<dyn crate::LocalCopies>>>>,
 }
 
 /// A reference to another service. It is weak, because services refer to each other in cycles.
@@ -194,6 +201,17 @@ pub trait Files: Send + Sync {
     /// Returns `MESSAGE_TOO_LARGE` or `NOT_ALLOWED` for a file that is never accepted, and a refusal
     /// with a retry hint otherwise.
     async fn put(&self, owner: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal>;
+
+    /// Like [`Self::put`], for a file that is deleted within a day unless a message uses it or a
+    /// ticket keeps it.
+    async fn put_draft(
+        &self,
+        owner: &Address,
+        name: &str,
+        bytes: Bytes,
+    ) -> Result<Attachment, Refusal> {
+        self.put(owner, name, bytes).await
+    }
 
     /// Stores a mail's original or its HTML durably, up to 64 MiB, regardless of the settings for
     /// attachments. This is idempotent.
@@ -389,4 +407,10 @@ pub trait PersonalData: Send + Sync {
 
     /// Deletes the stored data. This is idempotent.
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal>;
+
+    /// Passes the identities that the service has data about to `search`, after a restore. A service
+    /// needs this only if such an identity can have neither a profile nor a conversation.
+    async fn identify(&self, _search: &mut crate::erasures::IdentitySearch) -> Result<(), Refusal> {
+        Ok(())
+    }
 }

@@ -317,6 +317,11 @@ impl Store {
 
     /// Returns the stored response of an earlier attempt, if that attempt was the same request.
     fn replay(&self, call: &ForwardCall, earlier: &[u8]) -> Result<Vec<u8>, Refusal> {
+        if earlier == records::PURGED_RESPONSE {
+            let message = "this request ID was already applied, but a purge of erased data has \
+                           removed its response; read the result instead of sending it again";
+            return Err(refusal(ErrorReason::OutcomeUnknown, message));
+        }
         let (fingerprint, response) =
             earlier.split_at_checked(FINGERPRINT_BYTES).ok_or_else(corrupt_response)?;
         let key_id = fingerprint.first_chunk().ok_or_else(corrupt_response)?;

@@ -75,6 +75,7 @@ impl Transaction {
         txn.puts.is_empty()
             && txn.deletes.is_empty()
             && txn.events.is_empty()
+            && txn.redacted_events.is_empty()
             && txn.trim_feed_through == 0
     }
 
@@ -191,6 +192,12 @@ impl Transaction {
     /// Appends an event to the group's feed.
     pub fn event(&mut self, event: Event) -> &mut Self {
         self.txn.events.push(event);
+        self
+    }
+
+    /// Removes the [topic](records::TOPIC_FACT) from an event of the group's feed.
+    pub fn redact_event(&mut self, sequence: u64) -> &mut Self {
+        self.txn.redacted_events.push(sequence);
         self
     }
 

@@ -1,13 +1,44 @@
 //! Values that are stored in the control group, encrypted with the cluster key.
 //!
 //! Every encrypted value is a [`SealedValue`], so that key rotation finds all of them in one kind.
+//!
+//! Invariant: a secret that a setting names is released only for the purpose and the endpoint that it
+//! was stored for. Using it elsewhere means entering its value again.
 
 use keyring::Keyring;
+use outbound::address_guard::parse_url;
 use platform::Env;
 use proto_api::v1::Refusal;
-use requests::errors::internal;
+use requests::CONTROL_GROUP;
+use requests::errors::{RefusalExt as _, field_invalid, internal};
 
+use crate::not_allowed;
 use crate::store::Store;
+
+/// The kinds of settings that name a stored secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecretPurpose {
+    /// The API key of a model endpoint.
+    Model,
+    /// The key that signs the requests to a CRM.
+    Crm,
+    /// The key that signs the requests to an external bot.
+    Bot,
+    /// The S3 secret access key of a backup destination.
+    Backup,
+}
+
+impl SecretPurpose {
+    /// Returns the name that is stored, and that `antiphon secret set --for` accepts.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Model => "model",
+            Self::Crm => "crm",
+            Self::Bot => "bot",
+            Self::Backup => "backup",
+        }
+    }
+}
 
 /// An encrypted value.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -21,6 +52,39 @@ pub struct SealedValue {
     /// When the value was set, in Unix milliseconds.
     #[prost(uint64, tag = "3")]
     pub updated_wall_ms: u64,
+    /// The name of the [`SecretPurpose`]. If it is empty, no setting can name the value.
+    #[prost(string, tag = "4")]
+    pub purpose: String,
+    /// The only endpoint that the value is used with. Empty for Amazon S3.
+    #[prost(string, tag = "5")]
+    pub endpoint_url: String,
+}
+
+impl SealedValue {
+    /// Allows settings of one purpose to use the value with one endpoint.
+    #[must_use]
+    pub fn bind(self, purpose: SecretPurpose, endpoint_url: &str) -> Self {
+        Self { purpose: purpose.name().to_owned(), endpoint_url: normalize(endpoint_url), ..self }
+    }
+
+    fn is_bound_to(&self, purpose: SecretPurpose, endpoint_url: &str) -> bool {
+        self.purpose == purpose.name() && self.endpoint_url == normalize(endpoint_url)
+    }
+}
+
+/// Returns one spelling of a URL. The path counts, because a gateway can give one to each tenant.
+fn normalize(url: &str) -> String {
+    let parsed = parse_url(url).map_or_else(|_| url.to_owned(), String::from);
+    parsed.trim_end_matches('/').to_owned()
+}
+
+/// Describes a secret that is not bound to a setting. The text follows a field's name.
+fn binding_problem(name: &str, purpose: SecretPurpose) -> String {
+    format!(
+        "names a secret that was stored for another purpose or address; enter it again: \
+         antiphon secret set {name} --for {} --url URL",
+        purpose.name()
+    )
 }
 
 crate::entity!(|value| SealedValue { kind: "sealed_value", id: value.name.clone() });
@@ -45,6 +109,7 @@ impl Vault {
             name: name.to_owned(),
             ciphertext: self.keyring.seal(name, plaintext, &self.env.random),
             updated_wall_ms: self.env.clock.now_ms(),
+            ..SealedValue::default()
         }
     }
 
@@ -57,12 +122,56 @@ impl Vault {
         opened.map_err(|error| internal(format!("cannot decrypt {}: {error}", sealed.name)))
     }
 
-    /// Reads a value from the local replica and decrypts it. This needs no quorum.
+    /// Reads a value from the local replica and decrypts it. This needs no quorum. `name` must not
+    /// come from a setting: see [`Self::secret`].
     ///
     /// # Errors
     /// See [`Self::open`].
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Refusal> {
         let stored = self.store.local_control().get::<SealedValue>(name)?;
         stored.map(|stored| self.open(&stored.value)).transpose()
+    }
+
+    /// Reads the secret that a setting names from the local replica, to use it with `endpoint_url`.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if it is not set, or was stored for another purpose or endpoint.
+    pub fn secret(
+        &self,
+        name: &str,
+        purpose: SecretPurpose,
+        endpoint_url: &str,
+    ) -> Result<Vec<u8>, Refusal> {
+        match self.store.local_control().get::<SealedValue>(&format!("secret/{name}"))? {
+            Some(stored) if stored.value.is_bound_to(purpose, endpoint_url) => {
+                self.open(&stored.value)
+            }
+            Some(_) => Err(not_allowed(format!("the setting {}", binding_problem(name, purpose)))),
+            None => Err(not_allowed(format!("the secret {name} is not set"))),
+        }
+    }
+
+    /// Reads the latest value of the secret that a new setting names in `field`, if it is set.
+    ///
+    /// # Errors
+    /// Returns `FIELD_INVALID` if it was stored for another purpose or endpoint.
+    pub async fn check_secret(
+        &self,
+        field: &str,
+        name: &str,
+        purpose: SecretPurpose,
+        endpoint_url: &str,
+    ) -> Result<Option<Vec<u8>>, Refusal> {
+        let id = format!("secret/{name}");
+        match self.store.get::<SealedValue>(CONTROL_GROUP, &id).await? {
+            Some(stored) if stored.value.is_bound_to(purpose, endpoint_url) => {
+                self.open(&stored.value).map(Some)
+            }
+            Some(_) => {
+                let refused = field_invalid(field, binding_problem(name, purpose));
+                Err(refused.with("cause", "secretElsewhere"))
+            }
+            None => Ok(None),
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, RateRequest, Refusal};
+use proto_api::v1::{ErrorReason, RateRequest, Refusal, ServedBy};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{RefusalExt as _, not_found, refusal};
@@ -85,7 +85,8 @@ impl Surveys {
         Ok(survey.map(|survey| Current { stored, survey }))
     }
 
-    /// Returns the survey of a conversation that has ended, with the engine's rating.
+    /// Returns the survey of a conversation that has ended, with the engine's rating. One that no one
+    /// served has none, unless an admin or an integration has rated it.
     async fn of_conversation(
         &self,
         id: &str,
@@ -99,6 +100,10 @@ impl Surveys {
         let Some(found) = found.filter(|found| has_ended(found.state()) && !found.synthetic) else {
             return Ok(known);
         };
+        let served_by = found.served_by();
+        if served_by == ServedBy::Unspecified && found.score == 0 {
+            return Ok(known);
+        }
         let rating = SurveyAnswers {
             score: found.score,
             comment: model::trimmed(&found.rating_comment),
@@ -117,6 +122,7 @@ impl Surveys {
             queue: found.queue,
             site: found.site,
             agent: found.agent,
+            is_unstaffed: served_by != ServedBy::Staff,
             closes_wall_ms: ended_ms + OPEN_MS,
             expires_wall_ms: ended_ms + OPEN_MS,
             ..Survey::default()

@@ -124,7 +124,8 @@ impl Survey {
     /// Fills in the questions that have no answer yet.
     pub(crate) fn fill(&mut self, given: &SurveyAnswers, settings: &Settings) {
         if self.score == 0 && given.score != 0 {
-            self.needs_follow_up = given.score <= settings.follow_up_score_max;
+            self.needs_follow_up =
+                !self.is_unstaffed && given.score <= settings.follow_up_score_max;
         }
         for (own, given) in [
             (&mut self.score, given.score),

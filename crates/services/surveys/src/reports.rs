@@ -72,6 +72,13 @@ impl<'a> Selection<'a> {
         let context = &self.service.context;
         let at_ms = survey.answered_wall_ms;
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
+        let request = service_kit::RequestFacts {
+            account: &survey.account,
+            queue: &survey.queue,
+            site: &survey.site,
+            agent: &survey.agent,
+            ..Default::default()
+        };
         at_ms >= filter.from_wall_ms.max(1)
             && (filter.to_wall_ms == 0 || at_ms < filter.to_wall_ms)
             && is(&filter.account, &survey.account)
@@ -79,7 +86,7 @@ impl<'a> Selection<'a> {
             && is(&filter.agent, &survey.agent)
             && (filter.scores.is_empty() || filter.scores.contains(&survey.score))
             && !(filter.commented && survey.comment.is_empty())
-            && context.is_within_limits(self.caller, &survey.queue, &survey.site, &survey.agent)
+            && context.may_see(self.caller, &request)
     }
 
     /// Reads and converts the selected surveys of each cell, newest first.

@@ -172,6 +172,7 @@ impl Fixture {
             queue: "help".to_owned(),
             site: "fra".to_owned(),
             agent: "mia".to_owned(),
+            served_by: api::ServedBy::Staff.into(),
             ended_wall_ms: self.clock.now_ms(),
             ..Default::default()
         };
@@ -509,4 +510,17 @@ async fn rating_that_is_handled_a_day_late_keeps_its_time() {
     let survey = fixture.context.store.existing::<Survey>(1, "c1-1").await.unwrap();
     assert_eq!(survey.value.answered_wall_ms, rated_ms);
     assert!(fixture.scored()[0].ends_with(&format!("scoredWallMs={rated_ms}")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_conversation_that_staff_served_can_cause_a_follow_up() {
+    let fixture = Fixture::start();
+    for (id, served_by) in [("c1-1", api::ServedBy::Unspecified), ("c1-2", api::ServedBy::Bot)] {
+        fixture.close(id).await;
+        fixture.world.0.lock().conversations.get_mut(id).unwrap().set_served_by(served_by);
+    }
+    assert_eq!(fixture.answer("c1-1", answers([1, 0], "")).await, Err(ErrorReason::NotFound));
+    fixture.answer("c1-2", answers([1, 0], "")).await.unwrap();
+    let stored = fixture.context.store.get::<Survey>(1, "c1-2").await.unwrap().unwrap();
+    assert!(!stored.value.needs_follow_up);
 }

@@ -7,17 +7,16 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{Address, CELL_WAIT, DAY_MS, Stored, not_allowed, principal, require};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
-use crate::check;
 use crate::edit::{Actor, Edit};
 use crate::entities::{PAYOUT_WINDOW_MS, customer_key};
 use crate::model::{TIER_MAX, label};
-use crate::stored::{Job, JobKind, Payout, Payouts};
+use crate::stored::{AgentPayout, Job, JobKind, Payout, Payouts};
 use crate::v1::{
     self, CompensationState, EntryKind, FieldChange, NotificationKind, TicketFollowUpState,
 };
-use crate::{Service, Shared};
+use crate::{Service, Shared, agent_payouts, check};
 
 /// Maximum number of compensations, and of follow-ups, of one ticket.
 const ITEMS_MAX: usize = 20;
@@ -127,11 +126,27 @@ async fn request_compensation(
         let (_, found) = service.visible(&request.ticket_id, caller).await?;
         let identity = found.value.ticket().identity();
         // An unknown total is no reason to refuse: a supervisor decides instead.
-        let payouts = timeout(CELL_WAIT, read_payouts(service, cell, &identity)).await;
+        let deadline = Instant::now() + CELL_WAIT;
+        let payouts = timeout_at(deadline, read_payouts(service, cell, &identity)).await;
         let payouts = payouts.ok().and_then(Result::ok);
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
-        compensate(&mut edit, request, payouts.as_ref())?;
+        let number = compensation_number(&edit)?;
+        let amount_minor = request.amount_minor;
+        let mut is_paid = false;
+        if let Some(payouts) = &payouts
+            && is_within_limit(&edit, payouts, amount_minor)
+        {
+            let ticket_id = edit.ticket.ticket_id.clone();
+            let payout = AgentPayout { ticket_id, number, amount_minor, wall_ms: policy.now_ms };
+            let limit_minor = policy.settings.agent_limit_minor();
+            let reserved = agent_payouts::reserve(store, &edit.actor.user, &payout, limit_minor);
+            is_paid = matches!(timeout_at(deadline, reserved).await, Ok(Ok(true)));
+            if is_paid {
+                pay_out(&mut edit, payouts, amount_minor);
+            }
+        }
+        compensate(&mut edit, request, number, is_paid);
         service.finish(edit)
     };
     let ticket = Some(store.write(call, (cell, &request.request_id), rule).await?);
@@ -179,18 +194,27 @@ async fn read_payouts(
     })
 }
 
-/// Adds an amount to the customer's recent payouts and returns true, unless they would exceed the
-/// limit. Concurrent requests on different tickets conflict if they are in the same cell.
-fn pay_out(edit: &mut Edit, payouts: &PersonPayouts, mut amount_minor: u64) -> bool {
+fn is_recent(payout: &Payout, now_ms: u64) -> bool {
+    now_ms < payout.wall_ms + PAYOUT_WINDOW_MS
+}
+
+/// Returns true if an amount keeps the ticket's total and the customer's recent total within the limit.
+fn is_within_limit(edit: &Edit, payouts: &PersonPayouts, amount_minor: u64) -> bool {
+    let earlier = edit.ticket.compensations.iter();
+    let counted = earlier.filter(|other| other.state() != CompensationState::Rejected);
+    let of_ticket = counted.map(|other| other.amount_minor).sum::<u64>();
+    let all = payouts.others.iter().flat_map(|(_, stored)| stored).chain(payouts.own.as_ref());
+    let days = all.flat_map(|stored| &stored.value.days);
+    let recent = days.filter(|payout| is_recent(payout, edit.policy.now_ms));
+    let of_customer = recent.map(|payout| payout.amount_minor).sum::<u64>();
+    of_ticket.max(of_customer) + amount_minor <= edit.policy.settings.compensation_limit_minor
+}
+
+/// Adds an amount to the customer's recent payouts. Concurrent requests on different tickets conflict
+/// if they are in the same cell.
+fn pay_out(edit: &mut Edit, payouts: &PersonPayouts, mut amount_minor: u64) {
     let wall_ms = edit.policy.now_ms;
     let read = payouts.own.as_ref();
-    let is_recent = |payout: &&Payout| wall_ms < payout.wall_ms + PAYOUT_WINDOW_MS;
-    let all = payouts.others.iter().flat_map(|(_, stored)| stored).chain(read);
-    let recent = all.flat_map(|stored| &stored.value.days).filter(is_recent);
-    let total = recent.map(|payout| payout.amount_minor).sum::<u64>() + amount_minor;
-    if total > edit.policy.settings.compensation_limit_minor {
-        return false;
-    }
     for other in &payouts.others {
         match other {
             (Some(_), Some(found)) => edit.writes.require_unchanged(found),
@@ -199,36 +223,31 @@ fn pay_out(edit: &mut Edit, payouts: &PersonPayouts, mut amount_minor: u64) -> b
         };
     }
     let days = read.into_iter().flat_map(|stored| &stored.value.days);
-    let mut days = Vec::from_iter(days.filter(is_recent).copied());
+    let mut days = Vec::from_iter(days.filter(|payout| is_recent(payout, wall_ms)).copied());
     let today = days.pop_if(|payout| payout.wall_ms / DAY_MS == wall_ms / DAY_MS);
     amount_minor += today.map_or(0, |payout| payout.amount_minor);
     days.push(Payout { wall_ms, amount_minor });
     let customer_key = customer_key(&edit.ticket.identity());
     edit.writes.create_or_update(read, &Payouts { customer_key, days });
-    true
 }
 
-fn compensate(
-    edit: &mut Edit,
-    request: &v1::RequestCompensationRequest,
-    payouts: Option<&PersonPayouts>,
-) -> Result<(), Refusal> {
+/// Checks that a ticket can have one more compensation, and returns its number.
+fn compensation_number(edit: &Edit) -> Result<u32, Refusal> {
     edit.require_editable()?;
     if !edit.ticket.parent_id.is_empty() {
         // Each sub-task would otherwise have a limit of its own.
         return Err(not_allowed("record the compensation on the sub-task's ticket"));
     }
-    let earlier = &edit.ticket.compensations;
-    let settings = &edit.policy.settings;
-    let counted =
-        earlier.iter().filter(|compensation| compensation.state() != CompensationState::Rejected);
-    let total =
-        counted.map(|compensation| compensation.amount_minor).sum::<u64>() + request.amount_minor;
-    let numbers = Vec::from_iter(earlier.iter().map(|other| other.number));
-    let number = next_number(edit, "compensations", &numbers)?;
-    let is_within = total <= settings.compensation_limit_minor;
-    let is_paid =
-        is_within && payouts.is_some_and(|payouts| pay_out(edit, payouts, request.amount_minor));
+    let numbers = Vec::from_iter(edit.ticket.compensations.iter().map(|other| other.number));
+    next_number(edit, "compensations", &numbers)
+}
+
+fn compensate(
+    edit: &mut Edit,
+    request: &v1::RequestCompensationRequest,
+    number: u32,
+    is_paid: bool,
+) {
     let state = match is_paid {
         true => CompensationState::Approved,
         false => CompensationState::Pending,
@@ -236,7 +255,7 @@ fn compensate(
     let new = v1::Compensation {
         number,
         amount_minor: request.amount_minor,
-        currency: settings.currency.clone(),
+        currency: edit.policy.settings.currency.clone(),
         reason: request.reason.clone(),
         state: state.into(),
         requested_by: edit.actor.user.clone(),
@@ -250,7 +269,6 @@ fn compensate(
         _ => announce(edit, "compensation.decided", &new),
     }
     edit.ticket.compensations.push(new);
-    Ok(())
 }
 
 /// Decides a compensation. The RPC's access rule admits only supervisors and admins.

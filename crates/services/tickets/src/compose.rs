@@ -3,11 +3,11 @@
 
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found, permission_denied};
+use requests::errors::{field_invalid, not_found};
 use requests::{limits, validate};
 use service_kit::{
-    Address, CONTROL_GROUP, Entity as _, Order, OutboxMail, Scan, Transaction, not_allowed,
-    principal, require, truncate,
+    Address, CONTROL_GROUP, CustomerRequests as _, Entity as _, Order, OutboxMail, Scan,
+    Transaction, not_allowed, principal, require, truncate,
 };
 use text::is_blank;
 
@@ -246,7 +246,7 @@ impl Service {
     }
 
     /// Returns the record with which a new mail to `recipient` starts, without an ID.
-    pub(crate) fn new_mail_record(
+    pub(crate) async fn new_mail_record(
         &self,
         policy: &Policy,
         recipient: &Address,
@@ -260,15 +260,13 @@ impl Service {
         let mut ticket = from_identity(policy, recipient);
         ticket.set_source(TicketSource::Manual);
         ticket.connect(channel.as_ref(), TicketChannel::Email);
-        let record = TicketRecord {
+        self.check_contact(caller, recipient).await?;
+        Ok(TicketRecord {
             ticket: Some(ticket),
             attention: Some(Attention { is_routed: true, ..Attention::default() }),
+            shows_customer: Box::pin(self.sees_customer(caller, recipient)).await,
             ..TicketRecord::default()
-        };
-        match policy.shows(caller, &record) {
-            true => Ok(record),
-            false => Err(permission_denied("you cannot write to this mailbox's customers")),
-        }
+        })
     }
 }
 
@@ -282,11 +280,16 @@ async fn send_new(
     require(!is_blank(&mail.subject), "mail.subject", "is required")?;
     require(mail.forward_sequence == 0, "mail.forward_sequence", "must be 0 for a new mail")?;
     let recipients = Recipients::parse(&mail, &service.own_address(&request.account)?)?;
+    let others = Vec::from_iter(recipients.all().skip(1).cloned());
     let customer = recipients.to.into_iter().next();
     let customer = customer.ok_or_else(|| field_invalid("mail.to", "is required"))?;
     let recipient = Address { account: request.account.clone(), customer };
     let policy = service.policy()?;
-    let mut template = service.new_mail_record(&policy, &recipient, caller)?;
+    let mut template = service.new_mail_record(&policy, &recipient, caller).await?;
+    for customer in others {
+        let other = Address { account: request.account.clone(), customer };
+        service.check_contact(caller, &other).await?;
+    }
     let ticket = template.ticket.get_or_insert_default();
     ticket.subject.clone_from(&mail.subject);
     // The author is involved, so they need not serve the queue.

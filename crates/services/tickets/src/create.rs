@@ -2,11 +2,11 @@
 
 use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, no_routing_config, permission_denied, refusal};
+use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use requests::{limits, normalize, validate};
 use service_kit::{
-    Address, CELL_WAIT, Entity as _, NewTicket, TicketOrigin, contended, not_allowed, principal,
-    require, truncate,
+    Address, CELL_WAIT, CustomerRequests as _, Entity as _, NewTicket, TicketOrigin, contended,
+    not_allowed, principal, require, truncate,
 };
 use text::is_blank;
 use tokio::time::timeout;
@@ -91,6 +91,7 @@ async fn origin(
                 refusal(ErrorReason::AccountNotFound, message).with("account", &request.account)
             );
         }
+        service.check_contact(principal(call)?, &identity).await?;
         ticket = from_identity(policy, &identity);
         cluster.cell_for_customer(&identity.account, &identity.customer)?
     } else if has_parent {
@@ -142,18 +143,17 @@ async fn create(
     service.personalize(&mut ticket, &request.customer_name, &request.language).await;
     service.connect(&mut ticket)?;
     service.look_up_reach(&mut ticket).await;
-    // The creator is involved, so they need not serve the queue.
-    let unqueued = Ticket { queue: String::new(), ..ticket.clone() };
-    if !policy.shows(caller, &TicketRecord { ticket: Some(unqueued), ..TicketRecord::default() }) {
-        return Err(permission_denied("you cannot create tickets for this customer"));
-    }
+    let identity = ticket.identity();
+    let shows_customer =
+        !identity.customer.is_empty() && Box::pin(service.sees_customer(caller, &identity)).await;
     update::check_fit(&policy, &ticket, &changes)?;
     // A form sends an empty description.
     let description = request.description.as_ref();
     let description = description
         .filter(|comment| !comment.text.is_empty() || !comment.attachment_ids.is_empty());
     let rule = || async {
-        let record = service.new_record(cell, &ticket).await?;
+        let mut record = service.new_record(cell, &ticket).await?;
+        record.shows_customer = shows_customer;
         let mut comment = None;
         if let Some(given) = description {
             // The description's files need the ticket's ID.

@@ -65,6 +65,7 @@ impl<'a> Criteria<'a> {
             && is(&filter.problem_id, &ticket.problem_id)
             && is(&self.parent_id, &ticket.parent_id)
             && (!filter.problems || ticket.problem)
+            && (!filter.spam || ticket.spam)
             && (!filter.breached || ticket.is_breached())
             && (!filter.escalated || ticket.is_escalated())
             && (!filter.awaiting_approval || ticket.awaits_approval())
@@ -131,6 +132,7 @@ impl<'a> Criteria<'a> {
             filter.mine.then_some(Dimension::Assignee(&self.user)),
             filter.assignee.as_deref().filter(|user| !user.is_empty()).map(Dimension::Assignee),
             tag.map(Dimension::Tag),
+            filter.spam.then_some(Dimension::Spam),
             filter.escalated.then_some(Dimension::Escalated),
             filter.breached.then_some(Dimension::Breached),
             type_key.filter(|_| ACTIVE.contains(&status)).map(Dimension::Type),

@@ -60,26 +60,22 @@ impl Ticket {
         let is_empty = is_blank(&entry.text) && entry.attachments.is_empty();
         entry.public && !entry.is_doubtful() && !is_between_others && !can_be_undone && !is_empty
     }
+}
 
+impl TicketEntry {
     /// Converts an entry that the customer sees.
-    pub(crate) fn to_comment(&self, entry: &TicketEntry) -> v1::CustomerComment {
-        let is_inbound = entry.actor_kind() == ActorKind::Customer;
-        let sender = entry.mail.as_ref().and_then(|headers| headers.from.as_ref());
-        let participant = sender.filter(|sender| {
-            is_inbound && self.channel() == TicketChannel::Email && sender.address != self.customer
-        });
-        let author_name = match participant {
-            Some(participant) => participant.address.as_str(),
-            None => entry.public_author(),
-        };
+    pub(crate) fn to_comment(&self) -> v1::CustomerComment {
+        let is_inbound = self.actor_kind() == ActorKind::Customer;
+        let participant = self.participant();
+        let author_name = participant.unwrap_or_else(|| self.public_author());
         v1::CustomerComment {
-            sequence: entry.sequence,
+            sequence: self.sequence,
             from_customer: is_inbound && participant.is_none(),
             author_name: author_name.to_owned(),
-            text: entry.text.clone(),
-            attachments: entry.attachments.clone(),
-            wall_ms: entry.wall_ms,
-            message_id: entry.message_id.clone(),
+            text: self.text.clone(),
+            attachments: self.attachments.clone(),
+            wall_ms: self.wall_ms,
+            message_id: self.message_id.clone(),
             in_conversation: false,
         }
     }
@@ -275,7 +271,7 @@ async fn get(
         if ticket.shows_customer(entry, now_ms) {
             let in_conversation =
                 !conversation_id.is_empty() && entry.conversation_id == *conversation_id;
-            comments.push(v1::CustomerComment { in_conversation, ..ticket.to_comment(entry) });
+            comments.push(v1::CustomerComment { in_conversation, ..entry.to_comment() });
         }
     }
     Ok(v1::GetMyTicketResponse { ticket: Some(show(&found.value, caller)), comments })
@@ -308,7 +304,7 @@ async fn reply(
     let uploader = identity_of(caller);
     let owner = ticket.identity();
     let given = v1::NewComment {
-        text: request.text.clone(),
+        text: requests::link_tokens::hide(&request.text),
         public: true,
         attachment_ids: service.hand_over(&request.attachment_ids, &uploader, &owner).await?,
     };

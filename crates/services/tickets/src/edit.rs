@@ -459,7 +459,7 @@ impl<'a> Edit<'a> {
         self.apply(&TicketChanges { status: status.into(), ..TicketChanges::default() });
     }
 
-    fn log_changes(&mut self, before: &Ticket) {
+    pub(crate) fn log_changes(&mut self, before: &Ticket) {
         let changes = differences(before, &self.ticket);
         if !changes.is_empty() {
             self.log(EntryKind::Changed, "").changes = changes;
@@ -543,11 +543,11 @@ impl<'a> Edit<'a> {
         attention.open.len() < count
     }
 
-    /// Keeps the ticket active beyond the end of its conversation. Returns false if it is merged, or
-    /// has been kept for this cause before.
+    /// Keeps the ticket active beyond the end of its conversation. Returns false if it is merged or
+    /// spam, or has been kept for this cause before.
     pub(crate) fn keep_open(&mut self, cause: &str, source: TicketSource) -> bool {
-        if self.require_editable().is_err() || self.record.applied.iter().any(|done| done == cause)
-        {
+        let is_repeat = self.record.applied.iter().any(|done| done == cause);
+        if self.require_editable().is_err() || self.ticket.spam || is_repeat {
             return false;
         }
         push_recent(&mut self.record.applied, cause, APPLIED_MAX);
@@ -575,6 +575,9 @@ impl<'a> Edit<'a> {
     /// Completes the edit.
     pub(crate) fn finish(mut self) -> Finished {
         let before = self.read.as_ref().map(|read| read.value.ticket().clone());
+        if self.ticket.is_active() {
+            self.restore_from_spam();
+        }
         if self.has_responded && self.ticket.status() == TicketStatus::New {
             self.move_to(TicketStatus::Open);
         }
@@ -635,6 +638,7 @@ impl<'a> Edit<'a> {
         });
         let actor = self.actor.clone();
         while !self.ticket.problem
+            && !self.ticket.spam
             && self.require_editable().is_ok()
             && let Some(at) = (waiting.iter()).position(|rule| self.ticket.meets(&rule.conditions))
         {
@@ -676,7 +680,13 @@ impl<'a> Edit<'a> {
             }
             Some(fields) => {
                 self.ticket.revision = self.policy.era.next(self.ticket.revision);
-                self.emit("ticket.updated", &[("changed", &fields.join(","))]);
+                let changed = fields.join(",");
+                let conversations = self.ticket.conversation_ids.join(",");
+                let mut facts = vec![("changed", changed.as_str())];
+                if fields.iter().any(|field| field == "spam") {
+                    facts.push(("conversations", conversations.as_str()));
+                }
+                self.emit("ticket.updated", &facts);
             }
         }
         if self.ticket.is_active() {
@@ -811,6 +821,7 @@ fn common_facts(ticket: &Ticket) -> Vec<(&'static str, String)> {
         ("department", ticket.department.clone()),
         ("assignee", ticket.assignee.clone()),
         ("internal", if ticket.internal { "true" } else { "" }.to_owned()),
+        ("spam", if ticket.spam { "true" } else { "" }.to_owned()),
     ]
 }
 
@@ -838,6 +849,7 @@ fn differences(before: &Ticket, after: &Ticket) -> Vec<FieldChange> {
             ("queue", ticket.queue.clone()),
             ("tier", ticket.tier.to_string()),
             ("with_supervisor", ticket.with_supervisor.to_string()),
+            ("spam", ticket.spam.to_string()),
         ];
         let custom = keys.iter().map(|key| {
             let value = ticket.fields.get(*key).cloned().unwrap_or_default();

@@ -54,6 +54,7 @@ pub(crate) enum Dimension<'a> {
     Breached,
     Escalated,
     AwaitingApproval,
+    Spam,
     /// Unassigned tickets do not have this one. They are in segments of their own.
     Assignee(&'a str),
     /// One of the users other than the assignee who were most recently involved.
@@ -77,6 +78,7 @@ impl Dimension<'_> {
             Self::Breached => ('b', ""),
             Self::Escalated => ('e', ""),
             Self::AwaitingApproval => ('m', ""),
+            Self::Spam => ('z', ""),
             Self::Assignee(user) => ('u', user),
             Self::Involved(user) => ('i', user),
             Self::Customer(key) => ('c', key),
@@ -95,8 +97,8 @@ impl Dimension<'_> {
 
     /// Returns true if the keys have a segment. A backlog can be in these dimensions as a whole.
     pub(crate) fn has_segments(self) -> bool {
-        use Dimension::{All, Breached, Due, Escalated, Oldest, Tag, Type};
-        matches!(self, All | Oldest | Due | Breached | Escalated | Tag(_) | Type(_))
+        use Dimension::{All, Breached, Due, Escalated, Oldest, Spam, Tag, Type};
+        matches!(self, All | Oldest | Due | Breached | Escalated | Spam | Tag(_) | Type(_))
     }
 
     /// Returns a ticket's position. Lists show the highest first.
@@ -136,6 +138,7 @@ fn dimension_keys(record: &TicketRecord) -> Vec<String> {
     let optional = [
         (ticket.deadline_ms() != 0, Dimension::Due),
         (ticket.problem, Dimension::Problems),
+        (ticket.spam, Dimension::Spam),
         (ticket.is_breached(), Dimension::Breached),
         (ticket.is_escalated(), Dimension::Escalated),
         (ticket.awaits_approval(), Dimension::AwaitingApproval),
@@ -207,6 +210,16 @@ pub(crate) fn sender_key(address: &str) -> String {
     format!("f{}", model::hash(&[address]))
 }
 
+/// Returns the index key of the tickets that were marked as spam with an entry of the block list.
+pub(crate) fn spam_key(block_id: &str) -> String {
+    format!("x{block_id}")
+}
+
+/// Returns the index key of the mails that name a normalized address as a further recipient.
+pub(crate) fn recipient_key(address: &str) -> String {
+    format!("c{}", model::hash(&[address]))
+}
+
 /// Returns the index prefix of a user's notifications.
 pub(crate) fn user_prefix(user: &str) -> String {
     format!("user/{user}\t")
@@ -269,6 +282,7 @@ service_kit::entity!(|record| TicketRecord {
     id: record.ticket().ticket_id.clone(),
     index_keys: {
         let mut keys = dimension_keys(record);
+        keys.extend(record.spam.as_ref().map(|mark| spam_key(&mark.block_id)));
         keys.push(service_kit::REVISION_INDEX.to_owned());
         keys
     },
@@ -317,6 +331,22 @@ impl EntryRecord {
         }
     }
 
+    /// Returns the keys under which an erasure finds the mail's further recipients. The first
+    /// recipient of a public mail is normally the mailbox or the customer.
+    fn recipient_keys(&self) -> Vec<String> {
+        let Some(mail) = &self.entry().mail else {
+            return Vec::new();
+        };
+        let to = mail.to.iter().skip(usize::from(self.entry().public));
+        let further = to.chain(&mail.cc).chain(&mail.bcc).chain(&mail.reply_to);
+        let mut keys = Vec::from_iter(further.map(|mailbox| recipient_key(&mailbox.address)));
+        keys.sort();
+        keys.dedup();
+        // The other keys of an entry need five places.
+        keys.truncate(records::limits::INDEX_KEYS_MAX - 5);
+        keys
+    }
+
     /// Returns the key under which an answer finds this mail. A copy leaves that to its original.
     fn mail_key(&self) -> Option<String> {
         let mail = self.mail.as_ref().filter(|_| self.entry().copied_from.is_empty())?;
@@ -340,7 +370,7 @@ service_kit::entity!(|record| EntryRecord {
             inbound.and_then(|mail| mail.from.as_ref()).map(|from| sender_key(&from.address)),
             record.owner.is_some().then(|| owner_key(&record.owner_in(&Ticket::default()))),
         ];
-        keys.into_iter().flatten().collect()
+        keys.into_iter().flatten().chain(record.recipient_keys()).collect()
     },
 });
 

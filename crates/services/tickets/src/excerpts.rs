@@ -80,7 +80,10 @@ fn public_message(content: &EntryRecord) -> Option<Message> {
     let is_message = entry.kind() == EntryKind::Comment && entry.public;
     (is_message && content.owner.is_none()).then(|| Message {
         author: Some(Author { kind: kind.into(), ..Author::default() }),
-        text: entry.text.clone(),
+        text: match entry.participant() {
+            Some(sender) => format!("[Sent from {sender}, not by the customer]\n{}", entry.text),
+            None => entry.text.clone(),
+        },
         ..Message::default()
     })
 }

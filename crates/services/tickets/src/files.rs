@@ -130,7 +130,7 @@ async fn create_upload(
         let recipients = Recipients::parse(&mail, &service.own_address(&request.account)?)?;
         let recipient =
             Address { account: request.account.clone(), customer: recipients.to.concat() };
-        service.new_mail_record(&service.policy()?, &recipient, caller)?;
+        service.new_mail_record(&service.policy()?, &recipient, caller).await?;
         grant.owner = Some(Owner { account: recipient.account, customer: recipient.customer });
     } else {
         let (_, found) = service.visible(&request.ticket_id, caller).await?;
@@ -165,7 +165,7 @@ async fn store(
         None => owner(service.read(&grant.ticket_id).await?.1.value.ticket())?,
     };
     let files = service.context.links.files.get()?;
-    files.put(&owner, &grant.name, bytes).await
+    files.put_draft(&owner, &grant.name, bytes).await
 }
 
 async fn upload(

@@ -31,6 +31,9 @@ pub(crate) const MESSENGER: &str = "wechat-cn";
 /// An address of Vera, who is `vera` on `web-us`. It is verified on `mail-us` and `mail-de`.
 pub(crate) const VERA: &str = "vera@example.com";
 
+/// The only queue to which [`GRACE`] and [`FELIX`] do not belong. It is the default of `web-cn`.
+pub(crate) const FOREIGN_QUEUE: &str = "city-zh";
+
 /// An agent at the site `iad`.
 pub(crate) const GRACE: &str = "grace-miller";
 /// An agent at the site `fra`.
@@ -218,6 +221,12 @@ impl Fixture {
             time_zone: "UTC".to_owned(),
             open: vec!["mon-fri 09:00-17:00".to_owned()],
         };
+        for (name, queue) in &mut routing.queues {
+            if name.as_str() != FOREIGN_QUEUE {
+                queue.requires = Default::default();
+                queue.overflow.clear();
+            }
+        }
         routing.hours.insert(HoursId::new("office").unwrap(), office);
         let account =
             routing.channel_accounts.get_mut(&AccountId::new("mail-de").unwrap()).unwrap();

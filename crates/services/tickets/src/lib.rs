@@ -9,15 +9,22 @@
 //! - Pure rules: `model`, `edit`, `messages`, `mail`, `copy`, `sla`, `check` and `search_index`.
 //! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
 //!   `notifications`, `files` and `settings`. Other services use `link` and `excerpts`.
+//! - Access: `access` finds the tickets and the customers that staff may see.
 //! - Customers: `customer` is their history. `reply_address` says where they receive mail, `mailing`
 //!   sends it, and `mail_limits` keeps that from becoming a spam relay.
 //! - Views: `criteria`, `scan` and `counts` read a snapshot, on the node that `replica` chooses.
 //!   `inbox` pushes their changes to staff.
 //! - Conversations: `sync` copies them into tickets, `rescan` finds those whose events are lost, and
 //!   `follow` makes them follow their tickets.
+//! - Abuse: `spam` marks tickets, `blocks` is the block list, and `sweep` cleans up after a change.
 //! - Background work: `lifecycle` (SLA steps, snoozes and deletion) and `jobs` (work that needs other
 //!   cells or services).
 
+mod access;
+#[cfg(test)]
+mod access_test;
+mod agent_payouts;
+mod blocks;
 mod check;
 mod complaints;
 mod compose;
@@ -78,6 +85,10 @@ mod search_index_test;
 mod service_test;
 mod settings;
 mod sla;
+mod spam;
+#[cfg(test)]
+mod spam_test;
+mod sweep;
 mod sync;
 #[cfg(test)]
 mod sync_test;
@@ -86,10 +97,12 @@ mod update;
 mod views;
 #[cfg(test)]
 mod views_test;
+#[cfg(test)]
+mod visibility_test;
 
 use std::sync::Arc;
 
-use proto_api::v1::{Principal, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, quorum_lost};
 use service_kit::{
@@ -126,6 +139,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let service = Arc::new(Service::new(context, staff));
     links.tickets.set(&(service.clone() as Arc<dyn Tickets>));
     links.conversation_tags.set(&(service.clone() as _));
+    links.customer_requests.set(&(service.clone() as _));
     links.dialogues.set(&(service.clone() as _));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
@@ -137,12 +151,14 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let jobs = Arc::new(jobs::Jobs(service.clone()));
     registry.workers.push(jobs.clone());
     registry.timers.push(jobs);
+    registry.timers.push(Arc::new(sweep::Sweeper(service.clone())));
     registry.timers.push(Arc::new(sync::Waker(service.clone())));
     registry.timers.push(Arc::new(rescan::Rescanner(service.clone())));
     (registry.timers).push(Arc::new(lifecycle::Lifecycle(service)));
 }
 
 const HANDLERS: &[service_kit::Declare<Shared>] = &[
+    blocks::declare,
     complaints::declare,
     compose::declare,
     create::declare,
@@ -154,6 +170,7 @@ const HANDLERS: &[service_kit::Declare<Shared>] = &[
     notifications::declare,
     reply_address::declare,
     settings::declare,
+    spam::declare,
     update::declare,
     views::declare,
 ];
@@ -211,19 +228,6 @@ impl Service {
         let found = self.context.store.get(cell, &id).await?;
         let missing = || not_found(TicketRecord::KIND, &id);
         Ok((cell, found.ok_or_else(missing)?))
-    }
-
-    /// Returns a ticket that the caller may see, and its cell.
-    async fn visible(
-        &self,
-        id: &str,
-        caller: &Principal,
-    ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
-        let (cell, found) = self.read(id).await?;
-        match self.policy()?.shows(caller, &found.value) {
-            true => Ok((cell, found)),
-            false => Err(not_found(TicketRecord::KIND, &found.value.id())),
-        }
     }
 
     /// Executes a client's change of a ticket that they may see, and returns the changed ticket.

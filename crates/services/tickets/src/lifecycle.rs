@@ -1,15 +1,20 @@
 //! A ticket's timer, which takes SLA steps, ends a snooze and deletes it, and its export and erasure.
 
+use std::collections::BTreeSet;
+
 use mutants::mutant;
 use proto_api::v1::Refusal;
 use records::Record;
 use serde_json::{Value, json};
+use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction, contended,
+    Address, DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction, contended,
 };
 
 use crate::edit::{Actor, Edit};
-use crate::entities::{Dimension, customer_key, envelope_id, owner_key, parts_prefix, sender_key};
+use crate::entities::{
+    Dimension, customer_key, envelope_id, owner_key, parts_prefix, recipient_key, sender_key,
+};
 use crate::jobs::is_permanent;
 use crate::model::label;
 use crate::stored::{
@@ -158,7 +163,12 @@ impl Service {
             }
             // The search index reads a ticket's entries again only if its record changes.
             if let Some(ticket) = store.get::<TicketRecord>(cell, &id).await? {
-                writes.update(&ticket, &ticket.value).use_reserve();
+                let mut record = ticket.value.clone();
+                let preview = &mut record.ticket.get_or_insert_default().preview;
+                if copies.iter().any(|found| found.value.entry().excerpt() == *preview) {
+                    preview.clear();
+                }
+                writes.update(&ticket, &record).use_reserve();
             }
             store.commit(cell, writes).await?;
         }
@@ -188,6 +198,68 @@ impl Service {
             }
         }
         Ok(mails)
+    }
+
+    /// Removes a person's address from a cell's tickets of other customers, so that it is neither
+    /// shown nor written to again. `mails` are those that the person has written there.
+    async fn forget_address(
+        &self,
+        cell: u32,
+        person: &Address,
+        mails: &[EntryRecord],
+    ) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let address = person.customer.as_str();
+        let mut ticket_ids = BTreeSet::from_iter(mails.iter().map(|mail| mail.ticket_id.clone()));
+        let channel = self.context.links.channels.get()?.info(&person.account);
+        if channel.is_some_and(|channel| channel.is_email) {
+            let scan = Scan::index_key(EntryRecord::KIND, &recipient_key(address));
+            let received = store.scan_values::<EntryRecord>(cell, scan).await?;
+            ticket_ids.extend(received.into_iter().map(|content| content.ticket_id));
+        }
+        for id in &ticket_ids {
+            // The ticket goes first, because it is found only through its entries.
+            self.forget_in_ticket(cell, id, address, None).await?;
+            let mut pages = store.pages(cell, parts::<EntryRecord>(id));
+            while let Some(page) = pages.next_page::<EntryRecord>().await? {
+                for content in page {
+                    if without_recipient(&content.value, address) != content.value {
+                        self.forget_in_ticket(cell, id, address, Some(&content)).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes an address from a ticket and from one of its entries, unless it is the customer's.
+    async fn forget_in_ticket(
+        &self,
+        cell: u32,
+        id: &str,
+        address: &str,
+        content: Option<&Stored<EntryRecord>>,
+    ) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let found = store.get::<TicketRecord>(cell, id).await?;
+        let Some(found) = found.filter(|found| found.value.ticket().customer != address) else {
+            return Ok(());
+        };
+        let mut record = found.value.clone();
+        if let Some(thread) = &mut record.mail {
+            thread.participants.retain(|other| other != address);
+            thread.third_parties.retain(|other| other != address);
+            if thread.reply_to == address {
+                // The customer's own address stands for an unknown author.
+                thread.set_reply_to(found.value.ticket().customer.clone());
+            }
+        }
+        let mut writes = Transaction::default();
+        if let Some(content) = content {
+            writes.update(content, &without_recipient(&content.value, address));
+        }
+        writes.update(&found, &record).use_reserve();
+        store.commit(cell, writes).await?.map(drop).ok_or_else(contended)
     }
 
     /// Deletes a participant's mail with its previews, and the files that no other entry has. The
@@ -227,6 +299,12 @@ impl Service {
             if record.ticket().preview == excerpt {
                 record.ticket.get_or_insert_default().preview.clear();
             }
+            if let Some(thread) = &mut record.mail {
+                let own = mail.entry().mail.as_ref();
+                if own.is_some_and(|headers| headers.subject == thread.subject) {
+                    thread.subject.clear();
+                }
+            }
             writes.delete::<EntryRecord>(&mail.id());
             writes.update(&found, &record).use_reserve();
             if store.commit(cell, writes).await?.is_some() {
@@ -235,6 +313,20 @@ impl Service {
         }
         Err(contended())
     }
+}
+
+/// Returns an entry whose mail names `address` neither as a recipient nor for replies.
+fn without_recipient(content: &EntryRecord, address: &str) -> EntryRecord {
+    let mut changed = content.clone();
+    if let Some(mail) = changed.entry.as_mut().and_then(|entry| entry.mail.as_mut()) {
+        for recipients in [&mut mail.to, &mut mail.cc, &mut mail.bcc] {
+            recipients.retain(|mailbox| mailbox.address != address);
+        }
+        if mail.reply_to.as_ref().is_some_and(|mailbox| mailbox.address == address) {
+            mail.reply_to = None;
+        }
+    }
+    changed
 }
 
 fn entry_json(content: &EntryRecord) -> Value {
@@ -292,6 +384,13 @@ impl PersonalData for Service {
             exported
                 .push((EnvelopeRecord::KIND, entry_json(&envelope.content.unwrap_or_default())));
         }
+        for block in self.blocks_of(&subject.identity).await? {
+            let times = json!({
+                "createdWallMs": block.created_wall_ms,
+                "expiresWallMs": block.expires_wall_ms,
+            });
+            exported.push((service_kit::block_list::BLOCK_KIND, times));
+        }
         let key = customer_key(&subject.identity);
         for cell in store.cells() {
             for mail in self.participant_mails(cell, subject).await? {
@@ -303,6 +402,19 @@ impl PersonalData for Service {
             }
         }
         Ok(exported)
+    }
+
+    async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        let identities = |record: &TicketRecord| {
+            let ticket = record.ticket();
+            let others = record.mail().participants.iter().chain(&record.mail().third_parties);
+            let on_account = |address: &String| Address {
+                account: ticket.account.clone(),
+                customer: address.clone(),
+            };
+            Vec::from_iter(others.chain([&ticket.customer]).map(on_account))
+        };
+        search.scan::<TicketRecord>(&self.context.store, identities).await
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
@@ -325,11 +437,14 @@ impl PersonalData for Service {
                 store.commit(cell, writes).await?;
             }
         }
+        self.erase_blocks(&subject.identity).await?;
         // This comes last, because a merged ticket that exists can still be copied.
         for cell in store.cells() {
             self.erase_copies(cell, subject).await?;
-            for mail in self.participant_mails(cell, subject).await? {
-                self.erase_mail(cell, &mail).await?;
+            let mails = self.participant_mails(cell, subject).await?;
+            self.forget_address(cell, &subject.identity, &mails).await?;
+            for mail in &mails {
+                self.erase_mail(cell, mail).await?;
             }
         }
         Ok(())

@@ -167,6 +167,25 @@ impl Service {
         Ok(found.map(|found| found.value))
     }
 
+    /// Marks an inbound mail that is not from the ticket's customer or a verified address of theirs.
+    pub(crate) async fn identify_sender(
+        &self,
+        ticket: &v1::Ticket,
+        content: &mut EntryRecord,
+    ) -> Result<(), Refusal> {
+        let Some(headers) = &mut content.entry_mut().mail else {
+            return Ok(());
+        };
+        let sender = headers.sender().to_owned();
+        let is_confirmed = ticket.reach() == Reach::Email && sender == ticket.reply_email;
+        if sender != ticket.customer && !is_confirmed {
+            let identity = ticket.identity();
+            let verified = Box::pin(self.verified_identities(&identity)).await?;
+            headers.from_participant = verified.iter().all(|other| other.customer != sender);
+        }
+        Ok(())
+    }
+
     /// Keeps the files of an entry that a ticket is about to get, and resolves its relation.
     pub(crate) async fn prepare(
         &self,
@@ -314,6 +333,9 @@ impl Service {
             self.sync_open(id, &ticket.conversation_id).await?;
         }
         self.prepare(cell, ticket, &mut content).await?;
+        if actor.kind == ActorKind::Customer {
+            self.identify_sender(ticket, &mut content).await?;
+        }
         let id = found.value.id();
         let message_id = content.entry().message_id.clone();
         for _ in 0..ATTEMPTS_MAX {
@@ -351,7 +373,7 @@ impl Tickets for Service {
         let ticket = found.value.ticket().clone();
         Ok(Some(TicketSummary {
             customer: ticket.identity(),
-            is_resolved: ticket.status() == v1::TicketStatus::Resolved,
+            is_resolved: ticket.status() == v1::TicketStatus::Resolved && !ticket.spam,
             has_staff_reply: exchange.reply_sequence != 0,
             refuses_automatic_mail: exchange.refuses_automatic_mail,
             customer_name: ticket.customer_name,

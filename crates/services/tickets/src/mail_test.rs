@@ -6,7 +6,7 @@ use service_kit::{
     SenderDoubt, Tickets as _, Transaction,
 };
 
-use crate::fixture_test::{Fixture, GRACE, address};
+use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address};
 use crate::service_test::{DAY, list};
 use crate::sync_test::answer;
 use crate::v1::{TicketStatus as Status, *};
@@ -297,4 +297,55 @@ async fn participants_mail_is_exported_and_erased_with_them() {
     assert_eq!(fixture.ticket(&id).await.preview, "");
     let kept = fixture.others.kept.lock().join(" ");
     assert!(kept.contains("one.pdf") && !kept.contains("secret"), "{kept}");
+    let ann = DataSubject { identity: address("mail-us", ANN), ..Default::default() };
+    let left = format!("{:?}", fixture.service.export(&ann).await.unwrap());
+    assert!(left.contains("one") && !left.contains(EVE), "{left}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_of_another_sender_is_never_the_customers() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    reply_with(&fixture, &id, to(&[EVE])).await;
+    deliver(&fixture, ANN, "mail:a", mail(EVE, "agreed", |_| {})).await;
+    fixture.service.add_quietly(&id, &mail(EVE, "away", |_| {})).await.unwrap();
+    let entries = fixture.read("root", &id).await.unwrap().entries;
+    for (text, participant) in [("one", None), ("agreed", Some(EVE)), ("away", Some(EVE))] {
+        let entry = entries.iter().find(|entry| entry.text == text).unwrap();
+        assert_eq!(entry.participant(), participant);
+        assert_eq!(entry.to_comment().from_customer, participant.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hidden_customer_cannot_be_added_to_a_mail_but_a_colleague_can() {
+    let fixture = Fixture::start();
+    let changes = TicketChanges { queue: Some(FOREIGN_QUEUE.to_owned()), ..Default::default() };
+    let hidden = CreateTicketRequest {
+        account: "mail-us".to_owned(),
+        customer: EVE.to_owned(),
+        subject: "Call back".to_owned(),
+        changes: Some(changes),
+        ..Default::default()
+    };
+    fixture.call("root", hidden).await.unwrap();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let plain = NewMail { to: list(&[ANN]), subject: "Bag".to_owned(), ..NewMail::default() };
+    let denied = Some(ErrorReason::PermissionDenied);
+    for (mail, expected) in [
+        (NewMail { to: list(&[ANN, EVE]), ..plain.clone() }, denied),
+        (NewMail { cc: list(&[EVE]), ..plain.clone() }, denied),
+        (NewMail { bcc: list(&[EVE]), ..plain.clone() }, denied),
+        (NewMail { cc: list(&["tom@acme.example"]), ..plain }, None),
+    ] {
+        let new = SendNewMailRequest {
+            account: "mail-us".to_owned(),
+            text: "Hello".to_owned(),
+            mail: Some(mail.clone()),
+            ..Default::default()
+        };
+        assert_eq!(fixture.call(GRACE, new).await.err(), expected);
+        let reply = ReplyToTicketRequest { mail: Some(mail), ..answer(&id, Status::Open) };
+        assert_eq!(fixture.call(GRACE, reply).await.err(), expected);
+    }
 }

@@ -296,7 +296,7 @@ impl Service {
                 if !ticket.shows_customer(entry, now_ms) {
                     continue;
                 }
-                let part = transcript_part(&ticket.to_comment(entry), language);
+                let part = transcript_part(&entry.to_comment(), language);
                 bytes += part.len() + 2;
                 if bytes > TRANSCRIPT_BYTES_MAX {
                     parts.push(locales::text(language, "server.tickets.shortened").to_owned());

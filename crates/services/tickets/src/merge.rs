@@ -157,6 +157,7 @@ impl Edit<'_> {
             self.exchange.unseen_wall_ms = self.policy.now_ms;
             let was_workable = ["new", "open"].contains(&status.from.as_str());
             if was_workable || !self.ticket.is_active() {
+                self.restore_from_spam();
                 self.reopen();
             }
         }
@@ -190,6 +191,7 @@ impl Service {
                 let unmerge = |edit: &mut Edit| {
                     let is_same = edit.record.merge_sequence == source.value.merge_sequence;
                     if is_same {
+                        edit.restore_from_spam();
                         edit.reopen();
                     }
                     Ok(is_same)
@@ -307,6 +309,7 @@ fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -> Ti
     TicketRecord {
         ticket: Some(ticket),
         attention: Some(Attention { is_routed: true, ..Attention::default() }),
+        shows_customer: source.shows_customer,
         ..TicketRecord::default()
     }
 }

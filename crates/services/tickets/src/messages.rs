@@ -85,6 +85,11 @@ impl TicketEntry {
         self.mail.as_ref().is_some_and(|headers| headers.warning() != SenderWarning::Unspecified)
     }
 
+    /// Returns the sender's address for an inbound mail that the customer has not written.
+    pub(crate) fn participant(&self) -> Option<&str> {
+        self.mail.as_ref().filter(|headers| headers.from_participant).map(MailHeaders::sender)
+    }
+
     /// Returns the author's name for the customer. It is empty if it would be a login name.
     pub(crate) fn public_author(&self) -> &str {
         match self.actor.trim_start_matches("key:") == self.actor_name {
@@ -103,7 +108,9 @@ impl Edit<'_> {
 
     /// Returns true if a bot or a notice may answer the customer's latest message.
     pub(crate) fn may_answer_automatically(&self) -> bool {
-        !self.exchange.refuses_automatic_mail && self.exchange.automatic_mails < AUTOMATIC_MAILS_MAX
+        !self.ticket.spam
+            && !self.exchange.refuses_automatic_mail
+            && self.exchange.automatic_mails < AUTOMATIC_MAILS_MAX
     }
 
     /// Adds a comment without an effect on the status or the SLA, as a description has none.
@@ -209,6 +216,13 @@ impl Edit<'_> {
 
     /// Makes the ticket wait for staff because of an inbound message.
     pub(crate) fn attend(&mut self, entry: &TicketEntry) {
+        if let Some(mark) = &self.record.spam
+            && !mark.conversation_id.is_empty()
+            && mark.conversation_id == entry.conversation_id
+        {
+            return;
+        }
+        self.restore_from_spam();
         let was_set_aside = !self.ticket.is_workable() || self.attention.is_assigned_by_hand;
         if entry.public {
             self.ticket.preview = entry.excerpt();
@@ -237,9 +251,9 @@ impl Edit<'_> {
         }
     }
 
-    /// Opens a ticket that is pending, snoozed, resolved or merged.
+    /// Opens a ticket that is pending, snoozed, resolved or merged, unless it is spam.
     pub(crate) fn reopen(&mut self) {
-        if !self.ticket.is_workable() {
+        if !self.ticket.is_workable() && !self.ticket.spam {
             self.ticket.merged_into.clear();
             self.ticket.resolved_wall_ms = 0;
             self.record.redirects = false;

@@ -7,8 +7,8 @@ use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::field_invalid;
 use ring::digest;
 use service_kit::{
-    Address, ChannelInfo, StaffDirectory, StaffUser, account_config, agent_profile, hex,
-    queue_config, truncate,
+    Address, AgentVisibility, ChannelInfo, RequestFacts, StaffDirectory, StaffUser, account_config,
+    agent_profile, hex, truncate,
 };
 use types::routing_config::{ChannelAccountConfig, RoutingConfig};
 
@@ -188,9 +188,8 @@ impl Policy {
 
     /// Returns an enabled staff user, unless the account's residency excludes their agent's site.
     pub(crate) fn eligible(&self, name: &str, account: &str) -> Option<StaffUser> {
-        self.user(name).filter(|user| {
-            user.role != Role::Agent || self.is_resident(account, &self.sites_of(&user.agent))
-        })
+        let request = RequestFacts::given_on(account);
+        self.user(name).filter(|user| self.may_see(&user.principal(), &request))
     }
 
     /// Returns the user name and the name for display under which an agent appears in tickets. An
@@ -228,49 +227,19 @@ impl Policy {
         one == other || residency(one).is_some_and(|one| Some(one) == residency(other))
     }
 
-    pub(crate) fn sites_of(&self, agent: &str) -> Vec<String> {
-        let profile = (self.routing.as_deref()).and_then(|config| agent_profile(config, agent));
-        Vec::from_iter(profile.map(|profile| profile.site.to_string()))
-    }
-
-    /// Returns true if an account's customers may be served from one of these sites.
-    pub(crate) fn is_resident(&self, account: &str, sites: &[String]) -> bool {
-        self.account(account).is_none_or(|account| {
-            let mut allowed = account.residency.sites();
-            account.residency.is_anywhere() || allowed.any(|site| sites.contains(&site.to_string()))
-        })
-    }
-
-    /// Returns true if a queue can offer work to the agent, at the latest after its last overflow step.
-    pub(crate) fn can_serve(&self, agent: &str, queue: &str) -> bool {
-        let Some(config) = self.routing.as_deref() else { return false };
-        let found = queue_config(config, queue).zip(agent_profile(config, agent));
-        found.is_some_and(|(queue, agent)| queue.is_eligible(agent))
-    }
-
-    /// Returns true if a queue exists, and an agent can serve an account's customers in it. Otherwise
-    /// its tickets are like those without a queue, so that they stay in the agents' views.
-    pub(crate) fn has_agents(&self, queue: &str, account: &str) -> bool {
-        let Some(config) = self.routing.as_deref() else { return false };
-        let Some(queue) = queue_config(config, queue) else { return false };
-        let account = self.account(account);
-        config.agents.values().any(|agent| {
-            account.is_none_or(|account| account.residency.allows(&agent.site))
-                && queue.is_eligible(agent)
-        })
-    }
-
-    /// Returns true if a department's agents see its tickets in every queue. The default department
-    /// does not share them unless it is private, because every ticket starts there.
-    pub(crate) fn shares_with_members(&self, department: &Department) -> bool {
+    /// Returns true if the caller is a member of a department that shares its tickets in every queue.
+    /// The default department does not unless it is private, because every ticket starts there.
+    pub(crate) fn shares_with(&self, department: &Department, caller: &Principal) -> bool {
         let default = self.settings.departments.first();
-        department.private || default.is_some_and(|default| default.key != department.key)
+        let is_default = default.is_none_or(|default| default.key == department.key);
+        department.has(&caller.name) && (department.private || !is_default)
     }
 
     /// Returns true if [`Self::admits`] is certain to give the same results under both policies.
     pub(crate) fn has_same_rights(&self, other: &Self) -> bool {
         self.routing.as_ref().map(Arc::as_ptr) == other.routing.as_ref().map(Arc::as_ptr)
             && self.settings.departments == other.settings.departments
+            && self.agent_visibility() == other.agent_visibility()
     }
 
     /// Returns true if the caller may see a ticket. Staff who see a ticket may also change it.
@@ -288,35 +257,39 @@ impl Policy {
             && (&ticket.account, &ticket.customer) == (&caller.account, &caller.name)
     }
 
-    /// Returns true if a staff user or an API key belongs to an audience. `search_index` has the
-    /// same rules as search filters.
+    pub(crate) fn agent_visibility(&self) -> AgentVisibility {
+        AgentVisibility::from_wire(self.settings.agent_visibility)
+    }
+
+    pub(crate) fn may_see(&self, caller: &Principal, request: &RequestFacts<'_>) -> bool {
+        service_kit::may_see(self.routing.as_deref(), self.agent_visibility(), caller, request)
+    }
+
+    /// Returns true if a staff user or an API key belongs to an audience. `search_index` turns this
+    /// into search filters.
     pub(crate) fn admits(&self, caller: &Principal, audience: &Audience) -> bool {
+        self.admits_under(self.agent_visibility(), caller, audience)
+    }
+
+    /// Like [`Self::admits`], under another setting than the configured one.
+    pub(crate) fn admits_under(
+        &self,
+        setting: AgentVisibility,
+        caller: &Principal,
+        audience: &Audience,
+    ) -> bool {
         let department = self.department(&audience.department);
-        let is_member = department.is_some_and(|department| department.has(&caller.name));
-        let is_involved = audience.involved.contains(&caller.name);
-        match caller.role() {
-            Role::Admin | Role::Integration => true,
-            Role::Supervisor => {
-                let within = |limit, value: &String| value.is_empty() || allows(limit, value);
-                let is_within = within(&caller.queues, &audience.queue)
-                    && within(&caller.sites, &audience.site);
-                (caller.sites.is_empty() || self.is_resident(&audience.account, &caller.sites))
-                    && (is_involved || is_member || is_within)
-            }
-            Role::Agent => {
-                let is_shared = || match department {
-                    Some(department) if is_member && self.shares_with_members(department) => true,
-                    Some(department) if department.private => false,
-                    _ => {
-                        self.can_serve(&caller.agent, &audience.queue)
-                            || !self.has_agents(&audience.queue, &audience.account)
-                    }
-                };
-                self.is_resident(&audience.account, &self.sites_of(&caller.agent))
-                    && (is_involved || (!audience.for_supervisors && is_shared()))
-            }
-            Role::Customer | Role::Unspecified => false,
-        }
+        let request = RequestFacts {
+            account: &audience.account,
+            queue: &audience.queue,
+            site: &audience.site,
+            agent: "",
+            is_involved: audience.involved.contains(&caller.name),
+            is_in_department: department.is_some_and(|own| self.shares_with(own, caller)),
+            is_private: department.is_some_and(|department| department.private),
+            is_for_supervisors: audience.for_supervisors,
+        };
+        service_kit::may_see(self.routing.as_deref(), setting, caller, &request)
     }
 
     /// Returns the staff users that a text names with `@`, in any case.

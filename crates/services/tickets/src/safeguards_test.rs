@@ -40,6 +40,29 @@ async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
     }
 }
 
+/// Requests 50.00 for a new customer, and returns true if it needs approval.
+async fn needs_approval_for(fixture: &Fixture, user: &str, number: usize) -> bool {
+    let ticket = fixture.create(|request| request.customer = format!("invented-{number}"));
+    let request = RequestCompensationRequest {
+        ticket_id: ticket.await,
+        amount_minor: 5_000,
+        reason: "Voucher".to_owned(),
+        ..Default::default()
+    };
+    fixture.call(user, request).await.unwrap().ticket.unwrap().awaits_approval()
+}
+
+#[tokio::test(start_paused = true)]
+async fn compensation_limit_covers_all_customers_of_an_agent_for_a_day() {
+    let fixture = Fixture::start();
+    let requests = (0..10).map(|number| needs_approval_for(&fixture, GRACE, number));
+    let pending = futures::future::join_all(requests).await;
+    assert_eq!(pending.iter().filter(|is_pending| !**is_pending).count(), 4);
+    assert!(!needs_approval_for(&fixture, "root", 10).await, "each user has their own limit");
+    fixture.pass(DAY).await;
+    assert!(!needs_approval_for(&fixture, GRACE, 11).await);
+}
+
 /// Requests 20.00 for Zoe on a new ticket, and returns true if it needs approval.
 async fn needs_approval(fixture: &Fixture, account: &str) -> bool {
     let ticket = fixture

@@ -13,8 +13,8 @@ use std::fmt::Display;
 use proto_api::v1::{Principal, Refusal, Role};
 use records::Record;
 use service_kit::{
-    Entity as _, Order, Scan, SearchDocument, SearchHit, SearchQuery, SearchSource, Snapshot,
-    Stored, truncate,
+    AgentVisibility, Entity as _, Order, RequestFacts, Scan, SearchDocument, SearchHit,
+    SearchQuery, SearchSource, Snapshot, Stored, allows, sees_everything, truncate,
 };
 
 use crate::Service;
@@ -45,6 +45,7 @@ fn terms(record: &TicketRecord) -> Vec<String> {
     let ticket = record.ticket();
     let flags = [
         (ticket.problem, "problem"),
+        (ticket.spam, "spam"),
         (ticket.is_breached(), "breached"),
         (ticket.is_escalated(), "escalated"),
         (ticket.awaits_approval(), "awaiting_approval"),
@@ -115,6 +116,7 @@ fn conditions(criteria: &Criteria<'_>) -> Vec<Vec<String>> {
         (!filter.customer.is_empty(), term("customer", &criteria.customer)),
         (!filter.problem_id.is_empty(), term("problem", &filter.problem_id)),
         (filter.problems, term("is", "problem")),
+        (filter.spam, term("is", "spam")),
         (filter.breached, term("is", "breached")),
         (filter.escalated, term("is", "escalated")),
         (filter.awaiting_approval, term("is", "awaiting_approval")),
@@ -127,66 +129,81 @@ fn conditions(criteria: &Criteria<'_>) -> Vec<Vec<String>> {
     lists
 }
 
-/// Expresses [`Policy::admits`] as search filters.
+/// Expresses [`Policy::admits`] as search filters, by asking it about each account and queue.
 fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
+    if sees_everything(caller) {
+        return Vec::new();
+    }
     let involved = term("involved", &caller.name);
     let departments = &policy.settings.departments;
-    let outside = |sites: &[String]| {
-        let configs = policy.routing.iter();
-        let accounts = configs.flat_map(|config| config.channel_accounts.keys());
-        let excluded = accounts.filter(|account| !policy.is_resident(account.as_str(), sites));
-        Vec::from_iter(excluded.map(|account| vec![not("account", account)]))
-    };
+    let shared = departments.iter().filter(|department| policy.shares_with(department, caller));
+    let mut own = any_of("department", shared.map(|department| &department.key));
+    own.push(involved.clone());
+    let configs = policy.routing.iter();
+    let accounts = Vec::from_iter(configs.flat_map(|config| &config.channel_accounts));
     let mut lists = Vec::new();
-    match caller.role() {
-        Role::Admin | Role::Integration => {}
-        Role::Supervisor => {
-            let own = departments.iter().filter(|department| department.has(&caller.name));
-            let mut own = any_of("department", own.map(|department| &department.key));
-            own.push(involved);
-            for (name, limit) in [("queue", &caller.queues), ("site", &caller.sites)] {
-                if !limit.is_empty() {
-                    lists.push([any_of(name, limit), vec![term(name, "")], own.clone()].concat());
-                }
-            }
-            if !caller.sites.is_empty() {
-                lists.extend(outside(&caller.sites));
-            }
+    for (name, _) in &accounts {
+        if !policy.may_see(caller, &RequestFacts::given_on(name.as_str())) {
+            lists.push(vec![not("account", name)]);
         }
-        Role::Agent => {
-            let hidden = (departments.iter())
-                .filter(|department| department.private && !department.has(&caller.name));
-            let hidden = hidden.map(|department| not("department", &department.key));
-            let hidden = hidden.chain([not("source", TicketSource::Survey as i32)]);
-            lists.extend(hidden.map(|exclusion| vec![involved.clone(), exclusion]));
-            lists.extend(hidden_queues(policy, caller));
-            lists.extend(outside(&policy.sites_of(&caller.agent)));
-        }
-        Role::Customer | Role::Unspecified => lists.push(Vec::new()),
     }
+    // Excludes the tickets that take the value of `field` from their account.
+    let not_by_default = |field: &str, account: &str| {
+        [own.clone(), vec![not(field, ""), not("account", account)]].concat()
+    };
+    if caller.role() == Role::Supervisor {
+        for (field, limit) in [("queue", &caller.queues), ("site", &caller.sites)] {
+            if !limit.is_empty() {
+                lists.push([any_of(field, limit), vec![term(field, "")], own.clone()].concat());
+            }
+        }
+        for (name, account) in &accounts {
+            if !allows(&caller.queues, account.queue.as_str()) {
+                lists.push(not_by_default("queue", name.as_str()));
+            }
+            if !allows(&caller.sites, account.site.as_str()) {
+                lists.push(not_by_default("site", name.as_str()));
+            }
+        }
+        return lists;
+    }
+    let sees_only_own = policy.agent_visibility() == AgentVisibility::Own;
+    for department in departments.iter().filter(|department| department.private) {
+        if sees_only_own || !department.has(&caller.name) {
+            lists.push(vec![involved.clone(), not("department", &department.key)]);
+        }
+    }
+    lists.push(vec![involved.clone(), not("source", TicketSource::Survey as i32)]);
+    if sees_only_own {
+        lists.push(vec![involved, term("account", "")]);
+        return lists;
+    }
+    for (name, _) in &accounts {
+        if !policy.may_see(caller, &RequestFacts::new_on(name.as_str())) {
+            lists.push(not_by_default("queue", name.as_str()));
+        }
+    }
+    lists.extend(hidden_queues(policy, caller, &own));
     lists
 }
 
-/// Returns one filter for each queue that an agent cannot serve. It excludes the queue's tickets,
-/// except those that the agent sees for another reason.
-fn hidden_queues(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
+/// Returns one filter for each queue that is hidden from an agent. It excludes the queue's tickets,
+/// except those that have one of the `own` terms or that the agent sees because of their account.
+fn hidden_queues(policy: &Policy, caller: &Principal, own: &[String]) -> Vec<Vec<String>> {
     let Some(config) = policy.routing.as_deref() else { return Vec::new() };
-    let mut exceptions = vec![term("involved", &caller.name)];
-    for department in &policy.settings.departments {
-        if department.has(&caller.name) && policy.shares_with_members(department) {
-            exceptions.push(term("department", &department.key));
-        }
-    }
     let mut lists = Vec::new();
     for queue in config.queues.keys().map(|queue| queue.as_str()) {
+        let shows = |account: &str| {
+            policy.may_see(caller, &RequestFacts { account, queue, ..RequestFacts::default() })
+        };
         // An empty account has no residency, and so stands for all accounts without one.
-        if policy.can_serve(&caller.agent, queue) || !policy.has_agents(queue, "") {
+        if shows("") {
             continue;
         }
-        let mut list = exceptions.clone();
+        let mut list = own.to_vec();
         list.push(not("queue", queue));
         for (name, account) in &config.channel_accounts {
-            if !account.residency.is_anywhere() && !policy.has_agents(queue, name.as_str()) {
+            if !account.residency.is_anywhere() && shows(name.as_str()) {
                 list.push(term("account", name.as_str()));
             }
         }

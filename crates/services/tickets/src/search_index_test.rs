@@ -157,7 +157,12 @@ async fn index_applies_every_filter_and_right_before_the_limit() {
         let conditions = Some(conditions);
         cases.push((staff("sam"), TicketFilter { conditions, ..filter }));
     }
-    for (caller, mut filter) in cases {
+    let mut cases = Vec::from_iter(cases.into_iter().map(|case| (AgentVisibility::Queues, case)));
+    for setting in [AgentVisibility::All, AgentVisibility::Own] {
+        cases.push((setting, (staff(GRACE), TicketFilter::default())));
+    }
+    for (setting, (caller, mut filter)) in cases {
+        policy.settings.set_agent_visibility(setting);
         filter.query = "bag".to_owned();
         let selection = Selection::new(&fixture.service, &policy, &caller, filter.clone());
         let criteria = Criteria::new(&policy, &caller, filter.clone());

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
+use requests::visibility::{TICKET_SETTINGS, TICKET_SETTINGS_ID};
 use service_kit::{CELL_WAIT, CONTROL_GROUP, Stored, require};
 use tokio::time::timeout;
 
@@ -19,10 +20,10 @@ use crate::{Service, Shared};
 
 const SETTINGS_BYTES_MAX: usize = 128 * 1024;
 
-pub(crate) const SETTINGS_ID: &str = "settings";
+pub(crate) const SETTINGS_ID: &str = TICKET_SETTINGS_ID;
 
 impl service_kit::Settings for SettingsRecord {
-    const KIND: &'static str = "ticket_settings";
+    const KIND: &'static str = TICKET_SETTINGS;
 
     fn scope(&self) -> &str {
         SETTINGS_ID
@@ -68,6 +69,7 @@ pub(crate) fn defaults() -> TicketSettings {
         compensation_limit_minor: 5_000,
         currency: "USD".to_owned(),
         level_attribute: "level".to_owned(),
+        agent_visibility: v1::AgentVisibility::Queues.into(),
         ..TicketSettings::default()
     }
 }

@@ -545,6 +545,7 @@ impl Service {
         }
         for piece in &mut position.batch.pieces {
             self.prepare(position.cell, record.ticket(), &mut piece.content).await?;
+            self.identify_sender(record.ticket(), &mut piece.content).await?;
         }
         let Position { home, cell, cursor: read, batch } = position;
         let conversation = &batch.conversation;

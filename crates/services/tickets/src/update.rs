@@ -231,7 +231,10 @@ impl Service {
         };
         let resolves = update.changes.status() == TicketStatus::Resolved;
         let mut comment = match given.public && !record.ticket().internal {
-            true => self.checked_reply(record, given, &update.mail, caller).await?,
+            true => {
+                Box::pin(self.check_added_recipients(record, &update.mail, caller)).await?;
+                self.checked_reply(record, given, &update.mail, caller).await?
+            }
             false => self.checked_comment(record.ticket(), given, resolves).await?,
         };
         if comment.is_public {

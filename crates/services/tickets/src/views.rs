@@ -57,6 +57,7 @@ pub(crate) fn standard() -> Vec<TicketView> {
         view("approvals", "Awaiting approval", &[], |filter| filter.awaiting_approval = true),
         view("problems", "Problems", &ACTIVE, |filter| filter.problems = true),
         view("resolved", "Resolved", &[TicketStatus::Resolved], |_| {}),
+        view("spam", "Spam", &[TicketStatus::Resolved], |filter| filter.spam = true),
         view("all", "Every ticket", &[], |_| {}),
     ]
 }

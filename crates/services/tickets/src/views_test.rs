@@ -18,7 +18,7 @@ fn oldest_first() -> TicketFilter {
 }
 
 #[tokio::test(start_paused = true)]
-async fn agent_sees_the_queues_that_they_can_serve_and_the_tickets_that_involve_them() {
+async fn agent_sees_their_queues_and_the_tickets_that_involve_them() {
     let node = Node::start();
     let tickets = [
         ticket(1, TRAVEL, |_| {}),
@@ -34,7 +34,7 @@ async fn agent_sees_the_queues_that_they_can_serve_and_the_tickets_that_involve_
     assert_eq!(node.list(GRACE, "active").await, [7, 6, 5, 4, 3, 1]);
     assert_eq!(node.list_with(GRACE, "active", oldest_first()).await, [1, 3, 4, 5, 6, 7]);
     assert_eq!(node.count(GRACE, "active").await, (6, false));
-    assert_eq!(node.list(OLIVIA, "active").await, [6, 5, 4, 3, 2]);
+    assert_eq!(node.list(OLIVIA, "active").await, [6, 5, 2]);
     assert_eq!(node.list("sam", "active").await.len(), 8);
 }
 

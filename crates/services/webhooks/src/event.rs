@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use serde_json::{Value, json};
-use service_kit::FeedEvent;
+use service_kit::{FeedEvent, TOPIC_FACT};
 
 use crate::v1;
 
@@ -38,6 +38,7 @@ const TYPES: &[&str] = &[
     "conversation.opened",
     "conversation.queued",
     "conversation.rated",
+    "conversation.topic_erased",
     "conversation.transferred",
     "compensation.decided",
     "compensation.requested",
@@ -117,6 +118,8 @@ pub(crate) fn source(cluster_id: &str) -> String {
 /// The ID contains the time, which sorts deliveries and keeps IDs unique when a disaster recovery
 /// makes a group reuse sequence numbers.
 pub(crate) fn to_api(cluster_id: &str, group: u32, entry: &FeedEvent) -> v1::Event {
+    // A copy of the topic would outlast the erasure of the customer who chose it.
+    let facts = entry.event.data.iter().filter(|(name, _)| name != TOPIC_FACT);
     v1::Event {
         id: format!("evt_{:013}_{group}_{}", entry.wall_ms, entry.sequence),
         source: source(cluster_id),
@@ -124,7 +127,7 @@ pub(crate) fn to_api(cluster_id: &str, group: u32, entry: &FeedEvent) -> v1::Eve
         subject: entry.event.subject.clone(),
         wall_ms: entry.wall_ms,
         principal: entry.event.principal.clone(),
-        data: entry.event.data.iter().cloned().collect(),
+        data: facts.cloned().collect(),
     }
 }
 

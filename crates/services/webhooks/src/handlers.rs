@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join};
-use outbound::address_guard::Guard;
+use outbound::address_guard::parse_url;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, exhausted, field_invalid, not_found, refusal};
 use requests::limits::PageLimits;
 use service_kit::{
     Answers, CONTROL_GROUP, Entity, Order, Page, Scan, SealedValue, ServiceContext, Stored,
-    Transaction, ask_groups,
+    Transaction, address_refusal, ask_groups, authorize_private_host,
 };
 use tokio::sync::Semaphore;
 
@@ -54,7 +54,6 @@ service_kit::declare_handlers!(|service: &Service, request, call| {
 /// The state of the handlers.
 pub(crate) struct Service {
     pub(crate) context: ServiceContext,
-    guard: Guard,
     sender: Arc<dyn Sender>,
     tests: Semaphore,
 }
@@ -66,8 +65,8 @@ struct Backlog {
 }
 
 impl Service {
-    pub(crate) fn new(context: ServiceContext, guard: Guard, sender: Arc<dyn Sender>) -> Self {
-        Self { context, guard, sender, tests: Semaphore::new(TESTS_MAX) }
+    pub(crate) fn new(context: ServiceContext, sender: Arc<dyn Sender>) -> Self {
+        Self { context, sender, tests: Semaphore::new(TESTS_MAX) }
     }
 
     async fn add(
@@ -75,6 +74,7 @@ impl Service {
         request: &AddWebhookRequest,
         call: &ForwardCall,
     ) -> Result<AddWebhookResponse, Refusal> {
+        authorize_private_host(call, request.allow_private_host, false)?;
         event::validate_filters(&request.event_types)?;
         let store = &self.context.store;
         let key = (CONTROL_GROUP, &*request.request_id);
@@ -89,8 +89,10 @@ impl Service {
         &self,
         request: &AddWebhookRequest,
     ) -> Result<(Transaction, AddWebhookResponse), Refusal> {
-        let url = self.guard.check(&request.url).await;
-        let url = url.map_err(|problem| field_invalid("url", problem))?;
+        let refused = |error| address_refusal("url", error);
+        let url = parse_url(&request.url).map_err(refused)?;
+        let guard = self.context.guard(request.allow_private_host);
+        guard.check_host(url.host_str().unwrap_or_default()).await.map_err(refused)?;
         let endpoints = self.endpoints().await?;
         let is_free = |slot: &u32| endpoints.iter().all(|other| other.slot != *slot);
         let Some(slot) = (0..ENDPOINTS_MAX).find(is_free) else {
@@ -107,8 +109,9 @@ impl Service {
             event_types: request.event_types.clone(),
             description: request.description.clone(),
             created_wall_ms: env.clock.now_ms(),
+            allow_private_host: request.allow_private_host,
         };
-        let target = Target::generate(request.url.clone(), &env.random);
+        let target = Target::generate(request.url.clone(), request.allow_private_host, &env.random);
         let mut writes = Transaction::default();
         writes.create(&endpoint);
         writes.create(&target.seal(&self.context.vault, &endpoint.id));
@@ -325,7 +328,8 @@ impl Service {
         let name = Target::vault_name(id);
         let sealed = store.get::<SealedValue>(CONTROL_GROUP, &name).await?;
         let sealed = sealed.ok_or_else(|| not_found(Endpoint::KIND, id))?;
-        Target::decode(&self.context.vault.open(&sealed.value)?)
+        let endpoint = self.endpoint(id).await?.value;
+        Target::decode(&self.context.vault.open(&sealed.value)?, endpoint.allow_private_host)
     }
 
     /// Returns an endpoint's backlog in every group.

@@ -32,7 +32,6 @@ mod worker;
 use std::io;
 use std::sync::Arc;
 
-use outbound::address_guard::Guard;
 use service_kit::{Registry, ServiceContext};
 
 pub use event::cloud_event;
@@ -47,21 +46,15 @@ service_kit::include_messages!("antiphon.webhooks", stored);
 /// Adds the service to a node.
 ///
 /// # Errors
-/// Fails if `webhooks.allowed_networks` is malformed, or if `webhooks.ca_file` cannot be read.
+/// Fails if `webhooks.ca_file` cannot be read.
 pub async fn register(context: &ServiceContext, registry: &mut Registry) -> io::Result<()> {
-    let config = context.config.borrow().webhooks.clone();
-    let guard = Guard::new(context.env.network.clone(), &config.allowed_networks)?;
-    let sender = HttpSender::new(context.env.clone(), guard.clone(), config.ca_file).await?;
-    register_with(context, registry, guard, Arc::new(sender));
+    let ca_file = context.config.borrow().webhooks.ca_file.clone();
+    let sender = HttpSender::new(context.env.clone(), ca_file).await?;
+    register_with(context, registry, Arc::new(sender));
     Ok(())
 }
 
-fn register_with(
-    context: &ServiceContext,
-    registry: &mut Registry,
-    guard: Guard,
-    sender: Arc<dyn Sender>,
-) {
+fn register_with(context: &ServiceContext, registry: &mut Registry, sender: Arc<dyn Sender>) {
     let metrics = Metrics::new(&registry.metrics);
     let dispatcher = Arc::new(worker::Dispatcher::new(context.clone(), metrics.clone()));
     context.problems.add_source(&dispatcher);
@@ -74,6 +67,6 @@ fn register_with(
     }));
     let cleanup = timers::CleanupTimer(context.clone());
     registry.timers.push(Arc::new(cleanup));
-    let service = Service::new(context.clone(), guard, sender);
+    let service = Service::new(context.clone(), sender);
     registry.serve(&v1::SCHEMA, &[handlers::declare, feed::declare], service);
 }

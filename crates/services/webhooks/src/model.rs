@@ -55,6 +55,7 @@ impl From<Endpoint> for v1::Webhook {
             event_types: endpoint.event_types,
             description: endpoint.description,
             created_wall_ms: endpoint.created_wall_ms,
+            allow_private_host: endpoint.allow_private_host,
         }
     }
 }

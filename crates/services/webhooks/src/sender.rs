@@ -6,15 +6,13 @@
 use std::io;
 use std::time::Duration;
 
-use outbound::address_guard::Guard;
-use outbound::http::{parse_retry_after, root_cause};
+use outbound::http::{Clients, parse_retry_after, root_cause};
 use outbound::signing;
 use platform::{Env, Random};
 use proto_api::v1::Refusal;
 use requests::errors::internal;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use service_kit::{SealedValue, Vault};
-use tokio::sync::OnceCell;
 
 const KEY_BYTES: usize = 32;
 /// How much of a response is read so that its connection can be reused.
@@ -24,14 +22,15 @@ const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 pub(crate) struct Target {
     key: [u8; KEY_BYTES],
     pub(crate) url: String,
+    allow_private_host: bool,
 }
 
 impl Target {
     /// Creates a target with a new signing key.
-    pub(crate) fn generate(url: String, random: &Random) -> Self {
+    pub(crate) fn generate(url: String, allow_private_host: bool, random: &Random) -> Self {
         let mut key = [0; KEY_BYTES];
         random.fill(&mut key);
-        Self { key, url }
+        Self { key, url, allow_private_host }
     }
 
     /// Returns the name of a webhook's sealed value.
@@ -45,12 +44,12 @@ impl Target {
         vault.seal(&Self::vault_name(endpoint_id), &plaintext)
     }
 
-    /// Decodes the plaintext of a sealed target.
-    pub(crate) fn decode(plaintext: &[u8]) -> Result<Self, Refusal> {
+    /// Decodes the plaintext of a sealed target. The allowance is in the webhook's record.
+    pub(crate) fn decode(plaintext: &[u8], allow_private_host: bool) -> Result<Self, Refusal> {
         let corrupt = || internal("a stored webhook secret is corrupt");
         let (key, url) = plaintext.split_first_chunk::<KEY_BYTES>().ok_or_else(corrupt)?;
         let url = String::from_utf8(url.to_vec()).map_err(|_| corrupt())?;
-        Ok(Self { key: *key, url })
+        Ok(Self { key: *key, url, allow_private_host })
     }
 
     /// Returns the signing key in the form that receivers' libraries accept.
@@ -91,47 +90,32 @@ pub(crate) trait Sender: Send + Sync + 'static {
 /// The real sender. It creates its HTTP client on first use, so that a node without webhooks has none.
 pub(crate) struct HttpSender {
     env: Env,
-    guard: Guard,
     ca_file: String,
-    client: OnceCell<reqwest::Client>,
+    clients: Clients,
 }
 
 impl HttpSender {
     /// Creates a sender. A configured CA file is read now, so that a mistake shows at startup.
-    pub(crate) async fn new(env: Env, guard: Guard, ca_file: String) -> io::Result<Self> {
-        let sender = Self { env, guard, ca_file, client: OnceCell::new() };
-        if !sender.ca_file.is_empty() {
-            sender.client().await?;
+    pub(crate) async fn new(env: Env, ca_file: String) -> io::Result<Self> {
+        let clients = Clients::default();
+        if !ca_file.is_empty() {
+            clients.get(&env, &ca_file, false).await?;
         }
-        Ok(sender)
-    }
-
-    async fn client(&self) -> io::Result<&reqwest::Client> {
-        self.client.get_or_try_init(|| self.create_client()).await
-    }
-
-    async fn create_client(&self) -> io::Result<reqwest::Client> {
-        let ca_file = ("webhooks.ca_file", self.ca_file.as_str());
-        let builder = outbound::http::client(&self.env, ca_file).await?;
-        let builder = builder.dns_resolver(self.guard.clone());
-        builder.build().map_err(io::Error::other)
+        Ok(Self { env, ca_file, clients })
     }
 }
 
 #[async_trait::async_trait]
 impl Sender for HttpSender {
     async fn send(&self, target: &Target, id: &str, body: &str, timeout: Duration) -> Outcome {
-        let url = match self.guard.parse(&target.url) {
-            Ok(url) => url,
-            Err(problem) => return Outcome::Unreachable(format!("the URL {problem}")),
-        };
-        let client = match self.client().await {
+        let client = self.clients.get(&self.env, &self.ca_file, target.allow_private_host);
+        let client = match client.await {
             Ok(client) => client,
             Err(error) => return Outcome::Unreachable(root_cause(&error)),
         };
         let now_s = self.env.clock.now_ms() / 1_000;
         let request = client
-            .post(url)
+            .post(&target.url)
             .timeout(timeout)
             .header(CONTENT_TYPE, "application/cloudevents+json; charset=utf-8");
         let request = signing::sign(request, &target.key, id, now_s, body.into());
@@ -179,11 +163,10 @@ mod tests {
         }
     }
 
-    async fn send(allowed: &[String], url: String) -> Outcome {
-        let env = platform::memory::env(1);
-        let target = Target::generate(url, &env.random);
-        let guard = Guard::new(Arc::new(LoopbackNames), allowed).unwrap();
-        let sender = HttpSender::new(env, guard, String::new()).await.unwrap();
+    async fn send(url: String, allow_private_host: bool) -> Outcome {
+        let env = Env { network: Arc::new(LoopbackNames), ..platform::memory::env(1) };
+        let target = Target::generate(url, allow_private_host, &env.random);
+        let sender = HttpSender::new(env, String::new()).await.unwrap();
         let timeout = Duration::from_secs(30);
         sender.send(&target, "evt_1", "{}", timeout).await
     }
@@ -209,8 +192,14 @@ mod tests {
 
     #[tokio::test]
     async fn internal_address_is_refused_when_connecting() {
-        for host in ["rebound.example", "127.0.0.1"] {
-            let outcome = send(&[], format!("http://{host}:9/hidden")).await;
+        for (origin, allow_private_host) in [
+            ("http://rebound.example", false),
+            ("http://127.0.0.1", false),
+            ("https://127.1", false),
+            ("http://[::ffff:127.0.0.1]", false),
+            ("http://169.254.169.254", true),
+        ] {
+            let outcome = send(format!("{origin}:9/hidden"), allow_private_host).await;
             let (error, _) = outcome.failure().unwrap();
             assert!(error.contains("no public address"), "{error}");
             assert!(!error.contains("hidden"), "{error}");
@@ -229,8 +218,7 @@ mod tests {
                             retry-after: 5\r\ncontent-length: 0\r\n\r\n";
             stream.write_all(response.as_bytes()).await.unwrap();
         };
-        let allowed = ["127.0.0.1".to_owned()];
-        let sending = send(&allowed, format!("http://receiver.example:{port}/"));
+        let sending = send(format!("http://receiver.example:{port}/"), true);
         let both =
             tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(sending, serve) });
         let (outcome, ()) = both.await.unwrap();

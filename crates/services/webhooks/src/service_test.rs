@@ -5,13 +5,12 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use config::Config;
-use outbound::address_guard::Guard;
 use parking_lot::Mutex;
 use platform::WallClock as _;
 use platform::memory::ManualClock;
 use ports::RecordReplica as _;
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::{ErrorReason, Refusal, Role};
 use records::{Event, Records};
 use requests::methods::{Dispatch, MethodTable};
 use service_kit::testing::{MemoryStore, admin_call, context};
@@ -71,9 +70,8 @@ impl Fixture {
         let (context, memory) = context(env, config);
         let receiver =
             Arc::new(Receiver { status: AtomicU16::new(204), received: Mutex::default() });
-        let guard = Guard::new(context.env.network.clone(), &[]).unwrap();
         let mut registry = Registry::default();
-        crate::register_with(&context, &mut registry, guard, receiver.clone());
+        crate::register_with(&context, &mut registry, receiver.clone());
         Runner::start(&context, registry.workers, registry.timers);
         Self {
             memory,
@@ -86,10 +84,15 @@ impl Fixture {
     }
 
     pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
+        self.call_as(Role::Admin, request).await
+    }
+
+    async fn call_as<R: Rpc>(&self, role: Role, request: R) -> Result<R::Response, Refusal> {
         let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
             panic!("services run on the edge");
         };
-        let call = admin_call(&request);
+        let mut call = admin_call(&request);
+        call.principal.as_mut().unwrap().set_role(role);
         decode_response(handlers.call(&call).await)
     }
 
@@ -163,6 +166,22 @@ async fn internal_url_and_too_many_webhooks_are_refused() {
     }
     let refused = fixture.call(adding("b", URL)).await;
     assert_eq!(refused.unwrap_err().reason(), ErrorReason::ResourceExhausted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_admin_allows_a_private_host() {
+    let fixture = Fixture::start();
+    for (role, allow_private_host, expected) in [
+        (Role::Integration, false, Some(ErrorReason::FieldInvalid)),
+        (Role::Integration, true, Some(ErrorReason::PermissionDenied)),
+        (Role::Admin, false, Some(ErrorReason::FieldInvalid)),
+        (Role::Admin, true, None),
+    ] {
+        let request = AddWebhookRequest { allow_private_host, ..adding("a", "http://10.0.0.1/") };
+        let refused = fixture.call_as(role, request).await.err().map(|refusal| refusal.reason());
+        assert_eq!(refused, expected, "{role:?}, {allow_private_host}");
+    }
+    fixture.call_as(Role::Integration, adding("b", URL)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -95,14 +95,16 @@ impl Timer for DeliveryTimer {
         let due = Stored::<Delivery>::decode(due)?;
         let store = &self.context.store;
         let endpoint_id = &due.value.endpoint_id;
-        let Some(target) = self.context.vault.get(&Target::vault_name(endpoint_id))? else {
+        let endpoint = store.local_control().get::<Endpoint>(endpoint_id)?;
+        let target = self.context.vault.get(&Target::vault_name(endpoint_id))?;
+        let Some((endpoint, target)) = endpoint.zip(target) else {
             // Only the leader can tell a removed webhook from one that is too new for this replica.
             return match store.get::<Endpoint>(CONTROL_GROUP, endpoint_id).await? {
                 Some(_) => Ok(()),
                 None => self.delete(group, &due).await,
             };
         };
-        let target = Target::decode(&target)?;
+        let target = Target::decode(&target, endpoint.value.allow_private_host)?;
         let Some(next) = self.attempt(&target, &due.value).await else {
             return self.delete(group, &due).await;
         };

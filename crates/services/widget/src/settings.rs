@@ -9,10 +9,11 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
 use requests::validate;
+use service_kit::block_list::DISABLED_WIDGET_KIND;
 use service_kit::{CONTROL_GROUP, Stored, account_config, locales};
 use types::routing_config::{ChannelAccountConfig, VersionedRoutingConfig};
 
-use crate::stored::Widget;
+use crate::stored::{DisabledWidget, Widget};
 use crate::{Widgets, v1};
 
 /// Maximum size of the logo's image, before it is encoded as a URL.
@@ -28,6 +29,12 @@ impl service_kit::Settings for Widget {
         &self.account
     }
 }
+
+service_kit::entity!(|disabled| DisabledWidget {
+    kind: DISABLED_WIDGET_KIND,
+    reserved: true,
+    id: disabled.account.clone(),
+});
 
 impl Widget {
     fn decode_settings(&self) -> Result<v1::WidgetSettings, Refusal> {
@@ -79,7 +86,11 @@ impl Widgets {
         let widget = Widget { account: account.clone(), settings: settings.encode_to_vec().into() };
         let rule = || async {
             self.require_account(account).await?;
-            let writes = store.replace(&widget, request.revision).await?;
+            let mut writes = store.replace(&widget, request.revision).await?;
+            match settings.enabled {
+                true => writes.delete::<DisabledWidget>(account),
+                false => writes.put(&DisabledWidget { account: account.clone() }),
+            };
             Ok((writes, v1::SetWidgetSettingsResponse {}))
         };
         let target = (CONTROL_GROUP, request.request_id.as_str());

@@ -139,6 +139,7 @@ impl BenchCell {
             day: 0,
             digest: Digest([self.index as u8; 16]),
             keep_from_day: 0,
+            rewrites: 0,
         }));
     }
 

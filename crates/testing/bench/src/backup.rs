@@ -100,7 +100,7 @@ async fn measure(
     let account = setup::apply_limits(cluster, BenchLimits::Lifted).await?;
     let leader = cluster.leader(START_TIMEOUT).await?;
     let to = backups.to_string_lossy();
-    let configure = ["configure", "--to", &to, "--every", "off", "--encrypt", "true"];
+    let configure = ["configure", "--to", &to, "--every", "off"];
     backup_command(binary, cluster, &configure).await?;
     let (load, count) = (ArchiveLoad::new(account.clone(), dialogues), args.conversations.into());
     let (closed, _) = archive::run_conversations(&load, cluster, leader, (count, None)).await?;

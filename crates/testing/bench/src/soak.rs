@@ -104,10 +104,7 @@ pub async fn run(
     std::fs::write(&routing, routing_config::generate(customers, agents))?;
     let cluster_setup = ClusterSetup {
         routing_config: Some(routing),
-        overrides: vec![
-            "webhooks.allowed_networks=127.0.0.1".to_owned(),
-            "limits.connection_age_s=86400".to_owned(),
-        ],
+        overrides: vec!["limits.connection_age_s=86400".to_owned()],
         ..ClusterSetup::default()
     };
     eprintln!("starting three nodes in {}", dir.path().display());

@@ -11,7 +11,9 @@ use platform::memory::{self, MemoryDisk};
 use proto_api::v1::{AbandonCellRequest, ErrorReason, GetStatusResponse};
 use server::Node;
 use server::dev::DevOptions;
+use storage::archive::{ArchiveRecord, ReportFacts};
 use tokio::time::timeout;
+use types::ids::CellId;
 
 use crate::conversations::{WAIT, client_of, formed_with};
 use crate::dev_cluster::{cell_with_home, status_until};
@@ -40,6 +42,27 @@ async fn assert_conversation_lost(env: &Env, node: &Node, conversation: &str) {
     let refused = client.customer().transcript(conversation).await;
     let refused = refused.expect_err("the conversation's cell was abandoned");
     assert_eq!(refused.reason, ErrorReason::ConversationLost);
+}
+
+/// Checks that a purge names the archive of the abandoned cell c4, and does not delete it.
+async fn assert_purge_keeps_the_archive(node: &Node) {
+    let archive = node.cells().node_archive().clone();
+    let record = ArchiveRecord {
+        cell: 4,
+        sealed: 2,
+        conversation: 1,
+        customer: "another".into(),
+        agents: Vec::new(),
+        labels: Vec::new(),
+        opened_wall_ms: archive.env.clock.now_ms(),
+        closed_wall_ms: archive.env.clock.now_ms(),
+        facts: ReportFacts::default(),
+        blob: "the only copy".into(),
+    };
+    archive.store.append(vec![record.clone()]).await.unwrap();
+    let waiting = archive.purge_files(&[1, 2, 3].map(CellId)).await.unwrap_err();
+    assert!(waiting.starts_with("archive/4 "), "{waiting}");
+    assert_eq!(archive.store.get(4, 1).await.unwrap(), Some(record));
 }
 
 /// Waits until the named cell is running, then returns whether it has the queue pause that a
@@ -113,6 +136,7 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     let status = status_until(&env, sha, |status| has_group(status, new)).await;
     assert!(!has_group(&status, "c4"));
     assert_eq!(status.abandoned_cells[0].cell, "c4");
+    assert_purge_keeps_the_archive(sha).await;
     assert!(has_paused_queue(&gru, new).await, "a new cell must inherit an earlier pause");
     for node in [&gru, &iad, &mex, sha, fra] {
         node.kill().await;

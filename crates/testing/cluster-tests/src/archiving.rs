@@ -126,6 +126,13 @@ async fn archived_conversation_is_readable_searchable_and_repairable() {
     let dev = formed_with(&env, options).await;
     let client = client_of(&env, &dev.api_addresses());
     let id = open_as_gold_customer(&client).await;
+    // Only a conversation that was served has a survey.
+    let reply = client::api::BargeRequest {
+        conversation_id: id.clone(),
+        text: "welcome".to_owned(),
+        ..Default::default()
+    };
+    client.call(reply).await.unwrap();
     let sent = message(&id, "the-message", "where is my order?");
     let sequence = send_and_close(&client, &sent).await;
     assert_searchable_during_eviction(&client, &id).await;
@@ -260,7 +267,7 @@ async fn assert_readable_and_idempotent(
         let client = at(env, dev, node);
         let customer = client.customer();
         let read = texts(&client, id).await;
-        assert_eq!(read, ["hello", "where is my order?"]);
+        assert_eq!(read, ["hello", "welcome", "where is my order?"]);
         let again = client.customer().send(sent.clone()).await.unwrap();
         assert_eq!(again.sequence, sequence, "a retry returns the original response");
         let other = customer.send(message(id, "another", "hello?"));

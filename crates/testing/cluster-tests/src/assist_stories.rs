@@ -68,6 +68,7 @@ async fn enable_translation(admin: &client::Client, url: String) {
         endpoints: vec![api::ModelEndpoint {
             name: "local".to_owned(),
             url,
+            allow_private_host: true,
             chat_model: "fake".to_owned(),
             ..Default::default()
         }],

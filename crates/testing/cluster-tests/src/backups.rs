@@ -33,11 +33,7 @@ fn destination() -> v1::Destination {
 }
 
 pub(crate) async fn back_up(admin: &Client) -> v1::Backup {
-    let settings = v1::BackupSettings {
-        destination: Some(destination()),
-        encrypt: true,
-        ..Default::default()
-    };
+    let settings = v1::BackupSettings { destination: Some(destination()), ..Default::default() };
     let set = v1::SetBackupSettingsRequest { settings: Some(settings), ..Default::default() };
     admin.call(set).await.unwrap();
     back_up_again(admin).await

@@ -298,9 +298,19 @@ async fn resume_link_works_once_and_reaches_only_its_conversation() {
     let center = Center::start(3804).await;
     let own = center.open("ann", "mine").await;
     let foreign = center.open("bob", "not yours").await;
-    let create =
-        channel::CreateResumeLinkRequest { conversation_id: own.clone(), ..Default::default() };
-    let url = center.admin.call(create).await.unwrap().url;
+    let send =
+        channel::SendResumeLinkRequest { conversation_id: own.clone(), ..Default::default() };
+    center.admin.call(send).await.unwrap();
+    let received_link = async || {
+        let list = simulator::ListSimulatedMessagesRequest {
+            account: MESSENGER.to_owned(),
+            address: "ann".to_owned(),
+        };
+        let messages = center.admin.call(list).await.unwrap().messages;
+        messages.into_iter().map(|message| message.text).find(|text| text.contains("/resume#"))
+    };
+    let url = until("ann receives the link", received_link).await;
+    assert!(texts(&center.admin, &own).await.iter().all(|text| !text.contains("/resume#")));
     let redeem = channel::RedeemResumeLinkRequest {
         token: url.split_once('#').unwrap().1.to_owned(),
         ..Default::default()

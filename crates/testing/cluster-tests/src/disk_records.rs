@@ -180,6 +180,41 @@ async fn run_until_failure(env: &Env, config: Config) -> Arc<NodeError> {
     failure
 }
 
+/// Requests a purge and starts it. Returns when every node has completed it.
+pub(crate) async fn purge(env: &Env, dev: &DevCluster) {
+    use retention::v1::{GetPurgeStatusRequest, StartPurgeRequest};
+    dev.nodes()[0].store().request_purge(env.clock.now_ms()).await.unwrap();
+    let client = client_of(env, &dev.api_addresses());
+    let number = client.call(StartPurgeRequest::default()).await.unwrap().purge;
+    let is_complete = async || {
+        let status = client.call(GetPurgeStatusRequest {}).await.ok()?;
+        (status.completed >= number).then_some(())
+    };
+    until("every node has purged", is_complete).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn purge_removes_a_deleted_record_from_every_file_and_keeps_the_others() {
+    let (env, disk) = env_with_disk(619);
+    let dev = three_nodes(&env).await;
+    let deleted = parcel(7);
+    let mut deletion = Transaction::default();
+    deletion.delete::<Parcel>(&deleted.id());
+    dev.nodes()[0].store().commit(CELL, deletion).await.unwrap();
+    let files_with_it = || {
+        let has_it = |content: &[u8]| content.windows(16).any(|at| at == &deleted.content[..16]);
+        let mut paths = disk.paths();
+        paths.retain(|path| disk.content(path).is_some_and(|content| has_it(&content)));
+        paths
+    };
+    assert!(!files_with_it().is_empty());
+
+    purge(&env, &dev).await;
+    assert_eq!(files_with_it(), [] as [PathBuf; 0]);
+    assert_readable(&dev.nodes()[0]).await;
+    dev.shutdown().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn table_survives_a_restart_a_failover_to_new_replicas_and_a_recovery() {
     let env = memory::env(611);

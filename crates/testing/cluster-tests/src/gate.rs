@@ -61,12 +61,12 @@ async fn sign_up(admin: &Client, name: &str, role: Role) -> String {
 }
 
 /// Starts a call of any kind with one message.
-async fn start_call(
+pub(crate) async fn start_call(
     channel: &Channel,
     (path, token): (&str, Option<&str>),
-    message: &'static [u8],
+    message: Bytes,
 ) -> Result<Streaming<Bytes>, Status> {
-    let mut request = Request::new(Bytes::from_static(message));
+    let mut request = Request::new(message);
     if let Some(token) = token {
         let header = format!("Bearer {token}").parse().unwrap();
         request.metadata_mut().insert("authorization", header);
@@ -133,7 +133,8 @@ async fn every_rpc_admits_exactly_the_callers_in_its_access_rule() {
                 pace.tick().await;
             }
             // The message cannot be decoded, so an admitted call changes nothing.
-            let call = start_call(&channel, (rpc.path, token.as_deref()), &[0xff]).await;
+            let message = Bytes::from_static(&[0xff]);
+            let call = start_call(&channel, (rpc.path, token.as_deref()), message).await;
             let status = final_error(call).await;
             let expected = match &principal {
                 None if !rpc.public => Code::Unauthenticated,
@@ -170,7 +171,8 @@ async fn disabling_a_user_ends_their_streams_on_every_node() {
         user.unwrap().call(GetIdentityRequest {}).await.unwrap();
         let channel = connect_anonymously(&env, node).await;
         for path in paths {
-            let mut stream = start_call(&channel, (path, Some(&token)), &[]).await.unwrap();
+            let mut stream =
+                start_call(&channel, (path, Some(&token)), Bytes::new()).await.unwrap();
             assert!(stream.message().await.unwrap().is_some());
             streams.push(final_error(Ok(stream)));
         }

@@ -40,7 +40,10 @@ async fn visitor_finds_and_rates_an_article_that_was_published_through_another_n
         };
         ann.call(request).await.unwrap().articles
     };
-    assert_eq!(search("lost luggage", true).await, []);
+    // A search box does not know the customer, so only a common query is listed.
+    for _ in 0..3 {
+        assert_eq!(search("lost luggage", true).await, []);
+    }
 
     admin.call(article("Luggage claims", true)).await.unwrap();
     admin.call(article("Lost luggage", false)).await.unwrap();

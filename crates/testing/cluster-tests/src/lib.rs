@@ -8,16 +8,19 @@
 #![cfg(test)]
 
 mod abandon_cell;
+mod access_matrix;
 mod address_change;
 mod admin_rpcs;
 mod archive_limits;
 mod archive_lost;
+mod archive_purge;
 mod archive_repair;
 mod archiving;
 mod assist_stories;
 mod attached_files;
 mod audit_log;
 mod backups;
+mod blocking;
 mod bots_stories;
 mod callback_requests;
 mod channel_failover;
@@ -33,6 +36,7 @@ mod divergence;
 mod drain;
 mod drill;
 mod eras;
+mod erasure_canary;
 mod error_reasons;
 mod executors;
 mod flood;
@@ -54,6 +58,7 @@ mod metrics;
 mod multi_cell;
 mod node_keys;
 mod paging;
+mod private_hosts;
 mod quality_stories;
 mod record_store;
 mod recover;

@@ -332,6 +332,29 @@ async fn former_member_deletes_its_archive_once_members_have_everything() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn purge_deletes_a_former_replica_and_the_node_can_rejoin_the_cell() {
+    let env = memory::env(79);
+    let options = DevOptions {
+        routing_config: Some(late_site::four_site_config()),
+        ..slow_heartbeat_options()
+    };
+    let dev = formed_with(&env, options).await;
+    let late = late_site::join_site(&env, &dev, "gru").await;
+    move_vote_from_frankfurt(&env, &dev).await;
+    let log = dev.nodes()[1].wal().group(storage::GroupId(1));
+    assert!(log.last().is_some());
+
+    crate::disk_records::purge(&env, &dev).await;
+    assert_eq!(log.last(), None);
+    assert!(log.vote().is_some());
+
+    assign_votes(&env, &dev, ["sha", "iad", "fra"]).await;
+    assert!(log.last().is_some());
+    late.kill().await;
+    dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn former_member_keeps_records_that_most_members_pruned_for_space() {
     let (env, dev, [old, new]) = two_days_with(75, |config| match &*config.site.name {
         "fra" => archive_options(config),
@@ -353,24 +376,26 @@ async fn former_member_keeps_records_that_most_members_pruned_for_space() {
 
 /// Moves the only cell's vote from Frankfurt to a fourth site.
 async fn move_vote_from_frankfurt(env: &Env, dev: &DevCluster) {
+    assign_votes(env, dev, ["sha", "iad", "gru"]).await;
+}
+
+/// Moves the votes of the cell `c1` to the first nodes of these sites.
+async fn assign_votes(env: &Env, dev: &DevCluster, sites: [&str; 3]) {
     let mut near = Stubs::at(env, &dev.nodes()[0]).await;
-    let votes = CellVoterSites {
-        cell: "c1".to_owned(),
-        sites: ["sha", "iad", "gru"].map(str::to_owned).to_vec(),
-    };
+    let votes = CellVoterSites { cell: "c1".to_owned(), sites: sites.map(str::to_owned).to_vec() };
     let request = StageLayoutRequest {
-        request_id: near.id(),
+        request_id: env.random.uuid(),
         change: Some(Change::Assign(votes)),
         ..StageLayoutRequest::default()
     };
     let staged = near.cluster.stage_layout(request).await.unwrap();
     let request = ApplyLayoutRequest {
-        request_id: near.id(),
+        request_id: env.random.uuid(),
         version: staged.into_inner().version,
         ..ApplyLayoutRequest::default()
     };
     near.cluster.apply_layout(request).await.unwrap();
-    let wanted = BTreeSet::from(["sha-n1", "iad-n1", "gru-n1"].map(str::to_owned));
+    let wanted = BTreeSet::from(sites.map(|site| format!("{site}-n1")));
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
     sleep(WAIT).await;
     status_until(env, &dev.nodes()[0], votes).await;

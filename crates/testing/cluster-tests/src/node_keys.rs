@@ -144,6 +144,7 @@ async fn rotation_encrypts_secrets_with_the_new_key() {
     let set = SetSecretRequest {
         name: "smtp".to_owned(),
         value: "hunter2".to_owned(),
+        purpose: auth::v1::SecretPurpose::Backup.into(),
         ..SetSecretRequest::default()
     };
     client.call(set).await.unwrap();
@@ -155,6 +156,7 @@ async fn rotation_encrypts_secrets_with_the_new_key() {
         let sealed = read.await.unwrap().unwrap().value;
         assert_eq!(Keyring::sealed_by(&sealed.ciphertext), Some(rotated.key_id));
         assert_eq!(services.vault.open(&sealed).unwrap(), b"hunter2");
+        assert_eq!(sealed.purpose, "backup");
     }
     dev.shutdown().await;
 }

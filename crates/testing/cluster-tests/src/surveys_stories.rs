@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::Client;
-use client::api::{CloseRequest, GetConversationRequest};
+use client::api::{BargeRequest, CloseRequest, GetConversationRequest};
 use desk::v1::{AddLateNoteRequest, GetAnnotationsRequest, TagConversationRequest};
 use surveys::v1::{AnswerSurveyRequest, GetSurveyRequest, ListSurveysRequest, SurveyAnswers};
 use tickets::v1::{
@@ -20,6 +20,12 @@ use crate::conversations::{
 
 async fn ended_conversation(client: &Client) -> String {
     let conversation_id = open_conversation(client).await;
+    let reply = BargeRequest {
+        conversation_id: conversation_id.clone(),
+        text: "Here is your answer.".to_owned(),
+        ..BargeRequest::default()
+    };
+    client.call(reply).await.unwrap();
     let close =
         CloseRequest { conversation_id: conversation_id.clone(), ..CloseRequest::default() };
     client.customer().close(close).await.unwrap();

@@ -1,4 +1,4 @@
-//! Tests in which anonymous visitors try to reach each other's conversations.
+//! Tests in which anonymous visitors try to reach each other's conversations, or to store too much.
 
 use auth::v1::CreateVisitorTokenRequest;
 use client::api::{
@@ -22,13 +22,16 @@ pub(crate) async fn visitor(env: &Env, addresses: &[String]) -> Client {
 }
 
 async fn visitor_on(env: &Env, addresses: &[String], account: &str) -> Client {
-    let anonymous = anonymous_client_of(env, addresses);
+    let token = visitor_token(env, addresses, account).await;
+    anonymous_client_of(env, addresses).with_token(&token).unwrap()
+}
+
+pub(crate) async fn visitor_token(env: &Env, addresses: &[String], account: &str) -> String {
     let request = CreateVisitorTokenRequest {
         account: account.to_owned(),
         ..CreateVisitorTokenRequest::default()
     };
-    let token = anonymous.call(request).await.unwrap().token;
-    anonymous.with_token(&token).unwrap()
+    anonymous_client_of(env, addresses).call(request).await.unwrap().token
 }
 
 pub(crate) async fn open(visitor: &Client) -> Result<String, CallError> {
@@ -138,4 +141,34 @@ async fn isolated_site_spools_for_the_customer_but_not_for_a_stranger() {
     for node in [&fra, &iad, sha] {
         node.kill().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn visitors_at_one_address_store_only_their_budget_of_text() {
+    let env = memory::env(134);
+    let dev = formed_with(&env, slow_heartbeat_options()).await;
+    let addresses = &dev.api_addresses()[..1];
+    let text = "a".repeat(60 * 1024);
+    let mut opened = Vec::new();
+    let refused = loop {
+        assert!(opened.len() < 90, "5 MiB are 85 such messages");
+        let eve = visitor(&env, addresses).await;
+        let request = OpenRequest { text: text.clone(), ..OpenRequest::default() };
+        match eve.customer().open(request).await {
+            Ok(response) => opened.push((eve, response.conversation_id)),
+            Err(refused) => break refused,
+        }
+    };
+    assert_eq!((refused.reason, &*refused.metadata["budget"]), (ErrorReason::RateLimited, "text"));
+    let (eve, conversation_id) = opened.pop().unwrap();
+    let close = CloseRequest { conversation_id, ..CloseRequest::default() };
+    eve.customer().close(close).await.unwrap();
+    let known = OpenRequest {
+        account: "web-us".to_owned(),
+        customer: "ann".to_owned(),
+        text,
+        ..OpenRequest::default()
+    };
+    client_of(&env, addresses).customer().open(known).await.unwrap();
+    dev.shutdown().await;
 }

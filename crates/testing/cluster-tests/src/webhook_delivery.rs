@@ -78,8 +78,12 @@ async fn new_leader_retries_a_rejected_delivery_and_continues_the_event_listing(
     let (receiver, url) = Receiver::start(&env).await;
     let event_types = vec!["conversation.opened".to_owned()];
     let origin = url.split('/').take(3).collect::<Vec<_>>().join("/");
-    let add =
-        AddWebhookRequest { url, event_types: event_types.clone(), ..AddWebhookRequest::default() };
+    let add = AddWebhookRequest {
+        url,
+        event_types: event_types.clone(),
+        allow_private_host: true,
+        ..AddWebhookRequest::default()
+    };
     client.call(add).await.unwrap();
     let audited = audit::v1::ListAuditEntriesRequest {
         action: "AddWebhook".to_owned(),

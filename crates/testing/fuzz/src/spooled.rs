@@ -81,7 +81,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let messages = [None, Some(sent)].map(|message| SpoolRecord {
         message,
         open: Some(opening.clone()),
-        principal: None,
+        ..SpoolRecord::default()
     });
     messages.map(written).to_vec()
 }

@@ -76,6 +76,8 @@ pub fn settings(account: &str) -> ChannelSettings {
     ChannelSettings {
         adapter: SPEC.name.to_owned(),
         options: [("kind".to_owned(), account.to_owned())].into(),
+        // The simulated customers write far more than people do.
+        requests_per_hour: u32::MAX,
         ..ChannelSettings::default()
     }
 }

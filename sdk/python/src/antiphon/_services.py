@@ -129,6 +129,7 @@ class ApiKeyService(Service[C]):
 class AuthService(Service[C]):
     _name = "antiphon.auth.v1.AuthService"
     sign_in = Unary("SignIn", api.SignInRequest, api.SignInResponse, repeatable=True)
+    start_enrollment = Unary("StartEnrollment", api.StartEnrollmentRequest, api.StartEnrollmentResponse)
     start_sso = Unary("StartSso", api.StartSsoRequest, api.StartSsoResponse, repeatable=True)
     finish_sso = Unary("FinishSso", api.FinishSsoRequest, api.FinishSsoResponse)
     sign_out = Unary("SignOut", api.SignOutRequest, api.SignOutResponse)
@@ -154,6 +155,8 @@ class UserService(Service[C]):
     enroll_totp = Unary("EnrollTotp", api.EnrollTotpRequest, api.EnrollTotpResponse)
     confirm_totp = Unary("ConfirmTotp", api.ConfirmTotpRequest, api.ConfirmTotpResponse)
     reset_totp = Unary("ResetTotp", api.ResetTotpRequest, api.ResetTotpResponse)
+    get_sign_in_policy = Unary("GetSignInPolicy", api.GetSignInPolicyRequest, api.GetSignInPolicyResponse, repeatable=True)
+    set_sign_in_policy = Unary("SetSignInPolicy", api.SetSignInPolicyRequest, api.SetSignInPolicyResponse)
 
 class BackupService(Service[C]):
     _name = "antiphon.backup.v1.BackupService"
@@ -203,7 +206,7 @@ class DeliveryService(Service[C]):
     move_conversation = Unary("MoveConversation", api.MoveConversationRequest, api.MoveConversationResponse)
     send_template = Unary("SendTemplate", api.SendTemplateRequest, api.SendTemplateResponse)
     start_conversation = Unary("StartConversation", api.StartConversationRequest, api.StartConversationResponse)
-    create_resume_link = Unary("CreateResumeLink", api.CreateResumeLinkRequest, api.CreateResumeLinkResponse)
+    send_resume_link = Unary("SendResumeLink", api.SendResumeLinkRequest, api.SendResumeLinkResponse)
     find_moved_conversation = Unary("FindMovedConversation", api.FindMovedConversationRequest, api.FindMovedConversationResponse)
     redeem_resume_link = Unary("RedeemResumeLink", api.RedeemResumeLinkRequest, api.RedeemResumeLinkResponse)
 
@@ -359,6 +362,8 @@ class RetentionService(Service[C]):
     _name = "antiphon.retention.v1.RetentionService"
     get_retention_settings = Unary("GetRetentionSettings", api.GetRetentionSettingsRequest, api.GetRetentionSettingsResponse, repeatable=True)
     set_retention_settings = Unary("SetRetentionSettings", api.SetRetentionSettingsRequest, api.SetRetentionSettingsResponse)
+    start_purge = Unary("StartPurge", api.StartPurgeRequest, api.StartPurgeResponse)
+    get_purge_status = Unary("GetPurgeStatus", api.GetPurgeStatusRequest, api.GetPurgeStatusResponse, repeatable=True)
 
 class SimulatorService(Service[C]):
     _name = "antiphon.simulator.v1.SimulatorService"
@@ -383,6 +388,14 @@ class TeamChatService(Service[C]):
     list_team_messages = Unary("ListTeamMessages", api.ListTeamMessagesRequest, api.ListTeamMessagesResponse, repeatable=True)
     post_team_message = Unary("PostTeamMessage", api.PostTeamMessageRequest, api.PostTeamMessageResponse)
     mark_room_read = Unary("MarkRoomRead", api.MarkRoomReadRequest, api.MarkRoomReadResponse)
+
+class BlockService(Service[C]):
+    _name = "antiphon.tickets.v1.BlockService"
+    mark_as_spam = Unary("MarkAsSpam", api.MarkAsSpamRequest, api.MarkAsSpamResponse)
+    restore_from_spam = Unary("RestoreFromSpam", api.RestoreFromSpamRequest, api.RestoreFromSpamResponse)
+    add_block = Unary("AddBlock", api.AddBlockRequest, api.AddBlockResponse)
+    list_blocks = Unary("ListBlocks", api.ListBlocksRequest, api.ListBlocksResponse, repeatable=True)
+    remove_block = Unary("RemoveBlock", api.RemoveBlockRequest, api.RemoveBlockResponse)
 
 class InboxService(Service[C]):
     _name = "antiphon.tickets.v1.InboxService"
@@ -513,6 +526,7 @@ class Services(Generic[C]):
         self.simulator: SimulatorService[C] = SimulatorService(caller)
         self.survey: SurveyService[C] = SurveyService(caller)
         self.team_chat: TeamChatService[C] = TeamChatService(caller)
+        self.block: BlockService[C] = BlockService(caller)
         self.inbox: InboxService[C] = InboxService(caller)
         self.ticket: TicketService[C] = TicketService(caller)
         self.wallboard: WallboardService[C] = WallboardService(caller)

@@ -52,6 +52,7 @@ ConversationState = Literal["CONVERSATION_STATE_UNSPECIFIED", "CONVERSATION_STAT
     "CONVERSATION_STATE_QUEUED", "CONVERSATION_STATE_OFFERED", "CONVERSATION_STATE_ACTIVE",
     "CONVERSATION_STATE_ON_HOLD", "CONVERSATION_STATE_WRAP_UP", "CONVERSATION_STATE_CLOSED",
     "CONVERSATION_STATE_ABANDONED"]
+ServedBy = Literal["SERVED_BY_UNSPECIFIED", "SERVED_BY_BOT", "SERVED_BY_STAFF"]
 AgentAvailability = Literal["AGENT_AVAILABILITY_UNSPECIFIED", "AGENT_AVAILABILITY_READY",
     "AGENT_AVAILABILITY_NOT_READY", "AGENT_AVAILABILITY_NOT_RESPONDING",
     "AGENT_AVAILABILITY_UNREACHABLE", "AGENT_AVAILABILITY_OFF_SHIFT"]
@@ -68,6 +69,8 @@ IneligibleReason = Literal["INELIGIBLE_REASON_UNSPECIFIED", "INELIGIBLE_REASON_N
     "INELIGIBLE_REASON_LOGIN_RAMP_UP", "INELIGIBLE_REASON_OFF_SHIFT",
     "INELIGIBLE_REASON_LOCAL_AGENTS_FIRST", "INELIGIBLE_REASON_RESIDENCY",
     "INELIGIBLE_REASON_CONTRACT_LIMIT", "INELIGIBLE_REASON_PICK_ONLY"]
+SecretPurpose = Literal["SECRET_PURPOSE_UNSPECIFIED", "SECRET_PURPOSE_MODEL", "SECRET_PURPOSE_CRM",
+    "SECRET_PURPOSE_BOT", "SECRET_PURPOSE_BACKUP"]
 BackupState = Literal["BACKUP_STATE_UNSPECIFIED", "BACKUP_STATE_RUNNING", "BACKUP_STATE_COMPLETE",
     "BACKUP_STATE_FAILED"]
 VerificationState = Literal["VERIFICATION_STATE_UNSPECIFIED", "VERIFICATION_STATE_RUNNING",
@@ -80,7 +83,8 @@ ChannelHealth = Literal["CHANNEL_HEALTH_UNSPECIFIED", "CHANNEL_HEALTH_UP",
     "CHANNEL_HEALTH_DEGRADED", "CHANNEL_HEALTH_DOWN", "CHANNEL_HEALTH_DISABLED"]
 SuspensionCause = Literal["SUSPENSION_CAUSE_UNSPECIFIED", "SUSPENSION_CAUSE_FORGED",
     "SUSPENSION_CAUSE_SPAM", "SUSPENSION_CAUSE_TOO_LARGE", "SUSPENSION_CAUSE_UNREADABLE",
-    "SUSPENSION_CAUSE_AUTOMATIC", "SUSPENSION_CAUSE_REFUSED"]
+    "SUSPENSION_CAUSE_AUTOMATIC", "SUSPENSION_CAUSE_REFUSED", "SUSPENSION_CAUSE_BLOCKED",
+    "SUSPENSION_CAUSE_OVER_BUDGET"]
 RouteChangeCause = Literal["ROUTE_CHANGE_CAUSE_UNSPECIFIED", "ROUTE_CHANGE_CAUSE_FAILOVER",
     "ROUTE_CHANGE_CAUSE_FAILBACK", "ROUTE_CHANGE_CAUSE_STAFF", "ROUTE_CHANGE_CAUSE_CUSTOMER"]
 TrainingState = Literal["TRAINING_STATE_UNSPECIFIED", "TRAINING_STATE_OPEN",
@@ -124,10 +128,16 @@ ReportUnit = Literal["REPORT_UNIT_UNSPECIFIED", "REPORT_UNIT_COUNT", "REPORT_UNI
     "REPORT_UNIT_RATIO"]
 ReportGapCause = Literal["REPORT_GAP_CAUSE_UNSPECIFIED", "REPORT_GAP_CAUSE_DELAYED",
     "REPORT_GAP_CAUSE_LOST"]
+BlockKind = Literal["BLOCK_KIND_UNSPECIFIED", "BLOCK_KIND_CUSTOMER", "BLOCK_KIND_NETWORK",
+    "BLOCK_KIND_EMAIL", "BLOCK_KIND_DOMAIN", "BLOCK_KIND_PHONE"]
+SpamBlock = Literal["SPAM_BLOCK_UNSPECIFIED", "SPAM_BLOCK_SENDER", "SPAM_BLOCK_NETWORK",
+    "SPAM_BLOCK_NONE"]
 InboxTopic = Literal["INBOX_TOPIC_UNSPECIFIED", "INBOX_TOPIC_NOTIFICATIONS",
     "INBOX_TOPIC_CONSULTATIONS", "INBOX_TOPIC_TEAM", "INBOX_TOPIC_INCIDENTS",
     "INBOX_TOPIC_SUSPENDED", "INBOX_TOPIC_CHANNELS", "INBOX_TOPIC_SETTINGS",
     "INBOX_TOPIC_SHIFT_REQUESTS"]
+AgentVisibility = Literal["AGENT_VISIBILITY_UNSPECIFIED", "AGENT_VISIBILITY_QUEUES",
+    "AGENT_VISIBILITY_ALL", "AGENT_VISIBILITY_OWN"]
 FieldKind = Literal["FIELD_KIND_UNSPECIFIED", "FIELD_KIND_TEXT", "FIELD_KIND_NUMBER",
     "FIELD_KIND_DATE", "FIELD_KIND_CHOICE"]
 RuleTrigger = Literal["RULE_TRIGGER_UNSPECIFIED", "RULE_TRIGGER_MATCHED",
@@ -1091,6 +1101,8 @@ class ConversationSummary(Model):
     thread: str = ""
     customer_left_wall_ms: int = 0
     left_message: bool = False
+    outbound: bool = False
+    served_by: ServedBy = "SERVED_BY_UNSPECIFIED"
 
 class Indicator(Model):
     author: Author = UNSET
@@ -1821,6 +1833,7 @@ class ModelEndpoint(Model):
     embedding_model: str = ""
     sites: Sequence[str] = ()
     reply_tokens_max: int = 0
+    allow_private_host: bool = False
 
 class AssistFeatures(Model):
     suggestions: bool = False
@@ -2024,6 +2037,15 @@ class SignInResponse(Model):
     token: str = ""
     principal: Principal = UNSET
 
+class StartEnrollmentRequest(Model):
+    request_id: str = ""
+    name: str = ""
+    password: str = ""
+
+class StartEnrollmentResponse(Model):
+    secret: str = ""
+    uri: str = ""
+
 class StartSsoRequest(Model):
     redirect_uri: str = ""
 
@@ -2062,11 +2084,15 @@ class CreateVisitorTokenResponse(Model):
 class Secret(Model):
     name: str = ""
     updated_wall_ms: int = 0
+    purpose: SecretPurpose = "SECRET_PURPOSE_UNSPECIFIED"
+    endpoint_url: str = ""
 
 class SetSecretRequest(Model):
     request_id: str = ""
     name: str = ""
     value: str = ""
+    purpose: SecretPurpose = "SECRET_PURPOSE_UNSPECIFIED"
+    endpoint_url: str = ""
 
 class SetSecretResponse(Model): ...
 
@@ -2186,6 +2212,19 @@ class ResetTotpRequest(Model):
 class ResetTotpResponse(Model):
     user: User = UNSET
 
+class GetSignInPolicyRequest(Model): ...
+
+class GetSignInPolicyResponse(Model):
+    second_factor_roles: Sequence[Role] = ()
+    revision: int = 0
+
+class SetSignInPolicyRequest(Model):
+    request_id: str = ""
+    second_factor_roles: Sequence[Role] = ()
+    revision: int = 0
+
+class SetSignInPolicyResponse(Model): ...
+
 class Destination(Model):
     url: str = ""
     node: str = ""
@@ -2196,6 +2235,7 @@ class Destination(Model):
     access_key_id: str = ""
     secret: str = ""
     ca_file: str = ""
+    allow_private_host: bool = False
 
 class CellDestination(Model):
     cell: str = ""
@@ -2207,7 +2247,7 @@ class BackupSettings(Model):
     interval_ms: int = 0
     keep_last: int = 0
     keep_daily: int = 0
-    encrypt: bool = False
+    unencrypted: bool = False
 
 class BackupPart(Model):
     group: str = ""
@@ -2295,6 +2335,7 @@ class Bot(Model):
     instructions: str = ""
     reply_tokens_max: int = 0
     conversation_tokens_max: int = 0
+    allow_private_host: bool = False
 
 class BotTexts(Model):
     greeting: str = ""
@@ -2424,6 +2465,8 @@ class ChannelSettings(Model):
     form_senders: Sequence[str] = ()
     allowed_senders: Sequence[str] = ()
     reopening_template: str = ""
+    allow_private_host: bool = False
+    requests_per_hour: int = 0
 
 class MessageTemplate(Model):
     name: str = ""
@@ -2615,13 +2658,13 @@ class StartConversationResponse(Model):
     conversation_id: str = ""
     existing: bool = False
 
-class CreateResumeLinkRequest(Model):
+class SendResumeLinkRequest(Model):
     request_id: str = ""
     conversation_id: str = ""
     ticket_id: str = ""
 
-class CreateResumeLinkResponse(Model):
-    url: str = ""
+class SendResumeLinkResponse(Model):
+    channel_display_name: str = ""
     expires_wall_ms: int = 0
 
 class FindMovedConversationRequest(Model):
@@ -2858,6 +2901,7 @@ class CrmEndpoint(Model):
     secret_name: str = ""
     timeout_ms: int = 0
     accounts: Sequence[str] = ()
+    allow_private_host: bool = False
 
 class GetCustomerRequest(Model):
     customer_id: str = ""
@@ -4095,6 +4139,7 @@ class RetentionSettings(Model):
     file_days: int = 0
     report_days: int = 0
     audit_days: int = 0
+    purge_hours: int = 0
 
 class GetRetentionSettingsRequest(Model): ...
 
@@ -4108,6 +4153,27 @@ class SetRetentionSettingsRequest(Model):
     revision: int = 0
 
 class SetRetentionSettingsResponse(Model): ...
+
+class StartPurgeRequest(Model):
+    request_id: str = ""
+
+class StartPurgeResponse(Model):
+    purge: int = 0
+
+class GetPurgeStatusRequest(Model): ...
+
+class GetPurgeStatusResponse(Model):
+    started: int = 0
+    completed: int = 0
+    due_wall_ms: int = 0
+    is_overdue: bool = False
+    nodes: Sequence[NodePurgeStatus] = ()
+
+class NodePurgeStatus(Model):
+    node: str = ""
+    completed: int = 0
+    is_reachable: bool = False
+    waiting_for: str = ""
 
 class SimulatedMessage(Model):
     id: str = ""
@@ -4311,6 +4377,62 @@ class MarkRoomReadRequest(Model):
 
 class MarkRoomReadResponse(Model): ...
 
+class Block(Model):
+    id: str = ""
+    kind: BlockKind = "BLOCK_KIND_UNSPECIFIED"
+    value: str = ""
+    account: str = ""
+    ticket_id: str = ""
+    created_by: str = ""
+    created_wall_ms: int = 0
+    expires_wall_ms: int = 0
+
+class MarkAsSpamRequest(Model):
+    request_id: str = ""
+    ticket_ids: Sequence[str] = ()
+    block: SpamBlock = "SPAM_BLOCK_UNSPECIFIED"
+    duration_ms: int = 0
+    clean_up: bool = False
+
+class MarkAsSpamResponse(Model):
+    marked: int = 0
+    blocked: int = 0
+    failures: Sequence[BulkFailure] = ()
+
+class RestoreFromSpamRequest(Model):
+    request_id: str = ""
+    ticket_ids: Sequence[str] = ()
+
+class RestoreFromSpamResponse(Model):
+    restored: int = 0
+    still_blocked: int = 0
+    failures: Sequence[BulkFailure] = ()
+
+class AddBlockRequest(Model):
+    request_id: str = ""
+    kind: BlockKind = "BLOCK_KIND_UNSPECIFIED"
+    value: str = ""
+    account: str = ""
+    duration_ms: int = 0
+    clean_up: bool = False
+
+class AddBlockResponse(Model):
+    id: str = ""
+
+class ListBlocksRequest(Model):
+    page_token: str = ""
+
+class ListBlocksResponse(Model):
+    blocks: Sequence[Block] = ()
+    next_page_token: str = ""
+
+class RemoveBlockRequest(Model):
+    request_id: str = ""
+    id: str = ""
+    restore: bool = False
+
+class RemoveBlockResponse(Model): ...
+
 class WatchInboxRequest(Model): ...
 
 class TicketUpdate(Model):
@@ -4355,6 +4477,8 @@ class TicketSettings(Model):
     currency: str = ""
     product_team: Sequence[str] = ()
     level_attribute: str = ""
+    agent_visibility: AgentVisibility = "AGENT_VISIBILITY_UNSPECIFIED"
+    agent_compensation_limit_minor: int = 0
 
 class Department(Model):
     key: str = ""
@@ -4455,6 +4579,7 @@ class Ticket(Model):
     reach: Reach = "REACH_UNSPECIFIED"
     reply_email: str = ""
     undelivered: bool = False
+    spam: bool = False
 
 class SlaTarget(Model):
     state: SlaState = "SLA_STATE_UNSPECIFIED"
@@ -4513,6 +4638,7 @@ class MailHeaders(Model):
     has_original: bool = False
     automatic: bool = False
     forwarded: bool = False
+    from_participant: bool = False
 
 class ReplyDelivery(Model):
     state: ReplyState = "REPLY_STATE_UNSPECIFIED"
@@ -4596,6 +4722,7 @@ class TicketFilter(Model):
     mentioned: bool = False
     oldest_first: bool = False
     without_bot: bool = False
+    spam: bool = False
 
 class CreateTicketRequest(Model):
     request_id: str = ""
@@ -5096,12 +5223,14 @@ class Webhook(Model):
     event_types: Sequence[str] = ()
     description: str = ""
     created_wall_ms: int = 0
+    allow_private_host: bool = False
 
 class AddWebhookRequest(Model):
     request_id: str = ""
     url: str = ""
     event_types: Sequence[str] = ()
     description: str = ""
+    allow_private_host: bool = False
     _secrets = ["url"]
 
 class AddWebhookResponse(Model):

@@ -1,5 +1,6 @@
 //! Records the calls to RPCs whose `access` option asks for an audit, and names the actor in them.
-//! Also records reads of other people's conversations, and calls that the caller's role forbids.
+//! Also records reads of customers, tickets and other people's conversations, and calls that the
+//! caller's role forbids.
 //!
 //! An entry takes its target and details only from the fields listed here, so a new request field
 //! never reaches the audit log by accident.
@@ -14,8 +15,9 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, Val
 use proto_api::rpc::Schema;
 use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
+use requests::customer_records::identity_id;
 use requests::errors::{internal, message_malformed};
-use requests::validate;
+use requests::{normalize, validate};
 
 /// The reads that are recorded when they succeed for a user or an API key. A cell's leader records
 /// the other reads, because only it knows who handles a conversation.
@@ -24,9 +26,22 @@ const RECORDED_READS: &[&str] = &[
     "/antiphon.api.v1.SupervisorService/ListConversations",
     "/antiphon.api.v1.SupervisorService/SearchArchive",
     "/antiphon.customers.v1.CustomerService/ExportCustomer",
+    "/antiphon.customers.v1.CustomerService/GetCrmRecords",
+    GET_CUSTOMER,
     "/antiphon.customers.v1.CustomerService/GetCustomerTranscript",
+    "/antiphon.customers.v1.CustomerService/ListCustomerConversations",
+    SEARCH_CUSTOMERS,
     "/antiphon.quality.v1.QualityService/GetReviewTranscript",
+    GET_TICKET,
+    "/antiphon.tickets.v1.TicketService/GetTicketDownload",
+    "/antiphon.tickets.v1.TicketService/GetTicketMail",
+    "/antiphon.tickets.v1.TicketService/ListTickets",
 ];
+const GET_CUSTOMER: &str = "/antiphon.customers.v1.CustomerService/GetCustomer";
+const GET_TICKET: &str = "/antiphon.tickets.v1.TicketService/GetTicket";
+const SEARCH_CUSTOMERS: &str = "/antiphon.customers.v1.CustomerService/SearchCustomers";
+/// The number of profile IDs that fit one detail of an entry.
+const FOUND_PER_DETAIL: usize = 6;
 /// The request fields that name who acts. The server sets them.
 const ACTOR_FIELDS: &[&str] = &["requested_by", "supervisor"];
 /// The fields that identify an object. The first one that is set is the entry's target.
@@ -56,6 +71,7 @@ const TARGET_FIELDS: &[&str] = &[
 const URL_FIELD: &str = "url";
 /// The other fields that are recorded.
 const DETAIL_FIELDS: &[&str] = &[
+    "clean_up",
     "disabled",
     "disposition",
     "dry_run",
@@ -73,11 +89,13 @@ const DETAIL_FIELDS: &[&str] = &[
     "restore",
     "role",
     "scopes",
+    "second_factor_roles",
     "shared",
     "shortcut",
     "sites",
     "successor",
     "team",
+    "ticket_ids",
     "to_agent",
     "to_queue",
     "to_site",
@@ -100,6 +118,37 @@ const REASON_SERVICES: &[&str] = &[
 const REASON_BYTES_MAX: usize = 160;
 /// Maximum number of recorded items of a list.
 const LIST_ITEMS_MAX: usize = 32;
+
+/// The start of the responses of [`GET_CUSTOMER`], [`GET_TICKET`] and [`SEARCH_CUSTOMERS`].
+#[derive(Clone, PartialEq, prost::Message)]
+struct Found {
+    #[prost(message, repeated, tag = "1")]
+    objects: Vec<FoundObject>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct FoundObject {
+    #[prost(string, tag = "1")]
+    id: String,
+}
+
+/// Names the objects that a read has returned. Its request may name them only by an address or by
+/// search words, which must not outlive the customer's erasure.
+fn name_found(event: &mut AuditEvent, path: &str, response: &[u8]) {
+    if ![GET_CUSTOMER, GET_TICKET, SEARCH_CUSTOMERS].contains(&path) {
+        return;
+    }
+    let found = <Found as prost::Message>::decode(response).unwrap_or_default();
+    let mut ids = Vec::from_iter(found.objects.into_iter().map(|object| object.id));
+    if path == SEARCH_CUSTOMERS {
+        // A list in which only the order has changed is a repeat.
+        ids.sort();
+        let details = ids.chunks(FOUND_PER_DETAIL).map(|ids| ("found".to_owned(), ids.join(",")));
+        event.details.extend(details);
+    } else if let Some(id) = ids.pop() {
+        event.target = id;
+    }
+}
 
 struct AuditedRpc {
     /// Unspecified for [`RECORDED_READS`].
@@ -127,7 +176,7 @@ pub struct CallAudit {
 }
 
 impl CallAudit {
-    /// Audits the RPCs of `schemas` that have an audit mode, and the reads of conversations.
+    /// Audits the RPCs of `schemas` that have an audit mode, and the reads of customers' data.
     pub fn new(log: Arc<dyn AuditLog>, schemas: impl IntoIterator<Item = &'static Schema>) -> Self {
         let mut rpcs = BTreeMap::new();
         for schema in schemas {
@@ -165,7 +214,7 @@ impl CallAudit {
     /// # Errors
     /// Returns `MESSAGE_MALFORMED` if the request cannot be decoded.
     pub(super) fn begin(&self, call: &mut ForwardCall) -> Result<Option<AuditedCall<'_>>, Refusal> {
-        let Some(rpc) = self.rpcs.get(call.method.as_str()) else {
+        let Some((&path, rpc)) = self.rpcs.get_key_value(call.method.as_str()) else {
             return Ok(None);
         };
         let is_read = rpc.mode == AuditMode::Unspecified;
@@ -201,11 +250,13 @@ impl CallAudit {
             principal: principal.map_or_else(|| Principal::default().label(), Principal::label),
             address: call.client_address.clone(),
             action: AuditEvent::action_of(&call.method),
-            target: target.map(|at| details.remove(at).1).unwrap_or_default(),
+            target: (target.map(|at| details.remove(at).1))
+                .or_else(|| identity_hash(&request))
+                .unwrap_or_default(),
             refusal: None,
             details,
         };
-        Ok(Some(AuditedCall { log: &*self.log, mode: rpc.mode, event: Some(event) }))
+        Ok(Some(AuditedCall { log: &*self.log, path, mode: rpc.mode, event: Some(event) }))
     }
 }
 
@@ -213,6 +264,17 @@ impl CallAudit {
 fn is_accountable(principal: &Principal) -> bool {
     let is_service = principal.name == "system" && principal.credential_id.is_empty();
     !is_service && !matches!(principal.role(), Role::Customer | Role::Unspecified)
+}
+
+/// Returns the hash of the identity that a request names. Unlike the address, it may outlast an
+/// erasure.
+fn identity_hash(request: &DynamicMessage) -> Option<String> {
+    let field = request.get_field_by_name("identity")?;
+    let identity = field.as_message()?;
+    let account = identity.get_field_by_name("account")?;
+    let address = identity.get_field_by_name("address")?;
+    let customer = normalize::customer(address.as_str().filter(|text| !text.is_empty())?);
+    Some(identity_id(account.as_str()?, &customer))
 }
 
 /// Returns the start of the reason that a supervisor or an operator gave for the call to `path`.
@@ -262,6 +324,7 @@ fn text(kind: &Kind, value: &Value) -> Option<String> {
 /// An audited call in progress.
 pub(super) struct AuditedCall<'a> {
     log: &'a dyn AuditLog,
+    path: &'static str,
     mode: AuditMode,
     /// The entry. `None` once the call has finished.
     event: Option<AuditEvent>,
@@ -281,6 +344,9 @@ impl AuditedCall<'_> {
             return;
         };
         event.refusal = result.as_ref().err().map(Refusal::reason);
+        if let Ok(response) = result {
+            name_found(&mut event, self.path, response);
+        }
         let is_recorded = match result {
             _ if self.mode == AuditMode::Unspecified => result.is_ok(),
             Err(refused) if refused.reason() != ErrorReason::OutcomeUnknown => {
@@ -432,6 +498,19 @@ mod tests {
         ];
         assert_eq!(audited.iter().map(facts).collect::<Vec<_>>(), expected);
         assert!(!format!("{audited:?}").contains("zoe"));
+    }
+
+    #[test]
+    fn read_is_named_by_the_ids_that_it_returned() {
+        let object = |id: &str| FoundObject { id: id.to_owned() };
+        let response = Found { objects: vec![object("cus_2_b"), object("cus_1_a")] };
+        let response = prost::Message::encode_to_vec(&response);
+        let mut search = AuditEvent::default();
+        name_found(&mut search, SEARCH_CUSTOMERS, &response);
+        assert_eq!(search.details, [("found".to_owned(), "cus_1_a,cus_2_b".to_owned())]);
+        let mut read = AuditEvent::default();
+        name_found(&mut read, GET_CUSTOMER, &response);
+        assert_eq!(read.target, "cus_1_a");
     }
 
     #[test]

@@ -16,6 +16,7 @@ use super::Edge;
 use super::customer_stream::CustomerStreamKind;
 use super::stream::{self, Responses};
 use crate::grpc_web::inbound_stream;
+use crate::server::WriteBudget;
 
 pub(super) fn declare(handlers: &mut Handlers<Edge>) {
     handlers.add::<OpenRequest>(|edge, request, call| Box::pin(edge.open(request, call)));
@@ -49,6 +50,8 @@ impl Edge {
     ) -> Result<Responses<StreamConversationResponse>, Status> {
         let trace = trace_parent(request.metadata().as_ref());
         let principal = stream::principal_of(&request);
-        stream::start::<CustomerStreamKind>(self, inbound_stream(request), trace, principal)
+        let budget = request.extensions().get::<WriteBudget>().cloned();
+        let inbound = inbound_stream(request);
+        stream::start_with_budget::<CustomerStreamKind>(self, inbound, trace, principal, budget)
     }
 }

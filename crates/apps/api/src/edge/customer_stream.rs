@@ -3,6 +3,7 @@
 //! A refused request does not end the stream. The cursor is the sequence number of the last item
 //! delivered to the client. `stream` moves the messages and `leader` handles them.
 
+use prost::Message as _;
 use proto_api::v1::stream_conversation_request::Request;
 use proto_api::v1::stream_conversation_response::Response;
 use proto_api::v1::{
@@ -17,6 +18,7 @@ use requests::validate;
 
 use super::Edge;
 use super::stream::{EndKind, InboundVerdict, StreamKind};
+use crate::server::WriteBudget;
 
 /// The edge's state for a customer stream.
 #[derive(Default)]
@@ -83,6 +85,17 @@ impl StreamKind for CustomerStreamKind {
                 Err(refusal) => InboundVerdict::Refuse(refused("", refusal)),
             },
         }
+    }
+
+    fn charge(
+        budget: &WriteBudget,
+        message: &StreamConversationRequest,
+    ) -> Option<StreamConversationResponse> {
+        let Some(Request::Send(send)) = &message.request else {
+            return None;
+        };
+        let refusal = budget.charge(send.encoded_len(), true).err()?;
+        Some(refused(&send.request_id, refusal))
     }
 
     fn on_response(

@@ -24,6 +24,7 @@ use tonic::{Code, Status};
 
 use super::registry::{ClientStreamPhase, Direction, StreamSignal};
 use super::stream::{Inbound, InboundVerdict, StreamKind};
+use crate::server::WriteBudget;
 
 /// A bounded queue of refusals that the edge generated and the client has not read yet.
 pub(crate) struct EdgeRefusals<Down> {
@@ -116,6 +117,7 @@ pub(crate) struct ClientRequests<K: StreamKind, I> {
     refused: Arc<EdgeRefusals<K::Down>>,
     stopped: bool,
     tracing: StreamTracing,
+    budget: Option<WriteBudget>,
 }
 
 impl<K: StreamKind, I: Inbound<K::Up>> ClientRequests<K, I> {
@@ -124,8 +126,9 @@ impl<K: StreamKind, I: Inbound<K::Up>> ClientRequests<K, I> {
         inbound: I,
         refused: Arc<EdgeRefusals<K::Down>>,
         tracing: StreamTracing,
+        budget: Option<WriteBudget>,
     ) -> Self {
-        Self { params, inbound, refused, stopped: false, tracing }
+        Self { params, inbound, refused, stopped: false, tracing, budget }
     }
 
     fn signal(&self) -> &StreamSignal {
@@ -134,6 +137,12 @@ impl<K: StreamKind, I: Inbound<K::Up>> ClientRequests<K, I> {
 
     /// Handles one read from the client. Returns the message to forward, if any.
     fn on_read(&mut self, message: Option<Result<K::Up, Status>>) -> Option<StreamRequest> {
+        if let (Some(Ok(message)), Some(budget)) = (&message, &self.budget)
+            && let Some(refused) = K::charge(budget, message)
+        {
+            self.refused.push(refused);
+            return None;
+        }
         match message {
             Some(Ok(message)) => match K::on_request(&self.params, message) {
                 InboundVerdict::Forward(message) => return Some(self.tracing.wrap(message)),

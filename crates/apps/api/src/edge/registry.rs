@@ -44,6 +44,11 @@ impl StreamRegistry {
         }
     }
 
+    /// Returns the maximum number of open streams.
+    pub(crate) fn limit(&self) -> usize {
+        self.shared.limit
+    }
+
     /// Returns the number of open streams.
     pub fn count(&self) -> usize {
         self.shared.open().len()

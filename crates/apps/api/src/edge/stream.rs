@@ -29,6 +29,7 @@ use tonic::Status;
 use super::Edge;
 use super::inbound::{ClientRequests, EdgeRefusals, StreamTracing, read_error_refusal};
 use super::registry::{ClientStreamPhase, Direction, StreamPermit};
+use crate::server::WriteBudget;
 
 /// A boxed response stream in the form that tonic expects.
 pub(crate) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -85,6 +86,11 @@ pub(crate) trait StreamKind: Send + Unpin + Sized + 'static {
     }
     /// Validates a client message after the first.
     fn on_request(params: &Self::Params, message: Self::Up) -> InboundVerdict<Self::Down>;
+    /// Counts a client message against an anonymous visitor's budget. Returns the response that
+    /// refuses the message if the budget is used up. By default, messages are free.
+    fn charge(_budget: &WriteBudget, _message: &Self::Up) -> Option<Self::Down> {
+        None
+    }
     /// Processes a message from the leader: advances the position from which the client would
     /// resume, and fills in the fields that only the edge knows. Returns `None` if the message is
     /// for another kind of stream.
@@ -142,13 +148,25 @@ pub(crate) fn start<K: StreamKind + Default>(
     trace_parent: Option<TraceParent>,
     principal: Option<Principal>,
 ) -> Result<Responses<K::Down>, Status> {
+    start_with_budget::<K>(edge, inbound, trace_parent, principal, None)
+}
+
+/// Like [`start`], for a client whose messages may count against a `budget`.
+pub(crate) fn start_with_budget<K: StreamKind + Default>(
+    edge: &Edge,
+    inbound: impl Inbound<K::Up>,
+    trace_parent: Option<TraceParent>,
+    principal: Option<Principal>,
+    budget: Option<WriteBudget>,
+) -> Result<Responses<K::Down>, Status> {
     let node = edge.cluster().node_name();
     if edge.cluster().draining() {
         return Err(errors::status(node_draining(&node)));
     }
     let permit = edge.streams().admit(&node).map_err(errors::status)?;
     let refused = Arc::new(EdgeRefusals::new(permit.signal.clone()));
-    let opening = open::<K, _>(edge.clone(), inbound, refused.clone(), trace_parent, principal);
+    let opening =
+        open::<K, _>(edge.clone(), inbound, refused.clone(), trace_parent, principal, budget);
     Ok(Box::pin(ClientResponseStream {
         kind: K::default(),
         edge: edge.clone(),
@@ -173,6 +191,7 @@ async fn open<K: StreamKind, I: Inbound<K::Up>>(
     refused: Arc<EdgeRefusals<K::Down>>,
     trace_parent: Option<TraceParent>,
     principal: Option<Principal>,
+    budget: Option<WriteBudget>,
 ) -> Result<AcceptedStream, Refusal> {
     let first = timeout(limits::FIRST_MESSAGE_WAIT, inbound.next())
         .await
@@ -189,7 +208,7 @@ async fn open<K: StreamKind, I: Inbound<K::Up>>(
     let cursor = K::first_cursor(&params);
     let opened = K::fan_in(&edge, &params, opened);
     let tracing = StreamTracing { tracer: edge.tracer().clone(), trace_parent };
-    let requests = ClientRequests::<K, I>::new(params, inbound, refused, tracing);
+    let requests = ClientRequests::<K, I>::new(params, inbound, refused, tracing, budget);
     let responses = opened.join(Box::pin(requests));
     Ok(AcceptedStream { responses, cursor })
 }

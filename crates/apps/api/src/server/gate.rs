@@ -4,6 +4,7 @@
 //! caller. Only health checks and reflection need no rule. The handler finds the [`Caller`] in the
 //! request's extensions and checks the object.
 
+mod anonymous;
 mod rate_limit;
 mod request_body;
 mod revocation;
@@ -11,24 +12,30 @@ mod revocation;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
-use config::RateLimitConfig;
+use config::{AnonymousConfig, RateLimitConfig};
 use futures::future::{self, BoxFuture};
 use futures::{FutureExt, TryFutureExt};
 use ipnet::IpNet;
-use listener::{RemoteAddress, client_address};
-use platform::Executor;
+use listener::{Activity, RemoteAddress, client_address};
+use platform::{Executor, Throttle};
 use ports::{Authenticator, Caller};
 use proto_api::rpc::RpcInfo;
 use proto_api::v1::{Principal, Refusal, Role};
+use requests::customer_access::is_anonymous;
 use requests::errors::{self, RefusalExt, permission_denied, unauthenticated};
 use requests::methods::MethodTable;
+use requests::network::network_of;
+use requests::slots::Slot;
 use tonic::Status;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::service::AxumBody;
 use tower::{Layer, Service};
 
+use self::anonymous::CustomerLimits;
+pub(crate) use self::anonymous::{BodyMeter, WriteBudget};
 use self::rate_limit::{Budget, RateLimits};
 use self::request_body::{DeadlineBody, ThrottledBody};
 use self::revocation::Credential;
@@ -46,6 +53,8 @@ pub struct AccessControl {
     pub authenticator: Arc<dyn Authenticator>,
     /// The request rate limits of this node.
     pub rate_limits: RateLimitConfig,
+    /// The budgets of anonymous visitors.
+    pub anonymous: AnonymousConfig,
     /// The proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<IpNet>,
     /// Runs the tasks that end a stream when its credential becomes invalid.
@@ -63,6 +72,8 @@ impl GateLayer {
         Self(Arc::new(Gate {
             rpcs: rpcs.map(|rpc| (rpc.path, rpc)).collect(),
             limits: Arc::new(RateLimits::new(&access.rate_limits, edge.rpc().clone())),
+            customers: CustomerLimits::new(edge, &access.rate_limits, &access.anonymous),
+            proxy_log: Throttle::default(),
             edge: edge.clone(),
             access,
         }))
@@ -80,23 +91,32 @@ impl<S> Layer<S> for GateLayer {
 struct Gate {
     rpcs: BTreeMap<&'static str, &'static RpcInfo>,
     limits: Arc<RateLimits>,
+    customers: CustomerLimits,
+    proxy_log: Throttle,
     edge: Edge,
     access: AccessControl,
 }
 
-/// A request that has passed the gate, and the credential to watch if it starts a stream.
-type Admitted = (Request<AxumBody>, Option<Credential>);
+/// A request that has passed the gate.
+struct Admitted {
+    request: Request<AxumBody>,
+    /// The credential to watch, if the request starts a stream.
+    credential: Option<Credential>,
+    /// The part of its network's share that the call holds until its response has been sent.
+    slot: Option<Slot>,
+}
 
 impl Gate {
     fn admit(&self, mut request: Request<AxumBody>) -> Result<Admitted, Status> {
         let path = request.uri().path();
-        if path.starts_with(HEALTH) {
-            return Ok((request, None));
-        }
         let remote = request.extensions().get::<RemoteAddress>();
         let proxies = &self.access.trusted_proxies;
         let address = remote.map(|from| client_address(from.0.ip(), request.headers(), proxies));
         let mut caller = Caller { principal: None, address };
+        if path.starts_with(HEALTH) {
+            let request = self.meter(request, &caller);
+            return Ok(Admitted { request, credential: None, slot: None });
+        }
         let (is_stream, credential) = match self.rpcs.get(path) {
             Some(rpc) => {
                 let credential = self.authorize(rpc, request.headers(), &mut caller);
@@ -108,6 +128,21 @@ impl Gate {
             }
             None => return Err(Status::unimplemented("the API has no such method")),
         };
+        // The rate limit of long polls already bounds how many of them a network has.
+        let shares = self.customers.shares_of(&caller).filter(|_| path != LONG_POLL);
+        if shares.is_some() {
+            self.warn_of_untrusted_proxy(&request);
+        }
+        let slot = shares.map(|shares| shares.take(address.map(network_of), is_stream));
+        let slot = slot.transpose().map_err(errors::status)?;
+        let is_identified = caller.principal.is_some() && !is_anonymous(caller.principal.as_ref());
+        if is_identified && let Some(connection) = request.extensions().get::<Activity>() {
+            connection.record_authentication();
+        }
+        if let Some(writes) = self.customers.write_budget(&caller) {
+            request.extensions_mut().insert(writes);
+        }
+        let mut request = self.meter(request, &caller);
         let budget = is_stream.then(|| Budget::of(&caller));
         request.extensions_mut().insert(caller);
         // Handlers identify the caller by the principal, and never see the token.
@@ -117,7 +152,34 @@ impl Gate {
             Some(budget) => AxumBody::new(ThrottledBody::new(body, self.limits.clone(), budget)),
             None => AxumBody::new(DeadlineBody::new(body)),
         });
-        Ok((request, credential))
+        Ok(Admitted { request, credential, slot })
+    }
+
+    /// Warns if a request seems to have come through a proxy that is not trusted, because all of its
+    /// clients then share the limits of one address.
+    fn warn_of_untrusted_proxy(&self, request: &Request<AxumBody>) {
+        const INTERVAL: Duration = Duration::from_secs(10 * 60);
+        if request.headers().contains_key("x-forwarded-for")
+            && let Some(remote) = request.extensions().get::<RemoteAddress>()
+        {
+            let from = remote.0.ip().to_canonical();
+            let is_trusted = self.access.trusted_proxies.iter().any(|known| known.contains(&from));
+            if !is_trusted && self.proxy_log.is_due(INTERVAL) {
+                tracing::warn!(
+                    %from,
+                    "ignored X-Forwarded-For; if this address is your proxy, add it to \
+                     proxy.trusted, or all of its visitors share the budgets of one address"
+                );
+            }
+        }
+    }
+
+    /// Limits the size of the request's body by the share of the caller's network, if they have one.
+    fn meter(&self, request: Request<AxumBody>, caller: &Caller) -> Request<AxumBody> {
+        match self.customers.shares_of(caller) {
+            Some(shares) => shares.meter(caller.address.map(network_of), request),
+            None => request,
+        }
     }
 
     /// Sets the principal of `caller`, and checks its rate limits and its role. Returns the
@@ -128,12 +190,13 @@ impl Gate {
         headers: &HeaderMap,
         caller: &mut Caller,
     ) -> Result<Option<Credential>, Refusal> {
+        let address = caller.address;
         if rpc.path == LONG_POLL {
             self.limits.charge_long_poll(caller)?;
             // A token is optional. It lets a customer see the notices of their own conversation.
             let token = bearer_token(headers).ok();
-            caller.principal =
-                token.and_then(|token| self.access.authenticator.authenticate(token).ok());
+            caller.principal = token
+                .and_then(|token| self.access.authenticator.authenticate_from(token, address).ok());
             return Ok(None);
         }
         if rpc.public {
@@ -142,8 +205,8 @@ impl Gate {
         let authenticator = &self.access.authenticator;
         // Subscribe first, so that a revocation right after the check is not missed.
         let changes = rpc.streaming.then(|| authenticator.changes());
-        let verified =
-            bearer_token(headers).and_then(|token| Ok((token, authenticator.authenticate(token)?)));
+        let verified = bearer_token(headers)
+            .and_then(|token| Ok((token, authenticator.authenticate_from(token, address)?)));
         let (token, principal) = match verified {
             Ok(verified) => verified,
             // A forged token can claim to be newer than this node's state, so that is charged too.
@@ -152,6 +215,7 @@ impl Gate {
         let denied = (!rpc.allows(&principal)).then(|| denial(rpc, &principal));
         let credential = changes.map(|changes| Credential {
             token: token.to_owned(),
+            address,
             principal: principal.clone(),
             changes,
             authenticator: authenticator.clone(),
@@ -233,15 +297,21 @@ where
     }
 
     fn call(&mut self, request: Request<AxumBody>) -> Self::Future {
-        match self.gate.admit(request) {
-            Err(status) => future::ready(Ok(status.into_http())).boxed(),
-            Ok((request, None)) => self.inner.call(request).boxed(),
-            Ok((request, Some(credential))) => {
-                let executor = self.gate.access.executor.clone();
-                let guard = move |response| credential.guard(response, &executor);
-                self.inner.call(request).map_ok(guard).boxed()
+        let Admitted { request, credential, slot } = match self.gate.admit(request) {
+            Ok(admitted) => admitted,
+            Err(status) => return future::ready(Ok(status.into_http())).boxed(),
+        };
+        let watched = credential.map(|credential| (credential, self.gate.access.executor.clone()));
+        let guard = move |mut response: Response<AxumBody>| {
+            if let Some((credential, executor)) = watched {
+                response = credential.guard(response, &executor);
             }
-        }
+            match slot {
+                Some(slot) => response.map(|body| anonymous::holding(body, slot)),
+                None => response,
+            }
+        };
+        self.inner.call(request).map_ok(guard).boxed()
     }
 }
 

@@ -38,6 +38,7 @@ pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
     let access = AccessControl {
         authenticator: Arc::new(AlwaysAdmin),
         rate_limits: RateLimitConfig::default(),
+        anonymous: config::AnonymousConfig::default(),
         trusted_proxies: Vec::new(),
         executor: Executor::new("test", tokio::runtime::Handle::current()),
     };

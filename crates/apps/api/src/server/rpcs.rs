@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use grpc::api::v1::cluster_service_server::SERVICE_NAME as CLUSTER_SERVICE;
 use grpc::codec::{RawBytes, SmallBuffers};
 use ports::Caller;
-use proto_api::v1::WatchRealtimeStatsRequest;
+use proto_api::rpc::Rpc as _;
+use proto_api::v1::{CloseRequest, SendRequest, WatchRealtimeStatsRequest};
 use requests::errors::status;
 use requests::limits;
 use requests::methods::{Method, MethodTable, StreamHandler};
@@ -23,10 +24,14 @@ use tonic::server::{Grpc, ServerStreamingService, StreamingService, UnaryService
 use tonic::service::{AxumBody, AxumRouter};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::WriteBudget;
 use crate::edge::{Edge, Responses, service_stream, stats_stream};
 
 /// The other service whose requests contain a whole routing configuration.
 const CONFIG_EDITOR_SERVICE: &str = "antiphon.console.v1.ConfigEditorService";
+/// The methods with which a customer continues a conversation or a ticket.
+const REPLIES: [&str; 2] =
+    [SendRequest::PATH, "/antiphon.tickets.v1.TicketService/ReplyToMyTicket"];
 
 /// Adds a route for each method in the table and for each stream.
 pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTable) -> AxumRouter {
@@ -111,7 +116,13 @@ impl UnaryService<Bytes> for Unary {
         let Self(edge, method) = self.clone();
         let (metadata, mut extensions, payload) = request.into_parts();
         let caller = extensions.remove::<Caller>().unwrap_or_default();
+        let write_budget = extensions.remove::<WriteBudget>();
         Box::pin(async move {
+            // A visitor can always end their conversation, which stores little and only once.
+            let is_charged = !method.read_only && method.path != CloseRequest::PATH;
+            if is_charged && let Some(budget) = write_budget {
+                budget.charge(payload.len(), REPLIES.contains(&method.path)).map_err(status)?;
+            }
             let result = edge.call(&method, payload, (&metadata, caller)).await;
             result.map(Response::new).map_err(status)
         })

@@ -28,6 +28,10 @@ pub struct SetArgs {
     /// Set a secret option from a prompt, or from one line of standard input. Can be repeated.
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
+    /// Allow servers in a private network or on loopback. Only an admin can do this.
+    #[arg(long, value_name = "BOOL")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    allow_private_host: Option<bool>,
     /// Accounts to which tickets move during an outage, in order. An empty value removes all.
     #[arg(long, value_name = "ACCOUNT,...", value_delimiter = ',')]
     fallback: Option<Vec<String>>,
@@ -46,6 +50,9 @@ pub struct SetArgs {
     /// Replies that are accepted after a customer's message. 0 selects the adapter's default.
     #[arg(long, value_name = "COUNT")]
     reply_quota: Option<u32>,
+    /// New requests in an hour beyond which unknown senders are suspended. 0 selects 1,000.
+    #[arg(long, value_name = "COUNT")]
+    requests_per_hour: Option<u32>,
     /// Add or replace an approved template. An empty text removes it. Can be repeated.
     #[arg(long, value_name = "NAME:LANGUAGE=TEXT", value_parser = parse_template)]
     template: Vec<api::MessageTemplate>,
@@ -55,7 +62,7 @@ pub struct SetArgs {
     /// Senders of contact forms, in whose mail Reply-To names the customer. An empty value removes all.
     #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',')]
     form_senders: Option<Vec<String>>,
-    /// Senders whose mail is never suspended as forged or as spam. An empty value removes all.
+    /// Senders whose mail is never suspended as forged, spam, blocked or over budget. An empty value removes all.
     #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',')]
     allowed_senders: Option<Vec<String>>,
 }
@@ -125,7 +132,9 @@ fn merge(mut settings: api::ChannelSettings, args: &SetArgs) -> api::ChannelSett
     if let Some(hours) = args.reply_window_hours {
         settings.reply_window_ms = u64::from(hours) * HOUR_MS;
     }
+    settings.requests_per_hour = args.requests_per_hour.unwrap_or(settings.requests_per_hour);
     settings.reply_quota = args.reply_quota.unwrap_or(settings.reply_quota);
+    settings.allow_private_host = args.allow_private_host.unwrap_or(settings.allow_private_host);
     for given in &args.template {
         let templates = &mut settings.templates;
         templates

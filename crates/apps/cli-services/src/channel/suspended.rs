@@ -1,20 +1,21 @@
 //! `antiphon channel suspended`: decides about inbound messages that have not reached a ticket.
 
 use channels::v1 as api;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
+use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::table::{format_number, new_table, or_dash, render_table, truncate};
 use cli_core::{OutputFormat, json};
+use proto_api::v1::ErrorReason;
 
 /// List, show, release or delete the inbound messages that wait for a decision.
 #[derive(Args)]
 pub struct SuspendedArgs {
-    /// List only this channel account's messages.
+    /// List or delete only this channel account's messages.
     #[arg(conflicts_with = "entry")]
     account: Option<String>,
-    /// List the automatic mail, such as bounces, instead of the other messages.
+    /// List or delete the automatic mail, such as bounces, instead of the other messages.
     #[arg(long, conflicts_with = "entry")]
     automatic: bool,
     /// Print this entry's data as text. The JSON output has the exact bytes in Base64.
@@ -29,12 +30,50 @@ pub struct SuspendedArgs {
     /// Delete this entry.
     #[arg(long, value_name = "ID", group = "entry")]
     delete: Option<String>,
+    /// Delete all entries from this sender.
+    #[arg(long, value_name = "SENDER", conflicts_with_all = ["entry", "page_token"])]
+    delete_from: Option<String>,
+    /// Delete all entries with one of these comma-separated causes. With --delete-from, an entry
+    /// must match both.
+    #[arg(long, value_name = "CAUSE", value_enum, value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["entry", "page_token"])]
+    delete_cause: Vec<Cause>,
     /// Continue an earlier listing.
     #[arg(long, value_name = "TOKEN", conflicts_with = "entry")]
     page_token: Option<String>,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Cause {
+    Blocked,
+    OverBudget,
+    Spam,
+    Forged,
+    TooLarge,
+    Unreadable,
+    Refused,
+    Automatic,
+}
+
+impl Cause {
+    fn to_api(self) -> api::SuspensionCause {
+        match self {
+            Self::Blocked => api::SuspensionCause::Blocked,
+            Self::OverBudget => api::SuspensionCause::OverBudget,
+            Self::Spam => api::SuspensionCause::Spam,
+            Self::Forged => api::SuspensionCause::Forged,
+            Self::TooLarge => api::SuspensionCause::TooLarge,
+            Self::Unreadable => api::SuspensionCause::Unreadable,
+            Self::Refused => api::SuspensionCause::Refused,
+            Self::Automatic => api::SuspensionCause::Automatic,
+        }
+    }
+}
+
 pub async fn run(conn: &CliConnection, args: SuspendedArgs) -> Result<Exit, CliError> {
+    if args.delete_from.is_some() || !args.delete_cause.is_empty() {
+        return delete_all(conn, &args).await;
+    }
     if let Some(id) = args.show {
         let request = api::GetSuspendedMessageRequest { id };
         let found = conn.client.call(request).await?;
@@ -69,6 +108,52 @@ pub async fn run(conn: &CliConnection, args: SuspendedArgs) -> Result<Exit, CliE
     conn.show(request, print_page).await
 }
 
+/// Deletes the matching entries page by page. After a failure, running it again continues.
+async fn delete_all(conn: &CliConnection, args: &SuspendedArgs) -> Result<Exit, CliError> {
+    let mut request = api::ListSuspendedMessagesRequest {
+        account: args.account.clone().unwrap_or_default(),
+        page_token: String::new(),
+        automatic: args.automatic,
+    };
+    let mut deleted = 0_u64;
+    let mut missing_cells = Vec::new();
+    loop {
+        let page = conn.client.call(request.clone()).await?;
+        missing_cells.extend(page.missing_cells);
+        for entry in page.messages {
+            if !is_match(&entry, args.delete_from.as_deref(), &args.delete_cause) {
+                continue;
+            }
+            let delete =
+                api::DeleteSuspendedMessageRequest { request_id: String::new(), id: entry.id };
+            match conn.client.call(delete).await {
+                Ok(_) => deleted += 1,
+                // Another person has already decided about it.
+                Err(error) if error.reason == ErrorReason::NotFound => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if page.next_page_token.is_empty() {
+            break;
+        }
+        request.page_token = page.next_page_token;
+    }
+    match conn.output {
+        OutputFormat::Json => outln!("{:#}", serde_json::json!({ "deleted": deleted })),
+        OutputFormat::Table => outln!("deleted {deleted} of the suspended messages"),
+    }
+    missing_cells.sort();
+    missing_cells.dedup();
+    Ok(exit_for_missing_cells(&missing_cells))
+}
+
+/// Returns true if an entry has the sender and one of the causes, as far as they are given.
+fn is_match(entry: &api::SuspendedMessage, sender: Option<&str>, causes: &[Cause]) -> bool {
+    let has_sender = sender.is_none_or(|sender| sender.eq_ignore_ascii_case(&entry.sender));
+    let has_cause = causes.is_empty() || causes.iter().any(|cause| cause.to_api() == entry.cause());
+    has_sender && has_cause
+}
+
 fn print_page(page: api::ListSuspendedMessagesResponse) {
     let mut table =
         new_table(&["ID", "RECEIVED", "ACCOUNT", "SENDER", "SUBJECT", "BYTES", "REASON"]);
@@ -86,5 +171,23 @@ fn print_page(page: api::ListSuspendedMessagesResponse) {
     out!("{}", render_table(&table));
     if !page.next_page_token.is_empty() {
         eprintln!("there are more; add --page-token {}", page.next_page_token);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bulk_deletion_needs_every_given_condition() {
+        let entry = api::SuspendedMessage {
+            sender: "eve@example.com".to_owned(),
+            cause: api::SuspensionCause::Blocked.into(),
+            ..api::SuspendedMessage::default()
+        };
+        assert!(is_match(&entry, Some("Eve@example.com"), &[]));
+        assert!(is_match(&entry, None, &[Cause::OverBudget, Cause::Blocked]));
+        assert!(!is_match(&entry, Some("eve@example.com"), &[Cause::Spam]));
+        assert!(!is_match(&entry, Some(""), &[Cause::Blocked]));
     }
 }

@@ -27,6 +27,9 @@ pub struct CrmArgs {
     /// Comma-separated channel accounts to serve. Defaults to all that have no residency.
     #[arg(long, value_delimiter = ',', requires = "set")]
     accounts: Vec<String>,
+    /// Allow a host in a private network or on loopback. Only an admin can do this.
+    #[arg(long, requires = "set")]
+    allow_private_host: bool,
     /// Remove the endpoint with this URL.
     #[arg(long, value_name = "URL", conflicts_with = "set")]
     remove: Option<String>,
@@ -47,6 +50,7 @@ pub async fn run(conn: &CliConnection, args: CrmArgs) -> Result<Exit, CliError> 
         secret_name,
         timeout_ms: args.timeout_ms.unwrap_or_default(),
         accounts: args.accounts,
+        allow_private_host: args.allow_private_host,
     });
     match (position, endpoint) {
         (Some(at), Some(endpoint)) => endpoints[at] = endpoint,

@@ -9,7 +9,9 @@ use tickets::v1 as api;
 
 /// Returns an entry's heading, followed by its headers, its text and its files.
 pub(super) fn lines(entry: &api::TicketEntry) -> Vec<String> {
+    let is_participant = entry.mail.as_ref().is_some_and(|mail| mail.from_participant);
     let author = match entry.actor_name.is_empty() {
+        _ if is_participant => "other participant".to_owned(),
         true => enum_label(entry.actor_kind()),
         false => entry.actor_name.clone(),
     };
@@ -90,6 +92,18 @@ fn mailboxes(list: &[api::Mailbox]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mail_of_another_participant_is_not_the_customers() {
+        let entry = api::TicketEntry {
+            kind: api::EntryKind::Comment.into(),
+            actor_kind: api::ActorKind::Customer.into(),
+            public: true,
+            mail: Some(api::MailHeaders { from_participant: true, ..Default::default() }),
+            ..Default::default()
+        };
+        assert_eq!(lines(&entry), ["   0  -  other participant: mail"]);
+    }
 
     #[test]
     fn mail_shows_its_headers_and_its_text_cannot_imitate_them() {

@@ -9,6 +9,7 @@ import { useAction } from "../lib/hooks.js";
 import { LANGUAGES, language } from "../lib/i18n.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { load, save } from "../lib/storage.js";
+import { AuthenticatorSetup } from "./authenticator.js";
 import { t } from "./messages.js";
 import { preferences } from "./preferences.js";
 import { navigate, route } from "./router.js";
@@ -19,7 +20,9 @@ const OPTIONS = { anonymous: true, patienceMs: 1_000, timeoutMs: 10_000 };
 
 /** @param {Record<string, string>} values */
 async function signIn({ name, password, totpCode }) {
-  startSession(await connection.call("AuthService/SignIn", { name, password, totpCode }, OPTIONS));
+  startSession(
+    await connection.call("AuthService/SignIn", { name, password, totpCode: totpCode?.replaceAll(" ", "") }, OPTIONS),
+  );
 }
 
 async function startSso() {
@@ -56,20 +59,37 @@ async function followSignInLink() {
 function SignInForm({ name }) {
   const action = useAction();
   const [needsCode, setNeedsCode] = useState(false);
+  const [offersCode, setOffersCode] = useState(false);
+  const [enrollment, setEnrollment] = useState(/** @type {auth.StartEnrollmentResponse | undefined} */ (undefined));
   const reason = action.error?.reason;
   useEffect(() => void (isSignInLink() && action.run(followSignInLink)), []);
   useEffect(() => void (reason === "SECOND_FACTOR_REQUIRED" && setNeedsCode(true)), [reason]);
+  // With a code, the failures of others do not keep a user out.
+  useEffect(() => void (reason === "RATE_LIMITED" && setOffersCode(true)), [reason]);
+  /** @param {Record<string, string>} values */
+  async function signInOrEnroll(values) {
+    try {
+      await signIn(values);
+    } catch (error) {
+      if (error instanceof ApiError && error.metadata.enroll) {
+        const request = { requestId: newId(), name: values.name, password: values.password };
+        setEnrollment(await connection.call("AuthService/StartEnrollment", request, OPTIONS));
+      }
+      throw error;
+    }
+  }
   /** @param {SubmitEvent} event */
   function submit(event) {
     event.preventDefault();
     const values = formValues(event);
-    void action.run(() => signIn(values));
+    void action.run(() => signInOrEnroll(values));
   }
   const error = reason === "UNAUTHENTICATED" ? new ApiError({ message: t("badCredentials") }) : action.error;
   return html`<form onSubmit=${submit}>
     <${Field} label=${t("userName")} name="name" defaultValue=${name} required autofocus=${!name} autocomplete="username" autocapitalize="none" />
     <${Field} label=${t("password")} name="password" type="password" required autofocus=${!!name} autocomplete="current-password" />
-    ${needsCode && html`<${Field} label=${t("code")} name="totpCode" required inputmode="numeric" autocomplete="one-time-code" />`}
+    ${enrollment && html`<p class="soft">${t("enrollText")}</p><${AuthenticatorSetup} secret=${enrollment.secret} uri=${enrollment.uri} />`}
+    ${(needsCode || offersCode) && html`<${Field} label=${t("code")} name="totpCode" required=${needsCode} inputmode="numeric" autocomplete="one-time-code" />`}
     ${reason !== "SECOND_FACTOR_REQUIRED" && html`<${ErrorBanner} error=${error} />`}
     <button class="btn primary" aria-busy=${action.busy}>${t("signIn")}</button>
     ${connection.info.value?.ssoEnabled && html`<button type="button" class="btn" onClick=${() => action.run(startSso)}>${t("sso")}</button>`}

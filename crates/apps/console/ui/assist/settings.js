@@ -49,12 +49,13 @@ function editEndpoint(stored, at) {
   const blank = { name: "", url: "", secretName: "", chatModel: "", embeddingModel: "", sites: [], replyTokensMax: 0 };
   showForm({
     title: t(existing ? "editEndpoint" : "addEndpoint"),
-    initial: { ...blank, ...existing, key: "" },
+    initial: { ...blank, allowPrivateHost: false, ...existing, key: "" },
     fields: [
       field("name", shared("name"), { attributes: { required: true, pattern: "[A-Za-z0-9_\\-]{1,64}" } }),
       field("url", t("baseUrl"), {
         attributes: { type: "url", required: true, placeholder: "https://llm.example.com/v1" },
       }),
+      field("allowPrivateHost", shared("allowPrivateHost"), { kind: "flag" }),
       field("key", t("apiKey"), {
         hint: t("apiKeyHint"),
         attributes: { type: "password", autocomplete: "new-password" },
@@ -76,10 +77,19 @@ function editEndpoint(stored, at) {
       const value = key.trim();
       // The endpoint is saved first, so that a refused one cannot replace another endpoint's key.
       if (value) endpoint.secretName ||= `model-${endpoint.name}`;
+      // A stored key belongs to one address, so another address needs another secret.
+      if (value && endpoint.url !== existing?.url && stored.secretNames.includes(endpoint.secretName ?? ""))
+        endpoint.secretName = `model-${endpoint.name}-${newId().slice(0, 8)}`;
       await save(stored, { endpoints: stored.endpoints.toSpliced(at, 1, endpoint) });
       if (!value) return;
       await connection
-        .call("SecretService/SetSecret", { requestId: newId(), name: endpoint.secretName, value })
+        .call("SecretService/SetSecret", {
+          requestId: newId(),
+          name: endpoint.secretName,
+          value,
+          purpose: "SECRET_PURPOSE_MODEL",
+          endpointUrl: endpoint.url,
+        })
         .then(stored.reload, toastError);
     },
   });

@@ -39,8 +39,10 @@ export function errorText(error) {
   }
 }
 
-/** Describes a field that is missing or too long. A limit in bytes would not help the user. @param {ApiError} error */
-function fieldErrorText({ metadata: { field, problem, limit } }) {
+/** Describes the common problems of a field. A limit in bytes would not help the user. @param {ApiError} error */
+function fieldErrorText({ metadata: { field, problem, limit, cause } }) {
+  if (cause === "privateHost") return t("errorPrivateHost");
+  if (cause === "secretElsewhere") return t("errorSecretElsewhere");
   if (!field) return undefined;
   if (problem === "is required" || problem === "is empty") return t("errorFieldRequired", { field });
   // The routing engine reports a length with only its limit.

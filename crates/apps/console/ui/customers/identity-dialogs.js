@@ -88,9 +88,8 @@ export function VouchDialog({ customer: { customerId }, identity, onChange, onCl
 /** Translates the refusals that an agent can expect. @param {ApiError} error */
 function explainCode(error) {
   if (error.metadata.field === "code") throw new ApiError({ message: t("wrongCode") });
-  throw error.reason === "NOT_ALLOWED" && error.message.includes("not written")
-    ? new ApiError({ message: t("codeNotWritten") })
-    : error;
+  if (error.reason !== "NOT_ALLOWED" || !error.message.includes("not written")) throw error;
+  throw new ApiError({ message: t(error.message.includes("address") ? "addressNotWritten" : "codeNotWritten") });
 }
 
 /**

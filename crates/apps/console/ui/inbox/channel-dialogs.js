@@ -1,11 +1,11 @@
-// What an agent can do about a ticket's channel: move it, create a link to the web chat, or send a template.
+// What an agent can do about a ticket's channel: move it, send a link to the web chat, or send a template.
 
 import { routeName } from "../components/delivery.js";
 import { Dialog } from "../components/dialog.js";
 import { Field } from "../components/field.js";
-import { Copyable } from "../components/form-dialogs.js";
 import { Empty, whenLoaded } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
+import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { time } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
@@ -65,17 +65,11 @@ function MoveDialog({ target, conversationId, onClose }) {
 /** @param {Props} props */
 function LinkDialog({ target, onClose }) {
   const requestId = useMemo(newId, []);
-  const query = useQuery(
-    (signal) => connection.call("DeliveryService/CreateResumeLink", { requestId, ...target }, { signal }),
-    [],
-  );
-  return html`<${Dialog} title=${t("linkTitle")} description=${t("linkText")} onClose=${onClose}>
-    ${whenLoaded(query, ({ url, expiresWallMs }) =>
-      url
-        ? html`<${Copyable} label=${t("link")} text=${url} /><p class="muted sm">${t("linkExpires", { time: time(expiresWallMs) })}</p>`
-        : html`<${Empty} icon="unplug" tone="neutral" title=${t("noPublicUrl")} />`,
-    )}
-  <//>`;
+  async function send() {
+    const sent = await connection.call("DeliveryService/SendResumeLink", { requestId, ...target });
+    toast(t("linkQueued", { channel: sent.channelDisplayName, time: time(sent.expiresWallMs) }));
+  }
+  return html`<${Dialog} title=${t("linkTitle")} description=${t("linkText")} submitLabel=${t("send")} onSubmit=${send} onClose=${onClose} />`;
 }
 
 /** @param {Props} props */

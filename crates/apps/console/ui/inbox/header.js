@@ -18,6 +18,7 @@ import { ConsultDialog } from "./agent/consult.js";
 import { TransferDialog } from "./agent/transfer.js";
 import { customerName, excerpt, isOpen, shownStage, stageOf } from "./agent/work.js";
 import { t } from "./messages.js";
+import { isOpenItem, openNext } from "./paths.js";
 import { useActions, useShortcuts } from "./shortcuts.js";
 import { pick, setStatus } from "./ticket/actions.js";
 import { changeTicket } from "./ticket/data.js";
@@ -25,6 +26,7 @@ import { askForAssignee, askForMerge, askForSnooze } from "./ticket/dialogs.js";
 import { customerOf, isActive, isMerged, isWorkable, marks, stateBadge } from "./ticket/labels.js";
 import { t as tickets } from "./ticket/messages.js";
 import { reportProblem } from "./ticket/related.js";
+import { askForSpam, restoreFromSpam } from "./ticket/spam.js";
 
 /** @typedef {import("./ticket/page.js").Item} Item */
 /** An action that `isButton` is in the bar, and any other in its menu. @typedef {import("./shortcuts.js").Action & {isButton?: boolean}} Action */
@@ -105,7 +107,10 @@ function ticketActions(item, ticket, isInChat, run) {
   const change = (/** @type {tickets.TicketStatus} */ next) => run(() => setStatus(item, next));
   const snooze = () => askForSnooze((untilMs) => setStatus(item, "TICKET_STATUS_SNOOZED", untilMs));
   const assignToMe = run(() => changeTicket(ticket, { assignee: me().name }));
+  const markAsSpam = () => askForSpam([ticket], () => isOpenItem(item.id) && openNext());
+  const notSpam = run(() => restoreFromSpam([ticket.ticketId]));
   return [
+    ticket.spam && { label: tickets("notSpam"), icon: "undo-2", isButton: true, onSelect: notSpam },
     mayPick && { label: t("pick"), icon: "hand", key: "p", isButton: true, onSelect: run(() => pick(ticket)) },
     problem &&
       isActive(ticket) && {
@@ -114,13 +119,14 @@ function ticketActions(item, ticket, isInChat, run) {
         isButton: true,
         onSelect: () => reportProblem(ticket),
       },
-    !isWorkable(ticket) && {
-      label: t("reopen"),
-      icon: "rotate-ccw",
-      key: "o",
-      isButton: true,
-      onSelect: change("TICKET_STATUS_OPEN"),
-    },
+    !isWorkable(ticket) &&
+      !ticket.spam && {
+        label: t("reopen"),
+        icon: "rotate-ccw",
+        key: "o",
+        isButton: true,
+        onSelect: change("TICKET_STATUS_OPEN"),
+      },
     isActive(ticket) && { label: t("snooze"), icon: "alarm-clock", key: "s", isButton: !isInChat, onSelect: snooze },
     isActive(ticket) &&
       status !== "TICKET_STATUS_PENDING" && {
@@ -132,6 +138,7 @@ function ticketActions(item, ticket, isInChat, run) {
     { label: t("assign"), icon: "user-plus", key: "a", onSelect: () => askForAssignee(ticket) },
     !mayPick && assignee !== me().name && { label: tickets("assignToMe"), icon: "user-check", onSelect: assignToMe },
     !problem && !ticket.parentId && { label: t("merge"), icon: "merge", key: "m", onSelect: () => askForMerge(ticket) },
+    !ticket.internal && !ticket.spam && { label: tickets("markAsSpam"), icon: "shield-alert", onSelect: markAsSpam },
   ];
 }
 

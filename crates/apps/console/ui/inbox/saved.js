@@ -14,7 +14,7 @@ import { textToHtml } from "./composer/mail.js";
  * @typedef {{user: string, agent: string, queue?: string}} WarmTransfer
  */
 
-/** An uploaded file. That of a new mail belongs to one `recipient`. @typedef {api.Attachment & {recipient?: string}} DraftFile */
+/** An uploaded file. That of a new mail belongs to one `recipient`. @typedef {api.Attachment & {recipient?: string, uploadedMs?: number}} DraftFile */
 
 const DRAFTS = {
   reply: "",

@@ -8,6 +8,7 @@ const PACKAGES = {
   AuditService: "audit",
   AuthService: "auth",
   BackupService: "backup",
+  BlockService: "tickets",
   BotService: "bots",
   CallbackService: "callbacks",
   ChannelService: "channels",

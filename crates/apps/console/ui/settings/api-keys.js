@@ -23,6 +23,7 @@ const SCOPES = [
   "cluster:write",
   "conversations:write",
   "customers:read",
+  "customers:verify",
   "customers:write",
   "events:read",
   "incidents:read",

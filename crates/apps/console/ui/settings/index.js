@@ -21,6 +21,7 @@ import { Bots } from "./bots/index.js";
 import { t as bots } from "./bots/messages.js";
 import { CannedReplies } from "./canned-replies.js";
 import { Attachments } from "./channels/attachments.js";
+import { Blocks } from "./channels/blocks.js";
 import { Callbacks } from "./channels/callbacks.js";
 import { Channels } from "./channels/channels.js";
 import { Crm } from "./channels/crm.js";
@@ -83,6 +84,7 @@ function sectionGroups() {
         { name: "channels", title: channels("channels"), icon: "plug", View: Channels },
         { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
         { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
+        { name: "blocks", title: channels("blocks"), icon: "shield-alert", View: Blocks },
         { name: "regions", title: app("regions"), icon: "globe", View: RegionSettings },
         { name: "surveys", title: app("surveys"), icon: "star", View: SurveySettings },
         { name: "attachments", title: channels("attachments"), icon: "paperclip", View: Attachments },

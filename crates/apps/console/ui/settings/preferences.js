@@ -1,10 +1,11 @@
 // The user's own preferences, password and second factor.
 
+import { AuthenticatorSetup } from "../app/authenticator.js";
 import { t as app } from "../app/messages.js";
 import { preferences } from "../app/preferences.js";
 import { field } from "../components/draft.js";
 import { Checkbox, Select } from "../components/field.js";
-import { Copyable, showForm } from "../components/form-dialogs.js";
+import { showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge } from "../components/list.js";
 import { Page, Panel } from "../components/page.js";
@@ -46,7 +47,7 @@ function confirmSecondFactor({ secret, uri }) {
     title: t("setUpTotp"),
     description: t("totpText"),
     submitLabel: t("turnOn"),
-    intro: html`<${Copyable} label=${t("totpSecret")} text=${secret} /><p><a class="link" href=${uri}>${t("openAuthenticator")}</a></p>`,
+    intro: html`<${AuthenticatorSetup} secret=${secret} uri=${uri} />`,
     initial: {},
     fields: [
       field("code", app("code"), {

@@ -2,15 +2,19 @@
 
 import { field, useDraft } from "../components/draft.js";
 import { confirmAction } from "../components/form-dialogs.js";
+import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Page, PageForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
+import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
+
+const PURGE_POLL_MS = 5000;
 
 /** Returns each period's field in the API, its name, and when it starts. */
 function classes() {
@@ -24,7 +28,7 @@ function classes() {
   ];
 }
 
-/** @typedef {Record<string, {forever: boolean, days?: number}>} Periods */
+/** @typedef {Record<string, {forever: boolean, days?: number, hours?: number}>} Periods */
 
 async function load() {
   const { settings, revision } = await connection.call("RetentionService/GetRetentionSettings", {});
@@ -32,7 +36,8 @@ async function load() {
     const days = Number(Object(settings)[key] ?? 0);
     return [key, { forever: days === 0, days: days || undefined }];
   });
-  return { revision, periods: /** @type {Periods} */ (Object.fromEntries(periods)) };
+  const purge = { forever: false, hours: settings?.purgeHours };
+  return { revision, periods: /** @type {Periods} */ ({ ...Object.fromEntries(periods), purge }) };
 }
 
 /** Returns a period in days, or 0 for forever. @param {Periods} periods @param {string} key */
@@ -55,12 +60,20 @@ function RetentionForm({ initial }) {
       }),
     ],
   }));
+  groups.push({
+    title: t("purge"),
+    text: t("purgeText"),
+    fields: [
+      field(["purge", "hours"], t("purgeHours"), { kind: "number", attributes: { required: true, min: 1, max: 720 } }),
+    ],
+  });
   const draft = useDraft(
     stored.periods,
     groups.flatMap(({ fields }) => fields),
   );
   async function save() {
-    const settings = Object.fromEntries(classes().map(({ key }) => [key, daysOf(draft.values, key)]));
+    const days = Object.fromEntries(classes().map(({ key }) => [key, daysOf(draft.values, key)]));
+    const settings = { ...days, purgeHours: draft.values.purge?.hours };
     const request = { requestId: newId(), settings, revision: stored.revision };
     try {
       await connection.call("RetentionService/SetRetentionSettings", request);
@@ -84,8 +97,31 @@ function RetentionForm({ initial }) {
   return html`<${PageForm} groups=${groups} draft=${draft} submitLabel=${common("save")} onSubmit=${submit} />`;
 }
 
+/** Says whether erased customers' data is still on a disk, and on which nodes. */
+function PurgeStatus() {
+  const { data, reload } = useQuery(() => connection.call("RetentionService/GetPurgeStatus", {}), [], PURGE_POLL_MS);
+  if (!data || !Number(data.dueWallMs)) return null;
+  const behind = (data.nodes ?? []).filter((node) => Number(node.completed ?? 0) < Number(data.started ?? 0));
+  const names = behind.map(({ node = "", isReachable }) => (isReachable ? node : t("purgeUnreachable", { node })));
+  const due = { time: dateTime(data.dueWallMs) };
+  async function start() {
+    await connection.call("RetentionService/StartPurge", { requestId: newId() });
+    reload();
+  }
+  const confirm = () => confirmAction(t("purgeQuestion"), t("purgeQuestionText"), t("purgeNow"), start);
+  return html`<div class="banner ${data.isOverdue ? "bad" : "warn"}" role="status">
+    ${icon("triangle-alert")}
+    <p class="grow wrap">
+      ${data.isOverdue ? t("purgeOverdue", due) : t("purgeWaiting", due)}${" "}
+      ${names.length > 0 && t("purgeNodes", { nodes: names.join(", ") })}
+    </p>
+    ${names.length === 0 && html`<button type="button" class="btn" onClick=${confirm}>${t("purgeNow")}</button>`}
+  </div>`;
+}
+
 export function Retention() {
   return html`<${Page} title=${t("retention")} text=${t("retentionText")}>
+    <${PurgeStatus} />
     ${whenLoaded(useQuery(load, []), (initial) => html`<${RetentionForm} initial=${initial} />`)}
   <//>`;
 }

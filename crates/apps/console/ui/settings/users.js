@@ -4,6 +4,7 @@ import { t as app } from "../app/messages.js";
 import { me, startSession } from "../app/session.js";
 import { field, named, valueAt } from "../components/draft.js";
 import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { icon } from "../components/icon.js";
 import { allPages, badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { AddButton, Page } from "../components/page.js";
@@ -131,15 +132,36 @@ function status(user, config) {
   </span>`;
 }
 
+/** @param {auth.GetSignInPolicyResponse} policy */
+function editPolicy({ secondFactorRoles, revision }) {
+  showForm({
+    title: t("requireTotp"),
+    description: t("requireTotpText"),
+    initial: { secondFactorRoles },
+    fields: [
+      field("secondFactorRoles", t("requireTotpRoles"), {
+        kind: "checks",
+        options: ROLES.map((role) => [role, app(role)]),
+      }),
+    ],
+    async submit(values) {
+      await connection.call("UserService/SetSignInPolicy", { requestId: newId(), revision, ...values });
+      toast(common("saved"));
+    },
+  });
+}
+
 export function Users() {
   const query = useQuery(async () => {
     const pages = await allPages((pageToken) => connection.call("UserService/ListUsers", { pageToken }));
     const { config } = await loadRouting();
     return { users: pages.flatMap((page) => page.users), config };
   }, []);
+  const openPolicy = () => connection.call("UserService/GetSignInPolicy", {}).then(editPolicy, toastError);
   const add =
     query.data &&
-    html`<${AddButton} label=${t("addUser")} onClick=${() => addUser(query.data?.config, query.reload)} />`;
+    html`<button type="button" class="btn" onClick=${openPolicy}>${icon("shield-check")}${t("requireTotp")}</button>
+      <${AddButton} label=${t("addUser")} onClick=${() => addUser(query.data?.config, query.reload)} />`;
   return html`<${Page} title=${t("users")} text=${t("usersText")} actions=${add}>
     ${whenLoaded(query, ({ users, config }) =>
       list({

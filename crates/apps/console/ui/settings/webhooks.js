@@ -44,6 +44,7 @@ function addWebhook(reload) {
       field("url", "URL", {
         attributes: { type: "url", required: true, placeholder: "https://crm.example.com/events" },
       }),
+      field("allowPrivateHost", t("allowPrivateHost"), { kind: "flag" }),
       field("description", t("description")),
       field("eventTypes", t("events"), { kind: "checks", hint: t("eventsHint"), options: named(EVENT_TYPES) }),
     ],

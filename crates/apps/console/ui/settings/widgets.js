@@ -72,6 +72,7 @@ function widgetGroups() {
   return [
     {
       title: t("availability"),
+      text: t("disabledWidgetText"),
       fields: [field("enabled", t("enableWidget"), { kind: "flag" }), field("allowedOrigins", t("origins"), origins)],
     },
     {

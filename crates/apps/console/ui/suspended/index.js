@@ -18,7 +18,7 @@ import { dateTime } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
 import { html, signal, useEffect, useMemo, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
-import { PAGE_SIZE, decide, listMessages, nextOpenId } from "./model.js";
+import { PAGE_SIZE, decide, listMessages, listSimilar, nextOpenId } from "./model.js";
 import { Reader, causeOf, senderOf, subjectOf } from "./reader.js";
 
 /** @typedef {import("./model.js").Listing} Listing */
@@ -118,8 +118,11 @@ function Messages({ listing: { messages, hasMore }, openId, isBusy, onDecide, on
     </div>`;
 }
 
-/** Confirms a deletion, or that a sender is always allowed. @param {Question & {onSubmit: () => Promise<unknown>, onClose: () => void}} props */
+/** Confirms a deletion, or that a sender is always allowed. @param {Question & {onSubmit: (signal: AbortSignal) => Promise<unknown>, onClose: () => void}} props */
 function Confirmation({ decision, messages, onSubmit, onClose }) {
+  // Closing the dialog stops a long deletion.
+  const closing = useMemo(() => new AbortController(), []);
+  useEffect(() => () => closing.abort(), [closing]);
   const texts =
     decision === "delete"
       ? {
@@ -132,7 +135,7 @@ function Confirmation({ decision, messages, onSubmit, onClose }) {
           description: t("allowText"),
           submitLabel: t("alwaysAllow"),
         };
-  return html`<${Dialog} ...${texts} danger=${decision === "delete"} onSubmit=${onSubmit} onClose=${onClose} />`;
+  return html`<${Dialog} ...${texts} danger=${decision === "delete"} onSubmit=${() => onSubmit(closing.signal)} onClose=${onClose} />`;
 }
 
 /** Renders the list and the reader, as two columns of the inbox. */
@@ -144,9 +147,9 @@ export function SuspendedPanes() {
   const listing = useListing(account, automatic);
   const action = useAction();
   const [question, setQuestion] = useState(/** @type {Question | undefined} */ (undefined));
-  /** @param {Question} answered */
-  async function carryOut({ decision, messages }) {
-    const { done, error } = await decide(decision, messages);
+  /** @param {Question} answered @param {AbortSignal} [abort] */
+  async function carryOut({ decision, messages }, abort) {
+    const { done, error } = await decide(decision, messages, abort);
     listing.reload();
     const shownId = route.peek().query.get("message") ?? "";
     if (done.includes(shownId)) setQuery({ message: nextOpenId(listing.data?.messages ?? [], shownId, done) });
@@ -158,6 +161,14 @@ export function SuspendedPanes() {
     decision === "release"
       ? void action.run(() => carryOut({ decision, messages }))
       : setQuestion({ decision, messages });
+  /** @type {import("./reader.js").OnDeleteSimilar} */
+  const onDeleteSimilar = (example, property) =>
+    void action.run(async () => {
+      await listSimilar({ account, automatic }, example, property).then(
+        (messages) => setQuestion({ decision: "delete", messages }),
+        toastError,
+      );
+    });
   const tabs = [
     { id: "", label: t("toReview") },
     { id: "1", label: t("automaticMail") },
@@ -187,9 +198,9 @@ export function SuspendedPanes() {
     <section class="suspended-reader ${openId ? "has-selection" : ""}" aria-label=${t("reader")}>
       ${
         openId
-          ? html`<${Reader} key=${openId} id=${openId} isBusy=${action.busy} onDecide=${onDecide} />`
+          ? html`<${Reader} key=${openId} id=${openId} isBusy=${action.busy} onDecide=${onDecide} onDeleteSimilar=${onDeleteSimilar} />`
           : html`<${Empty} icon="mail-warning" tone="neutral" title=${t("choose")} text=${t(automatic ? "chooseAutomaticText" : "chooseText")} />`
       }
     </section>
-    ${question && html`<${Confirmation} ...${question} onSubmit=${() => carryOut(question)} onClose=${() => setQuestion(undefined)} />`}`;
+    ${question && html`<${Confirmation} ...${question} onSubmit=${(/** @type {AbortSignal} */ abort) => carryOut(question, abort)} onClose=${() => setQuestion(undefined)} />`}`;
 }

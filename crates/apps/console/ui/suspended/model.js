@@ -36,17 +36,29 @@ export async function listMessages(filter, wanted) {
 }
 
 /**
+ * Reads the whole list, and returns the messages that have the same sender or cause as `example`.
+ * @param {{account?: string, automatic?: boolean}} filter
+ * @param {channels.SuspendedMessage} example @param {"sender" | "cause"} property
+ */
+export async function listSimilar(filter, example, property) {
+  const { messages } = await listMessages(filter, Infinity);
+  return messages.filter((message) => message[property] === example[property]);
+}
+
+/**
  * Releases or deletes messages, oldest first, so that a customer's messages keep their order. One refusal does not stop
  * the others. Returns the IDs that are no longer suspended, and the last error.
  * @param {"release" | "allow" | "delete"} decision @param {channels.SuspendedMessage[]} messages
+ * @param {AbortSignal} [signal] Stops before the next message.
  */
-export async function decide(decision, messages) {
+export async function decide(decision, messages, signal) {
   const done = /** @type {string[]} */ ([]);
   /** @type {ApiError | undefined} */
   let error;
   for (const { id } of messages.toSorted(
     (first, second) => Number(first.receivedWallMs) - Number(second.receivedWallMs),
   )) {
+    if (signal?.aborted) break;
     const request = { requestId: newId(), id };
     try {
       if (decision === "delete") await connection.call("ChannelService/DeleteSuspendedMessage", request);

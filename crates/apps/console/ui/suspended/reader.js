@@ -17,8 +17,9 @@ import { t } from "./messages.js";
 import { visibleText } from "./model.js";
 
 /** @typedef {(decision: "release" | "allow" | "delete", messages: channels.SuspendedMessage[]) => void} OnDecide */
+/** @typedef {(example: channels.SuspendedMessage, property: "sender" | "cause") => void} OnDeleteSimilar */
 
-/** @type {Record<channels.SuspensionCause, {key: "forged" | "spam" | "tooLarge" | "unreadable" | "automatic" | "refused", tone: string}>} */
+/** @type {Record<channels.SuspensionCause, {key: "forged" | "spam" | "tooLarge" | "unreadable" | "automatic" | "refused" | "blocked" | "overBudget", tone: string}>} */
 const CAUSES = {
   SUSPENSION_CAUSE_UNSPECIFIED: { key: "unreadable", tone: "neutral" },
   SUSPENSION_CAUSE_FORGED: { key: "forged", tone: "bad" },
@@ -27,6 +28,8 @@ const CAUSES = {
   SUSPENSION_CAUSE_UNREADABLE: { key: "unreadable", tone: "neutral" },
   SUSPENSION_CAUSE_AUTOMATIC: { key: "automatic", tone: "neutral" },
   SUSPENSION_CAUSE_REFUSED: { key: "refused", tone: "warn" },
+  SUSPENSION_CAUSE_BLOCKED: { key: "blocked", tone: "bad" },
+  SUSPENSION_CAUSE_OVER_BUDGET: { key: "overBudget", tone: "warn" },
 };
 
 /** @param {channels.SuspendedMessage} message */
@@ -51,10 +54,11 @@ function RawData({ raw, sizeBytes, isOpen }) {
   </details>`;
 }
 
-/** @param {{message: channels.SuspendedMessage, text: string, raw: string, isBusy: boolean, onDecide: OnDecide}} props */
-function Message({ message, text, raw, isBusy, onDecide }) {
+/** @param {{message: channels.SuspendedMessage, text: string, raw: string, isBusy: boolean, onDecide: OnDecide, onDeleteSimilar: OnDeleteSimilar}} props */
+function Message({ message, text, raw, isBusy, onDecide, onDeleteSimilar }) {
   const { key, tone } = causeOf(message);
-  const canAllow = message.releasable && hasRole("ROLE_SUPERVISOR") && (key === "forged" || key === "spam");
+  const canAllow =
+    message.releasable && hasRole("ROLE_SUPERVISOR") && ["forged", "spam", "blocked", "overBudget"].includes(key);
   const heading = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => {
     // The button or the row that led here may be gone, and the focus with it.
@@ -98,11 +102,15 @@ function Message({ message, text, raw, isBusy, onDecide }) {
         ${text ? html`<p class="message-text" dir="auto">${stripBidiControls(text)}</p>` : html`<p class="muted">${t("noText")}</p>`}
         <${RawData} raw=${raw} sizeBytes=${message.sizeBytes} isOpen=${!text} />
       </article>
+      <div class="row bulk">
+        ${message.sender && html`<button type="button" class="btn small" aria-busy=${isBusy} onClick=${() => onDeleteSimilar(message, "sender")}>${t("deleteSameSender")}</button>`}
+        <button type="button" class="btn small" aria-busy=${isBusy} onClick=${() => onDeleteSimilar(message, "cause")}>${t("deleteSameCause")}</button>
+      </div>
     </div>`;
 }
 
-/** Render it with the message's ID as its key. @param {{id: string, isBusy: boolean, onDecide: OnDecide}} props */
-export function Reader({ id, isBusy, onDecide }) {
+/** Render it with the message's ID as its key. @param {{id: string, isBusy: boolean, onDecide: OnDecide, onDeleteSimilar: OnDeleteSimilar}} props */
+export function Reader({ id, isBusy, onDecide, onDeleteSimilar }) {
   const query = useQuery((signal) => connection.call("ChannelService/GetSuspendedMessage", { id }, { signal }), [id]);
   if (query.error?.reason === "NOT_FOUND" || query.error?.reason === "FIELD_INVALID") {
     return html`<${Empty} icon="search" tone="neutral" title=${t("gone")} text=${t("goneText")}>
@@ -112,6 +120,7 @@ export function Reader({ id, isBusy, onDecide }) {
   return whenLoaded(
     query,
     ({ message, text, raw }) =>
-      message && html`<${Message} message=${message} text=${text} raw=${raw} isBusy=${isBusy} onDecide=${onDecide} />`,
+      message &&
+      html`<${Message} message=${message} text=${text} raw=${raw} isBusy=${isBusy} onDecide=${onDecide} onDeleteSimilar=${onDeleteSimilar} />`,
   );
 }

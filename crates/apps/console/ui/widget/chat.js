@@ -57,6 +57,7 @@ function Place({ summary: { position, waitEstimate, asynchronous } }) {
 
 /** @param {import("../lib/connect.js").ApiError} error */
 function refusalText({ reason }) {
+  if (reason === "RATE_LIMITED") return t("refusedBusy");
   if (reason === "MESSAGE_TOO_LARGE") return t("refusedLong");
   if (reason === "CONVERSATION_FULL") return t("refusedFull");
   return t(reason.startsWith("CONVERSATION_") ? "refusedEnded" : "refused");

@@ -77,7 +77,7 @@ export class Outbox {
       for (let entry = next(); entry; entry = next()) await this.#send(entry);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      if (REFUSAL.test(error.reason)) this.#returnToComposer(error);
+      if (REFUSAL.test(error.reason) || error.metadata.budget) this.#returnToComposer(error);
       else this.hasFailed.value = true;
     } finally {
       this.#isSending = false;

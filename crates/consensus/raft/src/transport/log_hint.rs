@@ -143,6 +143,10 @@ impl PeerLogHint {
         may_ack: bool,
     ) -> AppendAction {
         self.leader = Some(append.vote.leader_id);
+        // The hint has served its purpose, and the peer may later leave and clear its log.
+        if append.prev_log_id.is_some_and(|prev| prev.leader_id == append.vote.leader_id) {
+            self.forget();
+        }
         let last = (!self.is_past_hint).then(|| self.common_prefix_end(&append)).flatten();
         let Some(last) = last else {
             self.is_past_hint = true;

@@ -127,6 +127,15 @@ impl PeerClient {
         }
     }
 
+    /// Keeps a node that has cleared its log from being elected before it has caught up again.
+    fn check_may_campaign(&self, request: &VoteRequest<Types>) -> Rpc<()> {
+        let shared = self.shared.as_ref();
+        match shared.is_some_and(|shared| shared.is_behind_cleared_log(request.last_log_id)) {
+            true => Err(network_error("this replica lacks entries that it once had")),
+            false => Ok(()),
+        }
+    }
+
     /// Performs a unary call on the connection for heartbeats and votes.
     async fn unary_call(&self, body: Body, within: Duration) -> Rpc<PeerResponse> {
         let deadline = Instant::now() + within;
@@ -225,6 +234,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
+        self.check_may_campaign(&rpc)?;
         let body = Body::Vote(wire::vote_request_to_proto(&rpc));
         let answer = decode_vote_response(self.unary_call(body, option.hard_ttl()).await?)?;
         self.hints.record_vote(self.target, &rpc, &answer);
@@ -236,6 +246,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Types>> {
+        self.check_may_campaign(&rpc)?;
         let body = Body::PreVote(wire::vote_request_to_proto(&rpc));
         decode_vote_response(self.unary_call(body, option.hard_ttl()).await?)
     }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::index::{IndexError, IndexFactory};
 use platform::{Compute, CreateMode, Disk, DiskFile, DiskQueue, Executor, OpenFileOptions, Random};
-use tokio::sync::watch;
+use tokio::sync::{RwLock, watch};
 
 use super::discard::Discard;
 use super::entries::FileEntries;
@@ -58,6 +58,9 @@ pub struct ArchiveCore {
     /// True when the index entries of every segment file are either in memory or in the on-disk
     /// index, so lookups are complete.
     pub index_ready: watch::Sender<bool>,
+    /// Held for reading from a lookup until its records have been read, and for writing while a file
+    /// is replaced, which moves its records. The writer task alone replaces files.
+    pub locations: RwLock<()>,
     handles: Mutex<VecDeque<(SegmentId, Arc<dyn DiskFile>)>>,
 }
 
@@ -196,6 +199,7 @@ impl ArchiveCore {
             opener,
             state: Mutex::default(),
             index_ready: watch::Sender::new(false),
+            locations: RwLock::default(),
             handles: Mutex::default(),
         }
     }

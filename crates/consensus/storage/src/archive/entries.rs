@@ -86,7 +86,16 @@ impl IndexHit {
     }
 }
 
-/// Returns the hash under which a customer or agent is indexed.
+/// Returns the hash under which a customer is indexed: the start of the key's SHA-256. The
+/// tombstone of an erased customer has the same hash, and nothing else that identifies them.
+pub fn customer_hash(key: &[u8]) -> [u8; 8] {
+    let hash = ring::digest::digest(&ring::digest::SHA256, key);
+    let mut cut = [0; 8];
+    cut.copy_from_slice(&hash.as_ref()[..8]);
+    cut
+}
+
+/// Returns the hash under which an agent is indexed.
 pub fn name_hash(name: &[u8]) -> [u8; 8] {
     let hash = hash16(&[name]);
     let mut cut = [0; 8];
@@ -254,7 +263,7 @@ fn encode_entries(stored: &HashedRecord, location: RecordLocation) -> Vec<(Index
         slot(IndexTable::Id, None, record.conversation),
         slot(IndexTable::SealOrder, None, record.sealed),
         slot(IndexTable::Time, None, closed),
-        slot(IndexTable::Customer, Some(name_hash(&record.customer)), closed),
+        slot(IndexTable::Customer, Some(customer_hash(&record.customer)), closed),
     ];
     for agent in &record.agents {
         entries.push(slot(IndexTable::Agent, Some(name_hash(agent.as_bytes())), closed));

@@ -172,6 +172,7 @@ impl IndexBuilder {
     }
 
     async fn index_file(&self, index: Option<IndexHandle>, file: SegmentId) -> io::Result<()> {
+        let _locations = self.core.locations.read().await;
         let has_space = self.core.has_space_for_index().await;
         let waits = |file: &FileState| file.indexing_deferred;
         if !has_space && self.core.state.lock().files.get(&file).is_some_and(waits) {

@@ -24,7 +24,7 @@ use super::totals::ReportTotals;
 /// Maximum total size of the entries in one page, in bytes.
 const PAGE_BYTES: usize = 4_000;
 /// The format version of summaries and pages. An index with any other version is rebuilt.
-const FORMAT: u8 = 4;
+const FORMAT: u8 = 5;
 /// The first byte of every summary key. It sorts before all table prefixes.
 pub const SUMMARY_PREFIX: u8 = 0;
 /// Bloom filter bits per customer, for a false positive rate of about 1%.

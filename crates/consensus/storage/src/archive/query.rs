@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use super::Archive;
 use super::core::EntryLocation;
-use super::entries::{IndexHit, IndexTable, name_hash};
+use super::entries::{IndexHit, IndexTable, customer_hash, name_hash};
 use super::lookup::{Direction, IndexQuery};
 use super::reader::{ReadOutcome, RecordReader, group_copies};
 use super::totals::{Dimension, ReportTotals};
@@ -25,6 +25,7 @@ impl Archive {
         cell: u32,
         conversation: u64,
     ) -> Result<Option<ArchiveRecord>, ArchiveError> {
+        let _locations = self.core.locations.read().await;
         let query = IndexQuery::for_conversation(cell, conversation);
         let hits = self.core.look_up(vec![query]).await?.pop().unwrap_or_default();
         match RecordReader::new(self.core.clone()).read_any_copy(&hits).await? {
@@ -44,9 +45,21 @@ impl Archive {
         scope: SearchScope,
         page: PageRequest,
     ) -> Result<SearchResults, ArchiveError> {
-        let hash = Some(name_hash(customer));
+        let hash = Some(customer_hash(customer));
         let query = newest_first_query(IndexTable::Customer, hash, scope, page);
         self.search_page(query, |record| record.customer == customer).await
+    }
+
+    /// Returns a page of the conversations, newest first, whose customer key has a SHA-256 that
+    /// starts with `hash`. They can belong to more than one customer.
+    pub async fn by_customer_hash(
+        &self,
+        hash: [u8; 8],
+        scope: SearchScope,
+        page: PageRequest,
+    ) -> Result<SearchResults, ArchiveError> {
+        let query = newest_first_query(IndexTable::Customer, Some(hash), scope, page);
+        self.search_page(query, |_| true).await
     }
 
     /// Returns a page of conversations by close time, newest first.
@@ -89,6 +102,7 @@ impl Archive {
         let Some(from) = after.next() else {
             return Ok(page);
         };
+        let _locations = self.core.locations.read().await;
         let hits = self.seal_order_hits(
             cell,
             from,
@@ -133,6 +147,7 @@ impl Archive {
         let Some(from) = after.next() else {
             return Ok(page);
         };
+        let _locations = self.core.locations.read().await;
         let hits =
             self.seal_order_hits(cell, from, SealPosition::last_of(upto_sealed), HASHES_MAX + 1);
         let hits = hits.await?;
@@ -172,9 +187,10 @@ impl Archive {
         start: Hash16,
     ) -> Result<RangeDigest, ChainError> {
         let mut chained = RangeDigest { digest: start, count: 0 };
-        let mut reader = RecordReader::new(self.core.clone());
         let mut from = SealPosition::last_of(after).next();
         while let Some(first) = from {
+            let _locations = self.core.locations.read().await;
+            let mut reader = RecordReader::new(self.core.clone());
             let hits =
                 self.seal_order_hits(cell, first, SealPosition::last_of(upto), PAGE_RECORDS_MAX);
             let hits = hits.await?;
@@ -275,6 +291,7 @@ impl Archive {
         wanted: impl Fn(&ArchiveRecord) -> bool,
     ) -> Result<SearchResults, ArchiveError> {
         let records_max = query.limit - 1;
+        let _locations = self.core.locations.read().await;
         let hits = self.core.look_up(vec![query]).await?.pop().unwrap_or_default();
         let mut reader = RecordReader::new(self.core.clone());
         let mut page = SearchResults::default();

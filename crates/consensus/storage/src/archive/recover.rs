@@ -10,6 +10,7 @@ use platform::index::{Index, IndexError};
 
 use super::core::{ArchiveCore, BULK, EntryLocation, FileState, read_with_retries};
 use super::discard::{self, DiscardsFile};
+use super::erase::REPLACEMENT_NAME;
 use super::index::IndexHandle;
 use super::index_builder::removal_changes;
 use super::pages::{FileSummary, SUMMARY_PREFIX};
@@ -46,6 +47,8 @@ async fn recover_cell(core: &Arc<ArchiveCore>, cell: u32) -> Result<(), ArchiveO
     for name in core.disk.list(&dir).await? {
         if let Some(id) = SegmentId::from_file_name(cell, &name) {
             recover_file(core, id).await?;
+        } else if name == REPLACEMENT_NAME {
+            core.disk.remove(&dir.join(name)).await?;
         }
     }
     // A killed process may have created or renamed a file without syncing the directory.

@@ -41,6 +41,7 @@ impl Archive {
         let before = self.core.state.lock().damages.len();
         let mut lookahead = LOOKAHEAD_BYTES;
         while done.bytes < budget_bytes.max(1) {
+            let _locations = self.core.locations.read().await;
             let Some(part) = self.core.next_part() else {
                 done.pass_finished = true;
                 break;

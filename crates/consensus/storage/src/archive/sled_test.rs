@@ -153,3 +153,29 @@ async fn cleanly_closed_index_is_reused_without_rebuild() {
     assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..50)));
     archive.close().await;
 }
+
+/// Returns true if any file under `dir` contains `text`.
+fn contains(dir: &Path, text: &[u8]) -> bool {
+    fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).any(|path| match path.is_dir() {
+        true => contains(&path, text),
+        false => fs::read(path).unwrap().windows(text.len()).any(|window| window == text),
+    })
+}
+
+#[tokio::test]
+async fn compaction_leaves_no_label_of_an_erased_record_in_any_index() {
+    const TOPIC: &str = "Qz7#kV0!pX3&wJ9";
+    let dir = TempDir::new().unwrap();
+    let archive = open(&dir).await;
+    let labels = vec![ReportLabel::new(Dimension::Topic, TOPIC, 0)];
+    archive.append(vec![record(1), ArchiveRecord { labels, ..record(2) }]).await.unwrap();
+    archive.erase(CELL, [2].into()).await.unwrap();
+    assert!(contains(&dir.path().join("index"), TOPIC.as_bytes()));
+    let set_aside = dir.path().join("index.damaged-1");
+    fs::create_dir(&set_aside).unwrap();
+    fs::write(set_aside.join("db"), TOPIC).unwrap();
+    archive.compact_index().await.unwrap();
+    assert_eq!(chain(&archive).await, Ok(expected_digest(&records(1..2))));
+    archive.close().await;
+    assert!(!contains(dir.path(), TOPIC.as_bytes()));
+}

@@ -1,4 +1,4 @@
-//! The archive's writer task, which runs appends, discards and pruning one at a time.
+//! The archive's writer task, which runs appends, discards, erasure and pruning one at a time.
 //!
 //! A record becomes visible only after it has been synced, read back and compared. A file is never
 //! written again after a failed write or sync. Lookups (`lookup`) and the indexing of rescanned
@@ -51,6 +51,7 @@ pub enum ArchiveRequest {
     Append(Vec<ArchiveRecord>, ReplySender<()>),
     Discard { cell: u32, from: SealPosition, to: SealPosition, reply: ReplySender<()> },
     MarkEvicted { cell: u32, upto: u64, reply: ReplySender<()> },
+    Erase { file: SegmentId, conversations: Arc<BTreeSet<u64>>, reply: ReplySender<()> },
     Prune { policies: Vec<CellRetention>, reply: ReplySender<PruneReport> },
     Close(oneshot::Sender<()>),
 }
@@ -96,6 +97,10 @@ impl SegmentWriter {
                 ArchiveRequest::MarkEvicted { cell, upto, reply } => {
                     let stored = self.core.store_eviction_watermark(cell, upto).await;
                     drop(reply.send(stored.map_err(ArchiveError::from)));
+                }
+                ArchiveRequest::Erase { file, conversations, reply } => {
+                    self.finish_file(file).await;
+                    drop(reply.send(self.core.erase_in_file(file, conversations).await));
                 }
                 ArchiveRequest::Prune { policies, reply } => {
                     drop(reply.send(self.prune(&policies).await));

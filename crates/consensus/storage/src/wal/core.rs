@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -31,6 +31,8 @@ pub struct WalCore {
     pub is_rolling: AtomicBool,
     /// The bytes that are left in the segment being written.
     pub active_free_bytes: AtomicU64,
+    /// The newest segment that has received copies of older entries since the log was opened, or 0.
+    pub relocated_into: AtomicU32,
     pub position: SyncPosition,
     pub metrics: WalMetrics,
     /// The audit journal that receives segments no group needs, or `None` if they are deleted.

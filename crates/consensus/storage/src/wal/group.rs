@@ -199,6 +199,22 @@ impl GroupLog {
         .await
     }
 
+    /// Atomically and durably empties the log of a group that this node has left. Only the vote
+    /// remains, and the next entry may have any index.
+    pub async fn clear(&self) -> Result<(), WalError> {
+        self.submit_and_wait(OPERATION_OVERHEAD_BYTES, |state| {
+            let Some(last) = state.view.last else {
+                return LogChange::Collect;
+            };
+            state.truncations += 1;
+            state.view.purge(last);
+            state.view.truncate(None);
+            state.cache.truncate(None);
+            LogChange::Clear { last }
+        })
+        .await
+    }
+
     /// Rewrites all of the group's entries into the active segment so that older segments can be
     /// removed.
     ///
@@ -349,7 +365,7 @@ impl GroupLog {
     }
 
     /// Submits an operation and waits until it is durable.
-    async fn submit_and_wait(
+    pub(super) async fn submit_and_wait(
         &self,
         bytes: usize,
         make: impl FnOnce(&mut GroupLogState) -> LogChange,

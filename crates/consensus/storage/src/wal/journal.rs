@@ -226,6 +226,16 @@ impl Journal {
         Ok(pruned)
     }
 
+    /// Durably deletes every segment.
+    pub(super) async fn clear(&self) -> io::Result<()> {
+        let _dir_guard = self.lock_dir().await?;
+        self.list().await?;
+        while let Some(oldest) = self.oldest() {
+            self.delete_file(oldest, &mut JournalPruned::default()).await?;
+        }
+        Ok(())
+    }
+
     /// Moves a segment that no group needs into the journal, or deletes it if the limits do not
     /// allow keeping it. The segment has durably left the log when this returns.
     pub(super) async fn retire_segment(&self, segment: &LogSegment) -> io::Result<()> {

@@ -63,6 +63,43 @@ async fn unneeded_segment_is_moved_unchanged_and_survives_a_restart() {
     assert_eq!(indexes(&wal.group(GROUP)).await, [20]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn erasing_deletes_old_segments_and_the_journal_only_once_no_group_needs_them() {
+    let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
+    let env = Env { disk: Arc::new(disk.clone()), ..memory::env(1) };
+    let wal = open_with_journal(&disk, &clock, RETAIN_ALL).await;
+    fill(&wal, 1, 20).await;
+    let first = wal.roll().await.unwrap();
+    append_many(&wal.group(GROUP), 21..22).await;
+    assert!(wal.erase_before(&env, first).await.is_err());
+
+    wal.group(GROUP).purge(id(20), None).await.unwrap();
+    wal.erase_before(&env, first).await.unwrap();
+    let disk = disk.crash(&Unsynced::Lost);
+    assert_eq!(files(&disk), [] as [PathBuf; 0]);
+    assert!(disk.content(&segment(first - 1)).is_none());
+    let wal = open_with_journal(&disk, &clock, RETAIN_ALL).await;
+    assert_eq!(indexes(&wal.group(GROUP)).await, [21]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cleared_log_keeps_only_its_vote_and_can_start_again() {
+    let disk = MemoryDisk::default();
+    let wal = open(&disk).await;
+    fill(&wal, 1, 20).await;
+    wal.group(GROUP).save_vote(Bytes::from_static(b"vote")).await.unwrap();
+    wal.group(GROUP).save_committed(Bytes::from_static(b"committed"));
+    wal.group(GROUP).clear().await.unwrap();
+
+    let disk = disk.crash(&Unsynced::Lost);
+    let log = open(&disk).await.group(GROUP);
+    assert_eq!((log.last(), log.purged(), log.committed()), (None, None, None));
+    assert_eq!(log.vote().as_deref(), Some(&b"vote"[..]));
+    append_many(&log, 1..3).await;
+    let disk = disk.crash(&Unsynced::Lost);
+    assert_eq!(indexes(&open(&disk).await.group(GROUP)).await, [1, 2]);
+}
+
 #[tokio::test]
 async fn segments_are_deleted_without_a_journal_or_with_zero_retention() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());

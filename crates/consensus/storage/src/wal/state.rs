@@ -72,6 +72,10 @@ impl LogView {
         while self.runs.back().is_some_and(|run| keep.is_none_or(|keep| run.index > keep.index)) {
             self.runs.pop_back();
         }
+        // Truncating a purged log to nothing clears it.
+        if keep.is_none() && self.purged.take().is_some() {
+            self.committed = None;
+        }
         self.last = keep;
     }
 
@@ -133,6 +137,10 @@ impl WrittenLog {
         let end = keep.map_or(0, |keep| keep.id.index + 1);
         self.locations.truncate(end.saturating_sub(self.first) as usize);
         self.unaccounted.end = self.unaccounted.end.min(end);
+        if keep.is_none() && self.purged.take().is_some() {
+            self.first = 0;
+            self.committed = None;
+        }
         self.last = keep;
     }
 

@@ -76,6 +76,14 @@ pub enum LogChange {
     /// Rewrites all of the Raft group's entries at the end of the log, so that older segments can
     /// be removed.
     Relocate(Vec<LogRecord>),
+    /// Removes every entry up to `last`, which is the end of the log, and the purge position too.
+    Clear {
+        last: EntryId,
+    },
+    /// Changes no log, but makes its batch the first of a new segment if that is preallocated.
+    Roll,
+    /// Changes no log, but starts the removal of unneeded segments.
+    Collect,
 }
 
 /// A submitted change that is waiting to become durable.
@@ -105,11 +113,13 @@ impl LogChange {
             Self::Relocate(records) => padded(ENTRY_OVERHEAD_BYTES + 1) + entries_bytes(records),
             Self::Truncate(_) | Self::Purge { .. } => padded(ENTRY_OVERHEAD_BYTES + 1),
             Self::Vote(vote) => padded(FRAME_HEADER_BYTES + vote.len()),
+            Self::Clear { .. } => 2 * padded(ENTRY_OVERHEAD_BYTES + 1),
+            Self::Roll | Self::Collect => 0,
         }
     }
 
     fn removes(&self) -> bool {
-        matches!(self, Self::Truncate(_) | Self::Purge { .. } | Self::Relocate(_))
+        !matches!(self, Self::Append(_) | Self::Vote(_) | Self::Roll)
     }
 }
 
@@ -223,8 +233,11 @@ impl WalWriter {
     async fn write(&mut self, mut operations: Vec<PendingOperation>) -> Result<(), WriteFailure> {
         let removes = operations.iter().any(|operation| operation.change.removes());
         let bytes_max = self.bytes_max(&operations);
+        // An early roll never waits for the next segment, because every group would wait with it.
+        let rolls = operations.iter().any(|operation| matches!(operation.change, LogChange::Roll))
+            && self.next.as_ref().is_some_and(|next| next.is_finished());
         self.core.is_rolling.store(true, Ordering::Relaxed);
-        let made = self.ensure_space(bytes_max).await;
+        let made = self.ensure_space(bytes_max, rolls).await;
         self.core.is_rolling.store(false, Ordering::Relaxed);
         if let Err(error) = made {
             return Err(WriteFailure { error, operations });
@@ -281,14 +294,15 @@ impl WalWriter {
         BATCH_HEADER_BYTES + changes.chain(committed).sum::<usize>()
     }
 
-    /// Ensures that a batch fits in the active segment, rolling to the next segment if necessary.
+    /// Ensures that a batch fits in the active segment, rolling to the next segment if necessary
+    /// or if `rolls`.
     ///
     /// For a batch larger than a segment, the segment is extended before anything is written.
     /// Extending can wait out a full disk, whereas a failed write would permanently fail the log.
-    async fn ensure_space(&mut self, bytes_max: usize) -> io::Result<()> {
+    async fn ensure_space(&mut self, bytes_max: usize, rolls: bool) -> io::Result<()> {
         let bytes = (bytes_max + MARKER_BYTES) as u64;
         if self.offset > SEGMENT_HEADER_BYTES as u64 {
-            if self.offset + bytes <= self.active.bytes {
+            if !rolls && self.offset + bytes <= self.active.bytes {
                 return Ok(());
             }
             self.roll().await?;
@@ -370,6 +384,15 @@ impl WalWriter {
             LogChange::Relocate(records) => {
                 self.put_relocated(encoder, batch, &operation.group, records)
             }
+            LogChange::Clear { last } => {
+                let mut state = operation.group.state.lock();
+                let upto = ChainedEntryId { id: *last, chain: state.written.tail_chain() };
+                state.written.purge(upto);
+                encoder.put(batch, group, &FrameBody::Purge { upto });
+                state.written.truncate(None);
+                encoder.put(batch, group, &FrameBody::Truncate { keep: None });
+            }
+            LogChange::Roll | LogChange::Collect => {}
             LogChange::Vote(vote) => {
                 operation.group.state.lock().written.set_vote(vote.clone());
                 encoder.put(batch, group, &FrameBody::Vote(vote.clone()));
@@ -435,6 +458,7 @@ impl WalWriter {
         let Some((before, chains)) = group.state.lock().written.chains_if_complete(records) else {
             return;
         };
+        self.core.relocated_into.store(self.active.number, Ordering::Relaxed);
         encoder.put(batch, group.id, &FrameBody::Truncate { keep: before });
         let entries = records.iter().zip(chains);
         let locations = entries

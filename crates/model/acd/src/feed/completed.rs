@@ -28,13 +28,13 @@
 //! | `wrapUpMs` | The wrap-up time | In the second event |
 //! | `wrappingUp` | A second event will follow | Flag |
 //! | `transfers` | The number of transfers after an agent accepted it | If not 0 |
-//! | `topic` | The first topic | If it has one |
+//! | `topic` | The first topic | In the first event, if it has one |
 //! | `previous` | The ID of the customer's previous conversation | If known |
 //!
 //! The ACD does not know the disposition. The `conversation.disposition_set` event reports it.
 
 use types::ids::{AgentId, CellTime};
-use types::version::WORKFORCE_VERSION;
+use types::version::{ERASURE_VERSION, WORKFORCE_VERSION};
 
 use super::{Facts, conversation_event};
 use crate::command::Command;
@@ -85,8 +85,11 @@ fn add_origin(facts: &mut Facts, state: &State, found: &Conversation) {
         ("region", region.to_string()),
         ("site", found.site.to_string()),
     ]);
-    let topic = found.topics.iter().find(|topic| !topic.is_empty());
-    facts.extend(topic.map(|topic| ("topic", topic.to_string())));
+    // The customer can have been erased by the time that the wrap-up ends.
+    if !found.phase.is_over() || state.meta.version < ERASURE_VERSION {
+        let topic = found.topics.iter().find(|topic| !topic.is_empty());
+        facts.extend(topic.map(|topic| (records::TOPIC_FACT, topic.to_string())));
+    }
     facts.extend(found.previous.map(|id| ("previous", id.to_string())));
 }
 

@@ -190,6 +190,7 @@ fn label(command: &Command) -> &'static str {
         Command::FinishWrapUp(_) => "finish wrap-up",
         Command::Unquarantine(_) => "unquarantine",
         Command::ArchivedUpto(_) => "archived",
+        Command::Purge(_) => "purge",
         Command::Checkpoint(_) => "checkpoint",
         Command::Requeue(_) => "requeue",
         Command::Assign(_) => "assign",

@@ -80,6 +80,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::FinishWrapUp(action) => Command::FinishWrapUp(owner_action(action)?),
         Stored::Unquarantine(cmd) => Command::Unquarantine(unquarantine(cmd)?),
         Stored::ArchivedUpto(next) => Command::ArchivedUpto(archived_upto(next)?),
+        Stored::Purge(cmd) => Command::Purge(Arc::new(super::purge::purge(cmd)?)),
         Stored::Checkpoint(found) => Command::Checkpoint(checkpoint_hashes(found)?),
         Stored::Requeue(cmd) => Command::Requeue(requeue(cmd)?),
         Stored::Assign(cmd) => Command::Assign(assign(cmd)?),
@@ -143,6 +144,7 @@ fn archived_upto(stored: &pb::ArchivedUpto) -> DecodeResult<ArchivedUpto> {
         day: stored.day,
         digest: digest(&stored.digest, "archived_upto.digest")?,
         keep_from_day: stored.keep_from_day,
+        rewrites: stored.rewrites,
     })
 }
 

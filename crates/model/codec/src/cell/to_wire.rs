@@ -77,6 +77,7 @@ fn command(command: &Command) -> Stored {
         Command::FinishWrapUp(cmd) => Stored::FinishWrapUp(owner_action(cmd)),
         Command::Unquarantine(cmd) => Stored::Unquarantine(unquarantine(cmd)),
         Command::ArchivedUpto(next) => Stored::ArchivedUpto(archived_upto(next)),
+        Command::Purge(cmd) => Stored::Purge(super::purge::purge_to_wire(cmd)),
         Command::Checkpoint(found) => Stored::Checkpoint(checkpoint_to_wire(*found)),
         Command::Requeue(cmd) => Stored::Requeue(requeue(cmd)),
         Command::Assign(cmd) => Stored::Assign(assign(cmd)),
@@ -135,6 +136,7 @@ pub(super) fn archived_upto(next: &ArchivedUpto) -> pb::ArchivedUpto {
         day: next.day,
         digest: digest_to_wire(next.digest),
         keep_from_day: next.keep_from_day,
+        rewrites: next.rewrites,
     }
 }
 

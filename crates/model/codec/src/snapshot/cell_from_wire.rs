@@ -106,6 +106,7 @@ fn archived(stored: &pb::ArchivedRange) -> DecodeResult<ArchivedRange> {
         day: stored.day,
         count: stored.count,
         digest: digest(&stored.digest, "archived.digest")?,
+        rewrite: stored.rewrite,
     })
 }
 
@@ -148,6 +149,8 @@ fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
         archive: ArchiveRecord {
             upto: LogIndex(stored.archived_upto),
             ranges: stored.archived.iter().map(archived).collect::<DecodeResult<_>>()?,
+            rewrites: stored.archive_rewrites,
+            erased: stored.archive_erased.iter().copied().map(LogIndex).collect(),
         },
         chain,
         checkpoint: checkpoint.map(|hashes| Checkpoint {

@@ -90,6 +90,8 @@ fn head(meta: &Meta) -> pb::CellHead {
             .collect(),
         archived_upto: meta.archive.upto.0,
         archived: meta.archive.ranges.iter().map(archived).collect(),
+        archive_rewrites: meta.archive.rewrites,
+        archive_erased: meta.archive.erased.iter().map(|index| index.0).collect(),
         chain: if meta.chain == Digest::default() {
             bytes::Bytes::new()
         } else {
@@ -121,6 +123,7 @@ fn archived(range: &ArchivedRange) -> pb::ArchivedRange {
         day: range.day,
         count: range.count,
         digest: digest_to_wire(range.digest),
+        rewrite: range.rewrite,
     }
 }
 

@@ -18,7 +18,7 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::{BotActionRequest, bot_action_request};
 use requests::errors::field_invalid;
-use requests::validate;
+use requests::{link_tokens, validate};
 use types::ids::{
     AgentId, Attachment, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session,
     SiteId, StaffId,
@@ -95,6 +95,10 @@ pub(crate) fn message_body(text: &str, attachments: &[proto_api::v1::Attachment]
     Body { attachments: attachments.collect(), ..Body::plaintext(text) }
 }
 
+fn customer_body(text: &str, attachments: &[proto_api::v1::Attachment]) -> Body {
+    message_body(&link_tokens::hide(text), attachments)
+}
+
 /// Builds the command that opens a conversation. `site` is the site of the edge that received the
 /// request.
 pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
@@ -119,7 +123,7 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         synthetic: request.synthetic,
         asynchronous: request.asynchronous,
         agent: agent.map(|agent| Box::new(AgentTarget::new(agent, true))),
-        body: has_message.then(|| message_body(&request.text, &request.attachments)),
+        body: has_message.then(|| customer_body(&request.text, &request.attachments)),
         sent_ms: request.sent_ms,
         instance: instance(&request.device_id, request.device_counter)?,
         previous: None,
@@ -154,7 +158,7 @@ pub fn send(request: &SendRequest, conversation: ConversationId) -> Result<Comma
         conversation,
         request_id: validate::parse_request_id(&request.request_id)?,
         author: Actor::Customer,
-        body: message_body(&request.text, &request.attachments),
+        body: customer_body(&request.text, &request.attachments),
         sent_ms: request.sent_ms,
         instance: instance(&request.device_id, request.device_counter)?,
     }))

@@ -10,8 +10,10 @@ use acd::agent::DetachedWrapUp;
 use acd::command::{AgentStatus, LeaseState};
 use acd::conversation::{Closed, Conversation, Ending, Phase};
 use acd::event::Warning;
+use acd::transcript::Author;
 use proto_api::v1 as api;
 use proto_api::v1::{AgentSummary, ConversationState, ConversationSummary, CustomerAttribute};
+use requests::visibility::{PARTICIPANT_NOTICE, RequestFacts};
 use types::ids::{AgentId, ConversationId, QueueId};
 
 use super::StateAt;
@@ -129,7 +131,28 @@ pub(crate) fn summary_at(
         thread: found.thread.as_ref().map(ToString::to_string).unwrap_or_default(),
         customer_left_wall_ms: found.customer_left_wall_ms().unwrap_or(0),
         left_message: found.left_message,
+        outbound: is_outbound(found),
+        served_by: served_by(found).into(),
     }
+}
+
+/// Returns who served a conversation that has ended.
+pub(crate) fn served_by(found: &Conversation) -> api::ServedBy {
+    if !found.phase.is_over() {
+        return api::ServedBy::Unspecified;
+    }
+    if found.first_response_at.is_some() || phase_agent(&found.phase).is_some() {
+        return api::ServedBy::Staff;
+    }
+    let mut served_by = api::ServedBy::Unspecified;
+    for item in &found.items {
+        match item.message().map(|message| &message.author) {
+            Some(Author::Supervisor(_)) => return api::ServedBy::Staff,
+            Some(Author::Bot) => served_by = api::ServedBy::Bot,
+            _ => {}
+        }
+    }
+    served_by
 }
 
 /// Returns the start of the customer's first message, or the name of its first file if it has no
@@ -161,10 +184,29 @@ pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
     }
 }
 
-/// Returns the queue, site and agent that decide whether a supervisor's limits cover a conversation.
-pub(crate) fn scope_parts(found: &Conversation) -> (&str, &str, &str) {
-    let agent = phase_agent(&found.phase).map_or("", AgentId::as_str);
-    (found.queue.as_str(), found.site.as_str(), agent)
+/// Returns what decides whether staff who are not involved in a conversation may see it.
+pub(crate) fn request_facts(found: &Conversation) -> RequestFacts<'_> {
+    RequestFacts {
+        account: found.account.as_str(),
+        queue: found.queue.as_str(),
+        site: found.site.as_str(),
+        agent: phase_agent(&found.phase).map_or("", AgentId::as_str),
+        ..RequestFacts::default()
+    }
+}
+
+/// Returns true if staff may have opened a conversation, and the customer has not written in it.
+/// Another participant's mail does not count, because staff choose the participants.
+pub(crate) fn is_outbound(found: &Conversation) -> bool {
+    let has_written = || {
+        found.items.iter().any(|item| {
+            item.message().is_some_and(|message| {
+                message.author == Author::Customer
+                    && message.body.bytes[..] != *PARTICIPANT_NOTICE.as_bytes()
+            })
+        })
+    };
+    found.asynchronous && !found.left_message && !has_written()
 }
 
 /// Returns the conversation's assignee, the first agent it is offered to, or its last assignee if

@@ -16,7 +16,7 @@ fn message(conversation: &str, id: &str, text: &str) -> SpoolRecord {
     SpoolRecord {
         message: Some(message),
         open: Some(opening(conversation, id, "")),
-        principal: None,
+        ..SpoolRecord::default()
     }
 }
 
@@ -65,7 +65,7 @@ async fn opening_message_precedes_later_messages_and_is_deduplicated() {
     let first = |text| SpoolRecord {
         message: None,
         open: Some(opening("ann", "1", text)),
-        principal: None,
+        ..SpoolRecord::default()
     };
     spool_store.insert(first("hello")).await.unwrap();
     spool_store.insert(message("ben", "1", "of ben")).await.unwrap();
@@ -176,7 +176,7 @@ async fn per_customer_limit_leaves_space_for_other_customers() {
     let make_message = |customer, number: usize| SpoolRecord {
         message: None,
         open: Some(opening(customer, &number.to_string(), "hello?")),
-        principal: None,
+        ..SpoolRecord::default()
     };
     for number in 0..MESSAGES_MAX {
         let inserted = spool_store.insert(make_message("ann", number)).await;
@@ -188,4 +188,17 @@ async fn per_customer_limit_leaves_space_for_other_customers() {
         .expect("a duplicate should be accepted at the limit");
     spool_store.insert(make_message("ben", 0)).await.unwrap();
     assert_eq!(spool_store.pending_count(), PER_CUSTOMER_MAX + 1);
+}
+
+#[tokio::test]
+async fn purge_deletes_unreadable_files_and_keeps_messages() {
+    let env = memory::env(6);
+    let dir = Path::new("/data").join(SPOOL_DIR);
+    let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+    spool_store.insert(message("c1-1", "1", "kept")).await.unwrap();
+    for name in [file_name(7), format!("{}.new", file_name(8))] {
+        files::write(&env, &dir, &name, Bytes::from_static(b"secret")).await.unwrap();
+    }
+    spool_store.remove_unreadable().await.unwrap();
+    assert_eq!(env.disk.list(&dir).await.unwrap(), [file_name(1)]);
 }

@@ -393,8 +393,10 @@ impl<'a> LeaderTerm<'a> {
             version: cell.version(),
             supported_version: self.supported_version,
             buckets_due: self.buckets.is_some(),
-            eviction_due: archived
-                .is_some_and(|safe| safe.after == cell.state().meta().archive.upto),
+            eviction_due: archived.is_some_and(|safe| {
+                let archive = &cell.state().meta().archive;
+                safe.after == archive.upto && safe.next.rewrites == archive.rewrites
+            }),
         })
     }
 

@@ -64,6 +64,7 @@ async fn archived_cell(archive: Arc<SlowArchive>) -> (CellFixture, Vec<Conversat
         day: 1,
         digest: Default::default(),
         keep_from_day: 0,
+        rewrites: 0,
     };
     let archived = fixture.cell.execute(Command::ArchivedUpto(next)).await;
     archived.expect("nothing was sealed");

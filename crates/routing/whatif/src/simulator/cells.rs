@@ -133,6 +133,7 @@ impl SimulatedCell {
             day: 0,
             digest: Digest([0; 16]),
             keep_from_day: 0,
+            rewrites: 0,
         }))
     }
 

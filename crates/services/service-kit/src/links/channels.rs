@@ -5,6 +5,10 @@ use proto_api::v1::{Attachment, Refusal};
 use super::Address;
 use crate::Transaction;
 
+/// What precedes the six digits of a verification code in a message. It marks a code that a mail
+/// quotes, which staff must not see.
+pub const VERIFICATION_CODE_PREFIX: &str = "VERIFY-";
+
 /// A channel account that has an adapter, as customers know it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChannelInfo {
@@ -111,6 +115,12 @@ pub trait Channels: Send + Sync {
     /// fallback that is a mailbox, or else the first mailbox with the same residency.
     fn mailbox_for(&self, account: &str) -> Option<String>;
 
+    /// Returns true if a sender's account lists them as always allowed or as a contact form. The
+    /// block list does not apply to them.
+    fn always_allows(&self, _sender: &Address) -> bool {
+        false
+    }
+
     /// Adds a message to the outbox as part of a cell's transaction. The outbox sends it at least
     /// once after the commit. The caller must not commit the same thread and sequence twice.
     fn enqueue(&self, writes: &mut Transaction, message: &OutboxMessage);
@@ -129,7 +139,8 @@ pub trait Channels: Send + Sync {
     ) -> Result<(), Refusal>;
 
     /// Makes one attempt to send an automatic message for which a person is waiting, such as a
-    /// verification code. `key` identifies the message across attempts.
+    /// verification code. `key` identifies the message across attempts. If the text has several
+    /// lines, the first is also a mail's subject.
     ///
     /// # Errors
     /// Returns `NOT_ALLOWED` if the account has no adapter or the provider will never accept the

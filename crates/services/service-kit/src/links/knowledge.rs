@@ -7,6 +7,8 @@ use proto_api::v1::Refusal;
 pub struct ArticleQuery {
     /// The customer's channel account, whose residency limits where the text may be sent.
     pub account: String,
+    /// The customer's ID on that account, whose erasure also deletes a failed search. May be empty.
+    pub customer: String,
     /// The customer's language tag. May be empty.
     pub language: String,
     /// The question.

@@ -55,7 +55,7 @@ pub struct TicketSummary {
     pub site: String,
     /// The latest conversations, oldest first.
     pub conversation_ids: Vec<String>,
-    /// True if the status is resolved. A merged ticket is not.
+    /// True if the status is resolved. A merged ticket is not, and neither is spam.
     pub is_resolved: bool,
     /// True if staff have answered the customer, and have not undone that.
     pub has_staff_reply: bool,
@@ -83,6 +83,35 @@ pub trait Dialogues: Send + Sync {
     /// # Errors
     /// Returns `NOT_FOUND` if there is no such ticket, or the caller may not see it.
     async fn latest(&self, id: &str, caller: &Principal) -> Result<Dialogue, Refusal>;
+}
+
+/// What a caller sees of the requests that one identity has made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// The caller sees at least one.
+    Visible,
+    /// There are requests, and the caller sees none of them.
+    Hidden,
+    /// The identity has made no request.
+    NoRequests,
+}
+
+/// Relates staff to customers through the customers' tickets.
+#[async_trait::async_trait]
+pub trait CustomerRequests: Send + Sync {
+    /// Returns what the caller sees of an identity's requests. Tickets that staff have created for a
+    /// customer that they could not see do not count.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint if the identity's cell does not answer.
+    async fn standing(&self, caller: &Principal, identity: &Address) -> Result<Standing, Refusal>;
+
+    /// Checks that the caller may start a ticket, a mail or a conversation with a customer. The
+    /// customer's answer would go to the caller, and so show them the customer.
+    ///
+    /// # Errors
+    /// Returns `PERMISSION_DENIED` if they may not.
+    async fn check_contact(&self, caller: &Principal, identity: &Address) -> Result<(), Refusal>;
 }
 
 /// A ticket as the destination of a customer's message.

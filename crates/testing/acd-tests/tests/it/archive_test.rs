@@ -5,11 +5,13 @@ use acd::archive::*;
 use acd::command::*;
 use acd::event::Event;
 use acd::idempotency::IDEMPOTENCY_TTL_MS;
+use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
 use acd::refusal::Refusal;
 use acd::reply::CommandResult;
 use acd::testing::*;
 use acd::{Cell, State};
 use types::ids::*;
+use types::version::ERASURE_VERSION;
 
 fn closed(acd: &mut TestAcd, customer: &str) -> ConversationId {
     let id = acd.open(customer);
@@ -279,4 +281,51 @@ fn handle_time_is_split_by_agent_and_wrap_up_goes_to_last() {
     acd.finish_wrap_up(id).unwrap();
     let work = acd.conversation(id).handle_time_by_agent();
     assert_eq!(work, [(agent("ana"), 105_000), (agent("ben"), 27_000)].into());
+}
+
+fn purge(acd: &mut TestAcd, purge: Purge) {
+    acd.submit(Command::Purge(purge.into())).unwrap();
+}
+
+/// Returns a cell whose only range has one conversation, and the rewrite that removes it.
+fn archived_and_erased() -> (TestAcd, Purge) {
+    let mut acd = TestAcd::new();
+    acd.apply(Command::RaiseVersion(ERASURE_VERSION));
+    let id = closed(&mut acd, "zoe");
+    purge(&mut acd, Purge { conversations: vec![id.index], ..Purge::default() });
+    archive(&mut acd);
+    assert!(acd.cell.conversation(id).is_none(), "the conversation does not linger");
+    let upto = acd.state().meta().archive.upto;
+    let ranges = vec![RewrittenRange { upto, count: 0, digest: Default::default() }];
+    let rewrite = ArchiveRewrite { number: 1, ranges, erased: [id.index].into() };
+    (acd, Purge { rewrite: Some(rewrite), ..Purge::default() })
+}
+
+#[test]
+fn purge_removes_an_idle_customer_record_before_it_expires() {
+    let (mut acd, _) = archived_and_erased();
+    let customers = Vec::from_iter(acd.state().idle_customers().map(|idle| idle.key_hash()));
+    assert_eq!(customers.len(), 1);
+    purge(&mut acd, Purge { customers, ..Purge::default() });
+    assert_eq!(acd.state().idle_customers().count(), 0);
+}
+
+#[test]
+fn eviction_that_continues_a_replaced_digest_is_ignored() {
+    let (mut acd, rewrite) = archived_and_erased();
+    closed(&mut acd, "ann");
+    let stale = acd.archived_command();
+    purge(&mut acd, rewrite);
+    let rewritten = acd.state().meta().archive.clone();
+    assert_eq!((rewritten.rewrites, rewritten.ranges[0].count), (1, 0));
+    acd.submit(Command::ArchivedUpto(stale)).unwrap();
+    assert_eq!(acd.state().meta().archive, rewritten);
+}
+
+#[test]
+fn rewrite_of_a_day_that_has_grown_is_ignored() {
+    let (mut acd, rewrite) = archived_and_erased();
+    archive(&mut acd);
+    purge(&mut acd, rewrite);
+    assert_eq!(acd.state().meta().archive.rewrites, 0);
 }

@@ -203,6 +203,7 @@ impl BenchCell {
             day: 0,
             digest: Digest([0; 16]),
             keep_from_day: 0,
+            rewrites: 0,
         }));
     }
 }

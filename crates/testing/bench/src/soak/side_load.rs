@@ -55,6 +55,7 @@ pub async fn prepare<'a>(
     let listener = Tcp.listen(loopback).await?;
     let request = webhooks::v1::AddWebhookRequest {
         url: format!("http://{}/events", listener.local_addr()?),
+        allow_private_host: true,
         event_types: EVENT_TYPES.map(str::to_owned).to_vec(),
         ..Default::default()
     };

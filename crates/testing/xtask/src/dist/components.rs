@@ -196,7 +196,7 @@ fn vendored(root: &Path) -> Result<Vec<Component>> {
 }
 
 /// Returns the works that no package manager lists.
-fn embedded(apache: &str) -> Result<[Component; 2]> {
+fn embedded(apache: &str) -> Result<[Component; 3]> {
     let rustc = output(Command::new("rustc").arg("--version"))?;
     let version = rustc.split(' ').nth(1).context("rustc has no version")?;
     let standard_library = Component {
@@ -215,7 +215,17 @@ fn embedded(apache: &str) -> Result<[Component; 2]> {
         license_texts: vec![apache.to_owned()],
         ..Component::default()
     };
-    Ok([standard_library, character_table])
+    // The source of `crates/services/auth/src/common_passwords.txt`.
+    let holders = ["2012-2016 Dan Wheeler and Dropbox, Inc."];
+    let password_list = Component {
+        name: "zxcvbn password list".to_owned(),
+        version: "4.4.2".to_owned(),
+        purl: purl("npm", "zxcvbn", "4.4.2"),
+        license: "MIT".to_owned(),
+        license_texts: vec![standard_text("MIT", &holders, apache)?],
+        ..Component::default()
+    };
+    Ok([standard_library, character_table, password_list])
 }
 
 #[cfg(test)]

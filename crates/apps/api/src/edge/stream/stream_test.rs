@@ -65,9 +65,14 @@ struct Attached {
 
 /// Opens a stream for conversation c1-7 and reads its welcome message.
 async fn attached(cursor: u64) -> Attached {
+    attached_with(cursor, |_| None).await
+}
+
+async fn attached_with(cursor: u64, budget: fn(&Edge) -> Option<WriteBudget>) -> Attached {
     let (edge, fake) = edge();
     let (client, sent) = client();
-    let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
+    let responses = start_with_budget::<CustomerStreamKind>(&edge, sent, None, None, budget(&edge));
+    let mut responses = responses.expect("a stream");
     client.send(begin(cursor));
     let opening = async {
         let leader = loop {
@@ -205,6 +210,24 @@ async fn message_for_another_conversation_is_refused() {
         panic!("not a refusal")
     };
     assert_eq!(refused.refusal.expect("has error details").metadata["field"], "conversation_id");
+}
+
+#[tokio::test]
+async fn visitor_keeps_a_small_allowance_for_replies_when_a_flood_has_used_up_the_budget() {
+    let mut stream = attached_with(0, |edge| Some(WriteBudget::after_flood(edge))).await;
+    let text = "a".repeat(10 * 1024);
+    for request_id in ["r1", "r2"] {
+        stream.client().send(send(request_id, &text));
+    }
+    stream.client().send(send("r3", "short"));
+    for _ in ["r1", "r3"] {
+        assert!(matches!(stream.leader.up.recv().await, Some(StreamRequest::Message(_))));
+    }
+    let CustomerResponse::Refused(refused) = stream.next_response().await else {
+        panic!("not a refusal")
+    };
+    assert_eq!(refused.request_id, "r2");
+    assert_eq!(refused.refusal.expect("has error details").metadata["budget"], "text");
 }
 
 #[tokio::test]

@@ -72,6 +72,7 @@ impl TestNode {
                 per_user: 3,
                 ..RateLimitConfig::default()
             },
+            anonymous: config::AnonymousConfig::default(),
             trusted_proxies: Vec::new(),
             executor: Executor::new("test", tokio::runtime::Handle::current()),
         };

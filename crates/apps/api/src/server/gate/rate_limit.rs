@@ -4,7 +4,7 @@
 //! simulation.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use ports::Caller;
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use requests::errors::{RefusalExt, refusal};
 use requests::metrics::RpcMetrics;
+use requests::network::network_of;
 use tokio::time::Instant;
 
 /// A client that has been idle may send this many seconds' worth of requests at once.
@@ -42,6 +43,8 @@ enum Subject {
 pub(super) struct Budget {
     subject: Option<Subject>,
     address: Option<IpAddr>,
+    /// True for a verified customer. Anonymous callers at the same address must not slow them down.
+    is_verified: bool,
 }
 
 impl Budget {
@@ -50,7 +53,7 @@ impl Budget {
     pub(super) fn of(caller: &Caller) -> Self {
         let network = caller.address.map(network_of);
         let Some(principal) = &caller.principal else {
-            return Self { subject: None, address: network };
+            return Self { subject: None, address: network, is_verified: false };
         };
         let name = principal.name.clone();
         let (subject, address) = match principal.role() {
@@ -64,7 +67,7 @@ impl Budget {
             Role::Agent | Role::Supervisor | Role::Admin => (Some(Subject::User(name)), None),
             Role::Integration => (Some(Subject::ApiKey(name)), None),
         };
-        Self { subject, address }
+        Self { subject, address, is_verified: principal.verified }
     }
 
     /// Returns true if no limit applies.
@@ -73,18 +76,9 @@ impl Budget {
     }
 }
 
-/// Returns an IPv4 address unchanged, and the /64 prefix of an IPv6 address, because one subscriber
-/// has a whole prefix.
-fn network_of(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(_) => address,
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
-    }
-}
-
 /// All rate limits of a node.
 pub(super) struct RateLimits {
-    addresses: Limit<IpAddr>,
+    addresses: Limit<(IpAddr, bool)>,
     long_polls: Limit<IpAddr>,
     visitors: Limit<(String, String)>,
     users: Limit<String>,
@@ -123,7 +117,7 @@ impl RateLimits {
             None => {}
         }
         match &budget.address {
-            Some(address) => self.addresses.charge(address),
+            Some(address) => self.addresses.charge(&(*address, budget.is_verified)),
             None => Ok(()),
         }
     }
@@ -259,12 +253,5 @@ mod tests {
         }
         let buckets = limit.buckets.lock();
         assert!(buckets.current.len() + buckets.previous.len() <= 2 * GENERATION_KEYS_MAX);
-    }
-
-    #[test]
-    fn ipv6_addresses_share_the_limit_of_their_prefix() {
-        let network = |text: &str| network_of(text.parse().unwrap());
-        assert_eq!(network("2001:db8:0:1::1"), network("2001:db8:0:1:ffff::2"));
-        assert_ne!(network("2001:db8:0:1::1"), network("2001:db8:0:2::1"));
     }
 }

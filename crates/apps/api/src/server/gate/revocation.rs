@@ -4,6 +4,7 @@
 //! therefore drops the handler's stream, which stops both directions. The status follows when the
 //! client reads again.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -32,6 +33,7 @@ const EXPIRY_CHECK_MS_MAX: u64 = 5_000;
 /// The credential with which a stream was opened.
 pub(super) struct Credential {
     pub(super) token: String,
+    pub(super) address: Option<IpAddr>,
     pub(super) principal: Principal,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) authenticator: Arc<dyn Authenticator>,
@@ -69,7 +71,7 @@ impl Credential {
         let current = Principal {
             display_name: self.principal.display_name.clone(),
             expires_wall_ms: self.principal.expires_wall_ms,
-            ..self.authenticator.authenticate(&self.token)?
+            ..self.authenticator.authenticate_from(&self.token, self.address)?
         };
         match current == self.principal {
             true => Ok(()),

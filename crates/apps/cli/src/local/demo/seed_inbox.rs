@@ -22,6 +22,7 @@ const ARRIVAL_WAIT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a change is tried while its ticket is still following its conversation.
 const ATTEMPTS_MAX: usize = 5;
+const BLOCK_MS: u64 = 30 * 24 * 3_600_000;
 const SNOOZE_MS: u64 = 24 * 3_600_000;
 
 /// A customer's mail.
@@ -55,6 +56,22 @@ pub(super) async fn store(admin: &Client) -> anyhow::Result<()> {
         snooze_delayed_bag(admin, &mia),
     );
     try_join3(worked_on, send_untouched_requests(admin), save_view(&mia)).await?;
+    block_senders(admin).await
+}
+
+/// Adds one permanent and one temporary entry to the block list.
+async fn block_senders(admin: &Client) -> anyhow::Result<()> {
+    let entries = [
+        (api::BlockKind::Domain, "cheap-followers.example", 0),
+        (api::BlockKind::Phone, "+12025550199", BLOCK_MS),
+    ];
+    let requests = entries.map(|(kind, value, duration_ms)| api::AddBlockRequest {
+        kind: kind.into(),
+        value: value.to_owned(),
+        duration_ms,
+        ..Default::default()
+    });
+    try_join_all(requests.map(|request| admin.call(request))).await?;
     Ok(())
 }
 

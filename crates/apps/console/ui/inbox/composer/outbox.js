@@ -135,7 +135,8 @@ async function hasArrived(entry) {
 
 /** @param {Entry} entry @param {string} text */
 async function sendToConversation(entry, text) {
-  const { requestId, id: conversationId, ownerEpoch, sentMs, files: attachments } = entry;
+  const { requestId, id: conversationId, ownerEpoch, sentMs, files } = entry;
+  const attachments = files.map(({ id, name, contentType, sizeBytes }) => ({ id, name, contentType, sizeBytes }));
   const request = { requestId, conversationId, ownerEpoch, text };
   if (entry.mode === "reply")
     return void (await act("AgentService/Reply", { ...request, sentMs, attachments }, PATIENT));

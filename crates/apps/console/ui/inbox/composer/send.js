@@ -46,10 +46,17 @@ export function fileStore(draft) {
   return ticket ? (file, options) => uploadTicketFile({ ticketId: ticket.ticketId }, file, options) : t("needsTicket");
 }
 
+/** How long a draft can rely on a file. The cluster deletes an unsent one after 23 hours. */
+const FILE_AGE_MAX_MS = 22.5 * 3_600_000;
+
 /** Returns why a draft cannot be sent yet, if there is a reason. @param {Draft} draft */
 export function obstacleOf(draft) {
   const { item, mode, isMail } = draft;
   if (uploadsOf(item.id, mode).length > 0) return t("stillUploading");
+  const expired = draftFiles(item.id, mode).find(
+    ({ uploadedMs }) => uploadedMs && Date.now() - uploadedMs > FILE_AGE_MAX_MS,
+  );
+  if (expired) return t("fileExpired", { name: expired.name });
   if (!isMail) return undefined;
   if (!item.ticket && item.id !== NEW_MAIL) return t("needsTicket");
   const { to, cc, bcc, subject } = currentEnvelope(item);

@@ -61,7 +61,8 @@ async function upload(id, mode, file, store, inline) {
     if (uploadsOf(id, mode).length === 0 && refusalOf(id)?.text === t("stillUploading")) setRefusal(id);
     if (options.signal.aborted) return;
     if (result instanceof Error) problems.value = [...problems.value, { id, text: problemText(file.name, result) }];
-    else if (!inline?.(result, file)) setDraftFiles(id, mode, [...draftFiles(id, mode), result]);
+    else if (!inline?.(result, file))
+      setDraftFiles(id, mode, [...draftFiles(id, mode), { ...result, uploadedMs: Date.now() }]);
   });
 }
 

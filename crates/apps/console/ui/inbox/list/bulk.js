@@ -21,6 +21,7 @@ import { isMerged } from "../ticket/labels.js";
 import { changeFields } from "../ticket/fields.js";
 import { t } from "../ticket/messages.js";
 import { problemOptions } from "../ticket/related.js";
+import { askForSpam } from "../ticket/spam.js";
 
 /** @typedef {Input<{changes: tickets.TicketChanges, comment: tickets.NewComment}>} Update */
 
@@ -113,10 +114,16 @@ export function BulkActions({ listed, selection: { chosen, set }, onDone }) {
   const run = (step) => () => action.run(() => step().catch(toastError));
   const snooze = () =>
     askForSnooze((snoozedUntilWallMs) => apply({ changes: { status: "TICKET_STATUS_SNOOZED", snoozedUntilWallMs } }));
+  const markAsSpam = () =>
+    askForSpam(chosen, (markedIds) => {
+      set(chosen.filter(({ ticketId }) => !markedIds.includes(ticketId)));
+      onDone();
+    });
   /** @type {import("../../components/menu.js").MenuItems} */
   const more = [
     { label: t("assignToMe"), icon: "user-check", onSelect: run(() => apply({ changes: { assignee: me().name } })) },
     { label: t("snooze"), icon: "alarm-clock", onSelect: snooze },
+    { label: t("markAsSpam"), icon: "shield-alert", onSelect: markAsSpam },
     { label: t("clearSelection"), icon: "x", onSelect: () => set([]) },
   ];
   const hasAll = chosen.length >= Math.min(BULK_MAX, listed.filter((ticket) => !isMerged(ticket)).length);

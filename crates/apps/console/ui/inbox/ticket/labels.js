@@ -105,9 +105,10 @@ export function urgentTarget({ sla }) {
 }
 
 /** The badges that set a ticket apart from an ordinary one. @param {tickets.Ticket} ticket */
-export function marks({ problem, parentId, internal, tier, withSupervisor }) {
+export function marks({ problem, parentId, internal, tier, withSupervisor, spam }) {
   const kind = problem ? t("problem") : parentId ? t("subtask") : internal && t("internal");
   return html`${kind && html`<span class="badge outline">${kind}</span>`}
+    ${spam && html`<span class="badge bad">${t("spam")}</span>`}
     ${tier > 1 && html`<span class="badge warn">${t("tierNumber", { tier })}</span>`}
     ${withSupervisor && html`<span class="badge warn">${t("withSupervisor")}</span>`}`;
 }

@@ -42,6 +42,7 @@ function valueText(field, value, kind) {
 /** Describes one changed value, such as `Priority: Normal → High`. @param {tickets.FieldChange} change @param {tickets.TicketEntry} entry */
 export function changeText({ field, from, to }, { kind }) {
   if (field === "state") return valueText(field, to, kind);
+  if (field === "spam") return t(to === "true" ? "markedAsSpam" : "notSpam");
   if (field === "with_supervisor") return t(to === "true" ? "withSupervisor" : "leftSupervisor");
   const key = field.replace(/_(\w)/g, (_, letter) => letter.toUpperCase());
   const name = field.startsWith("fields.") ? nameIn("fields", field.slice("fields.".length)) : label(key);

@@ -29,7 +29,7 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 const INTERVALS_MS = [15 * MINUTE_MS, HOUR_MS, 6 * HOUR_MS, 12 * HOUR_MS, DAY_MS, 7 * DAY_MS];
 /** What the form proposes until backups are configured. */
-const PROPOSAL = { intervalMs: String(HOUR_MS), keepLast: 24, keepDaily: 7, encrypt: true };
+const PROPOSAL = { intervalMs: String(HOUR_MS), keepLast: 24, keepDaily: 7, unencrypted: false };
 
 /** @param {backup.Destination | undefined} destination @param {string} node The node to propose for a directory. @returns {Place} */
 function toPlace(destination, node) {
@@ -41,7 +41,7 @@ function toPlace(destination, node) {
 
 /** @param {backup.BackupSettings | undefined} settings @param {api.GetStatusResponse} status */
 function toForm(settings, { groups, answeredBy }) {
-  const { intervalMs, keepLast, keepDaily, encrypt } = settings?.destination ? settings : PROPOSAL;
+  const { intervalMs, keepLast, keepDaily, unencrypted } = settings?.destination ? settings : PROPOSAL;
   const own = new Map(settings?.cells.map(({ cell, destination }) => [cell, destination]));
   const names = new Set([...groups.filter(({ cell }) => cell !== 0).map(({ group }) => group), ...own.keys()]);
   const cells = Object.fromEntries([...names].map((cell) => [cell, toPlace(own.get(cell), answeredBy)]));
@@ -49,15 +49,15 @@ function toForm(settings, { groups, answeredBy }) {
     intervalMs,
     keepLast,
     keepDaily,
-    encrypt,
+    encrypt: !unencrypted,
     cells,
     main: { kind: "directory", ...toPlace(settings?.destination, answeredBy) },
   };
 }
 
 /**
- * Stores a secret access key that the user typed. The secret is named after the access key, so that the current
- * destination keeps working if the new settings are refused.
+ * Stores a secret access key that the user typed. The secret gets a new name, so that the current destination keeps
+ * working if the new settings are refused.
  * @param {Place} place @param {Place | undefined} stored @returns {Promise<Partial<backup.Destination>>}
  */
 async function toDestination({ kind, directory = {}, s3: { secretKey, ...bucket } = {} }, stored) {
@@ -66,17 +66,24 @@ async function toDestination({ kind, directory = {}, s3: { secretKey, ...bucket 
   if (!secretKey && bucket.accessKeyId !== stored?.s3?.accessKeyId)
     throw new ApiError({ message: t("secretRequired") });
   if (!secretKey) return bucket;
-  const secret = `backup-${bucket.accessKeyId}`;
-  await connection.call("SecretService/SetSecret", { requestId: newId(), name: secret, value: secretKey });
+  const secret = `backup-${bucket.accessKeyId}-${newId().slice(0, 8)}`;
+  await connection.call("SecretService/SetSecret", {
+    requestId: newId(),
+    name: secret,
+    value: secretKey,
+    purpose: "SECRET_PURPOSE_BACKUP",
+    endpointUrl: bucket.endpoint,
+  });
   return { ...bucket, secret };
 }
 
 /** @param {Form} form @param {Int64} revision @param {Form} stored */
-async function save({ main, cells, intervalMs, ...rest }, revision, stored) {
+async function save({ main, cells, intervalMs, encrypt, ...rest }, revision, stored) {
   const own = Object.entries(cells).filter(([, { kind }]) => kind);
   const settings = {
     ...rest,
     intervalMs: Number(intervalMs),
+    unencrypted: !encrypt,
     destination: await toDestination(main, stored.main),
     cells: await Promise.all(
       own.map(async ([cell, place]) => ({ cell, destination: await toDestination(place, stored.cells[cell]) })),
@@ -126,6 +133,7 @@ function placeFields(at, otherKinds, { nodes, settings }) {
       attributes: { required: true, pattern: "s3://.+", placeholder: "s3://acme-backups/antiphon" },
     }),
     s3("endpoint", shared("endpoint"), { attributes: { type: "url", placeholder: "Amazon S3" } }),
+    s3("allowPrivateHost", shared("allowPrivateHost"), { kind: "flag" }),
     s3("region", t("region"), { attributes: { placeholder: "us-east-1" } }),
     s3("accessKeyId", t("accessKeyId"), { attributes: { required: true, spellcheck: false } }),
     s3("secretKey", t("secretKey"), {

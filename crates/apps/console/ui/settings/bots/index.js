@@ -94,6 +94,7 @@ function botGroups() {
         field("replyTokensMax", t("replyTokens"), { ...number(300, 1, 2000), when: isLlm }),
         field("conversationTokensMax", t("conversationTokens"), { ...number(20_000, 2), when: isLlm }),
         field("url", "URL", { hint: t("urlHint"), attributes: { type: "url", required: true }, when: isExternal }),
+        field("allowPrivateHost", shared("allowPrivateHost"), { kind: "flag", when: isExternal }),
         field("secretName", t("secret"), { hint: t("secretHint"), attributes: { required: true }, when: isExternal }),
         field("timeoutMs", t("timeout"), { ...number(4000, 100, 4000), hint: t("timeoutHint") }),
         field("orderLookup", t("orderLookup"), { kind: "flag", when: (values) => !isExternal(values) }),

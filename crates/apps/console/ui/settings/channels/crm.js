@@ -38,6 +38,7 @@ function save({ revision, reload }, endpoints) {
   return connection.call("CustomerService/SetCrmSettings", { requestId: newId(), endpoints, revision }).finally(reload);
 }
 
+const newName = () => `crm-${newId().slice(0, 8)}`;
 const newSecret = () => `whsec_${btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))))}`;
 
 /** Edits the endpoint at an index, or adds one after the last. @param {Stored} stored @param {number} at */
@@ -47,8 +48,9 @@ function editEndpoint(stored, at) {
     title: t(existing ? "editEndpoint" : "addEndpoint"),
     initial: {
       url: "",
-      secretName: "crm",
+      secretName: stored.secretNames.includes("crm") ? newName() : "crm",
       accounts: [],
+      allowPrivateHost: false,
       ...existing,
       timeoutMs: existing?.timeoutMs || DEFAULT_TIMEOUT_MS,
       secret: "",
@@ -57,6 +59,7 @@ function editEndpoint(stored, at) {
       field("url", "URL", {
         attributes: { type: "url", required: true, placeholder: "https://crm.example.com/antiphon" },
       }),
+      field("allowPrivateHost", shared("allowPrivateHost"), { kind: "flag" }),
       field("secretName", t("secretName"), { attributes: { required: true } }),
       field("secret", shared("signingSecret"), {
         hint: t("secretHint"),
@@ -70,12 +73,24 @@ function editEndpoint(stored, at) {
       }),
     ],
     async submit({ secret = "", ...endpoint }) {
-      const [name, typed] = [endpoint.secretName, secret.trim()];
+      const typed = secret.trim();
       if (typed && !SECRET.test(typed)) throw new ApiError({ message: t("secretInvalid") });
+      const isStored = stored.secretNames.includes(endpoint.secretName);
+      // A stored secret belongs to one address, so another address needs another secret.
+      if (typed && isStored && endpoint.url !== existing?.url) endpoint.secretName = newName();
+      // The endpoint is saved first, so that a refused one cannot replace a secret that is in use.
       await save(stored, stored.endpoints.toSpliced(at, 1, endpoint));
-      if (!typed && stored.secretNames.includes(name)) return;
+      if (!typed && isStored) return;
       const value = typed || newSecret();
-      await connection.call("SecretService/SetSecret", { requestId: newId(), name, value }).finally(stored.reload);
+      await connection
+        .call("SecretService/SetSecret", {
+          requestId: newId(),
+          name: endpoint.secretName,
+          value,
+          purpose: "SECRET_PURPOSE_CRM",
+          endpointUrl: endpoint.url,
+        })
+        .finally(stored.reload);
       if (!typed) showSecret(shared("signingSecret"), value);
     },
   });

@@ -3,6 +3,7 @@
 // Secrets are write-only: the form never has a stored one, and sends only those that the user typed or removed.
 
 import { field, named } from "../../components/draft.js";
+import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
 /** @typedef {ReturnType<typeof toForm>} Form */
@@ -23,6 +24,7 @@ export function toForm(settings) {
     fallbackAccounts: (settings?.fallbackAccounts ?? []).map((account) => ({ account })),
     replyWindowHours: Number(settings?.replyWindowMs ?? 0) / HOUR_MS || undefined,
     replyQuota: settings?.replyQuota || undefined,
+    requestsPerHour: settings?.requestsPerHour || undefined,
   };
 }
 
@@ -65,10 +67,11 @@ function optionFields({ name: adapter, options }, storedSecrets) {
 function connectionGroup({ settings, secretOptionsSet }, adapters) {
   const label = (/** @type {channels.AdapterInfo} */ { name, experimental }) =>
     experimental ? t("experimental", { name }) : name;
+  const privateHost = field("allowPrivateHost", shared("allowPrivateHost"), { kind: "flag" });
   const current = adapters.find(({ name }) => name === settings?.adapter);
   if (current) {
     const text = `${label(current)}: ${current.description} ${secretOptionsSet.length > 0 ? t("secretsAgain") : ""}`;
-    return { title: t("connection"), text, fields: optionFields(current, secretOptionsSet) };
+    return { title: t("connection"), text, fields: [...optionFields(current, secretOptionsSet), privateHost] };
   }
   /** @type {import("../../components/draft.js").Option[]} */
   const options = adapters.map((adapter) => [adapter.name, `${label(adapter)}: ${adapter.description}`]);
@@ -76,7 +79,7 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
   return {
     title: t("connection"),
     text: t("connectionText"),
-    fields: [choice, ...adapters.flatMap((adapter) => optionFields(adapter, []))],
+    fields: [choice, ...adapters.flatMap((adapter) => optionFields(adapter, [])), privateHost],
   };
 }
 
@@ -136,6 +139,11 @@ export function channelGroups(stored, adapters, otherAccounts) {
       ],
     },
     sendersGroup(stored),
+    {
+      title: t("floods"),
+      text: t("floodsText"),
+      fields: [field("requestsPerHour", t("requestsPerHour"), limit({ max: 4_294_967_295, placeholder: "1000" }))],
+    },
     {
       title: t("failover"),
       text: t("failoverText"),

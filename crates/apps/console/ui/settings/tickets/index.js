@@ -109,14 +109,20 @@ async function loadLimits() {
     settings: {
       ...settings,
       limit: Number(settings?.compensationLimitMinor) / minorUnits(settings?.currency ?? "EUR"),
+      agentLimit: Number(settings?.agentCompensationLimitMinor) / minorUnits(settings?.currency ?? "EUR") || undefined,
     },
   };
 }
 
 /** @param {Awaited<ReturnType<typeof loadLimits>>["settings"]} form @param {Int64} revision */
-function saveLimits({ limit, ...settings }, revision) {
+function saveLimits({ limit, agentLimit = 0, ...settings }, revision) {
+  const units = minorUnits(settings.currency ?? "EUR");
   return store(
-    { ...settings, compensationLimitMinor: Math.round(limit * minorUnits(settings.currency ?? "EUR")) },
+    {
+      ...settings,
+      compensationLimitMinor: Math.round(limit * units),
+      agentCompensationLimitMinor: Math.round(agentLimit * units),
+    },
     revision,
   );
 }
@@ -128,6 +134,11 @@ function Limits() {
       text: t("compensationText"),
       fields: [
         field("limit", t("limit"), { kind: "number", attributes: { required: true, min: 0, max: 1e9, step: "any" } }),
+        field("agentLimit", t("agentLimit"), {
+          kind: "number",
+          hint: t("agentLimitHint"),
+          attributes: { min: 0, max: 1e9, step: "any" },
+        }),
         field("currency", t("currency"), {
           hint: t("currencyHint"),
           attributes: { required: true, pattern: "[A-Z]{3}" },
@@ -146,8 +157,30 @@ function Limits() {
   <//>`;
 }
 
+const VISIBILITIES = /** @type {const} */ (["AGENT_VISIBILITY_QUEUES", "AGENT_VISIBILITY_ALL", "AGENT_VISIBILITY_OWN"]);
+
+async function loadVisibility() {
+  const { settings, revision } = await refreshCatalog();
+  const agentVisibility = VISIBILITIES.find((value) => value === settings?.agentVisibility) ?? VISIBILITIES[0];
+  return { revision, settings: { ...settings, agentVisibility } };
+}
+
+function Visibility() {
+  const groups = () => [
+    {
+      title: t("visibility"),
+      text: t("visibilityText"),
+      fields: [field("agentVisibility", t("agentsSee"), { options: VISIBILITIES.map((value) => [value, t(value)]) })],
+    },
+  ];
+  return html`<${Page} title=${t("visibilityTitle")}>
+    ${whenLoaded(useQuery(loadVisibility, []), (initial) => html`<${RevisionForm} groups=${groups()} initial=${initial} load=${loadVisibility} save=${store} />`)}
+  <//>`;
+}
+
 const SECTIONS = /** @type {const} */ ([
   ["departments", "departmentsTitle", "users", listsView("departmentsTitle", ["departments"])],
+  ["agent-access", "visibilityTitle", "users", Visibility],
   ["ticket-fields", "fieldsTitle", "list", listsView("fieldsTitle", ["types", "fields"])],
   [
     "ticket-rules",

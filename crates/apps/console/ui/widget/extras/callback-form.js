@@ -11,6 +11,7 @@ import { t } from "./messages.js";
 
 /** @type {Record<string, Parameters<typeof t>[0]>} */
 const PROBLEMS = {
+  RATE_LIMITED: "callbackLimit",
   RESOURCE_EXHAUSTED: "callbackLimit",
   NOT_ALLOWED: "callbackWithdrawn",
   CONVERSATION_CLOSED: "callbackEnded",

@@ -1,0 +1,259 @@
+//! Finds what a replica still holds of erased customers, and removes it from the cell's state and
+//! from the archive's files.
+//!
+//! A purge keeps no state of its own. Each call compares the replica with all tombstones and takes
+//! the next steps, so it resumes after any failure, and a replica that was down catches up. Every
+//! replica asks the leader for the commands that it needs, because the leader may have dropped a
+//! range for lack of space. See `rewrite` for replacing a range's digest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use acd::conversation::Conversation;
+use acd::purge::{PURGE_BATCH_MAX, Purge, REWRITE_CONVERSATIONS_MAX};
+use acd::queue_stats::CustomerRecord;
+use ports::{LeaderClient, read_records};
+use prost::Message as _;
+use proto_api::rpc::decode_response;
+use proto_internal::raft::v1::{ForwardCall, PurgeResponse};
+use records::{Key, Order, Query, Record, Records, Scan};
+use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
+use storage::archive::{ArchiveRecord, PAGE_RECORDS_MAX, PageRequest, SearchScope};
+use tokio::time::{Instant, sleep, timeout};
+use types::ids::{AccountId, CellId, ConversationId, CustomerKey, LogIndex};
+use types::version::ERASURE_VERSION;
+
+use super::{CellArchive, NodeArchive};
+
+/// How long the leader may take to commit a command.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long one call keeps taking steps. A small purge needs about two seconds.
+const ATTEMPT_DURATION: Duration = Duration::from_secs(4);
+/// Delay between two steps, in which the eviction and the verification proceed.
+const STEP_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What the local files hold of erased customers.
+#[derive(Default)]
+struct Findings {
+    /// The log index at which each erased conversation was sealed, by its ID.
+    erased: BTreeMap<u64, u64>,
+    /// The unreadable records that the index attributes to an erased customer.
+    unreadable: BTreeSet<u64>,
+}
+
+/// Returns the time up to which a tombstone erases, in Unix milliseconds. A corrupt one erases
+/// everything, as it also hides everything.
+fn erased_wall_ms(tombstone: &Record) -> u64 {
+    Tombstone::decode(&*tombstone.value).map_or(u64::MAX, |decoded| decoded.erased_wall_ms)
+}
+
+fn is_erased(record: &ArchiveRecord, tombstone: &Record) -> bool {
+    let key = std::str::from_utf8(&record.customer).ok().and_then(|key| key.split_once('\0'));
+    key.is_some_and(|(account, customer)| identity_id(account, customer) == tombstone.key.id())
+        && record.opened_wall_ms <= erased_wall_ms(tombstone)
+}
+
+/// Returns the hash under which the archive indexes the customer of a tombstone.
+fn customer_hash(tombstone: &Record) -> Option<[u8; 8]> {
+    let digits = tombstone.key.id().get(..16)?;
+    u64::from_str_radix(digits, 16).ok().map(u64::to_be_bytes)
+}
+
+/// Returns the command for the erased ones among a state's ended conversations and idle customers,
+/// or `None` if there are none. The command is empty if they only wait to be archived.
+fn purge_of_state(
+    records: &Records,
+    ended: &[Arc<Conversation>],
+    idle: &[Arc<CustomerRecord>],
+) -> Option<Purge> {
+    let erased_ms = |account: &AccountId, customer: &CustomerKey| {
+        let key = Key::new(TOMBSTONE, &identity_id(account.as_str(), customer.as_str()));
+        records.get(&key).map(|tombstone| erased_wall_ms(&tombstone))
+    };
+    let mut purge = Purge::default();
+    let mut has_conversations = false;
+    for found in ended {
+        if erased_ms(&found.account, &found.customer).is_some_and(|ms| found.created_wall_ms <= ms)
+        {
+            has_conversations = true;
+            purge.conversations.extend((!found.is_sealed()).then_some(found.id.index));
+        }
+    }
+    for found in idle {
+        if erased_ms(&found.account, &found.customer).is_some() {
+            purge.customers.push(found.key_hash());
+        }
+    }
+    purge.conversations.truncate(PURGE_BATCH_MAX);
+    purge.customers.truncate(PURGE_BATCH_MAX);
+    (has_conversations || !purge.customers.is_empty()).then_some(purge)
+}
+
+impl CellArchive {
+    /// Takes the next steps in removing the customers that have a tombstone from this replica's state
+    /// and archive files. Succeeds once neither holds anything of theirs.
+    ///
+    /// # Errors
+    /// Returns what the purge is waiting for, without customer data. The caller tries again.
+    pub async fn purge_erased(&self) -> Result<(), String> {
+        let view = &self.shared.view;
+        if view.with(|cell, _| cell.state().records().usage_of(TOMBSTONE).records == 0) {
+            return Ok(());
+        }
+        let deadline = Instant::now() + ATTEMPT_DURATION;
+        while let Err(reason) = self.purge_step().await {
+            if Instant::now() >= deadline {
+                return Err(format!("{}: {reason}", self.shared.cell.name()));
+            }
+            sleep(STEP_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn purge_step(&self) -> Result<(), String> {
+        self.purge_state().await?;
+        self.purge_archive().await
+    }
+
+    async fn purge_state(&self) -> Result<(), String> {
+        let (records, ended, idle) = self.shared.view.with(|cell, _| {
+            let state = cell.state();
+            let ended = state.conversations().filter(|found| found.phase.is_over());
+            let ended: Vec<Arc<Conversation>> = ended.cloned().collect();
+            let idle: Vec<Arc<CustomerRecord>> = state.idle_customers().cloned().collect();
+            (state.records().clone(), ended, idle)
+        });
+        let pool = &self.shared.node_archive.env.disk_reads;
+        let find = move |records: Records| purge_of_state(&records, &ended, &idle);
+        let found = read_records(pool, records, find).await;
+        let Some(purge) = found.map_err(|error| error.to_string())? else {
+            return Ok(());
+        };
+        if purge != Purge::default() {
+            self.commit_purge(&purge).await?;
+        }
+        Err("erased conversations are leaving the cell's memory".to_owned())
+    }
+
+    async fn purge_archive(&self) -> Result<(), String> {
+        if !self.is_current() {
+            return Err("the archive is being verified or repaired".to_owned());
+        }
+        let Findings { erased, unreadable } = self.find_erased().await?;
+        let evicted_upto = self.evicted_upto().0;
+        let ranges = self.retained_ranges();
+        let is_settled = erased.is_empty() && unreadable.is_empty();
+        let has_unreadable = !unreadable.is_empty();
+        // No digest covers the records of expired and dropped ranges, so they need no command.
+        let mut uncovered = unreadable;
+        let mut covered = BTreeMap::new();
+        for (conversation, sealed) in erased {
+            if ranges.iter().any(|range| range.after.0 < sealed && sealed <= range.upto.0) {
+                covered.insert(conversation, sealed);
+            } else if sealed <= evicted_upto || self.is_stray(conversation, sealed) {
+                uncovered.insert(conversation);
+            }
+        }
+        let store = &self.shared.node_archive.store;
+        let removed = store.erase(self.shared.cell.0, uncovered).await;
+        if has_unreadable {
+            self.invalidate();
+        }
+        removed.map_err(|error| error.to_string())?;
+        if !covered.is_empty() {
+            self.rewrite(&covered).await?;
+        }
+        match is_settled && self.is_current() {
+            true => Ok(()),
+            false => Err("erased conversations are being removed from the archive".to_owned()),
+        }
+    }
+
+    /// Returns true if a stored record is neither in the cell's state nor in an archived range.
+    fn is_stray(&self, conversation: u64, sealed: u64) -> bool {
+        let id = ConversationId { cell: self.shared.cell, index: LogIndex(conversation) };
+        self.shared.view.with(|cell, _| {
+            cell.state().meta().archive.upto.0 < sealed && cell.state().conversation(id).is_none()
+        })
+    }
+
+    /// Looks up every tombstone in the archive, until one rewrite is full.
+    async fn find_erased(&self) -> Result<Findings, String> {
+        let pool = &self.shared.node_archive.env.disk_reads;
+        let mut findings = Findings::default();
+        let mut scan = Scan::prefix(TOMBSTONE, Order::Id, "");
+        loop {
+            let query = Query::Scan(scan.clone());
+            let read = move |records: Records| records.query(&query);
+            let page = read_records(pool, self.shared.view.records(), read).await;
+            let page = page.map_err(|error| error.to_string())?;
+            for tombstone in &page.records {
+                self.find_conversations(tombstone, &mut findings).await?;
+            }
+            if page.next_cursor.is_empty() || findings.erased.len() >= REWRITE_CONVERSATIONS_MAX {
+                return Ok(findings);
+            }
+            scan.cursor = page.next_cursor;
+        }
+    }
+
+    async fn find_conversations(
+        &self,
+        tombstone: &Record,
+        findings: &mut Findings,
+    ) -> Result<(), String> {
+        let Some(hash) = customer_hash(tombstone) else {
+            return Ok(());
+        };
+        let store = &self.shared.node_archive.store;
+        let scope = SearchScope { cell: Some(self.shared.cell.0), ..SearchScope::default() };
+        let mut request = PageRequest { after: None, records_max: PAGE_RECORDS_MAX };
+        while findings.erased.len() < REWRITE_CONVERSATIONS_MAX {
+            let page = store.by_customer_hash(hash, scope.clone(), request).await;
+            let page = page.map_err(|error| error.to_string())?;
+            findings.unreadable.extend(page.damaged.iter().map(|damaged| damaged.conversation));
+            for record in &page.records {
+                if is_erased(record, tombstone) && findings.erased.len() < REWRITE_CONVERSATIONS_MAX
+                {
+                    findings.erased.insert(record.conversation, record.sealed);
+                }
+            }
+            request.after = page.next;
+            if request.after.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the cell's leader to commit a command.
+    pub(super) async fn commit_purge(&self, purge: &Purge) -> Result<(), String> {
+        if self.shared.view.with(|cell, _| cell.version() < ERASURE_VERSION) {
+            return Err("the upgrade is not finalized: antiphon upgrade finalize".to_owned());
+        }
+        let request = codec::cell::purge::purge_to_wire(purge);
+        let call = ForwardCall { group: self.shared.cell.0, ..ForwardCall::new(&request) };
+        let sent = LeaderClient::call(&self.shared.node_archive.forwarder, call);
+        let answer = timeout(COMMIT_TIMEOUT, sent).await;
+        let answer = answer.map_err(|_| "the cell's leader did not respond".to_owned())?;
+        decode_response::<PurgeResponse>(answer).map(drop).map_err(|refusal| refusal.message)
+    }
+}
+
+impl NodeArchive {
+    /// Deletes the archives of the cells that are not in `hosted`, and replaces the index's files.
+    /// An archive that may be the only copy is kept, and the call fails until an operator removes it.
+    /// Call this after [`CellArchive::purge_erased`] has succeeded for each hosted cell.
+    ///
+    /// # Errors
+    /// Returns what the purge is waiting for, without customer data. The caller tries again.
+    pub async fn purge_files(&self, hosted: &[CellId]) -> Result<(), String> {
+        for cell in self.store.cells() {
+            if !hosted.contains(&CellId(cell)) {
+                self.purge_former_cell(cell).await?;
+            }
+        }
+        self.store.compact_index().await.map_err(|error| error.to_string())
+    }
+}

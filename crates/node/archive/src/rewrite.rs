@@ -1,0 +1,193 @@
+//! Rewrites archived ranges without their erased conversations.
+//!
+//! A replica computes the new digests from a copy that matches the old ones, and the cell commits
+//! them with the list of conversations. Only then does each replica remove those from its files. A
+//! peer that still has them no longer matches the digest, so no repair copies them back.
+//!
+//! The state keeps only the last list. The next rewrite therefore waits until a majority of the
+//! voters have applied it, and a replica that has missed a list repairs the range from them.
+
+use std::collections::BTreeMap;
+
+use acd::archive::ArchivedRange;
+use acd::checkpoint::Digest;
+use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
+use futures::StreamExt as _;
+use proto_internal::raft::v1::ArchiveCoverageRequest;
+use storage::archive::{Hash16, RecordHash, SealPosition, chain_step};
+use types::ids::LogIndex;
+
+use super::CellArchive;
+
+/// How often a rewrite is proposed in a row. It is ignored if the current day has grown meanwhile.
+const PROPOSALS_MAX: usize = 4;
+
+/// The digests of the start of a range, with and without the erased conversations.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Rehash {
+    /// The log index up to which the range has been read.
+    upto: u64,
+    old_digest: Hash16,
+    old_count: u64,
+    digest: Hash16,
+    count: u64,
+}
+
+impl Rehash {
+    fn add(&mut self, record: &RecordHash, is_erased: bool) {
+        let Some(hash) = record.hash else {
+            return;
+        };
+        self.old_digest = chain_step(self.old_digest, hash);
+        self.old_count += 1;
+        if !is_erased {
+            self.digest = chain_step(self.digest, hash);
+            self.count += 1;
+        }
+    }
+
+    /// Returns the new range, if what was read is the agreed one. With `lost` records that no member
+    /// can read, only the count can be compared, and the new digest omits those too.
+    fn finish(&self, range: &ArchivedRange, lost: u64) -> Option<RewrittenRange> {
+        let is_agreed = self.old_digest == range.digest.0 || lost > 0;
+        (is_agreed && self.old_count + lost == range.count).then_some(RewrittenRange {
+            upto: range.upto,
+            count: self.count,
+            digest: Digest(self.digest),
+        })
+    }
+}
+
+impl CellArchive {
+    /// Returns true if the archive is complete, and each range was verified since its last rewrite.
+    pub fn is_current(&self) -> bool {
+        let ranges = self.retained_ranges();
+        let is_outdated = |range: &ArchivedRange| self.shared.verified.lock().is_outdated(range);
+        !ranges.iter().any(is_outdated) && self.is_complete()
+    }
+
+    /// Returns true if the local files reflect at least this many of the cell's rewrites.
+    pub(super) fn has_applied_rewrites(&self, rewrites: u64) -> bool {
+        rewrites == 0 || (self.archive_record().rewrites >= rewrites && self.is_current())
+    }
+
+    /// Removes the conversations of the last rewrite from the local files, if it has changed `range`
+    /// since the range was verified. After a failure, the range is repaired like a damaged one.
+    pub(super) async fn apply_rewrite(&self, range: &ArchivedRange) {
+        let record = self.archive_record();
+        if range.rewrite != record.rewrites || !self.shared.verified.lock().is_outdated(range) {
+            return;
+        }
+        let cell = self.shared.cell;
+        let erased = record.erased.iter().map(|index| index.0).collect();
+        if let Err(error) = self.shared.node_archive.store.erase(cell.0, erased).await {
+            tracing::warn!(cell = cell.name(), %error, "failed to remove erased conversations");
+        }
+    }
+
+    /// Proposes a rewrite without `erased`, which maps conversations to the log indexes that sealed
+    /// them. Success does not mean that the cell has accepted it.
+    pub(super) async fn rewrite(&self, erased: &BTreeMap<u64, u64>) -> Result<(), String> {
+        let before = self.archive_record();
+        self.check_majority_applied(before.upto.0, before.rewrites).await?;
+        let mut progress: BTreeMap<LogIndex, Rehash> = BTreeMap::new();
+        for _ in 0..PROPOSALS_MAX {
+            let record = self.archive_record();
+            if record.rewrites != before.rewrites {
+                break;
+            }
+            let mut ranges = Vec::new();
+            for range in &record.ranges {
+                if erased.values().any(|sealed| range.after.0 < *sealed && *sealed <= range.upto.0)
+                {
+                    let start = Rehash { upto: range.after.0, ..Rehash::default() };
+                    let rehash = progress.entry(range.after).or_insert(start);
+                    ranges.push(self.rehash(range, rehash, erased).await?);
+                }
+            }
+            let rewrite = ArchiveRewrite {
+                number: record.rewrites + 1,
+                ranges,
+                erased: erased.keys().copied().map(LogIndex).collect(),
+            };
+            self.commit_purge(&Purge { rewrite: Some(rewrite), ..Purge::default() }).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_majority_applied(&self, upto: u64, rewrites: u64) -> Result<(), String> {
+        if rewrites == 0 {
+            return Ok(());
+        }
+        let request = ArchiveCoverageRequest { upto, rewrites };
+        let answers: Vec<_> = self.call_peers(&request).collect().await;
+        let here = usize::from(self.has_applied_rewrites(rewrites));
+        let applied = answers.iter().flatten().count() + here;
+        match applied * 2 > answers.len() + 1 {
+            true => Ok(()),
+            false => Err("the other replicas are still rewriting their archives".to_owned()),
+        }
+    }
+
+    /// Reads the rest of a range from disk, and returns it without the erased conversations.
+    async fn rehash(
+        &self,
+        range: &ArchivedRange,
+        rehash: &mut Rehash,
+        erased: &BTreeMap<u64, u64>,
+    ) -> Result<RewrittenRange, String> {
+        let mut next = Some(SealPosition::last_of(rehash.upto));
+        while let Some(after) = next {
+            let page = self.local_hashes(range, after).await?;
+            for record in &page.hashes {
+                rehash.add(record, erased.contains_key(&record.at.conversation));
+            }
+            next = page.next;
+        }
+        rehash.upto = range.upto.0;
+        let lost = self.shared.verified.lock().lost_count(range);
+        let rewritten = rehash.finish(range, lost);
+        rewritten.ok_or_else(|| "the archive does not match the cell's digest yet".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::quorum::chain_hashes;
+    use super::super::test_range;
+    use super::*;
+
+    /// Reads records with these hashes, of which the one with the hash 2 is erased.
+    fn read(hashes: &[Option<u8>]) -> Rehash {
+        let mut rehash = Rehash::default();
+        for byte in hashes {
+            let hash = byte.map(|byte| [byte; 16]);
+            rehash.add(&RecordHash { at: SealPosition::default(), hash }, *byte == Some(2));
+        }
+        rehash
+    }
+
+    fn agreed() -> ArchivedRange {
+        let digest = Digest(chain_hashes([0; 16], &[[1; 16], [2; 16], [3; 16]]));
+        ArchivedRange { count: 3, digest, ..test_range(0) }
+    }
+
+    #[test]
+    fn new_digest_omits_only_the_erased_conversation() {
+        let new = read(&[Some(1), Some(2), Some(3)]).finish(&agreed(), 0).unwrap();
+        assert_eq!((new.count, new.digest.0), (2, chain_hashes([0; 16], &[[1; 16], [3; 16]])));
+    }
+
+    #[test]
+    fn copy_that_is_not_the_agreed_one_yields_no_digest() {
+        assert_eq!(read(&[Some(1), Some(2), Some(9)]).finish(&agreed(), 0), None);
+        assert_eq!(read(&[Some(1), Some(2), None]).finish(&agreed(), 0), None);
+    }
+
+    #[test]
+    fn range_with_lost_records_is_rewritten_only_if_all_others_were_read() {
+        let new = read(&[Some(1), Some(2), None]).finish(&agreed(), 1);
+        assert_eq!(new.map(|new| new.count), Some(1));
+        assert_eq!(read(&[None, Some(2), None]).finish(&agreed(), 1), None);
+    }
+}

@@ -1,0 +1,250 @@
+//! Which staff may see a request, and through it a customer.
+//!
+//! [`may_see`] is the only rule. Every RPC, list, search, stream and notification gathers the
+//! [`RequestFacts`] of a ticket, a conversation or a record about one, and asks it. Staff see a
+//! customer if they see a request that the customer has made.
+//!
+//! Invariants: data residency overrides every other reason. A queue's late overflow steps decide who
+//! is offered work, and never who may browse it.
+
+use prost::Message as _;
+use proto_api::v1::{ConversationSummary, Principal, Role};
+use records::{Key, Records};
+use types::ids::{AccountId, AgentId, QueueId};
+use types::routing_config::{
+    AgentProfile, ChannelAccountConfig, OverflowStep, Pool, QueueConfig, Requirement, RoutingConfig,
+};
+
+/// The kind of the record in the control group that holds the ticket settings.
+pub const TICKET_SETTINGS: &str = "ticket_settings";
+/// The ID of that record.
+pub const TICKET_SETTINGS_ID: &str = "settings";
+
+/// What a transcript has in place of a mail from someone other than its customer, such as a Cc
+/// participant. It does not count as a request of the customer.
+pub const PARTICIPANT_NOTICE: &str =
+    "[Another participant has written. The mail is in the ticket.]";
+
+/// Which requests agents see, apart from those that they are involved in.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum AgentVisibility {
+    /// Those of their queues and departments.
+    #[default]
+    Queues,
+    /// All that are not private.
+    All,
+    /// None.
+    Own,
+}
+
+/// The part of `antiphon.tickets.store.v1.SettingsRecord` that is needed outside the ticket service.
+#[derive(Clone, PartialEq, prost::Message)]
+struct SettingsRecord {
+    #[prost(message, optional, tag = "1")]
+    settings: Option<TicketSettings>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TicketSettings {
+    #[prost(int32, tag = "14")]
+    agent_visibility: i32,
+}
+
+impl AgentVisibility {
+    /// Converts a value of `antiphon.tickets.v1.AgentVisibility`. An unknown one shows the least.
+    pub fn from_wire(number: i32) -> Self {
+        match number {
+            0 | 1 => Self::Queues,
+            2 => Self::All,
+            _ => Self::Own,
+        }
+    }
+
+    /// Reads the setting from a replica of the control group, which may be stale.
+    pub fn from_replica(control: &Records) -> Self {
+        let Some(record) = control.get(&Key::new(TICKET_SETTINGS, TICKET_SETTINGS_ID)) else {
+            return Self::default();
+        };
+        match SettingsRecord::decode(&*record.value) {
+            Ok(stored) => Self::from_wire(stored.settings.unwrap_or_default().agent_visibility),
+            Err(_) => Self::Own,
+        }
+    }
+}
+
+/// What decides whether one caller may see one request.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RequestFacts<'a> {
+    /// The customer's channel account. Empty if the request has no customer, as with a problem.
+    pub account: &'a str,
+    /// The queue. If it is empty, the account's default queue applies.
+    pub queue: &'a str,
+    /// The site that received the request. If it is empty, the account's site applies.
+    pub site: &'a str,
+    /// The agent who has the request. The supervisors of that agent's site see it too. May be empty.
+    pub agent: &'a str,
+    /// True if the request was given to the caller: by routing, an assignment or a mention.
+    pub is_involved: bool,
+    /// True if the request's department shares its requests with its members, and the caller is one.
+    pub is_in_department: bool,
+    /// True if the request's department hides it from other agents.
+    pub is_private: bool,
+    /// True if agents see the request only if they are involved.
+    pub is_for_supervisors: bool,
+}
+
+impl<'a> RequestFacts<'a> {
+    /// Returns the facts of a conversation that the caller is not involved in.
+    pub fn of(conversation: &'a ConversationSummary) -> Self {
+        Self {
+            account: &conversation.account,
+            queue: &conversation.queue,
+            site: &conversation.site,
+            agent: &conversation.agent,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the facts of a request that has just arrived on an account.
+    pub fn new_on(account: &'a str) -> Self {
+        Self { account, ..Self::default() }
+    }
+
+    /// Returns the facts of a request on an account that was given to the caller. Only data
+    /// residency hides it.
+    pub fn given_on(account: &'a str) -> Self {
+        Self { account, is_involved: true, ..Self::default() }
+    }
+}
+
+/// Returns true if a staff user or an API key may see a request. Customers have their own rule, in
+/// [`crate::customer_access`].
+pub fn may_see(
+    config: Option<&RoutingConfig>,
+    setting: AgentVisibility,
+    caller: &Principal,
+    request: &RequestFacts<'_>,
+) -> bool {
+    let account = config.and_then(|config| account_config(config, request.account));
+    let queue = match (request.queue, account) {
+        ("", Some(account)) => account.queue.as_str(),
+        (queue, _) => queue,
+    };
+    let site = match (request.site, account) {
+        ("", Some(account)) => account.site.as_str(),
+        (site, _) => site,
+    };
+    let profile = |agent: &str| config.and_then(|config| agent_profile(config, agent));
+    let restricted = account.filter(|account| !account.residency.is_anywhere());
+    match caller.role() {
+        Role::Admin | Role::Integration => true,
+        Role::Supervisor => {
+            let is_resident = restricted.is_none_or(|account| {
+                account.residency.sites().any(|site| allows(&caller.sites, site.as_str()))
+            });
+            let is_in_queues = queue.is_empty() || allows(&caller.queues, queue);
+            let is_at_sites = site.is_empty()
+                || allows(&caller.sites, site)
+                || profile(request.agent)
+                    .is_some_and(|agent| allows(&caller.sites, agent.site.as_str()));
+            (caller.sites.is_empty() || is_resident)
+                && (request.is_involved
+                    || request.is_in_department
+                    || (is_in_queues && is_at_sites))
+        }
+        Role::Agent => {
+            let agent = profile(&caller.agent);
+            let is_resident = restricted.is_none_or(|account| {
+                agent.is_some_and(|agent| account.residency.allows(&agent.site))
+            });
+            let is_shared = || match setting {
+                _ if request.is_for_supervisors => false,
+                AgentVisibility::Own => request.account.is_empty() && !request.is_private,
+                _ if request.is_in_department => true,
+                _ if request.is_private => false,
+                AgentVisibility::All => true,
+                AgentVisibility::Queues => {
+                    config.is_none_or(|config| is_open_to(config, queue, account, agent))
+                }
+            };
+            is_resident && (request.is_involved || is_shared())
+        }
+        Role::Customer | Role::Unspecified => false,
+    }
+}
+
+/// Returns true if the agent belongs to a queue, or no agent who may serve the account does. The
+/// requests of such a queue would otherwise be in no agent's view.
+fn is_open_to(
+    config: &RoutingConfig,
+    queue: &str,
+    account: Option<&ChannelAccountConfig>,
+    agent: Option<&AgentProfile>,
+) -> bool {
+    let Some(queue) = queue_config(config, queue) else {
+        return true;
+    };
+    let serves = |colleague: &AgentProfile| {
+        account.is_none_or(|account| account.residency.allows(&colleague.site))
+            && belongs_to(colleague, queue)
+    };
+    agent.is_some_and(|agent| belongs_to(agent, queue)) || !config.agents.values().any(serves)
+}
+
+/// Returns true if an agent is eligible for a queue before its service-level threshold has passed.
+/// Later overflow steps may only admit their site or the reserve pool, because the last step often
+/// admits everyone.
+pub fn belongs_to(agent: &AgentProfile, queue: &QueueConfig) -> bool {
+    let is_in_time = |step: &&OverflowStep| step.after_ms <= queue.service_level.threshold_ms;
+    let steps = queue.overflow.iter().take_while(is_in_time).count();
+    let is_met = |requirement: &Requirement| match requirement {
+        Requirement::Sites(_) => true,
+        Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
+        _ => requirement.is_met_by(agent),
+    };
+    queue.is_eligible(agent) && queue.requirements_at(steps).iter().all(is_met)
+}
+
+/// Returns true if the agent is at one of the caller's sites, and belongs to one of their queues.
+pub fn manages_agent(config: &RoutingConfig, caller: &Principal, agent: &AgentProfile) -> bool {
+    let mut queues = caller.queues.iter().filter_map(|name| queue_config(config, name));
+    allows(&caller.sites, agent.site.as_str())
+        && (caller.queues.is_empty() || queues.any(|queue| belongs_to(agent, queue)))
+}
+
+/// Returns true if a limit, such as a supervisor's sites, is empty or contains `name`.
+pub fn allows(limit: &[String], name: &str) -> bool {
+    limit.is_empty() || limit.iter().any(|allowed| allowed == name)
+}
+
+/// Returns true if the caller is limited neither to sites nor to queues.
+pub fn is_unlimited(caller: &Principal) -> bool {
+    caller.sites.is_empty() && caller.queues.is_empty()
+}
+
+/// Returns true if [`may_see`] admits the caller to every request, so that no facts are needed.
+pub fn sees_everything(caller: &Principal) -> bool {
+    match caller.role() {
+        Role::Admin | Role::Integration => true,
+        Role::Supervisor => is_unlimited(caller),
+        Role::Agent | Role::Customer | Role::Unspecified => false,
+    }
+}
+
+/// Returns the configured profile of the agent with this ID.
+pub fn agent_profile<'a>(config: &'a RoutingConfig, agent: &str) -> Option<&'a AgentProfile> {
+    config.agents.get(&AgentId::new(agent).ok()?)
+}
+
+/// Returns the configuration of the channel account with this name.
+pub fn account_config<'a>(
+    config: &'a RoutingConfig,
+    account: &str,
+) -> Option<&'a ChannelAccountConfig> {
+    config.channel_accounts.get(&AccountId::new(account).ok()?)
+}
+
+/// Returns the configuration of the queue with this name.
+pub fn queue_config<'a>(config: &'a RoutingConfig, queue: &str) -> Option<&'a QueueConfig> {
+    config.queues.get(&QueueId::new(queue).ok()?)
+}

@@ -1,0 +1,63 @@
+//! Drops the messages that a customer had sent before they were erased.
+//!
+//! The cell's leader is asked for the tombstone, because a node that returns has stale replicas.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Refusal};
+use proto_internal::raft::v1::SpoolRecord;
+use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
+use requests::errors::internal;
+
+use super::{Spool, store};
+
+impl Spool {
+    /// Deletes the messages of erased customers, and the files that hold no deliverable message.
+    ///
+    /// # Errors
+    /// Fails if the disk does, or if a cell has no leader.
+    pub async fn purge(&self) -> Result<(), Refusal> {
+        for messages in self.0.store.by_customer() {
+            self.drop_erased(&messages).await?;
+        }
+        self.0.store.remove_unreadable().await.map_err(|error| internal(error.to_string()))
+    }
+
+    /// Deletes those of one customer's messages that were spooled before the customer's erasure.
+    pub(super) async fn drop_erased(
+        &self,
+        messages: &[(u64, Arc<SpoolRecord>)],
+    ) -> Result<(), Refusal> {
+        let Some((_, first)) = messages.first() else {
+            return Ok(());
+        };
+        let Some(tombstone) = self.tombstone(first).await? else {
+            return Ok(());
+        };
+        for (number, spooled) in messages {
+            if spooled.spooled_wall_ms <= tombstone.erased_wall_ms {
+                self.0.store.remove(*number).await.map_err(|error| internal(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn tombstone(&self, spooled: &SpoolRecord) -> Result<Option<Tombstone>, Refusal> {
+        let (account, customer) = store::customer_of(spooled);
+        let id = identity_id(account, customer);
+        // If the conversation's cell was abandoned, the message goes to the customer's new cell.
+        let home = spooled.open.as_ref().and_then(|opening| self.home_cell(opening).ok());
+        for cell in self.cell_of(spooled).into_iter().chain(home) {
+            match self.0.cells.read_record(cell, TOMBSTONE, &id).await {
+                Ok(found) => return Ok(found.and_then(|value| Tombstone::decode(&*value).ok())),
+                Err(refused) if refused.retry_after_ms > 0 => return Err(refused),
+                Err(refused) if refused.reason() == ErrorReason::OutcomeUnknown => {
+                    return Err(refused);
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+}

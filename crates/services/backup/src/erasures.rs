@@ -1,0 +1,152 @@
+//! Lists each cell's erasures at its destination, so that a restore of an older backup applies them.
+//!
+//! A list has the cell's tombstones, which are hashes and times. It is always encrypted, with a key
+//! that derives from the first cluster key. A restored cluster keeps that key, so it shares the
+//! directory of lists with its predecessors, and with no other cluster. Lists are never pruned.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use keyring::Keyring;
+use prost::Message as _;
+use proto_api::v1::{ErrorReason, Refusal};
+use records::Record;
+use requests::errors::{RefusalExt as _, refusal};
+use service_kit::erasures::{RestoredErasures, Tombstone, Unlisted};
+use service_kit::{
+    CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, RetryPolicy, Scan, Store, Stored, Timer,
+    Transaction, group_name,
+};
+
+use crate::storage::Storage;
+use crate::stored::ListErasures;
+use crate::stored::job_request::Job;
+use crate::{BackupError, RecoveryKey, Result, Service};
+
+const RETRY: RetryPolicy = RetryPolicy::fixed(MINUTE_MS);
+/// The size of a list with about 20 million erasures.
+const LIST_BYTES_MAX: usize = 1 << 30;
+/// The name under which a list is encrypted.
+const LIST_NAME: &str = "erasure list";
+/// How much earlier than its commit a tombstone can be dated.
+const DATING_MARGIN_MS: u64 = DAY_MS;
+
+/// The content of a list's file.
+#[derive(Clone, PartialEq, prost::Message)]
+struct List {
+    #[prost(message, repeated, tag = "1")]
+    tombstones: Vec<Tombstone>,
+}
+
+/// Returns the directory of a cluster's lists, and their key.
+fn locate(root: &Storage, cluster_key: &Keyring) -> Result<(Storage, Keyring)> {
+    let first = RecoveryKey::first_of(cluster_key).zip(cluster_key.derive(1, LIST_NAME));
+    let missing = || BackupError::Cluster("the first cluster key is missing".to_owned());
+    let (recovery_key, key) = first.ok_or_else(missing)?;
+    Ok((root.child(&format!("erasures-{}", recovery_key.id())), Keyring::from_key(key)))
+}
+
+/// Returns the latest erasure of each identity in `roots`, if a backup that started at
+/// `started_wall_ms` may lack it.
+pub(crate) async fn since(
+    roots: &[Storage],
+    cluster_key: &Keyring,
+    started_wall_ms: u64,
+) -> Result<Vec<Tombstone>> {
+    let mut latest = BTreeMap::<String, u64>::new();
+    for root in roots {
+        let (directory, key) = locate(root, cluster_key)?;
+        for name in directory.list().await?.files {
+            if name.ends_with(".partial") {
+                continue;
+            }
+            let sealed = directory.get(&name, LIST_BYTES_MAX).await?;
+            let opened = key.open(LIST_NAME, &sealed).ok();
+            let Some(list) = opened.and_then(|bytes| List::decode(bytes.as_slice()).ok()) else {
+                return Err(BackupError::Damaged(format!(
+                    "the list of erasures {} is truncated or was modified; move it away to restore \
+                     without it, and then repeat those erasures",
+                    directory.path_of(&name).display()
+                )));
+            };
+            for tombstone in list.tombstones {
+                let latest_ms = latest.entry(tombstone.id).or_default();
+                *latest_ms = tombstone.erased_wall_ms.max(*latest_ms);
+            }
+        }
+    }
+    let earliest_ms = started_wall_ms.saturating_sub(DATING_MARGIN_MS);
+    latest.retain(|_, erased_wall_ms| *erased_wall_ms >= earliest_ms);
+    Ok(latest.into_iter().map(|(id, erased_wall_ms)| Tombstone { erased_wall_ms, id }).collect())
+}
+
+/// Refuses while a restored cluster has erasures to apply, whose customers must receive nothing.
+pub(crate) async fn check_applied(store: &Store) -> Result<(), Refusal> {
+    let scan = Scan { limit: 1, ..Scan::prefix(RestoredErasures::KIND, Order::Id, "") };
+    if store.scan::<RestoredErasures>(CONTROL_GROUP, scan).await?.items.is_empty() {
+        return Ok(());
+    }
+    let message =
+        "the cluster is still applying the erasures that followed the backup; retry later";
+    Err(refusal(ErrorReason::Conflict, message).retry(requests::limits::RETRY_BUSY_MS))
+}
+
+/// The timer of [`Unlisted`].
+pub(crate) struct Lister(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for Lister {
+    fn kind(&self) -> &'static str {
+        Unlisted::KIND
+    }
+
+    fn is_outbound(&self) -> bool {
+        true
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RETRY.delay_ms_max)
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let context = &self.0.context;
+        let due = Stored::<Unlisted>::decode(due)?;
+        let sent = Box::pin(self.0.send_erasures(cell)).await;
+        let mut writes = Transaction::default();
+        match sent {
+            Ok(()) => writes.require_unchanged(&due).delete::<Unlisted>(&due.value.id()),
+            Err(error) => {
+                tracing::warn!(cell, %error, "cannot list erasures at the backup destination");
+                writes.update(&due, &Unlisted { due_wall_ms: RETRY.due_ms(1, context.now_ms()) })
+            }
+        };
+        context.store.commit(cell, writes).await.map(drop)
+    }
+}
+
+impl Service {
+    /// Has a node that reaches a cell's destination write the list.
+    async fn send_erasures(&self, cell: u32) -> Result<()> {
+        let target = self.target(cell, &self.settings().await?).await?;
+        // A destination that was never used has no older backup.
+        if target.mark.is_empty() {
+            return Ok(());
+        }
+        let node = self.choose_node(&target, "").await?;
+        self.run_job(&node, &target, Job::ListErasures(ListErasures {})).await.map(drop)
+    }
+
+    /// Replaces a cell's list in the opened destination `root`.
+    pub(crate) async fn list_erasures(&self, root: &Storage, cell: u32) -> Result<()> {
+        let context = &self.context;
+        let scan = Scan::prefix(Tombstone::KIND, Order::Id, "");
+        let list = List { tombstones: context.store.scan_values(cell, scan).await? };
+        let (directory, key) = locate(root, &context.keyring)?;
+        let sealed = key.seal(LIST_NAME, &list.encode_to_vec(), &context.env.random);
+        let name = format!("{}.{}", context.cluster_id, group_name(cell));
+        directory.create().await?;
+        directory.put(&name, sealed.into()).await?;
+        futures::try_join!(directory.sync(), root.sync())?;
+        Ok(())
+    }
+}

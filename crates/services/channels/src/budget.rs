@@ -1,0 +1,168 @@
+//! Counts what an account's senders have written in each hour, and decides what is too much.
+//!
+//! A message counts toward the hour in which it reached the provider, so a backlog is no flood.
+//! The counts are in the memory of the node that receives the messages, so they cost no write.
+//!
+//! Invariant: a message is counted once, however often its provider delivers it.
+
+use std::collections::BTreeMap;
+
+use service_kit::HOUR_MS;
+
+/// The requests that one sender may start in an hour.
+pub(crate) const REQUESTS_PER_SENDER: usize = 20;
+/// The same for a known sender, while the account's budget is used up.
+const REQUESTS_PER_KNOWN_SENDER: usize = 3;
+/// The messages of one sender in an hour. A person in a lively chat writes about half as many.
+const MESSAGES_PER_SENDER: usize = 600;
+const BYTES_PER_SENDER: u64 = 200 << 20;
+/// The default for the requests that all senders of an account may start in an hour.
+const REQUESTS_PER_ACCOUNT: usize = 1_000;
+/// What each of those requests adds to the bytes that they may have together.
+const BYTES_PER_REQUEST: u64 = 2 << 20;
+/// The messages that are remembered for one hour. Beyond it, the budgets of the senders start again.
+const CHARGES_MAX: usize = 50_000;
+/// The hours that are remembered. Messages arrive roughly in order.
+const HOURS_MAX: usize = 2;
+
+/// One inbound message.
+#[derive(Debug, Clone)]
+pub(crate) struct Charge {
+    /// A hash of the sender's address.
+    pub(crate) sender: String,
+    pub(crate) message_id: String,
+    pub(crate) bytes: u64,
+    /// Its thread, if it belongs to no ticket yet. Only a thread's first message is a new request.
+    pub(crate) new_thread: Option<String>,
+    /// When it reached the provider, in Unix milliseconds.
+    pub(crate) wall_ms: u64,
+}
+
+/// The budget that a message exceeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exceeded {
+    Sender,
+    Account,
+}
+
+/// The messages that one account has accepted, by the hour since the Unix epoch.
+#[derive(Debug, Default)]
+pub(crate) struct Budget(BTreeMap<u64, Hour>);
+
+#[derive(Debug, Default)]
+struct Hour {
+    /// By sender.
+    charges: BTreeMap<String, Vec<Charge>>,
+    messages: usize,
+    requests: usize,
+    request_bytes: u64,
+}
+
+impl Budget {
+    /// Counts a message, unless it exceeds a budget. `requests_max` is the account's setting, and 0
+    /// selects the default. A multiple of the default also multiplies the budgets of each sender.
+    pub(crate) fn charge(
+        &mut self,
+        charge: &Charge,
+        requests_max: u32,
+        is_known: bool,
+    ) -> Result<(), Exceeded> {
+        let hour = charge.wall_ms / HOUR_MS;
+        if self.0.len() >= HOURS_MAX && !self.0.contains_key(&hour) {
+            self.0.pop_first();
+        }
+        self.0.entry(hour).or_default().charge(charge, requests_max, is_known)
+    }
+}
+
+impl Hour {
+    fn charge(
+        &mut self,
+        charge: &Charge,
+        requests_max: u32,
+        is_known: bool,
+    ) -> Result<(), Exceeded> {
+        if self.messages >= CHARGES_MAX {
+            self.charges.clear();
+            self.messages = 0;
+        }
+        let earlier = Vec::from_iter(self.charges.get(&charge.sender).into_iter().flatten());
+        if earlier.iter().any(|other| other.message_id == charge.message_id) {
+            return Ok(());
+        }
+        let mut charge = charge.clone();
+        if earlier.iter().any(|other| other.new_thread == charge.new_thread) {
+            charge.new_thread = None;
+        }
+        let is_request = charge.new_thread.is_some();
+        let limit = if requests_max == 0 { REQUESTS_PER_ACCOUNT } else { requests_max as usize };
+        let scale = (limit / REQUESTS_PER_ACCOUNT).max(1);
+        let own_requests = earlier.iter().filter(|other| other.new_thread.is_some()).count();
+        let own_bytes = earlier.iter().map(|other| other.bytes).sum::<u64>();
+        if earlier.len() >= MESSAGES_PER_SENDER * scale
+            || own_bytes >= BYTES_PER_SENDER * scale as u64
+            || (is_request && own_requests >= REQUESTS_PER_SENDER * scale)
+        {
+            return Err(Exceeded::Sender);
+        }
+        if is_request {
+            let bytes_max = (limit as u64 * BYTES_PER_REQUEST).max(BYTES_PER_SENDER);
+            let is_full = self.requests >= limit || self.request_bytes >= bytes_max;
+            let has_reserve = is_known && own_requests < REQUESTS_PER_KNOWN_SENDER;
+            if is_full && !has_reserve {
+                return Err(Exceeded::Account);
+            }
+            self.requests += 1;
+            self.request_bytes += charge.bytes;
+        }
+        self.messages += 1;
+        self.charges.entry(charge.sender.clone()).or_default().push(charge);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(sender: &str, number: usize) -> Charge {
+        Charge {
+            sender: sender.to_owned(),
+            message_id: number.to_string(),
+            bytes: 1,
+            new_thread: Some(number.to_string()),
+            wall_ms: 0,
+        }
+    }
+
+    #[test]
+    fn sender_over_budget_can_still_answer_redeliver_and_write_an_hour_later() {
+        let mut budget = Budget::default();
+        for number in 0..REQUESTS_PER_SENDER {
+            budget.charge(&request("eve", number), 0, false).unwrap();
+        }
+        let next = request("eve", REQUESTS_PER_SENDER);
+        assert_eq!(budget.charge(&next, 0, true), Err(Exceeded::Sender));
+        assert_eq!(budget.charge(&request("eve", 0), 0, false), Ok(()));
+        let answer = Charge { new_thread: None, ..request("eve", 99) };
+        assert_eq!(budget.charge(&answer, 0, false), Ok(()));
+        assert_eq!(budget.charge(&Charge { wall_ms: HOUR_MS, ..next }, 0, false), Ok(()));
+    }
+
+    #[test]
+    fn flood_from_many_senders_leaves_room_for_known_ones() {
+        let mut budget = Budget::default();
+        for number in 0..REQUESTS_PER_ACCOUNT {
+            budget.charge(&request(&number.to_string(), 0), 0, false).unwrap();
+        }
+        assert_eq!(budget.charge(&request("eve", 0), 0, false), Err(Exceeded::Account));
+        assert_eq!(budget.charge(&request("ann", 0), 0, true), Ok(()));
+    }
+
+    #[test]
+    fn large_messages_use_up_a_senders_budget() {
+        let mut budget = Budget::default();
+        budget.charge(&Charge { bytes: BYTES_PER_SENDER, ..request("eve", 0) }, 0, false).unwrap();
+        assert_eq!(budget.charge(&request("eve", 1), 0, false), Err(Exceeded::Sender));
+    }
+}

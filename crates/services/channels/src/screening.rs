@@ -1,0 +1,136 @@
+//! Suspends the messages of blocked senders, and those that exceed a budget.
+//!
+//! Invariant: a mail that is screened out can be released whole, and is then not screened again.
+
+use bytes::Bytes;
+use channel_adapter::{FileContent, InboundMessage, Suspended};
+use proto_api::v1::Refusal;
+use service_kit::block_list::{Blocked, matches_of, without_alias};
+
+use crate::budget::{Charge, Exceeded};
+use crate::model::{hash, identity};
+use crate::service::Service;
+use crate::settings::is_listed;
+use crate::stored::Incoming;
+use crate::v1::SuspensionCause;
+
+/// Why a message is screened out, as a cause and as a text for staff.
+pub(crate) type Objection = (SuspensionCause, &'static str);
+
+/// Whether a message is checked against the block list and the budgets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Screening {
+    Required,
+    /// A person has released the message.
+    Waived,
+}
+
+/// Returns a message's size, without the files that are still at its provider.
+fn size_bytes(message: &InboundMessage) -> u64 {
+    let files = message.files.iter().map(|file| match &file.content {
+        FileContent::Inline(bytes) => bytes.len(),
+        FileContent::Remote(_) => 0,
+    });
+    let original = message.mail.as_ref().map_or(0, |mail| mail.original.len());
+    original.max(message.text.len() + files.sum::<usize>()) as u64
+}
+
+impl Service {
+    /// Returns why a message's author is blocked, under any of their addresses, unless they are
+    /// always allowed. The author of a listed form's mail is the form's user.
+    fn block_of(&self, incoming: &Incoming, message: &InboundMessage) -> Option<Objection> {
+        let account = &incoming.account;
+        let author = incoming.identity();
+        if service_kit::Channels::always_allows(self, &author) {
+            return None;
+        }
+        let mut addresses = vec![author];
+        if message.mail.is_none() {
+            addresses.push(identity(account, &message.sender));
+            addresses.push(identity(account, &message.sender_alias));
+        }
+        let mut matches = addresses.iter().flat_map(matches_of);
+        let reason = match matches.find(|blocked| self.context.is_blocked(*blocked))? {
+            Blocked::Domain(_) => "the sender's domain is on the block list",
+            _ => "the sender is on the block list",
+        };
+        Some((SuspensionCause::Blocked, reason))
+    }
+
+    /// Returns why a message must wait for a person, or else counts it toward the budgets.
+    pub(crate) async fn screen(
+        &self,
+        incoming: &Incoming,
+        message: &InboundMessage,
+        is_request: bool,
+    ) -> Option<Objection> {
+        let account = &incoming.account;
+        // A messenger's notice, or an automatic mail without a ticket, starts no request anyway.
+        if incoming.is_automatic && is_request {
+            let lacks_room = message.mail.is_some()
+                && matches!(self.has_room_for_content(account).await, Ok(false));
+            let reason = "the mail is automatic, and belongs to no ticket";
+            return lacks_room.then_some((SuspensionCause::Automatic, reason));
+        }
+        if let Some(objection) = self.block_of(incoming, message) {
+            return Some(objection);
+        }
+        let settings = self.settings(account);
+        if is_listed(&settings.form_senders, &message.sender)
+            || is_listed(&settings.allowed_senders, &incoming.sender)
+        {
+            return None;
+        }
+        let now_ms = self.context.now_ms();
+        let arrived_ms = message.mail.as_ref().map_or(message.sent_ms, |mail| mail.received_ms);
+        let charge = Charge {
+            sender: hash(&[&without_alias(&incoming.sender)]),
+            message_id: incoming.id.clone(),
+            bytes: size_bytes(message),
+            new_thread: is_request.then(|| incoming.thread_key.clone()),
+            wall_ms: if (1..now_ms).contains(&arrived_ms) { arrived_ms } else { now_ms },
+        };
+        let local = self.local(account);
+        let try_charge =
+            |is_known| local.budget.lock().charge(&charge, settings.requests_per_hour, is_known);
+        let mut charged = try_charge(false);
+        if charged == Err(Exceeded::Account) && self.is_known(&incoming.identity()).await {
+            charged = try_charge(true);
+        }
+        let reason = match charged.err()? {
+            Exceeded::Sender => "the sender has written too much within an hour",
+            Exceeded::Account => "the account has received too many new requests within an hour",
+        };
+        Some((SuspensionCause::OverBudget, reason))
+    }
+
+    /// Suspends a message that was screened out. A mail is kept as its `original`, which is not masked,
+    /// so that it still finds its ticket after a release.
+    pub(crate) async fn suspend_screened(
+        &self,
+        mut incoming: Incoming,
+        message: &InboundMessage,
+        original: Bytes,
+        (cause, reason): Objection,
+    ) -> Result<(), Refusal> {
+        if original.is_empty() {
+            // A blocked sender's files must neither fill the storage nor stop the messenger.
+            if message.files.is_empty() || self.has_room_for_content(&incoming.account).await? {
+                self.store_files(&mut incoming, message).await?;
+            } else {
+                let count = message.files.len();
+                incoming.remarks.push(format!("Files that there was no room to keep: {count}."));
+            }
+            return self.suspend_incoming_as(&incoming, cause, reason).await;
+        }
+        let data = Suspended {
+            sender: message.sender.clone(),
+            reason: reason.to_owned(),
+            size_bytes: original.len() as u64,
+            raw: original,
+            reference: message.files_reference.clone(),
+            ..Suspended::default()
+        };
+        self.suspend_data(&incoming.account, data, cause, Some(message)).await
+    }
+}

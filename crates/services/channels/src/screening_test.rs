@@ -1,0 +1,123 @@
+//! Tests of blocked senders, and of senders who write too much.
+
+use std::time::Duration;
+
+use channel_adapter::{Event, InboundMessage, Mailbox};
+use records::{Key, Record, Txn};
+use service_kit::HOUR_MS;
+use service_kit::block_list::{BLOCK_KIND, Blocked};
+
+use crate::budget::REQUESTS_PER_SENDER;
+use crate::fixture_test::{CHAT, Fixture, MAIL, mail, wait};
+use crate::v1::*;
+
+const EVE: &str = "eve@spam.example";
+const FORM: &str = "form@example.com";
+
+fn block(node: &Fixture, blocked: Blocked<'_>) {
+    let entry = Record::new(Key::new(BLOCK_KIND, &blocked.id()), Vec::new());
+    node.world.group(0).apply(&Txn { puts: vec![entry], quota_bytes: u64::MAX, ..Txn::default() });
+}
+
+async fn suspended(node: &Fixture) -> Vec<SuspendedMessage> {
+    node.call(ListSuspendedMessagesRequest::default()).await.unwrap().messages
+}
+
+fn ticket_count(node: &Fixture) -> usize {
+    node.world.tickets.lock().len()
+}
+
+/// Returns a mail whose original the fake adapter can read again.
+fn whole_mail(sender: &str, text: &str) -> InboundMessage {
+    let mut message = mail(sender, "Offer", text);
+    message.mail.as_mut().unwrap().original = format!("{sender}\n{text}").into();
+    message
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocked_messages_are_suspended_and_can_be_released() {
+    let node = Fixture::start().await;
+    block(&node, Blocked::Domain("spam.example"));
+    block(&node, Blocked::Phone("+49691234567"));
+    node.receive(MAIL, whole_mail(EVE, "buy")).await;
+    node.write(CHAT, "49691234567", "buy now").await;
+    let entries = suspended(&node).await;
+    assert_eq!((entries.len(), ticket_count(&node)), (2, 0));
+    for entry in entries {
+        assert_eq!(entry.cause(), SuspensionCause::Blocked);
+        let request = ReleaseSuspendedMessageRequest {
+            request_id: node.id(),
+            id: entry.id,
+            always_allow: false,
+        };
+        node.call(request).await.unwrap();
+    }
+    wait(2).await;
+    assert_eq!((suspended(&node).await.len(), ticket_count(&node)), (0, 2));
+
+    node.configure(MAIL, |settings| settings.allowed_senders.push(EVE.to_owned())).await;
+    node.receive(MAIL, whole_mail(EVE, "allowed")).await;
+    assert_eq!(ticket_count(&node), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_over_its_senders_budget_is_suspended_unless_it_is_a_listed_form() {
+    let node = Fixture::start().await;
+    node.configure(MAIL, |settings| settings.form_senders.push(FORM.to_owned())).await;
+    let mut events = Vec::new();
+    for number in 0..=REQUESTS_PER_SENDER {
+        let alias = format!("eve+{number}@spam.example");
+        events.push(Event::Message(mail(&alias, "Offer", &format!("offer {number}"))));
+        let mut entered = mail(FORM, "Contact", &format!("question {number}"));
+        entered.mail.as_mut().unwrap().reply_to =
+            Some(Mailbox { address: "ann@example.com".to_owned(), name: String::new() });
+        events.push(Event::Message(entered));
+    }
+    // Each of the fixture's nodes has its own budget, so the mails arrive at one, between two polls.
+    tokio::time::sleep(Duration::from_millis(30)).await;
+    assert_eq!(node.post(MAIL, "signed", events).await, 200);
+    let causes = Vec::from_iter(suspended(&node).await.iter().map(SuspendedMessage::cause));
+    assert_eq!(causes, [SuspensionCause::OverBudget]);
+    assert_eq!(ticket_count(&node), 2 * REQUESTS_PER_SENDER + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_of_a_weekend_is_no_flood() {
+    let node = Fixture::start().await;
+    let mut events = Vec::new();
+    for age_hours in (1..=2 * REQUESTS_PER_SENDER as u64).rev() {
+        let mut message = mail("ann@example.com", "Order", &format!("order {age_hours}"));
+        message.mail.as_mut().unwrap().received_ms = node.context.now_ms() - age_hours * HOUR_MS;
+        events.push(Event::Message(message));
+    }
+    node.world.provider(MAIL, |provider| provider.inbox = events);
+    wait(5).await;
+    assert_eq!((suspended(&node).await.len(), ticket_count(&node)), (0, 2 * REQUESTS_PER_SENDER));
+}
+
+#[tokio::test(start_paused = true)]
+async fn flood_is_only_listed_when_room_is_short_and_then_stays_at_the_provider() {
+    let mut config = config::Config::default();
+    config.records.cell_quota_mib = 1;
+    let node = Fixture::with(config).await;
+    block(&node, Blocked::Email(EVE));
+    let large = |number: u32, reference: &str| {
+        let mut message = mail(EVE, "Offer", &format!("offer {number}"));
+        let original = format!("{EVE}\n{number}{}", "x".repeat(70_000));
+        message.mail.as_mut().unwrap().original = original.into();
+        InboundMessage { files_reference: reference.to_owned(), ..message }
+    };
+    for number in 0..5 {
+        node.receive(MAIL, large(number, "on-the-server")).await;
+    }
+    node.write(MAIL, "ann@example.com", "honest").await;
+    assert_eq!((suspended(&node).await.len(), ticket_count(&node)), (5, 1));
+
+    for number in 5..7 {
+        node.receive(MAIL, large(number, "")).await;
+    }
+    wait(5).await;
+    assert_eq!(suspended(&node).await.len(), 6);
+    let problems = node.context.problems.list().join("\n");
+    assert!(problems.contains("left at the provider: the suspended messages"), "{problems}");
+}

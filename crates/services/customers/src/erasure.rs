@@ -1,0 +1,318 @@
+//! Runs erasures. Each is an [`ErasureJob`], whose timer fires until it has completed.
+//!
+//! An erasure goes from the leaves to the root: the other services need the conversations' IDs, which
+//! the tombstones hide. Until the tombstones are written, a service can still read a conversation
+//! and store something about it, such as a translation. The services therefore erase once more after
+//! that. A ticket can also open a conversation until it is deleted, so the job repeats while one is
+//! open.
+//!
+//! Invariant: every step can be repeated, and a job drops its identities before it asks for the purge.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use proto_api::v1::{ConversationSummary, EndConversationRequest, ErrorReason, Refusal};
+use records::Record;
+use requests::errors::internal;
+use requests::{customer_records, validate};
+use service_kit::erasures::Unlisted;
+use service_kit::{Address, DAY_MS, DataSubject, Entity as _, Event, Stored, Timer, Transaction};
+use tokio::time::sleep;
+
+use crate::Service;
+use crate::directory::{Lookup, busy};
+use crate::model::{cell_of, hash_of};
+use crate::stored::{ErasedIdentity, Erasure, ErasureJob, Pointer, Profile};
+
+const CONCURRENT_ENDS: usize = 32;
+/// The conversations of one identity that a job remembers. Only recent ones gain data while it runs.
+const REMEMBERED_MAX: usize = 200;
+/// How often a caller looks whether a job has completed.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+service_kit::entity!(|erasure| Erasure {
+    kind: customer_records::TOMBSTONE,
+    reserved: true,
+    id: erasure.id.clone(),
+});
+
+service_kit::entity!(|job| ErasureJob {
+    kind: "customer_erasure",
+    reserved: true,
+    id: job.id.clone(),
+    due_at_ms: job.created_wall_ms.max(1),
+});
+
+impl ErasedIdentity {
+    fn new(identity: Address) -> Self {
+        Self { account: identity.account, address: identity.customer, conversation_ids: Vec::new() }
+    }
+
+    fn identity(&self) -> Address {
+        Address { account: self.account.clone(), customer: self.address.clone() }
+    }
+}
+
+impl ErasureJob {
+    pub(crate) fn of_identity(identity: &Address, principal: String, now_ms: u64) -> Self {
+        Self {
+            id: hash_of(identity),
+            profile_id: String::new(),
+            identities: vec![ErasedIdentity::new(identity.clone())],
+            principal,
+            created_wall_ms: now_ms,
+        }
+    }
+
+    pub(crate) fn of_profile(profile: &Profile, principal: String, now_ms: u64) -> Self {
+        Self {
+            id: profile.id.clone(),
+            profile_id: profile.id.clone(),
+            identities: profile.identities().into_iter().map(ErasedIdentity::new).collect(),
+            principal,
+            created_wall_ms: now_ms,
+        }
+    }
+}
+
+/// An identity whose conversations have ended, and whose records were deleted once.
+struct Cleared {
+    subject: DataSubject,
+    /// The time for its tombstones, in Unix milliseconds.
+    erased_wall_ms: u64,
+}
+
+/// The timer of [`ErasureJob`].
+pub(crate) struct Eraser(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for Eraser {
+    fn kind(&self) -> &'static str {
+        ErasureJob::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(0)
+    }
+
+    async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
+        let service = &*self.0;
+        let mut job = Stored::<ErasureJob>::decode(due)?;
+        if !job.value.identities.is_empty() {
+            Box::pin(service.erase_identities(cell, &mut job)).await?;
+            for erased in &job.value.identities {
+                if !service.unended(&erased.identity()).await?.is_empty() {
+                    // The timer fires again.
+                    return Ok(());
+                }
+            }
+            Box::pin(service.erase_profiles(cell, &mut job)).await?;
+        }
+        service.context.store.request_purge(service.context.now_ms()).await?;
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&job).delete::<ErasureJob>(&job.value.id);
+        service.commit(cell, writes).await
+    }
+}
+
+impl Service {
+    /// Returns the cell for the job of an identity that has no profile.
+    pub(crate) fn erasure_cell(&self, identity: &Address) -> Result<u32, Refusal> {
+        let cell = self.cells(identity)?.first().copied();
+        cell.ok_or_else(|| internal("the cluster has no cell"))
+    }
+
+    /// Waits until a job has completed. This has no deadline, and outlasts an outage of the cell.
+    pub(crate) async fn until_erased(&self, cell: u32, id: &str) {
+        while !matches!(self.context.store.get::<ErasureJob>(cell, id).await, Ok(None)) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Commits `writes` together with the changes that were made to `job`.
+    async fn save_job(
+        &self,
+        cell: u32,
+        job: &mut Stored<ErasureJob>,
+        mut writes: Transaction,
+    ) -> Result<(), Refusal> {
+        writes.require_unchanged(&*job).put(&job.value).use_reserve();
+        job.revision = self.context.store.commit(cell, writes).await?.ok_or_else(busy)?;
+        Ok(())
+    }
+
+    async fn erase_identities(
+        &self,
+        cell: u32,
+        job: &mut Stored<ErasureJob>,
+    ) -> Result<(), Refusal> {
+        let mut clearing = Vec::new();
+        for erased in &job.value.identities {
+            clearing.push(self.clear(erased));
+        }
+        let all_cleared = try_join_all(clearing).await?;
+        let before = job.value.clone();
+        for (erased, cleared) in job.value.identities.iter_mut().zip(&all_cleared) {
+            let latest = cleared.subject.conversation_ids.iter().take(REMEMBERED_MAX);
+            erased.conversation_ids = latest.cloned().collect();
+        }
+        if job.value != before {
+            self.save_job(cell, job, Transaction::default()).await?;
+        }
+        let mut hiding = Vec::new();
+        for cleared in &all_cleared {
+            hiding.push(self.hide(cleared));
+        }
+        try_join_all(hiding).await.map(drop)
+    }
+
+    /// Ends an identity's conversations, and deletes what the other services store about it.
+    async fn clear(&self, erased: &ErasedIdentity) -> Result<Cleared, Refusal> {
+        let mut latest_ms = self.context.now_ms();
+        let open = self.unended(&erased.identity()).await?;
+        for batch in open.chunks(CONCURRENT_ENDS) {
+            let mut ends = Vec::new();
+            for conversation in batch {
+                latest_ms = latest_ms.max(conversation.opened_wall_ms);
+                ends.push(self.end(conversation));
+            }
+            try_join_all(ends).await?;
+        }
+        let (mut subject, opened_ms) = self.subject(erased.identity()).await?;
+        for id in &erased.conversation_ids {
+            if !subject.conversation_ids.contains(id) {
+                subject.conversation_ids.push(id.clone());
+            }
+        }
+        self.erase_in_services(&subject).await?;
+        // A cell's clock can be ahead of this node's.
+        Ok(Cleared { subject, erased_wall_ms: latest_ms.max(opened_ms) })
+    }
+
+    async fn end(&self, open: &ConversationSummary) -> Result<(), Refusal> {
+        let request = EndConversationRequest {
+            conversation_id: open.conversation_id.clone(),
+            request_id: self.context.env.random.uuid(),
+            supervisor: "system".to_owned(),
+            reason: "The customer's data was erased.".to_owned(),
+        };
+        match self.context.api.call_as_system(&request).await {
+            Err(refused) if refused.reason() != ErrorReason::ConversationClosed => Err(refused),
+            _ => Ok(()),
+        }
+    }
+
+    async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
+        for service in self.personal_data() {
+            service.erase(subject).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes an identity's tombstones, and deletes what was stored about it in the meantime.
+    async fn hide(&self, cleared: &Cleared) -> Result<(), Refusal> {
+        let subject = &cleared.subject;
+        let mut cells = BTreeSet::from_iter(self.cells(&subject.identity)?);
+        for id in &subject.conversation_ids {
+            cells.insert(validate::conversation(id)?.cell.0);
+        }
+        let id = hash_of(&subject.identity);
+        for cell in cells {
+            self.write_tombstone(cell, &id, cleared.erased_wall_ms).await?;
+        }
+        self.erase_in_services(subject).await
+    }
+
+    /// Writes a tombstone, unless the cell has one for the identity that is at least as late.
+    pub(crate) async fn write_tombstone(
+        &self,
+        cell: u32,
+        id: &str,
+        erased_wall_ms: u64,
+    ) -> Result<(), Refusal> {
+        let before = self.context.store.get::<Erasure>(cell, id).await?;
+        let earlier_ms = before.as_ref().map(|before| before.value.erased_wall_ms);
+        if earlier_ms >= Some(erased_wall_ms) {
+            return Ok(());
+        }
+        let mut writes = Transaction::default();
+        writes.create_or_update(before.as_ref(), &Erasure { erased_wall_ms, id: id.to_owned() });
+        writes.put(&Unlisted { due_wall_ms: 1 }).use_reserve();
+        self.commit(cell, writes).await
+    }
+
+    /// Deletes the job's profile and what else points to its identities, and then drops those from
+    /// the job.
+    async fn erase_profiles(&self, cell: u32, job: &mut Stored<ErasureJob>) -> Result<(), Refusal> {
+        let profile_id = job.value.profile_id.clone();
+        let mut writes = Transaction::default();
+        if !profile_id.is_empty() {
+            if let Some(found) = self.read(&profile_id).await? {
+                self.delete_profile(&found.value).await?;
+            }
+            writes.event(Event {
+                kind: "customer.erased".to_owned(),
+                subject: profile_id,
+                principal: job.value.principal.clone(),
+                data: Vec::new(),
+            });
+        }
+        for erased in &job.value.identities {
+            self.unlink(&erased.identity()).await?;
+        }
+        job.value.identities.clear();
+        self.save_job(cell, job, writes).await
+    }
+
+    /// Deletes a profile, after the records that are found only through it.
+    async fn delete_profile(&self, profile: &Profile) -> Result<(), Refusal> {
+        for merged in &profile.merged {
+            self.erase_merged(&merged.id, &profile.id).await?;
+        }
+        self.apply_pending(&profile.id).await?;
+        let mut writes = Transaction::default();
+        writes.delete::<Profile>(&profile.id);
+        self.commit(cell_of(&profile.id)?, writes).await
+    }
+
+    /// Empties the record of a merged profile. For a repeat, its ID still resolves for a while.
+    async fn erase_merged(&self, id: &str, merged_into: &str) -> Result<(), Refusal> {
+        if self.read(id).await?.is_none() {
+            return Ok(());
+        }
+        self.apply_pending(id).await?;
+        let mut writes = Transaction::default();
+        writes.put(&Profile {
+            merged_into: merged_into.to_owned(),
+            expires_wall_ms: self.context.now_ms() + 7 * DAY_MS,
+            ..Profile::new(id.to_owned(), 0)
+        });
+        writes.use_reserve();
+        self.commit(cell_of(id)?, writes).await
+    }
+
+    /// Deletes an identity's pointer. A profile can still have the identity if it was created during
+    /// the erasure, or comes from a backup. It is deleted if it was created for that identity.
+    async fn unlink(&self, identity: &Address) -> Result<(), Refusal> {
+        let Lookup { pointer, profile } = self.lookup(identity).await?;
+        if let Some(found) = profile {
+            let mut profile = found.value.clone();
+            if profile.members.first().is_some_and(|first| first.is(identity)) {
+                self.delete_profile(&profile).await?;
+            } else {
+                profile.members.retain(|member| !member.is(identity));
+                let mut writes = Transaction::default();
+                writes.update(&found, &profile);
+                self.commit(cell_of(&profile.id)?, writes).await?;
+            }
+        }
+        let Some((cell, pointer)) = pointer else {
+            return Ok(());
+        };
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&pointer).delete::<Pointer>(&pointer.value.id);
+        self.commit(cell, writes).await
+    }
+}

@@ -1,0 +1,155 @@
+//! Erases the customers again whose data a restored backup has brought back.
+//!
+//! The backup destination knows only their hashes, so the identities are looked for in the profiles,
+//! the other services' records and the conversations. Staff see a customer until then, so the fastest
+//! searches come first, and each one's results are erased before the next one starts.
+//!
+//! Invariant: an erasure that the backup already has is not repeated, because its customer may have
+//! returned since.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto_api::v1::{ListConversationsRequest, Refusal};
+use records::Record;
+use requests::errors::internal;
+use service_kit::erasures::{IdentitySearch, RestoredErasures, Tombstone};
+use service_kit::{Address, Entity as _, Order, Scan, Stored, Timer, Transaction};
+
+use crate::Service;
+use crate::history::ended_request;
+use crate::privacy::require_complete;
+use crate::stored::{ErasureJob, Pointer};
+
+/// The timer of [`RestoredErasures`].
+pub(crate) struct RestoredEraser(pub(crate) Arc<Service>);
+
+#[async_trait::async_trait]
+impl Timer for RestoredEraser {
+    fn kind(&self) -> &'static str {
+        RestoredErasures::KIND
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let service = &*self.0;
+        let restored = Stored::<RestoredErasures>::decode(due)?.value;
+        let first_cell = service.context.store.cells().first().copied();
+        let first_cell = first_cell.ok_or_else(|| internal("the cluster has no cell"))?;
+        let lacking = service.lacking(restored.tombstones).await?;
+        let unknown = Box::pin(service.erase_again(&lacking)).await?;
+        for tombstone in &lacking {
+            if unknown.contains(&tombstone.id) {
+                // With the tombstone, later backups count as having this erasure.
+                let Tombstone { erased_wall_ms, id } = tombstone;
+                service.write_tombstone(first_cell, id, *erased_wall_ms).await?;
+            }
+        }
+        let identities = lacking.len() - unknown.len();
+        tracing::info!(identities, "applied the erasures that followed the backup");
+        let mut writes = Transaction::default();
+        writes.delete::<RestoredErasures>(&restored.id);
+        service.commit(group, writes).await
+    }
+}
+
+impl Service {
+    /// Returns the tombstones that are later than what any cell has for their identity.
+    async fn lacking(&self, mut tombstones: Vec<Tombstone>) -> Result<Vec<Tombstone>, Refusal> {
+        let scan = Scan::prefix(Tombstone::KIND, Order::Id, "");
+        let mut known = BTreeMap::<String, u64>::new();
+        for (_, tombstone) in self.context.store.scan_cells::<Tombstone>(scan).await? {
+            let latest_ms = known.entry(tombstone.id).or_default();
+            *latest_ms = tombstone.erased_wall_ms.max(*latest_ms);
+        }
+        tombstones.retain(|listed| known.get(&listed.id) < Some(&listed.erased_wall_ms));
+        Ok(tombstones)
+    }
+
+    /// Erases the identities of `tombstones`. Returns the hashes of those that have no data here.
+    async fn erase_again(&self, tombstones: &[Tombstone]) -> Result<BTreeSet<String>, Refusal> {
+        let missing = tombstones.iter().map(|tombstone| tombstone.id.clone()).collect();
+        let mut search = IdentitySearch { missing, ..IdentitySearch::default() };
+        self.identify_in_profiles(&mut search).await?;
+        self.erase_found(&mut search).await?;
+        self.identify_in_open(&mut search).await?;
+        self.erase_found(&mut search).await?;
+        for service in self.personal_data() {
+            service.identify(&mut search).await?;
+            self.erase_found(&mut search).await?;
+        }
+        self.identify_in_ended(&mut search).await?;
+        self.erase_found(&mut search).await?;
+        Ok(search.missing)
+    }
+
+    /// Erases the identities that a search has found since the last call.
+    async fn erase_found(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        let mut jobs = Vec::new();
+        for identity in std::mem::take(&mut search.found).into_values() {
+            let cell = self.erasure_cell(&identity)?;
+            let job =
+                ErasureJob::of_identity(&identity, "system".to_owned(), self.context.now_ms());
+            let mut writes = Transaction::default();
+            writes.create(&job).use_reserve();
+            // A conflict means that an earlier attempt has created the job.
+            self.context.store.commit(cell, writes).await?;
+            jobs.push((cell, job.id));
+        }
+        for (cell, id) in jobs {
+            self.until_erased(cell, &id).await;
+        }
+        Ok(())
+    }
+
+    /// Needs no scan, because the ID of a [`Pointer`] is the hash of its identity.
+    async fn identify_in_profiles(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        for cell in store.cells() {
+            for hash in search.missing.clone() {
+                let Some(pointer) = store.get::<Pointer>(cell, &hash).await? else {
+                    continue;
+                };
+                let Some(profile) = self.resolve(&pointer.value.profile_id).await? else {
+                    continue;
+                };
+                for identity in profile.value.identities() {
+                    search.consider(identity);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn identify_in_open(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        let mut request = ListConversationsRequest::default();
+        while !search.missing.is_empty() {
+            let page = self.context.api.call_as_system(&request).await?;
+            require_complete(&page.missing_cells, 0)?;
+            for conversation in &page.conversations {
+                search.consider(Address::of(conversation));
+            }
+            if page.next_page_token.is_empty() {
+                break;
+            }
+            request.page_token = page.next_page_token;
+        }
+        Ok(())
+    }
+
+    async fn identify_in_ended(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {
+        // An empty identity selects all customers.
+        let mut request = ended_request(&Address::default());
+        while !search.missing.is_empty() {
+            let page = self.context.api.call_as_system(&request).await?;
+            require_complete(&page.missing_cells, 0)?;
+            for conversation in &page.conversations {
+                search.consider(Address::of(conversation));
+            }
+            if page.next_page_token.is_empty() {
+                break;
+            }
+            request.page_token = page.next_page_token;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,138 @@
+//! Tests of purges on one node, with in-memory stores and a recorded disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use service_kit::{HOUR_MS, Purges, Registry, Retention, Store, testing};
+use tokio::time::sleep;
+
+use crate::model::{self, Report};
+use crate::{NodeStorage, Service, v1};
+
+struct RecordedStorage {
+    store: Store,
+    steps: Mutex<Vec<String>>,
+    log_error: Mutex<Option<String>>,
+    archive_error: Mutex<Option<String>>,
+}
+
+#[async_trait::async_trait]
+impl NodeStorage for RecordedStorage {
+    fn cells_of(&self, _node: &str) -> Vec<u32> {
+        vec![1, 2]
+    }
+
+    fn revision(&self, group: u32) -> u64 {
+        self.store.replica(group).unwrap().records().revision()
+    }
+
+    async fn purge_conversations(&self) -> Result<(), String> {
+        self.steps.lock().push("conversations".to_owned());
+        Ok(())
+    }
+
+    async fn rewrite_records(&self, cell: u32, _revision: u64) -> Result<(), String> {
+        self.steps.lock().push(format!("c{cell}"));
+        Ok(())
+    }
+
+    async fn purge_logs(&self) -> Result<(), String> {
+        if let Some(error) = self.log_error.lock().clone() {
+            return Err(error);
+        }
+        self.steps.lock().push("logs".to_owned());
+        Ok(())
+    }
+
+    async fn purge_archive_files(&self) -> Result<(), String> {
+        self.archive_error.lock().clone().map_or(Ok(()), Err)
+    }
+}
+
+fn start() -> (Service, Arc<RecordedStorage>) {
+    let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
+    let storage = Arc::new(RecordedStorage {
+        store: context.store.clone(),
+        steps: Mutex::default(),
+        log_error: Mutex::default(),
+        archive_error: Mutex::default(),
+    });
+    crate::register(&context, &mut Registry::default(), storage.clone());
+    (Service { context, storage: storage.clone() }, storage)
+}
+
+/// Lets the tasks run on the paused clock, and returns the status.
+async fn settled(service: &Service) -> v1::GetPurgeStatusResponse {
+    sleep(Duration::from_secs(60)).await;
+    service.status().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasures_wait_for_one_purge_that_an_admin_can_start() {
+    let (service, storage) = start();
+    let now_ms = service.context.now_ms();
+    for _ in 0..2 {
+        assert_eq!(service.context.store.request_purge(now_ms).await, Ok(1));
+    }
+    let waiting = settled(&service).await;
+    assert_eq!((waiting.started, waiting.due_wall_ms), (0, now_ms + 24 * HOUR_MS));
+
+    let request = v1::StartPurgeRequest { request_id: "r1".to_owned() };
+    let started = service.start_purge(&request, &testing::admin_call(&request)).await.unwrap();
+    let done = settled(&service).await;
+    assert_eq!((started.purge, done.completed, done.due_wall_ms), (1, 1, 0));
+    assert_eq!(*storage.steps.lock(), ["conversations", "c1", "c2", "logs"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn overdue_purge_names_its_node_and_resumes_at_the_failed_step() {
+    let (service, storage) = start();
+    *storage.log_error.lock() = Some("the disk is full".to_owned());
+    let erased_ms = service.context.now_ms() - 25 * HOUR_MS;
+    service.context.store.request_purge(erased_ms).await.unwrap();
+    let stuck = settled(&service).await;
+    assert!(stuck.is_overdue);
+    assert!(crate::is_purging(&service.context.store.local_control(), "fra-n1"));
+    assert_eq!(stuck.nodes[0].waiting_for, "the disk is full");
+    assert!(service.context.problems.list()[0].contains("fra-n1"));
+
+    *storage.log_error.lock() = None;
+    assert_eq!(settled(&service).await.completed, 1);
+    assert!(service.context.problems.list().is_empty());
+    assert_eq!(*storage.steps.lock(), ["conversations", "c1", "c2", "logs"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn archive_that_waits_for_an_operator_holds_up_neither_later_purges_nor_backups() {
+    let (service, storage) = start();
+    let store = &service.context.store;
+    *storage.archive_error.lock() = Some("the only copy".to_owned());
+    for number in 1..=2 {
+        store.request_purge(service.context.now_ms() - 25 * HOUR_MS).await.unwrap();
+        let stuck = settled(&service).await;
+        assert_eq!((stuck.started, stuck.completed), (number, 0));
+        assert_eq!(stuck.nodes[0].waiting_for, "the only copy");
+        assert!(!crate::is_purging(&store.local_control(), "fra-n1"));
+    }
+    assert_eq!(storage.steps.lock().iter().filter(|step| *step == "logs").count(), 2);
+    *storage.archive_error.lock() = None;
+    assert_eq!(settled(&service).await.completed, 2);
+}
+
+#[test]
+fn purge_starts_after_half_of_the_deadline() {
+    let purges = Purges { waiting_since_wall_ms: 1, ..Purges::default() };
+    let retention = Retention::initial();
+    assert!(!model::should_start(&purges, &retention, 12 * HOUR_MS));
+    assert!(model::should_start(&purges, &retention, 12 * HOUR_MS + 1));
+}
+
+#[test]
+fn node_that_gets_a_replica_during_a_purge_must_repeat_it() {
+    let report = Report { completed: 3, cells: vec![1], ..Report::default() };
+    let running = Purges { started: 3, completed: 2, ..Purges::default() };
+    assert_eq!(report.completed_with(&running, &[1]), 3);
+    assert_eq!(report.completed_with(&running, &[1, 2]), 2);
+    assert_eq!(report.completed_with(&Purges { completed: 3, ..running }, &[1, 2]), 3);
+}

@@ -1,0 +1,172 @@
+//! Finds the tickets that a caller may see, and the customers that they see through them.
+//!
+//! Invariant: a ticket shows its customer only if the customer has made the request, or its creator
+//! could see the customer already. Work that staff create for themselves therefore shows nothing new.
+
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::errors::{not_found, permission_denied, quorum_lost};
+use service_kit::{
+    Address, AgentVisibility, CELL_WAIT, CustomerRequests, Entity as _, Order, RequestFacts, Scan,
+    Standing, Stored, sees_everything,
+};
+use tokio::time::timeout;
+
+use crate::Service;
+use crate::entities::{Dimension, customer_key};
+use crate::mail::Recipients;
+use crate::stored::TicketRecord;
+use crate::v1::{NewMail, TicketChannel};
+
+const OUTSIDE: &str =
+    "this customer is outside your queues or sites; ask a supervisor to contact them";
+
+impl Service {
+    /// Returns a ticket that the caller may see, and its cell.
+    pub(crate) async fn visible(
+        &self,
+        id: &str,
+        caller: &Principal,
+    ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
+        let (cell, found) = self.read(id).await?;
+        let is_shown = self.policy()?.shows(caller, &found.value);
+        match is_shown || Box::pin(self.has_overflowed_to(caller, &found.value)).await? {
+            true => Ok((cell, found)),
+            false => Err(not_found(TicketRecord::KIND, &found.value.id())),
+        }
+    }
+
+    /// Returns true if routing has given a ticket's conversation to an agent who does not browse its
+    /// queue. The ticket involves them only after they have accepted, and Sync has copied that.
+    async fn has_overflowed_to(
+        &self,
+        caller: &Principal,
+        record: &TicketRecord,
+    ) -> Result<bool, Refusal> {
+        let conversation_id = &record.ticket().conversation_id;
+        if conversation_id.is_empty()
+            || caller.agent.is_empty()
+            || !self.policy()?.admits_under(AgentVisibility::All, caller, &record.audience())
+        {
+            return Ok(false);
+        }
+        let read = self.context.api.conversation_as_system(conversation_id);
+        let found = timeout(CELL_WAIT, read).await;
+        Ok(matches!(found, Ok(Ok(conversation)) if conversation.agent == caller.agent))
+    }
+
+    /// Returns true if the caller sees a request of this identity. A failure counts as false.
+    pub(crate) async fn sees_customer(&self, caller: &Principal, identity: &Address) -> bool {
+        sees_everything(caller)
+            || matches!(self.standing(caller, identity).await, Ok(Standing::Visible))
+    }
+
+    async fn scan_standing(
+        &self,
+        caller: &Principal,
+        identity: &Address,
+    ) -> Result<Standing, Refusal> {
+        let policy = self.policy()?;
+        let prefix = Dimension::Customer(&customer_key(identity)).prefix();
+        let mut standing = Standing::NoRequests;
+        for cell in self.cells_of(identity)? {
+            let scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
+            let mut pages = self.context.store.pages(cell, scan);
+            while let Some(page) = pages.next_page::<TicketRecord>().await? {
+                for found in page.iter().filter(|found| found.value.shows_customer) {
+                    if policy.shows(caller, &found.value) {
+                        return Ok(Standing::Visible);
+                    }
+                    standing = Standing::Hidden;
+                }
+            }
+        }
+        Ok(standing)
+    }
+
+    /// Returns true if the caller sees a request of the customer. A customer without requests can be
+    /// contacted by the staff of the account's queue, and by any agent if they have no profile either.
+    async fn may_contact(&self, caller: &Principal, identity: &Address) -> Result<bool, Refusal> {
+        if sees_everything(caller) {
+            return Ok(true);
+        }
+        let policy = self.policy()?;
+        if !policy.may_see(caller, &RequestFacts::given_on(&identity.account)) {
+            return Ok(false);
+        }
+        let (standing, has_profile) = self.profile_standing(caller, identity).await?;
+        if standing == Standing::Visible {
+            return Ok(true);
+        }
+        let is_unknown = !has_profile && caller.role() == Role::Agent;
+        let is_served = policy.may_see(caller, &RequestFacts::new_on(&identity.account));
+        Ok(standing == Standing::NoRequests && (is_unknown || is_served))
+    }
+
+    /// Returns the caller's standing with all identities of a customer, and whether a profile was
+    /// found. None is looked up if the identity itself is visible.
+    async fn profile_standing(
+        &self,
+        caller: &Principal,
+        identity: &Address,
+    ) -> Result<(Standing, bool), Refusal> {
+        let mut standing = self.standing(caller, identity).await?;
+        if standing == Standing::Visible {
+            return Ok((standing, false));
+        }
+        let known = self.profile(identity).await?.map(|profile| profile.identities);
+        for other in known.as_deref().unwrap_or_default() {
+            match self.standing(caller, other).await? {
+                Standing::Visible => return Ok((Standing::Visible, true)),
+                Standing::Hidden => standing = Standing::Hidden,
+                Standing::NoRequests => {}
+            }
+        }
+        Ok((standing, known.is_some()))
+    }
+
+    /// Refuses a reply or a forward that adds a customer whose requests are hidden from the caller.
+    /// An address without requests, such as a colleague's, can always be added.
+    pub(crate) async fn check_added_recipients(
+        &self,
+        record: &TicketRecord,
+        mail: &NewMail,
+        caller: &Principal,
+    ) -> Result<(), Refusal> {
+        let ticket = record.ticket();
+        if sees_everything(caller) || ticket.channel() != TicketChannel::Email {
+            return Ok(());
+        }
+        let thread = record.mail();
+        let recipients = Recipients::parse(mail, &self.own_address(&ticket.account)?)?;
+        let addresses = Vec::from_iter(recipients.all().cloned());
+        for customer in addresses {
+            if customer == ticket.customer
+                || customer == thread.reply_to
+                || thread.participants.contains(&customer)
+                || thread.third_parties.contains(&customer)
+            {
+                continue;
+            }
+            let identity = Address { account: ticket.account.clone(), customer };
+            if self.profile_standing(caller, &identity).await?.0 == Standing::Hidden {
+                return Err(permission_denied(OUTSIDE));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl CustomerRequests for Service {
+    async fn standing(&self, caller: &Principal, identity: &Address) -> Result<Standing, Refusal> {
+        let found = timeout(CELL_WAIT, self.scan_standing(caller, identity)).await;
+        found.map_err(|_| quorum_lost())?
+    }
+
+    async fn check_contact(&self, caller: &Principal, identity: &Address) -> Result<(), Refusal> {
+        match self.may_contact(caller, identity).await? {
+            true => Ok(()),
+            false => Err(permission_denied(OUTSIDE)),
+        }
+    }
+}

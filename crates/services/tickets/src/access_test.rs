@@ -1,0 +1,66 @@
+//! Tests that tickets show staff only the customers that they serve.
+
+use proto_api::v1::ErrorReason::{NotFound, PermissionDenied};
+use service_kit::{AgentVisibility, CustomerRequests as _, Standing};
+
+use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address, staff};
+use crate::v1::{self, CreateTicketRequest, TicketChanges};
+
+fn ticket_for(account: &str, customer: &str) -> CreateTicketRequest {
+    CreateTicketRequest {
+        account: account.to_owned(),
+        customer: customer.to_owned(),
+        subject: "Call back".to_owned(),
+        ..Default::default()
+    }
+}
+
+/// Creates a request of Bob in a queue to which Grace does not belong, and returns its ID.
+async fn foreign_request(fixture: &Fixture, account: &str) -> String {
+    let changes = TicketChanges { queue: Some(FOREIGN_QUEUE.to_owned()), ..Default::default() };
+    let request = CreateTicketRequest { changes: Some(changes), ..ticket_for(account, "bob") };
+    fixture.call("root", request).await.unwrap().ticket.unwrap().ticket_id
+}
+
+async fn standing(fixture: &Fixture, account: &str) -> Standing {
+    fixture.service.standing(&staff(GRACE), &address(account, "bob")).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn ticket_that_an_agent_creates_does_not_show_its_customer() {
+    let fixture = Fixture::start();
+    fixture.call(GRACE, ticket_for("web-us", "bob")).await.unwrap();
+    assert_eq!(standing(&fixture, "web-us").await, Standing::NoRequests);
+    let id = foreign_request(&fixture, "web-us").await;
+    assert_eq!(standing(&fixture, "web-us").await, Standing::Hidden);
+    assert_eq!(fixture.read(GRACE, &id).await, Err(NotFound));
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_cannot_contact_the_customer_of_another_queue() {
+    let fixture = Fixture::start();
+    for account in ["web-cn", "web-us"] {
+        foreign_request(&fixture, account).await;
+        assert_eq!(fixture.call(GRACE, ticket_for(account, "bob")).await, Err(PermissionDenied));
+    }
+    fixture.call(GRACE, ticket_for("web-cn", "stranger")).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn setting_applies_to_tickets_and_is_readable_outside_the_service() {
+    let fixture = Fixture::start();
+    let foreign = foreign_request(&fixture, "web-cn").await;
+    let shared = fixture.create(|_| {}).await;
+    for (stored, setting, expected) in [
+        (v1::AgentVisibility::All, AgentVisibility::All, [true, true]),
+        (v1::AgentVisibility::Queues, AgentVisibility::Queues, [false, true]),
+        (v1::AgentVisibility::Own, AgentVisibility::Own, [false, false]),
+    ] {
+        fixture.configure(|settings| settings.set_agent_visibility(stored)).await.unwrap();
+        let control = fixture.service.context.store.local_control();
+        assert_eq!(AgentVisibility::from_replica(&control.0), setting);
+        assert_eq!(fixture.read(GRACE, &foreign).await.is_ok(), expected[0]);
+        assert_eq!(fixture.read(GRACE, &shared).await.is_ok(), expected[1]);
+        assert_eq!(standing(&fixture, "web-cn").await == Standing::Visible, expected[0]);
+    }
+}

@@ -1,0 +1,341 @@
+//! Marks tickets as spam, blocks their senders, and undoes both.
+//!
+//! A ticket and its entry of the block list are in different groups. Each has its own receipt and its
+//! own audit entry, so a retry repeats only what is missing.
+//!
+//! Invariant: only a person, or a message in a new conversation, opens a ticket that is spam.
+
+use std::collections::BTreeSet;
+
+use futures::stream::{self, StreamExt as _};
+use proto_api::v1::{Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{permission_denied, reason_text};
+use requests::validate;
+use service_kit::block_list::{
+    ANONYMOUS_PREFIX, Blocked, phone_digits, visitor_block_ids, visitor_network,
+};
+use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal, require};
+
+use crate::edit::{Actor, Edit, require_editable};
+use crate::model::{self, is_supervisor};
+use crate::stored::{BlockRecord, BlockSweep, SpamMark, TicketRecord};
+use crate::update::CONCURRENT_UPDATES;
+use crate::v1::{self, Block, BlockKind, SpamBlock, Ticket, TicketChannel, TicketStatus};
+use crate::{Service, Shared};
+
+const SENDER_BLOCK_MS: u64 = 30 * DAY_MS;
+/// Short, because a network can have many users, and they change.
+const NETWORK_BLOCK_MS: u64 = DAY_MS;
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::MarkAsSpamRequest => mark_all(service, request, call).await,
+    v1::RestoreFromSpamRequest => restore_all(service, request, call).await,
+});
+
+impl Ticket {
+    /// Returns true if a chat's customer has signed in, or the company's backend has named them.
+    fn is_signed_in(&self) -> bool {
+        self.channel() == TicketChannel::Chat && !self.customer.starts_with(ANONYMOUS_PREFIX)
+    }
+
+    /// Returns the IDs of all entries that would block the ticket's customer.
+    pub(crate) fn block_ids(&self) -> Vec<String> {
+        visitor_block_ids(&self.identity(), self.is_signed_in())
+    }
+}
+
+/// Returns true if a ticket came from its customer, as opposed to being created by staff.
+pub(crate) fn can_be_spam(record: &TicketRecord) -> bool {
+    !record.ticket().internal && record.exchange().customer_sequence != 0
+}
+
+impl Edit<'_> {
+    /// Resolves the ticket as spam. `block_id` is the entry that it belongs to, and may be empty.
+    pub(crate) fn mark_as_spam(&mut self, block_id: &str) {
+        let before = self.ticket.clone();
+        let earlier = self.record.spam.take().unwrap_or_else(|| SpamMark {
+            status: before.status,
+            snoozed_until_wall_ms: before.snoozed_until_wall_ms,
+            awaits_reply: before.awaits_reply,
+            responded: self.clock.responded,
+            conversation_id: before.conversation_id.clone(),
+            block_id: String::new(),
+        });
+        self.record.spam = Some(match block_id {
+            "" => earlier,
+            _ => SpamMark { block_id: block_id.to_owned(), ..earlier },
+        });
+        self.ticket.spam = true;
+        self.ticket.set_status(TicketStatus::Resolved);
+        self.ticket.snoozed_until_wall_ms = 0;
+        self.log_changes(&before);
+    }
+
+    /// Takes the ticket out of spam, and returns it to its earlier status unless it is active again.
+    pub(crate) fn restore_from_spam(&mut self) {
+        let Some(mark) = self.record.spam.take() else {
+            return;
+        };
+        let before = self.ticket.clone();
+        self.ticket.spam = false;
+        self.record.restored_wall_ms = self.policy.now_ms;
+        if before.status() == TicketStatus::Resolved {
+            self.ticket.status = mark.status;
+            self.ticket.snoozed_until_wall_ms = mark.snoozed_until_wall_ms;
+        }
+        if self.ticket.is_active() {
+            self.ticket.resolved_wall_ms = 0;
+            self.ticket.awaits_reply = mark.awaits_reply;
+            self.clock.responded = mark.responded || self.has_responded;
+        }
+        self.log_changes(&before);
+    }
+}
+
+/// Returns the entry with which a caller blocks a ticket's sender, or `None` if that could hit an
+/// honest customer.
+fn entry_for(record: &TicketRecord, wanted: SpamBlock, caller: &Principal) -> Option<Block> {
+    let ticket = record.ticket();
+    let is_protected = ticket.is_signed_in() && !is_supervisor(caller.role());
+    // Anyone can put another person's address into a form or a forged mail.
+    if wanted == SpamBlock::None || record.is_doubtful || is_protected {
+        return None;
+    }
+    let identity = ticket.identity();
+    let sender = ticket.customer.as_str();
+    let is_phone = sender.starts_with('+') && phone_digits(sender).is_some();
+    let network = visitor_network(sender).filter(|_| wanted == SpamBlock::Network);
+    let (kind, blocked) = match (network, ticket.channel()) {
+        (Some(tag), _) => (BlockKind::Network, Blocked::Network(tag)),
+        (None, TicketChannel::Email) if sender.contains('@') => {
+            (BlockKind::Email, Blocked::Email(sender))
+        }
+        (None, TicketChannel::Messenger) if is_phone => (BlockKind::Phone, Blocked::Phone(sender)),
+        (None, _) => (BlockKind::Customer, Blocked::Customer(&identity)),
+    };
+    Some(Block {
+        id: blocked.id(),
+        kind: kind.into(),
+        account: if kind == BlockKind::Customer { ticket.account.clone() } else { String::new() },
+        ticket_id: ticket.ticket_id.clone(),
+        ..Block::default()
+    })
+}
+
+/// Returns true if the caller removes an entry by restoring one of its tickets. A network's entry
+/// stays unless it was added for this ticket, because the others can still be spam.
+fn is_lifted_with(record: &BlockRecord, ticket_id: &str, caller: &Principal) -> bool {
+    let block = record.block();
+    let belongs_to_ticket = match block.kind() {
+        BlockKind::Network => block.ticket_id == ticket_id,
+        _ => !block.ticket_id.is_empty(),
+    };
+    belongs_to_ticket && (is_supervisor(caller.role()) || !record.is_by_supervisor)
+}
+
+impl Service {
+    /// Adds a ticket's entry. An existing one is only extended.
+    async fn block_sender(
+        &self,
+        block: &Block,
+        request: &v1::MarkAsSpamRequest,
+        call: &ForwardCall,
+    ) -> Result<(), Refusal> {
+        let caller = principal(call)?;
+        let store = &self.context.store;
+        let duration_ms = match request.duration_ms {
+            0 if block.kind() == BlockKind::Network => NETWORK_BLOCK_MS,
+            0 => SENDER_BLOCK_MS,
+            given_ms => given_ms,
+        };
+        let rule = || async {
+            let now_ms = self.context.now_ms();
+            let read = store.get::<BlockRecord>(CONTROL_GROUP, &block.id).await?;
+            let existing = read.as_ref().map(|read| read.value.clone());
+            let mut record = match existing.filter(|record| !record.block().has_expired(now_ms)) {
+                Some(existing) => existing,
+                None => {
+                    self.check_room_for_block()?;
+                    self.new_block(block.clone(), duration_ms, caller)
+                }
+            };
+            let entry = record.block.get_or_insert_default();
+            if entry.expires_wall_ms != 0 {
+                entry.expires_wall_ms = entry.expires_wall_ms.max(now_ms + duration_ms);
+            }
+            let mut writes = Transaction::default();
+            writes.create_or_update(read.as_ref(), &record).use_reserve();
+            writes.audit_detail("block", block.id.clone());
+            if request.clean_up {
+                writes.put(&BlockSweep::marking(&block.id, caller, now_ms));
+            }
+            Ok((writes, v1::MarkAsSpamResponse::default()))
+        };
+        let request_id = model::hash(&[&request.request_id, &block.id]);
+        store.write(call, (CONTROL_GROUP, &request_id), rule).await.map(drop)
+    }
+
+    /// Marks one ticket, and returns true if its sender is blocked.
+    async fn mark_one(
+        &self,
+        id: &str,
+        request: &v1::MarkAsSpamRequest,
+        call: &ForwardCall,
+    ) -> Result<bool, Refusal> {
+        let caller = principal(call)?;
+        let (cell, found) = self.visible(id, caller).await?;
+        let ticket = found.value.ticket();
+        require_editable(ticket)?;
+        if !can_be_spam(&found.value) {
+            return Err(not_allowed("only a ticket that a customer has written can be spam"));
+        }
+        let channels = self.context.links.channels.get()?;
+        let is_allowed = channels.always_allows(&ticket.identity());
+        let block = entry_for(&found.value, request.block(), caller).filter(|_| !is_allowed);
+        if let Some(block) = &block {
+            self.block_sender(block, request, call).await?;
+        }
+        let block_id = block.as_ref().map_or("", |block| block.id.as_str());
+        let rule = || async {
+            let (_, found) = self.read(id).await?;
+            let policy = self.policy()?;
+            let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+            edit.require_editable()?;
+            edit.mark_as_spam(block_id);
+            let (mut writes, _) = self.finish(edit)?;
+            writes.use_reserve();
+            Ok((writes, v1::MarkAsSpamResponse::default()))
+        };
+        let request_id = model::hash(&[&request.request_id, id]);
+        self.context.store.write(call, (cell, &request_id), rule).await?;
+        Ok(block.is_some())
+    }
+
+    /// Removes an entry, and has its tickets restored.
+    async fn unblock_sender(
+        &self,
+        block_id: &str,
+        request: &v1::RestoreFromSpamRequest,
+        call: &ForwardCall,
+    ) -> Result<(), Refusal> {
+        let caller = principal(call)?;
+        let rule = || async {
+            let mut writes = Transaction::default();
+            writes.delete::<BlockRecord>(block_id).use_reserve();
+            writes.put(&BlockSweep::restoring(block_id, caller, self.context.now_ms()));
+            writes.audit_detail("block", block_id.to_owned());
+            Ok((writes, v1::RestoreFromSpamResponse::default()))
+        };
+        let request_id = model::hash(&[&request.request_id, block_id]);
+        self.context.store.write(call, (CONTROL_GROUP, &request_id), rule).await.map(drop)
+    }
+
+    /// Restores one ticket, and returns true if its sender is still blocked.
+    async fn restore_one(
+        &self,
+        id: &str,
+        request: &v1::RestoreFromSpamRequest,
+        call: &ForwardCall,
+    ) -> Result<bool, Refusal> {
+        let caller = principal(call)?;
+        let store = &self.context.store;
+        let (cell, found) = self.visible(id, caller).await?;
+        let mut is_still_blocked = false;
+        for block_id in found.value.ticket().block_ids() {
+            let Some(entry) = store.get_or_local::<BlockRecord>(&block_id).await? else {
+                continue;
+            };
+            if found.value.ticket().spam && is_lifted_with(&entry.value, id, caller) {
+                self.unblock_sender(&block_id, request, call).await?;
+            } else {
+                is_still_blocked |= !entry.value.block().has_expired(self.context.now_ms());
+            }
+        }
+        let rule = || async {
+            let (_, found) = self.read(id).await?;
+            let policy = self.policy()?;
+            let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+            edit.restore_from_spam();
+            let (mut writes, _) = self.finish(edit)?;
+            writes.use_reserve();
+            Ok((writes, v1::RestoreFromSpamResponse::default()))
+        };
+        let request_id = model::hash(&[&request.request_id, id]);
+        store.write(call, (cell, &request_id), rule).await?;
+        Ok(is_still_blocked)
+    }
+}
+
+/// Returns a request's ticket IDs in the canonical form.
+fn checked_ids(request_id: &str, given: &[String]) -> Result<Vec<String>, Refusal> {
+    validate::request_id(request_id)?;
+    let mut ids = Vec::new();
+    for id in given {
+        ids.push(model::parse_id(id)?.1);
+    }
+    require(BTreeSet::from_iter(&ids).len() == ids.len(), "ticket_ids", "has a ticket twice")?;
+    Ok(ids)
+}
+
+/// What a request has done with its tickets.
+#[derive(Default)]
+struct Outcome {
+    done: u32,
+    /// The number of the done tickets whose sender is blocked afterward.
+    blocked: u32,
+    failures: Vec<v1::BulkFailure>,
+}
+
+impl Outcome {
+    fn of(ids: &[String], results: Vec<Result<bool, Refusal>>) -> Self {
+        let mut outcome = Self::default();
+        for (id, result) in ids.iter().zip(results) {
+            match result {
+                Ok(is_blocked) => {
+                    outcome.done += 1;
+                    outcome.blocked += u32::from(is_blocked);
+                }
+                Err(refused) => outcome.failures.push(v1::BulkFailure {
+                    ticket_id: id.clone(),
+                    reason: reason_text(refused.reason()).to_owned(),
+                    message: refused.message,
+                }),
+            }
+        }
+        outcome
+    }
+}
+
+async fn mark_all(
+    service: &Service,
+    request: &v1::MarkAsSpamRequest,
+    call: &ForwardCall,
+) -> Result<v1::MarkAsSpamResponse, Refusal> {
+    if request.block() == SpamBlock::Network && !is_supervisor(principal(call)?.role()) {
+        return Err(permission_denied("only supervisors and admins can block a network"));
+    }
+    let ids = checked_ids(&request.request_id, &request.ticket_ids)?;
+    let mut steps = Vec::new();
+    for id in &ids {
+        steps.push(service.mark_one(id, request, call));
+    }
+    let results: Vec<_> = stream::iter(steps).buffered(CONCURRENT_UPDATES).collect().await;
+    let Outcome { done, blocked, failures } = Outcome::of(&ids, results);
+    Ok(v1::MarkAsSpamResponse { marked: done, blocked, failures })
+}
+
+async fn restore_all(
+    service: &Service,
+    request: &v1::RestoreFromSpamRequest,
+    call: &ForwardCall,
+) -> Result<v1::RestoreFromSpamResponse, Refusal> {
+    let ids = checked_ids(&request.request_id, &request.ticket_ids)?;
+    let mut steps = Vec::new();
+    for id in &ids {
+        steps.push(service.restore_one(id, request, call));
+    }
+    let results: Vec<_> = stream::iter(steps).buffered(CONCURRENT_UPDATES).collect().await;
+    let Outcome { done, blocked, failures } = Outcome::of(&ids, results);
+    Ok(v1::RestoreFromSpamResponse { restored: done, still_blocked: blocked, failures })
+}

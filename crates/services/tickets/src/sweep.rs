@@ -1,0 +1,157 @@
+//! Marks all active tickets of a blocked sender as spam, and restores them after an undo.
+//!
+//! A sweep commits together with its change of the block list. It runs twice, because tickets can be
+//! created or marked while it runs.
+//!
+//! Invariant: a sweep changes only the tickets that its caller may see.
+
+use futures::future::join_all;
+use futures::stream::{self, StreamExt as _};
+use proto_api::v1::{Principal, Refusal};
+use records::Record;
+use service_kit::{Entity as _, Order, Scan, Stored, Timer, Transaction};
+
+use crate::Shared;
+use crate::edit::{Actor, Edit};
+use crate::entities::{Dimension, spam_key};
+use crate::jobs::{RETRY, is_permanent};
+use crate::model::ACTIVE;
+use crate::spam::can_be_spam;
+use crate::stored::{BlockRecord, BlockSweep, TicketRecord};
+use crate::update::CONCURRENT_UPDATES;
+
+/// The time between the two passes, in which Sync creates the tickets of the last conversations.
+const REPEAT_MS: u64 = 15_000;
+
+service_kit::entity!(|sweep| BlockSweep {
+    kind: "block_sweep",
+    reserved: true,
+    id: sweep.block_id.clone(),
+    due_at_ms: sweep.due_wall_ms,
+});
+
+impl BlockSweep {
+    /// Creates a sweep that marks the tickets that match an entry.
+    pub(crate) fn marking(block_id: &str, caller: &Principal, now_ms: u64) -> Self {
+        Self {
+            block_id: block_id.to_owned(),
+            caller: Some(caller.clone()),
+            due_wall_ms: now_ms.max(1),
+            created_wall_ms: now_ms,
+            ..Self::default()
+        }
+    }
+
+    /// Creates a sweep that restores the tickets of a removed entry.
+    pub(crate) fn restoring(block_id: &str, caller: &Principal, now_ms: u64) -> Self {
+        Self { restores: true, ..Self::marking(block_id, caller, now_ms) }
+    }
+
+    fn scans(&self) -> Vec<Scan> {
+        if self.restores {
+            return vec![Scan::index_key(TicketRecord::KIND, &spam_key(&self.block_id))];
+        }
+        let prefixes = ACTIVE.map(|status| Dimension::Oldest.status_prefix(status));
+        let scan = |prefix: &String| Scan::prefix(TicketRecord::KIND, Order::IndexKey, prefix);
+        prefixes.iter().map(scan).collect()
+    }
+
+    fn selects(&self, record: &TicketRecord) -> bool {
+        let ticket = record.ticket();
+        // The second pass leaves a ticket alone that a person has restored since the first.
+        let is_restored = record.restored_wall_ms > self.created_wall_ms;
+        self.restores
+            || (can_be_spam(record) && !is_restored && ticket.block_ids().contains(&self.block_id))
+    }
+}
+
+/// The timer of [`BlockSweep`].
+pub(crate) struct Sweeper(pub(crate) Shared);
+
+#[async_trait::async_trait]
+impl Timer for Sweeper {
+    fn kind(&self) -> &'static str {
+        BlockSweep::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(RETRY.delay_ms_max)
+    }
+
+    async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
+        let context = &self.0.context;
+        let due = Stored::<BlockSweep>::decode(due)?;
+        let sweep = &due.value;
+        let mut ranges = Vec::new();
+        for cell in context.store.cells() {
+            for scan in sweep.scans() {
+                ranges.push(self.sweep_range(sweep, cell, scan));
+            }
+        }
+        // A cell that is down does not delay the others.
+        let has_failed = join_all(ranges).await.iter().any(Result::is_err);
+        let now_ms = context.now_ms();
+        let mut writes = Transaction::default();
+        writes.require_unchanged(&due).use_reserve();
+        if has_failed {
+            let due_wall_ms = RETRY.due_by_age_ms(sweep.created_wall_ms, now_ms);
+            writes.put(&BlockSweep { due_wall_ms, ..sweep.clone() });
+        } else if sweep.is_repeat {
+            writes.delete::<BlockSweep>(&sweep.block_id);
+        } else {
+            let due_wall_ms = now_ms + REPEAT_MS;
+            writes.put(&BlockSweep { due_wall_ms, is_repeat: true, ..sweep.clone() });
+        }
+        context.store.commit(group, writes).await.map(drop)
+    }
+}
+
+impl Sweeper {
+    /// Returns false once the change that caused a sweep has been reversed.
+    fn is_wanted(&self, sweep: &BlockSweep) -> Result<bool, Refusal> {
+        let entry = self.0.context.store.local_control().get::<BlockRecord>(&sweep.block_id)?;
+        Ok(entry.is_none() == sweep.restores)
+    }
+
+    async fn sweep_range(&self, sweep: &BlockSweep, cell: u32, scan: Scan) -> Result<(), Refusal> {
+        let caller = sweep.caller.clone().unwrap_or_default();
+        let mut pages = self.0.context.store.pages(cell, scan);
+        while self.is_wanted(sweep)?
+            && let Some(page) = pages.next_page::<TicketRecord>().await?
+        {
+            let policy = self.0.policy()?;
+            let actor = Actor::of(&caller, &policy);
+            let mut changes = Vec::new();
+            for found in &page {
+                if sweep.selects(&found.value) && policy.shows(&caller, &found.value) {
+                    changes.push(self.change_one(sweep, actor.clone(), found.value.id()));
+                }
+            }
+            let results: Vec<_> =
+                stream::iter(changes).buffered(CONCURRENT_UPDATES).collect().await;
+            let mut failures = results.into_iter().filter_map(Result::err);
+            failures.find(|refused| !is_permanent(refused)).map_or(Ok(()), Err)?;
+        }
+        Ok(())
+    }
+
+    async fn change_one(
+        &self,
+        sweep: &BlockSweep,
+        actor: Actor,
+        id: String,
+    ) -> Result<(), Refusal> {
+        let change = |edit: &mut Edit| {
+            let applies = if sweep.restores { edit.ticket.spam } else { edit.ticket.is_active() };
+            if !applies || !self.is_wanted(sweep)? {
+                return Ok(false);
+            }
+            match sweep.restores {
+                true => edit.restore_from_spam(),
+                false => edit.mark_as_spam(&sweep.block_id),
+            }
+            Ok(true)
+        };
+        self.0.change_as(actor, &id, change).await
+    }
+}

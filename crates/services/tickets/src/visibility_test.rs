@@ -1,0 +1,73 @@
+//! Tests of who may see a request, on the sample configuration. Its queues overflow to every agent.
+
+use proto_api::v1::{Principal, Role};
+use service_kit::{AgentVisibility, RequestFacts, agent_profile, manages_agent, may_see};
+use types::ids::AccountId;
+use types::routing_config::{Residency, RoutingConfig};
+
+/// Returns the sample configuration, in which only the site `fra` may serve `mail-de`.
+fn config() -> RoutingConfig {
+    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let account = config.channel_accounts.get_mut(&AccountId::new("mail-de").unwrap()).unwrap();
+    account.residency = Residency::restricted_to([account.site.clone()].into());
+    config
+}
+
+fn agent(name: &str) -> Principal {
+    Principal { role: Role::Agent.into(), agent: name.to_owned(), ..Principal::default() }
+}
+
+fn supervisor(sites: &[&str], queues: &[&str]) -> Principal {
+    Principal {
+        role: Role::Supervisor.into(),
+        sites: sites.iter().map(ToString::to_string).collect(),
+        queues: queues.iter().map(ToString::to_string).collect(),
+        ..Principal::default()
+    }
+}
+
+/// Returns whether the caller sees a request under the settings all, queues and own.
+fn verdicts(caller: &Principal, request: &RequestFacts<'_>) -> [bool; 3] {
+    let config = config();
+    [AgentVisibility::All, AgentVisibility::Queues, AgentVisibility::Own]
+        .map(|setting| may_see(Some(&config), setting, caller, request))
+}
+
+#[test]
+fn setting_decides_what_agents_see_and_overflow_does_not() {
+    let request = RequestFacts { queue: "travel-en", ..RequestFacts::new_on("web-us") };
+    assert_eq!(verdicts(&agent("james-carter"), &request), [true, true, false]);
+    assert_eq!(verdicts(&agent("noah-bennett"), &request), [true, false, false]);
+    let given = RequestFacts { is_involved: true, ..request };
+    assert_eq!(verdicts(&agent("noah-bennett"), &given), [true; 3]);
+    let private = RequestFacts { is_private: true, ..request };
+    assert_eq!(verdicts(&agent("james-carter"), &private), [false; 3]);
+}
+
+#[test]
+fn request_without_a_queue_is_in_the_default_queue_of_its_account() {
+    let request = RequestFacts::new_on("web-us");
+    assert_eq!(verdicts(&agent("noah-bennett"), &request), [true, true, false]);
+    assert_eq!(verdicts(&agent("james-carter"), &request), [true, false, false]);
+    assert_eq!(verdicts(&supervisor(&[], &["account-en"]), &request), [true; 3]);
+    assert_eq!(verdicts(&supervisor(&[], &["travel-en"]), &request), [false; 3]);
+    assert_eq!(verdicts(&supervisor(&["sha"], &[]), &request), [false; 3]);
+}
+
+#[test]
+fn residency_overrides_involvement() {
+    let request = RequestFacts::given_on("mail-de");
+    assert_eq!(verdicts(&agent("felix-braun"), &request), [true; 3]);
+    assert_eq!(verdicts(&agent("noah-bennett"), &request), [false; 3]);
+    assert_eq!(verdicts(&supervisor(&["iad"], &[]), &request), [false; 3]);
+    assert_eq!(verdicts(&supervisor(&[], &[]), &request), [true; 3]);
+}
+
+#[test]
+fn overflow_gives_a_supervisor_no_further_agents() {
+    let config = config();
+    let caller = supervisor(&[], &["travel-en"]);
+    let manages = |name| manages_agent(&config, &caller, agent_profile(&config, name).unwrap());
+    assert!(manages("james-carter"));
+    assert!(!manages("noah-bennett"));
+}
