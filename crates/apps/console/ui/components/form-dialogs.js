@@ -72,7 +72,7 @@ export function Copyable({ label, text }) {
     if (copied || document.execCommand("copy")) setCopied(true);
     else toast(t("copyFailed"), "bad");
   }
-  return html`<div class="copyable" role="group" aria-label=${label}>
+  return html`<div class="row copyable" role="group" aria-label=${label}>
     <code ref=${code} class="grow wrap">${text}</code>
     <button type="button" class="btn small" aria-live="polite" onClick=${copy}>
       ${icon(isCopied ? "check" : "copy")}${t(isCopied ? "copied" : "copy")}
