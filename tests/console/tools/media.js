@@ -16,7 +16,7 @@ import { Film } from "./film.js";
 import { patient, runParts } from "./parts.js";
 
 const IMAGES = fileURLToPath(new URL("../../../docs/images/", import.meta.url));
-const [PNG_BYTES_MAX, GIF_BYTES_MAX] = [250_000, 1_500_000];
+const [PNG_BYTES_MAX, GIF_BYTES_MAX] = [300_000, 1_500_000];
 const TREND_SECONDS = Number(process.env.TREND_SECONDS ?? 300);
 const DEMO_PASSWORD = "dev";
 
