@@ -149,7 +149,7 @@ impl Service {
                 run.done.insert(Step::Copies(position));
             }
         }
-        // While another node copies one cell, this node goes on with the next.
+        // If another node is copying a cell's records, continue with the next cell.
         let mut waiting = Ok(());
         for (cell, revision) in marks {
             if !run.done.contains(&Step::Records(cell)) {
