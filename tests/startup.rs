@@ -168,7 +168,7 @@ async fn start_prints_the_setup_link_until_there_is_an_admin() -> anyhow::Result
     let first = format!(
         "start --data data --set listen.api={api} --set listen.peer={peer} --set listen.admin={admin}"
     );
-    let link = format!("http://{api}/setup#ants_");
+    let link = format!("http://{api}/setup#ants_").replace("127.0.0.1:", "localhost:");
     machine.start_until(&first, &link).await?.kill().await?;
 
     // The addresses were saved.

@@ -96,7 +96,7 @@ test("the admin of a single node is warned, configures backups and verifies one"
     unencrypted: false,
   });
   await press(page, "Back up now");
-  await expect(newest(page)).toContainText(/Complete.*ada/);
+  await expect(newest(page)).toContainText(/Complete.*Ada Lovelace/);
   await expect(summary(page)).toContainText("Backups are up to date.");
   await chooseAction(page, "Verify");
   await expect(newest(page)).toContainText("Passed");

@@ -36,7 +36,7 @@ test("an admin drains and resumes a site and a node", async ({ page, ownCluster:
   await expectAccessible(page, "cluster-drain");
   await dialog.getByRole("button", { name: "Drain Frankfurt" }).click();
   await expect(summary(page)).toContainText("Frankfurt is drained");
-  await expect(region(page, "Frankfurt")).toContainText("Drained by admin");
+  await expect(region(page, "Frankfurt")).toContainText("Drained by Alex Morgan");
   await expect(region(page, "Warnings")).toContainText("<script>alert(1)</script>");
   await expect(page.getByRole("button", { name: "Run a drill" })).toBeDisabled();
   expect((await siteView(api, "fra")).drained.reason).toContain(HOSTILE);

@@ -301,9 +301,12 @@ test("an admin manages users, keys and webhooks, and finds it in the audit log",
   await page.reload();
   const methods = ["EnableUser", "DisableUser", "UpdateUser", "UsePasswordLink"];
   const actions = methods.map((method) => `UserService.${method}`);
-  await expect(page.getByRole("cell", { name: "UserService" })).toHaveText(
-    methods.map((method) => `${method} UserService`),
-  );
+  await expect(page.locator(".action-name")).toHaveText([
+    "Restore a person",
+    "Remove a person",
+    "Edit a person",
+    "Choose a password",
+  ]);
   await expectAccessible(page, "settings-audit");
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export as JSON lines").click()]);
   expect(

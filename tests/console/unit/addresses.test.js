@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { parsePeople } from "../../../crates/apps/console/ui/settings/people/addresses.js";
+import { mailboxesAmong, parsePeople } from "../../../crates/apps/console/ui/settings/people/addresses.js";
 
 test("addresses are read from a mail header, a spreadsheet and a Chinese keyboard", () => {
   const text =
@@ -25,4 +25,10 @@ test("a mistyped address is reported instead of being dropped", () => {
     "li.example.com",
     "mia@example",
   ]);
+});
+
+test("a support mailbox is recognized among the invited, in any case", () => {
+  const { people } = parsePeople("grace@example.com, HELP@example.com");
+  const channels = [{ publicAddress: "Help@example.com" }, { publicAddress: "" }];
+  assert.deepEqual(mailboxesAmong(people, channels), ["help@example.com"]);
 });

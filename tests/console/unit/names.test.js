@@ -7,9 +7,13 @@ import {
   deriveId,
   idFor,
   idsOf,
+  mentionOf,
+  methodFor,
+  methodWords,
   queueName,
   setNames,
   userName,
+  withMentionHandles,
   withMentionNames,
   withNames,
 } from "../../../crates/apps/console/ui/lib/names.js";
@@ -61,4 +65,20 @@ test("a preview names the people that it mentions, and leaves addresses alone", 
 test("an assignee who has no user is shown by the agent's name", () => {
   setNames([{ kind: "agent", id: "miriam-koch", name: "Miriam Koch", removed: false }]);
   assert.equal(userName("miriam-koch"), "Miriam Koch");
+});
+
+test("a draft mentions people by name, unless the name could mean someone else", () => {
+  const names = { bob: "Grace Müller", grace2: "Grace", li: "李伟", sam1: "Sam Lee", sam2: "Sam Lee", robert: "Bob" };
+  setNames(Object.entries(names).map(([id, name]) => ({ kind: "user", id, name, removed: false })));
+  const draft = Object.keys(names).map(mentionOf).join(", ");
+  assert.equal(draft, "@Grace Müller, @Grace, @李伟, @sam1, @sam2, @robert");
+  assert.equal(withMentionHandles(draft), "@bob, @grace2, @li, @sam1, @sam2, @robert");
+  const others = "ann@Grace @Graceful @Grace.Kelly @Bob @";
+  assert.equal(withMentionHandles(others), others);
+});
+
+test("an audit action is shown in words that the filter accepts", () => {
+  assert.equal(methodWords("CreateApiKey"), "Create api key");
+  assert.equal(methodFor("Create api key"), "CreateApiKey");
+  assert.equal(methodFor("UserService.AddUser"), "UserService.AddUser");
 });

@@ -59,11 +59,11 @@ pub(crate) fn connect(args: &ConnectionArgs) -> Result<CliConnection, CliError> 
 // The flags of every source. A doc comment here would replace the help text of each command.
 #[derive(Args)]
 struct RunArgs {
-    /// The channel account that receives the tickets. The default is the only mailbox. For an
-    /// export, it replaces the accounts that this cluster lacks.
+    /// The channel account that receives the tickets. The default is the only mailbox, or a new email
+    /// channel. For an export, it replaces the missing accounts, which are otherwise added.
     #[arg(long)]
     account: Option<String>,
-    /// Count everything, and add nothing. The types of files are not checked.
+    /// Count and check everything, and add nothing. Files in Zendesk or Chatwoot are not checked.
     #[arg(long)]
     dry_run: bool,
     /// Leave out the tickets that the retention period would delete, without asking.
@@ -215,7 +215,7 @@ fn is_mailbox(channel: &channels::v1::Channel) -> bool {
     channel.email || channel.channel.split('-').next() == Some("email")
 }
 
-/// Returns the only mailbox.
+/// Returns the only mailbox. Without one, it returns an empty name, for which the cluster adds one.
 async fn default_account(conn: &CliConnection) -> Result<String, CliError> {
     let mut candidates = conn.client.call(channels::v1::ListChannelsRequest {}).await?.channels;
     if candidates.iter().any(|channel| channel.email) {
@@ -225,8 +225,7 @@ async fn default_account(conn: &CliConnection) -> Result<String, CliError> {
     }
     match candidates.as_slice() {
         [only] => Ok(only.account.clone()),
-        [] => Err(CliError::usage("there is no mailbox to import into")
-            .with_hint("the same command after you have connected one in the console")),
+        [] => Ok(String::new()),
         several => {
             let names = Vec::from_iter(several.iter().map(|channel| channel.account.as_str()));
             Err(CliError::usage("several channel accounts could receive the tickets")
@@ -244,7 +243,7 @@ fn is_continued_by(import: &api::Import, request: &api::StartImportRequest) -> b
     );
     is_unfinished
         && import.dry_run == request.dry_run
-        && import.account == request.account
+        && (request.account.is_empty() || import.account == request.account)
         && running.kind == wanted.kind
         && source_name(running) == source_name(wanted)
         && running.file_bytes == wanted.file_bytes
@@ -328,6 +327,7 @@ mod tests {
             api::StartImportRequest { source: source("shop.zendesk.com/"), ..Default::default() };
         let running = api::Import {
             source: source("https://shop.zendesk.com"),
+            account: "email".to_owned(),
             state: ImportState::Importing.into(),
             ..Default::default()
         };

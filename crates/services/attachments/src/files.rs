@@ -101,12 +101,16 @@ impl Attachments {
 
     /// Checks and stores the file that an upload grant describes.
     pub(crate) async fn store(&self, grant: &Grant, bytes: Bytes) -> Result<Attachment, Refusal> {
+        let description = self.describe_allowed(&grant.name, &bytes).await?;
+        self.store_checked(grant, description, bytes).await
+    }
+
+    /// Describes a file, unless the settings refuse its size or its type.
+    async fn describe_allowed(&self, name: &str, bytes: &Bytes) -> Result<Description, Refusal> {
         let settings = self.settings()?;
         settings.check_size(bytes.len() as u64)?;
-        let description = self.describe(&grant.name, &bytes, settings.allowed_types).await;
-        let description =
-            description.ok_or_else(|| not_allowed("this type of file is not allowed"))?;
-        self.store_checked(grant, description, bytes).await
+        let description = self.describe(name, bytes, settings.allowed_types).await;
+        description.ok_or_else(|| not_allowed("this type of file is not allowed"))
     }
 
     /// Runs [`content::describe`] on the compute pool.
@@ -412,6 +416,10 @@ impl Files for Attachments {
             ..Grant::default()
         };
         self.store(&grant, bytes).await
+    }
+
+    async fn check(&self, name: &str, bytes: &Bytes) -> Result<(), Refusal> {
+        self.describe_allowed(name, bytes).await.map(drop)
     }
 
     async fn put_draft(

@@ -19,8 +19,9 @@ use crate::{digest, one_line, sender};
 /// How much of an oversized mail is fetched.
 pub(crate) const START_BYTES: usize = 192 * 1024;
 const REPLY_TOKENS_MAX: usize = 8;
-/// The reply token that the channels service puts in a mail to staff.
-const STAFF_TOKEN: &str = "staff";
+/// Stands in for the reply token in a mail to staff. It needs no signature, because it only keeps a
+/// mail from becoming a request.
+pub const STAFF_TOKEN: &str = "staff";
 
 /// Converts a mail that was sent to `own_address` into an event. Any bytes are accepted.
 ///

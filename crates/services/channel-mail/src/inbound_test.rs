@@ -244,6 +244,21 @@ fn bounce_names_the_failed_recipient_and_a_delay_is_ignored() {
 }
 
 #[test]
+fn bounce_of_a_mail_to_staff_is_suspended_without_the_returned_mail() {
+    let id = SENT.replace(".new@", ".staff@");
+    let bounce = delivery_report("failed", &id).replace("--b--", "\nhttps://x.test/secret\n--b--");
+    let Some(Event::Suspended(suspended)) = read(bounce) else {
+        panic!("the bounce is not suspended");
+    };
+    assert_eq!(suspended.cause, SuspensionCause::Automatic);
+    assert_eq!(suspended.reason, "an invitation or a notification could not be delivered");
+    let summary = String::from_utf8_lossy(&suspended.raw);
+    assert!(summary.contains("bob@x.test bounced: 550 no such user"), "{summary}");
+    assert!(!summary.contains("secret"), "{summary}");
+    assert_eq!(read(delivery_report("delayed", &id)), None);
+}
+
+#[test]
 fn failed_checks_mark_a_mail_and_a_strict_policy_suspends_it() {
     let mail = |results: &str| format!("Authentication-Results: {results}\nFrom: a@x.test\n\nHi");
     for results in [

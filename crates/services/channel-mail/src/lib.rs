@@ -61,7 +61,7 @@ pub use archived::{ArchivedMail, read_archived_mail};
 pub use client::{Contents, MailClient, TestArrival};
 pub use compose::{Composed, Origin, compose_mail};
 pub use consent::{Consent, Granted, Hosting};
-pub use inbound::{read_mail, release_mail};
+pub use inbound::{STAFF_TOKEN, read_mail, release_mail};
 pub use settings::SPEC;
 pub use suggest::{SuggestedServer, Suggestion, suggest_servers};
 

@@ -17,6 +17,8 @@ const QUERY_HEADER: [u8; 12] = [0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
 const MX_IN: [u8; 4] = [0, 15, 0, 1];
 /// The labels and pointers of one name. The bound ends a loop of pointers.
 const NAME_PARTS_MAX: usize = 128;
+/// The length of a name with its dots. Pointers could otherwise expand a response a hundredfold.
+const NAME_BYTES_MAX: usize = 253;
 
 /// Returns the preferred server for a domain's mail, in lowercase. The caller applies a timeout.
 pub(crate) async fn mail_exchanger(env: &Env, domain: &str) -> Option<String> {
@@ -78,12 +80,17 @@ fn name_at(message: &[u8], mut at: usize) -> Option<(String, usize)> {
     let mut end = None;
     for _ in 0..NAME_PARTS_MAX {
         match usize::from(*message.get(at)?) {
-            0 => return Some((labels.join("."), end.unwrap_or(at + 1))),
+            0 => {
+                let name = labels.join(".");
+                return (name.len() <= NAME_BYTES_MAX).then_some((name, end.unwrap_or(at + 1)));
+            }
             length @ 1..64 => {
                 let label = message.get(at + 1..at + 1 + length)?;
                 labels.push(String::from_utf8_lossy(label).to_ascii_lowercase());
                 at += 1 + length;
             }
+            // These types of label are reserved.
+            64..0xc0 => return None,
             _ => {
                 end = end.or(Some(at + 2));
                 at = number_at(message, at)? & 0x3fff;
@@ -106,6 +113,39 @@ mod tests {
         assert_eq!(preferred_server(&response).as_deref(), Some("mx.acme.test"));
         assert_eq!(preferred_server(&response[..response.len() - 1]), None);
         assert_eq!(name_at(b"\xc0\0", 0), None);
+    }
+
+    /// A response that dnspython encoded: an alias, then two servers, the second as a pointer.
+    const ALIASED: &[u8] = b"\0\x01\x81\0\0\x01\0\x03\0\0\0\0\x03www\x04acme\x04test\0\0\x0f\0\x01\
+        \xc0\x0c\0\x05\0\x01\0\0\x01,\0\x02\xc0\x10\
+        \xc0\x10\0\x0f\0\x01\0\0\x01,\0\x1b\0\x05\x04alt1\x05aspmx\x01l\x06google\x03com\0\
+        \xc0\x10\0\x0f\0\x01\0\0\x01,\0\x04\0\x01\xc0@";
+
+    #[test]
+    fn messages_match_those_of_dnspython() {
+        let query = b"\0\x1b\0\x01\x01\0\0\x01\0\0\0\0\0\0\x04acme\x04test\0\0\x0f\0\x01";
+        assert_eq!(encode_query("acme.test").unwrap(), query);
+        assert_eq!(preferred_server(ALIASED).as_deref(), Some("aspmx.l.google.com"));
+        let no_domain = b"\0\x01\x81\x03\0\x01\0\0\0\x01\0\0\x04acme\x04test\0\0\x0f\0\x01\
+            \xc0\x11\0\x06\0\x01\0\0\x01,\0\x1d\x02ns\xc0\x11\x01a\xc0\x11\
+            \0\0\0\x01\0\0\0\x02\0\0\0\x03\0\0\0\x04\0\0\0\x05";
+        assert_eq!(preferred_server(no_domain), None);
+    }
+
+    #[test]
+    fn hostile_response_causes_no_panic_and_no_oversized_name() {
+        for at in 0..ALIASED.len() {
+            assert_eq!(preferred_server(&ALIASED[..at]), None);
+            for byte in 0..=u8::MAX {
+                let mut response = ALIASED.to_vec();
+                response[at] = byte;
+                assert!(preferred_server(&response).unwrap_or_default().len() <= NAME_BYTES_MAX);
+            }
+        }
+        let mut oversized = b"\x03abc".repeat(64);
+        oversized.push(0);
+        assert_eq!(name_at(&oversized, 0), None);
+        assert_eq!(name_at(b"\x40\x02\0", 0), None);
     }
 
     #[test]

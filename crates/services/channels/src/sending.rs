@@ -257,7 +257,7 @@ impl<'a> Sending<'a> {
             whole.reply_token = tokens::reply_token(&self.service.context, ticket_id);
         }
         if self.message.thread.starts_with(service_kit::STAFF_THREAD_PREFIX) {
-            tokens::STAFF_TOKEN.clone_into(&mut whole.reply_token);
+            channel_mail::STAFF_TOKEN.clone_into(&mut whole.reply_token);
             whole.is_automatic = true;
         }
         match self.service.is_mailbox(&route.account) {

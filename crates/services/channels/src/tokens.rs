@@ -4,6 +4,7 @@
 //! `PAYLOAD-KEY-MAC`. Issuing one writes nothing.
 
 use channel_adapter::InboundMessage;
+use channel_mail::STAFF_TOKEN;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
 use ring::hmac;
@@ -14,9 +15,6 @@ use crate::model::hash;
 const MAC_BYTES: usize = 12;
 const REPLY: &str = "channel reply token";
 const RESUME: &str = "channel resume link";
-/// Stands in for the reply token in a mail to staff. It needs no signature, because it only keeps a
-/// mail from becoming a request.
-pub(crate) const STAFF_TOKEN: &str = "staff";
 pub(crate) const RESUME_TTL_MS: u64 = HOUR_MS;
 
 fn mac(key: &[u8], payload: &str) -> String {

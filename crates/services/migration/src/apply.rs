@@ -17,8 +17,8 @@ use crate::v1::{Import, ItemKind, SkipReason, SourceKind};
 
 /// The number of items that [`Counted`] remembers, in about 20 MiB.
 const COUNTED_MAX: usize = 1_000_000;
-const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(50);
-const REPLICA_POLLS_MAX: usize = 100;
+pub(crate) const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const REPLICA_POLLS_MAX: usize = 100;
 
 /// The threads and customers that were counted. Counting stores nothing, so it would otherwise count
 /// each of them again for every mail of a mailbox. Beyond its bound, it does.
@@ -71,7 +71,7 @@ fn authors_of(items: &mut [Item], shared: &str) -> Vec<Item> {
     let mut authors = Vec::new();
     for staff in items.iter_mut().flat_map(named_staff) {
         if !staff.name.is_empty() && seen.insert(staff.email.to_lowercase()) {
-            authors.push(Item::Staff(Staff { id: staff.email.clone(), ..staff.clone() }));
+            authors.push(Item::Staff(Staff { id: "sender".to_owned(), ..staff.clone() }));
         }
     }
     authors

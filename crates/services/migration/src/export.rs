@@ -136,10 +136,7 @@ impl Service {
                     })
                 });
                 let lines = format::write(&Vec::from_iter(staff))?;
-                let config = self.context.routing_config()?;
-                let names = config.channel_accounts.keys().map(|account| account.to_string());
-                let accounts: Vec<String> = names.filter(|name| !excluded.contains(name)).collect();
-                let first = format::first_line(&accounts);
+                let first = self.header(excluded)?.to_line();
                 return Ok(([first.as_bytes(), &lines[..]].concat().into(), String::new()));
             }
             CUSTOMERS => links.portable_customers.get()?,

@@ -1,8 +1,11 @@
 //! The export format: JSON Lines, with a first line that names the version, one item on each
 //! further line, and a last line that shows that the file is complete.
 
+use std::collections::BTreeMap;
+
 use proto_api::v1::Refusal;
 use requests::errors::internal;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use service_kit::portable::Item;
 
@@ -11,32 +14,43 @@ use crate::v1::{ItemKind, SkipReason};
 
 pub(crate) const LAST_LINE: &str = "{\"end\":true}\n";
 /// The limit of the first and the last line.
-const MARK_BYTES_MAX: usize = 256 * 1024;
+const MARK_BYTES_MAX: usize = 2 << 20;
 /// The number of lines in one batch.
 const LINES_MAX: usize = 1_000;
 
-/// Returns the first line of an export that has the data of these channel accounts.
-pub(crate) fn first_line(accounts: &[String]) -> String {
-    format!("{{\"antiphon_export\":1,\"accounts\":{}}}\n", json!(accounts))
+/// A channel account of the exporting cluster.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Account {
+    pub(crate) id: String,
+    /// The channel type.
+    pub(crate) channel: String,
+    /// True if it has a data residency.
+    pub(crate) restricted: bool,
 }
 
-/// Checks that the cluster has the channel accounts that the start of a file lists.
-///
-/// # Errors
-/// Returns a sentence that names the missing ones.
-pub(crate) fn check_accounts(start: &[u8], exists: impl Fn(&str) -> bool) -> Result<(), String> {
-    let line = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let first = mark(line);
-    let listed = first["accounts"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let missing: Vec<&str> = listed.filter(|account| !exists(account)).collect();
-    if missing.is_empty() {
-        return Ok(());
+/// What the first line has besides the version.
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(crate) struct Header {
+    pub(crate) accounts: Vec<Account>,
+    /// The names of queues and accounts, by keys such as `queue/refunds`.
+    pub(crate) names: BTreeMap<String, String>,
+}
+
+impl Header {
+    pub(crate) fn to_line(&self) -> String {
+        let accounts = json!(self.accounts);
+        let names = json!(self.names);
+        format!("{{\"antiphon_export\":1,\"accounts\":{accounts},\"names\":{names}}}\n")
     }
-    Err(format!(
-        "nothing was imported, because this cluster lacks the channel accounts {}; add them, or \
-         choose an account that receives their tickets",
-        missing.join(", ")
-    ))
+
+    /// Reads the start of a file. Returns `None` unless that has a complete and valid first line.
+    pub(crate) fn read(start: &[u8]) -> Option<Self> {
+        let line = start.split(|byte| *byte == b'\n').next()?;
+        check_first_line(line).ok()?;
+        serde_json::from_value(mark(line)).ok()
+    }
 }
 
 pub(crate) fn write(items: &[Item]) -> Result<Vec<u8>, Refusal> {
@@ -50,6 +64,7 @@ pub(crate) fn write(items: &[Item]) -> Result<Vec<u8>, Refusal> {
 
 /// Returns the value of a line that is short enough to be the first or the last one.
 fn mark(line: &[u8]) -> Value {
+    let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line);
     let short = Some(line).filter(|line| line.len() <= MARK_BYTES_MAX);
     short.and_then(|line| serde_json::from_slice(line).ok()).unwrap_or_default()
 }
@@ -59,7 +74,6 @@ fn is_last_line(line: &[u8]) -> bool {
 }
 
 fn check_first_line(line: &[u8]) -> Result<(), String> {
-    let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line);
     match mark(line)["antiphon_export"].as_u64() {
         Some(1) => Ok(()),
         Some(version) => {
@@ -147,12 +161,15 @@ mod tests {
     }
 
     #[test]
-    fn missing_accounts_are_named() {
-        let file = first_line(&["email".to_owned(), "website".to_owned()]) + REPLY;
+    fn first_line_carries_accounts_and_names() {
+        let header = Header {
+            accounts: vec![Account { id: "email".to_owned(), ..Account::default() }],
+            names: [("queue/refunds".to_owned(), "退款".to_owned())].into(),
+        };
+        let file = header.to_line() + REPLY;
         assert_eq!(parse_text(&file, false).unwrap().batch.items.len(), 1);
-        assert_eq!(check_accounts(file.as_bytes(), |_| true), Ok(()));
-        let problem = check_accounts(file.as_bytes(), |account| account == "email").unwrap_err();
-        assert!(problem.contains("accounts website;"), "{problem}");
+        assert_eq!(Header::read(&file.as_bytes()[..30]), None);
+        assert_eq!(Header::read(file.as_bytes()), Some(header));
     }
 
     #[test]

@@ -46,8 +46,7 @@ async fn checked_source(
 ) -> Result<ImportSource, Refusal> {
     let context = &service.context;
     let mut source = request.source.clone().unwrap_or_default();
-    if source.kind() != SourceKind::Export || !request.account.is_empty() {
-        require(!request.account.is_empty(), "account", "is required")?;
+    if !request.account.is_empty() {
         context.channel_account(&request.account)?;
     }
     if source.kind().is_file() {
@@ -80,7 +79,11 @@ async fn start(
     let store = &context.store;
     let caller = principal(call)?;
     let source = checked_source(service, request).await?;
-    let cell = match request.account.as_str() {
+    let mut account = request.account.clone();
+    if account.is_empty() && source.kind() != SourceKind::Export {
+        account = Box::pin(service.default_mailbox(request.dry_run)).await?;
+    }
+    let cell = match account.as_str() {
         "" => context.cluster.first_cell().ok_or_else(no_routing_config)?,
         account => context.cluster.cell_for_customer(account, "import")?,
     };
@@ -95,7 +98,7 @@ async fn start(
         let import = Import {
             import_id: import_id.clone(),
             source: Some(source.clone()),
-            account: request.account.clone(),
+            account: account.clone(),
             dry_run: request.dry_run,
             state: state.into(),
             retention_days,

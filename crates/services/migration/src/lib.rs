@@ -8,6 +8,7 @@
 //! Invariant: a job advances only after its items are stored, and storing them again adds nothing.
 //! An import can therefore stop at any point.
 
+mod accounts;
 mod apply;
 mod export;
 mod format;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proto_api::v1::Refusal;
 use requests::limits::TEXT_BYTES_MAX;
 use requests::{normalize, validate};
-use service_kit::portable::{File, Identity, Item, Status, Thread};
+use service_kit::portable::{File, Identity, Item, MBOX_ID_PREFIX, Status, Thread};
 use service_kit::{Address, not_allowed, require, truncate};
 
 use crate::sources::mbox;
@@ -15,12 +15,23 @@ use crate::v1::ItemKind;
 /// The limit of the IDs of threads and messages. A Message-ID is at most 998 bytes long.
 const ID_BYTES_MAX: usize = 1_024;
 
+/// Returns the ID under which a thread is listed if it is skipped. An erasure does not reach that
+/// list, and a Message-ID can contain an address, so a mail's time takes its place.
+pub(crate) fn listed_id(thread: &Thread) -> String {
+    if !thread.id.starts_with(MBOX_ID_PREFIX) {
+        return thread.id.clone();
+    }
+    let first_ms = thread.messages.first().map_or(thread.created_ms, |first| first.created_ms);
+    let time = jiff::Timestamp::from_millisecond(first_ms as i64).unwrap_or_default();
+    format!("mail of {time}")
+}
+
 /// Returns an item's kind, and the ID under which it is listed if it is skipped.
 pub(crate) fn describe(item: &Item) -> (ItemKind, String) {
     match item {
         Item::Staff(staff) => (ItemKind::Staff, staff.id.clone()),
         Item::Customer(customer) => (ItemKind::Customer, customer.id.clone()),
-        Item::Thread(thread) => (ItemKind::Thread, thread.id.clone()),
+        Item::Thread(thread) => (ItemKind::Thread, listed_id(thread)),
         Item::CannedReply(reply) => (ItemKind::CannedReply, reply.shortcut.clone()),
         Item::Article(article) => {
             (ItemKind::Article, format!("{}.{}", article.slug, article.language))
@@ -222,6 +233,13 @@ mod tests {
             let [Item::Thread(thread)] = joined.as_slice() else { panic!("{joined:?}") };
             assert_eq!((thread.id.as_str(), thread.messages.len()), ("mbox/1", 4));
         }
+    }
+
+    #[test]
+    fn skipped_mail_is_listed_without_its_message_id() {
+        let id = mbox::thread_id("1.ann@example.com");
+        let thread = Thread { id, created_ms: 60_000, ..Thread::default() };
+        assert_eq!(describe(&Item::Thread(Box::new(thread))).1, "mail of 1970-01-01T00:01:00Z");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use service_kit::{Address, Entity as _, Order, Scan};
 
 use crate::Service;
 use crate::job::Tally;
-use crate::prepare::describe;
+use crate::prepare::{describe, listed_id};
 use crate::v1::{ItemKind, SkipReason};
 
 const CONCURRENT_LOOKUPS: usize = 64;
@@ -42,12 +42,13 @@ fn participants(thread: &Thread) -> impl Iterator<Item = Address> {
 }
 
 fn remove_participants(thread: &mut Thread, erased: &BTreeSet<Address>, tally: &mut Tally) {
+    let id = listed_id(thread);
     let account = thread.customer.account.clone();
     let is_erased = |mailbox: &Mailbox| erased.contains(&on_account(&account, mailbox));
     for mut message in std::mem::take(&mut thread.messages) {
         if let Some(mail) = &mut message.mail {
             if message.author == Author::Customer && mail.from.as_ref().is_some_and(is_erased) {
-                tally.skip(ItemKind::Message, &thread.id, SkipReason::Erased, "");
+                tally.skip(ItemKind::Message, &id, SkipReason::Erased, "");
                 continue;
             }
             mail.to.retain(|mailbox| !is_erased(mailbox));

@@ -13,7 +13,8 @@ use prost::Message as _;
 use proto_api::rpc::{decode_response, encode};
 use proto_api::v1::Refusal;
 use requests::errors::message_malformed;
-use service_kit::{Entity as _, PeerHandler, Stored, account_config, not_allowed, require};
+use service_kit::portable::permanent_problem;
+use service_kit::{Entity as _, PeerHandler, Stored, not_allowed, require};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -167,12 +168,6 @@ impl Service {
         let source = job.import().source.clone().unwrap_or_default();
         let is_last = upload.end() == source.file_bytes;
         let offset = upload.offset;
-        if offset == 0 && source.kind() == SourceKind::Export && job.import().account.is_empty() {
-            let config = self.context.cluster.routing_config();
-            format::check_accounts(&upload.bytes, |account| {
-                config.as_deref().is_some_and(|config| account_config(config, account).is_some())
-            })?;
-        }
         let now_ms = self.context.now_ms();
         let bytes = std::mem::take(&mut upload.bytes);
         let parse = move || {
@@ -188,6 +183,16 @@ impl Service {
         parsed
     }
 
+    /// Adds what the first line of an export lists. Returns the problem that ends the import, if any.
+    async fn begin(&self, job: &mut Job, upload: &Upload) -> Result<Option<String>, Refusal> {
+        if upload.offset > 0 || job.import().source_kind() != SourceKind::Export {
+            return Ok(None);
+        }
+        let Some(header) = format::Header::read(&upload.bytes) else { return Ok(None) };
+        let adopted = Box::pin(self.adopt(header, job.import_mut())).await;
+        adopted.err().map(permanent_problem).transpose()
+    }
+
     async fn import_records(
         &self,
         mut read: Stored<Job>,
@@ -198,7 +203,11 @@ impl Service {
             && (upload.end() == size || upload.bytes.len() >= upload.wanted_bytes.max(1))
         {
             let mut job = read.value.clone();
-            let Parsed { mut batch, mut used_bytes } = match self.parse(&job, upload).await {
+            let parsed = match self.begin(&mut job, upload).await? {
+                Some(problem) => Err(problem),
+                None => self.parse(&job, upload).await,
+            };
+            let Parsed { mut batch, mut used_bytes } = match parsed {
                 Ok(parsed) => parsed,
                 Err(problem) => {
                     job.move_to(ImportState::Failed, &problem);
@@ -217,7 +226,7 @@ impl Service {
                 batch.skip(ItemKind::Unspecified, &position, SkipReason::Invalid, detail);
             }
             let run = Run::new(&job, None);
-            let applied = self.apply(read.value.import(), batch, &run, &mut upload.counted);
+            let applied = self.apply(job.import(), batch, &run, &mut upload.counted);
             let tally = Box::pin(applied).await?;
             job.offset += used_bytes as u64;
             let percent = job.offset as f64 / size as f64 * 100.0;

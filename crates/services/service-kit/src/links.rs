@@ -215,6 +215,14 @@ pub trait Files: Send + Sync {
     /// with a retry hint otherwise.
     async fn put(&self, owner: &Address, name: &str, bytes: Bytes) -> Result<Attachment, Refusal>;
 
+    /// Makes the checks of [`Self::put`], and stores nothing.
+    ///
+    /// # Errors
+    /// Returns `MESSAGE_TOO_LARGE` or `NOT_ALLOWED` for a file that is never accepted.
+    async fn check(&self, _name: &str, _bytes: &Bytes) -> Result<(), Refusal> {
+        Err(requests::errors::internal("files cannot be checked"))
+    }
+
     /// Like [`Self::put`], for a file that is deleted within a day unless a message uses it or a
     /// ticket keeps it.
     async fn put_draft(

@@ -14,6 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Address, Store, Transaction, contended};
 
+/// The start of the ID of a thread from a mailbox file. Each of its parts has only its own tags.
+pub const MBOX_ID_PREFIX: &str = "mbox/";
+
 /// One line of an export.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

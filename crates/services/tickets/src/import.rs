@@ -251,6 +251,19 @@ impl Service {
         })
     }
 
+    /// Counts a file as storing it would. One that an API has is neither fetched nor checked.
+    async fn count_file(&self, file: &File, outcome: &mut Outcome) -> Result<(), Refusal> {
+        let files = self.context.links.files.get()?;
+        if file.url.is_empty()
+            && let Err(refused) = files.check(&file.name, &file.data).await
+        {
+            outcome.skipped_files.push(about(file, &permanent_problem(refused)?));
+        } else {
+            outcome.files += 1;
+        }
+        Ok(())
+    }
+
     /// Stores the files that an entry lists as missing. Those that fail stay in that list.
     async fn import_files(
         &self,
@@ -261,7 +274,11 @@ impl Service {
         outcome: &mut Outcome,
     ) -> Result<(), Refusal> {
         if batch.run.is_dry() {
-            outcome.files += content.missing_files.len() as u64;
+            for position in &content.missing_files {
+                if let Some(file) = message.files.get(*position as usize) {
+                    self.count_file(file, outcome).await?;
+                }
+            }
             return Ok(());
         }
         for position in std::mem::take(&mut content.missing_files) {
@@ -380,12 +397,9 @@ impl Service {
         }
         outcome.messages = missing.len() as u64;
         if batch.run.is_dry() {
-            let bytes_max = self.context.links.files.get()?.size_bytes_max();
-            for file in missing.iter().flat_map(|message| &message.files) {
-                if file.data.len() as u64 > bytes_max {
-                    outcome.skipped_files.push(about(file, "the file is too large"));
-                } else {
-                    outcome.files += 1;
+            for message in missing {
+                for file in &message.files {
+                    self.count_file(file, &mut outcome).await?;
                 }
             }
             return Ok((outcome, None));

@@ -5,7 +5,7 @@
 
 use requests::limits::{SHORT_BYTES_MAX, TEXT_BYTES_MAX};
 use requests::validate;
-use service_kit::portable::{Author, Mailbox, Message, Priority, Status, Thread};
+use service_kit::portable::{Author, MBOX_ID_PREFIX, Mailbox, Message, Priority, Status, Thread};
 use service_kit::{MailAddress, MailEnvelope, queue_config, truncate};
 use text::is_blank;
 
@@ -116,7 +116,7 @@ fn tags(mut kept: Vec<String>, thread: &Thread, omissions: &mut Vec<String>) -> 
             Err(refused) => omissions.push(refused.message),
             Ok(()) if kept.contains(&tag[0]) => {}
             Ok(()) if kept.len() < TAGS_MAX => kept.extend(tag),
-            Ok(()) => omissions.push(format!("the tag {} is beyond the first {TAGS_MAX}", tag[0])),
+            Ok(()) => omissions.push(format!("a tag is beyond the first {TAGS_MAX}")),
         }
     }
     kept.sort();
@@ -223,7 +223,7 @@ impl TicketRecord {
             }
         }
         // In a mailbox file, each mail has its own labels.
-        if thread.id.starts_with("mbox/") {
+        if thread.id.starts_with(MBOX_ID_PREFIX) {
             ticket.tags = tags(std::mem::take(&mut ticket.tags), thread, &mut omissions);
         } else if thread.updated_ms >= ticket.updated_wall_ms {
             ticket.tags = tags(Vec::new(), thread, &mut omissions);

@@ -26,7 +26,7 @@ use public_schemas::SCHEMAS;
 use quality::v1::CreateReviewRequest;
 use service_kit::{DAY_MS, HOUR_MS, truncate};
 use surveys::v1::{AnswerSurveyRequest, SurveyAnswers};
-use tickets::v1::GetTicketRequest;
+use tickets::v1::{GetTicketRequest, Macro, RuleActions, SetMacrosRequest};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -46,6 +46,7 @@ const SECRET: &str = "zebrafinch";
 const PASSWORD: &str = "correct horse battery staple";
 const ACCOUNT: &str = "web-us";
 const QUEUE: &str = "account-en";
+const MACRO: &str = "add-note";
 /// The agent who serves the customer. He has no skill of another queue.
 const AGENT: &str = "noah-bennett";
 /// Stays under the lowest rate limit, which is a visitor's.
@@ -150,6 +151,7 @@ impl Center {
             }
             cases.push(case);
         }
+        add_macro(&admin).await;
         let channel = connect_anonymously(&env, &dev.nodes()[0]).await;
         Self { env, dev, admin, channel, cases, methods: methods(), _session: session }
     }
@@ -264,6 +266,17 @@ async fn describe(admin: &Client, conversation_id: &str) -> Case {
         ("agent", AGENT.to_owned()),
         ("queue", QUEUE.to_owned()),
     ])
+}
+
+/// Stores a macro that applies to every ticket.
+async fn add_macro(admin: &Client) {
+    let macros = vec![Macro {
+        macro_id: MACRO.to_owned(),
+        name: "Note".to_owned(),
+        conditions: None,
+        actions: Some(RuleActions { note: "Checked".to_owned(), ..Default::default() }),
+    }];
+    admin.call(SetMacrosRequest { macros, ..Default::default() }).await.unwrap();
 }
 
 async fn upload(env: &Env, address: &str, customer: &Client, conversation_id: &str) -> String {
@@ -390,6 +403,7 @@ fn plausible(field: &FieldDescriptor, case: &Case) -> Option<Value> {
     match (field.kind(), field.name()) {
         (Kind::String, "account") => text(ACCOUNT),
         (Kind::String, "language") => text("en"),
+        (Kind::String, "macro_id") => text(MACRO),
         (Kind::String, "phone") => text("+12025550123"),
         (Kind::String, "user" | "users") => text("agent-of-other-queue"),
         (Kind::String, "request_id") => text(truncate(field.parent_message().name(), 36)),
@@ -512,6 +526,11 @@ async fn outsider_reads_and_changes_nothing_of_a_customer_with_any_rpc() {
     for name in expected {
         assert!(revealing.contains(name), "{name} shows the queue's lead nothing: {revealing:?}");
     }
+    let applied = center.attempts(&lead, |method| method.name() == "ApplyMacro").await;
+    let succeeds = |attempt: &Attempt| {
+        attempt.result.as_ref().is_ok_and(|response| !attempt.has_failures(response))
+    };
+    assert!(applied.iter().any(succeeds), "the queue's lead cannot apply the macro either");
     center.dev.shutdown().await;
 }
 

@@ -145,6 +145,8 @@ async fn export_of_an_imported_export_is_the_same() {
     assert_eq!(done.skipped_items, 0);
     let first = export(&admins[0]).await;
     assert!(added(&import(&admins, &first, false).await).is_empty(), "a repeat adds nothing");
+    adds_missing_accounts(&admins, &first).await;
+    dry_run_checks_types_of_files(&admins, clock.now_ms()).await;
     dev.shutdown().await;
 
     let (env, _) = env_with_running_clock(6402);
@@ -156,6 +158,30 @@ async fn export_of_an_imported_export_is_the_same() {
     erase(&admins[0], "ann@example.com").await;
     skips_erased_and_expired(&admins, &first.replace("\"old\"", "\"older\"")).await;
     dev.shutdown().await;
+}
+
+async fn adds_missing_accounts(admins: &[Client], exported: &str) {
+    let names = r#""names":{"account/old-mail":"Old shop"}"#;
+    let file = exported.replace("mail-us", "old-mail").replace(r#""names":{}"#, names);
+    let restricted = file.replace(r#""restricted":false"#, r#""restricted":true"#);
+    for dry_run in [true, false] {
+        assert_eq!(import(admins, &restricted, dry_run).await.state(), ImportState::Failed);
+        let done = import(admins, &file, dry_run).await;
+        assert_eq!(done.state(), ImportState::Done, "{}", done.problem);
+        assert_eq!(done.skipped_items, 0);
+        let after = export(&admins[0]).await;
+        assert_eq!(after.contains(r#""customer":{"account":"old-mail""#), !dry_run);
+        assert_eq!(after.contains(names), !dry_run);
+    }
+}
+
+async fn dry_run_checks_types_of_files(admins: &[Client], now_ms: u64) {
+    let mut item = thread("program", "carl@example.com", now_ms);
+    item["thread"]["messages"][0]["files"] = json!([{ "name": "a.exe", "data": "TVqQAAMAAAAE" }]);
+    let file = format!("{{\"antiphon_export\":1}}\n{item}\n{{\"end\":true}}\n");
+    for dry_run in [true, false] {
+        assert_eq!(import(admins, &file, dry_run).await.skipped_items, 1);
+    }
 }
 
 async fn skips_erased_and_expired(admins: &[Client], file: &str) {

@@ -150,6 +150,17 @@ fn initialize(config: &Config) -> Result<(), CliError> {
     initialized.map(drop).map_err(node_failure)
 }
 
+/// Returns the address at which to open the console. A local node is named `localhost`, because
+/// Google and Microsoft return only there after a mailbox's sign-in.
+fn console_url(config: &Config, bound: SocketAddr) -> String {
+    let url = config.public_url(bound);
+    // Single sign-on returns only to the exact public URL.
+    if !config.oidc.issuer.is_empty() {
+        return url;
+    }
+    url.replacen("http://127.0.0.1:", "http://localhost:", 1)
+}
+
 /// Prints the address of the console once it works, with the setup token until there is an admin.
 async fn greet(node: Node, config: Config) {
     if config.tls.api_mode() == ApiTlsMode::Acme {
@@ -166,7 +177,7 @@ async fn greet(node: Node, config: Config) {
         }
         tokio::time::sleep(LEADER_POLL).await;
     };
-    let url = config.public_url(node.addresses().api);
+    let url = console_url(&config, node.addresses().api);
     if has_admin {
         eprintln!("\nAntiphon is running. Sign in at {url}");
         return;
@@ -194,6 +205,15 @@ mod tests {
     #[test]
     fn restart_without_flags_changes_nothing() {
         assert!(keys(&flags(None, None), &Config::default(), false).is_empty());
+    }
+
+    #[test]
+    fn local_console_is_at_localhost_unless_it_has_single_sign_on() {
+        let bound = SocketAddr::from((Ipv4Addr::LOCALHOST, 7400));
+        let mut config = Config::default();
+        assert_eq!(console_url(&config, bound), "http://localhost:7400");
+        "https://id.example.com".clone_into(&mut config.oidc.issuer);
+        assert_eq!(console_url(&config, bound), "http://127.0.0.1:7400");
     }
 
     #[test]

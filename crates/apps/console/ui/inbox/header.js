@@ -12,7 +12,7 @@ import { connection } from "../lib/connection.js";
 import { duration } from "../lib/format.js";
 import { useAction, useTick } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
-import { queueName, siteName } from "../lib/names.js";
+import { idsOf, queueName, siteName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
 import { resolve, toggleHold } from "./agent/actions.js";
 import { ConsultDialog } from "./agent/consult.js";
@@ -54,7 +54,7 @@ export function Title({ item: { ticket, work }, channel, isChat }) {
     ticket?.ticketId,
     channel,
     queueName(summary?.queue ?? ticket?.queue),
-    isLive && siteName(summary.site),
+    isLive && idsOf("site").length > 1 && siteName(summary.site),
     isLive && t("openFor", { time: duration(connection.now() - Number(summary.openedWallMs)) }),
   ];
   return html`<div class="grow">

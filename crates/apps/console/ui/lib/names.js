@@ -81,6 +81,41 @@ export const MENTION = /((?<![\w.])@\w(?:[\w.@-]*\w)?)/g;
 /** Replaces the user names in a note's mentions with the people's names. @param {string} text */
 export const withMentionNames = (text) => text.replace(MENTION, (mention) => `@${userName(mention.slice(1))}`);
 
+/** Returns the users by name, without those whose name could also mean another user. */
+function usersByName() {
+  const users = idsOf("user");
+  const handles = new Set(users.map((user) => user.toLowerCase()));
+  const byName = /** @type {Map<string, string>} */ (new Map());
+  for (const user of users) {
+    const name = userName(user);
+    const isOthersHandle = handles.has(name.toLowerCase()) && name.toLowerCase() !== user.toLowerCase();
+    byName.set(name, isOthersHandle || byName.has(name) ? "" : user);
+  }
+  return new Map([...byName].filter(([, user]) => user));
+}
+
+/** Returns how a draft mentions a user: by name, unless that is ambiguous. @param {string} user */
+export const mentionOf = (user) => `@${usersByName().get(userName(user)) === user ? userName(user) : user}`;
+
+/** Replaces the names in a draft's mentions with the user names that a note stores. @param {string} text */
+export function withMentionHandles(text) {
+  const longestFirst = [...usersByName()].sort(([one], [other]) => other.length - one.length);
+  /** @param {string} rest The text after an `@`. */
+  function convert(rest) {
+    const endsWord = (/** @type {string} */ name) => !/^([\p{L}\p{N}_]|[.@-]\w)/u.test(rest.slice(name.length));
+    const [name = "", user = ""] = longestFirst.find(([other]) => rest.startsWith(other) && endsWord(other)) ?? [];
+    return user + rest.slice(name.length);
+  }
+  const [start, ...mentions] = text.split(/(?<![\w.])@/);
+  return [start, ...mentions.map(convert)].join("@");
+}
+
+/** Turns a method such as `CreateApiKey` into words. @param {string} method */
+export const methodWords = (method) => readable(method.replace(/(?<=[a-z0-9])(?=[A-Z])/g, "-").toLowerCase());
+
+/** Reverses `methodWords`. @param {string} words */
+export const methodFor = (words) => words.replace(/(?:^|\s+)(\w)/g, (_, letter) => letter.toUpperCase());
+
 /** Also works on pages without sign-in, for the sites that have an address. @param {string} [id] */
 export function siteName(id = "") {
   const name = givenName("site", id) || connection.info.value?.endpoints.find(({ site }) => site === id)?.siteName;

@@ -14,7 +14,17 @@ import { saveFile } from "../lib/attachments.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
-import { cellNames, fieldName, idFor, isKnown, nameFor, readable, userName } from "../lib/names.js";
+import {
+  cellNames,
+  fieldName,
+  idFor,
+  isKnown,
+  methodFor,
+  methodWords,
+  nameFor,
+  readable,
+  userName,
+} from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 
@@ -24,6 +34,22 @@ const PAGE_SIZE = 50;
 /** An entry does not say what its target is, so the first of these kinds that has the ID names it. */
 const TARGET_KINDS = /** @type {const} */ (["user", "agent", "queue", "account", "site", "skill", "hours"]);
 const CONVERSATION_ID = /^c\d+-\d+$/;
+/** The methods that have a translation. Any other is spelled out from its name. */
+const TRANSLATED = /** @type {const} */ ([
+  "SignIn",
+  "SignOut",
+  "InviteUsers",
+  "AddUser",
+  "UpdateUser",
+  "DisableUser",
+  "EnableUser",
+  "CreatePasswordLink",
+  "UsePasswordLink",
+  "ChangePassword",
+  "ApplyRoutingConfig",
+  "SetName",
+  "SetCompany",
+]);
 
 /**
  * Converts the URL's parameters to a request. The dates are inclusive, in the browser's time zone.
@@ -36,7 +62,9 @@ function filterOf(query) {
   const principal = (idFor("user", get("principal")) ?? get("principal")).replace(/^[^:]+$/, "user:$&");
   const [fromMs, toMs] = [wallMs(`${get("from")}T00:00`), wallMs(`${get("to")}T24:00`)];
   const target = TARGET_KINDS.map((kind) => idFor(kind, get("target"))).find(Boolean) ?? get("target");
-  return { principal, action: get("action"), target, outcome: get("outcome"), fromMs, toMs };
+  const isTyped = (/** @type {string} */ method) => actionName(method).toLowerCase() === get("action").toLowerCase();
+  const action = TRANSLATED.find(isTyped) ?? methodFor(get("action"));
+  return { principal, action, target, outcome: get("outcome"), fromMs, toMs };
 }
 
 /** Downloads every matching entry as JSON lines. @param {Filter} filter */
@@ -65,7 +93,7 @@ function Filters({ onSubmit }) {
     event.preventDefault();
     onSubmit(formValues(event));
   }}>
-    ${input("principal", t("actor"))}${input("action", t("action"), { placeholder: "SignIn" })}
+    ${input("principal", t("actor"))}${input("action", t("action"), { placeholder: actionName("SignIn") })}
     ${input("target", t("target"))}
     <${Field} as="select" name="outcome" label=${t("outcome")}>
       ${outcomes.map(([value, label]) => html`<option value=${value} defaultSelected=${value === query.get("outcome")}>${label}</option>`)}
@@ -75,11 +103,21 @@ function Filters({ onSubmit }) {
   </form>`;
 }
 
-/** Shows the method above its service, spelled as the filter and the export spell them. @param {{name: string}} props */
+/** @param {string} action A method, with or without its service. */
+function actionName(action) {
+  const method = action.slice(action.lastIndexOf(".") + 1);
+  const known = TRANSLATED.find((other) => other === method);
+  return known ? t(`action-${known}`) : methodWords(method);
+}
+
+/** Shows an action in words. The tooltip spells it as the export does. @param {{name: string}} props */
 function Action({ name }) {
-  const dot = name.lastIndexOf(".");
-  return html`<span class="action-name"><span class="medium">${name.slice(dot + 1)}</span>${" "}
-    <span class="xs muted">${name.slice(0, Math.max(0, dot))}</span></span>`;
+  return html`<span class="action-name medium" title=${name}>${actionName(name)}</span>`;
+}
+
+/** @param {string} outcome */
+function outcomeBadge(outcome) {
+  return outcome === "OK" ? badge(t("succeeded"), "ok") : badge(readable(outcome.toLowerCase()), "bad");
 }
 
 /** Names the object of an action. Its ID is the tooltip, and the export has only IDs. @param {string} id */
@@ -124,7 +162,7 @@ function Entries({ filter }) {
           ],
           [t("action"), (entry) => html`<${Action} name=${entry.action} />`],
           [t("target"), (entry) => targetOf(entry.target)],
-          [t("outcome"), (entry) => badge(entry.outcome, entry.outcome === "OK" ? "ok" : "bad")],
+          [t("outcome"), (entry) => outcomeBadge(entry.outcome)],
           [t("details"), (entry) => entry.details.map(detailText).join(", ")],
           [t("address"), (entry) => entry.address],
         ],

@@ -9,7 +9,10 @@ import { showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge } from "../components/list.js";
 import { Page, Panel } from "../components/page.js";
-import { toast } from "../components/toast.js";
+import { toast, toastError } from "../components/toast.js";
+import { signature } from "../inbox/catalog.js";
+import { editSignature } from "../inbox/composer/envelope.js";
+import { t as inbox } from "../inbox/messages.js";
 import { connection, newId } from "../lib/connection.js";
 import { LANGUAGES, staffLanguages } from "../lib/i18n.js";
 import { html, useState } from "../lib/preact.js";
@@ -93,6 +96,11 @@ function DesktopNotifications() {
   </div>`;
 }
 
+async function openSignature() {
+  signature.value = (await connection.call("TicketService/GetSignature", {})).text;
+  editSignature();
+}
+
 export function Preferences() {
   return html`<${Page} title=${app("preferences")}>
     <${Panel} title=${t("appearance")} text=${t("thisBrowser")}>
@@ -104,6 +112,12 @@ export function Preferences() {
       <${Switch} label=${t("sound")} setting=${preferences.sound} />
       <${Switch} label=${t("shortcuts")} setting=${preferences.shortcuts} />
       <${DesktopNotifications} />
+    <//>
+    <${Panel} title=${inbox("signature")}>
+      <div class="row full">
+        <button type="button" class="btn" onClick=${() => openSignature().catch(toastError)}>
+          ${icon("pencil")}${inbox("editSignature")}</button>
+      </div>
     <//>
     <${Panel} title=${t("security")} text=${t("securityText")}>
       <div class="row full">

@@ -141,12 +141,19 @@ function userActions(user, data, reload) {
   ];
 }
 
-/** @param {auth.User} user @param {unknown} config */
-function status(user, config) {
+/** @param {auth.User} user @param {unknown} config @param {() => void} reload */
+function status(user, config, reload) {
+  // The invitation may have bounced, which the cluster does not record.
+  const offersLink = user.pending && !user.disabled && !user.sso;
   const lacksAgent = !user.disabled && user.agent && !valueAt(config, ["agent", user.agent]);
   return html`<span class="row tight">
     ${statusBadge(user)}${user.sso && badge("SSO")}${user.totp && badge(t("totp"), "accent")}
     ${lacksAgent && badge(people("agentMissing"), "warn")}
+    ${
+      offersLink &&
+      html`<button type="button" class="btn small"
+        onClick=${() => sendLink(user, false).then(reload, toastError)}>${people("getLink")}</button>`
+    }
   </span>`;
 }
 
@@ -200,7 +207,7 @@ export function Users() {
           [people("signsInAs"), (user) => user.email || user.name],
           [people("role"), (user) => roleText(user)],
           [people("queues"), (user) => queuesOf(config, user.agent).map(queueName).join(", ")],
-          [t("status"), (user) => status(user, config)],
+          [t("status"), (user) => status(user, config, query.reload)],
         ],
         actions: (user) => userActions(user, { users, config }, query.reload),
         empty: { icon: "users", title: t("nothingYet") },

@@ -91,7 +91,7 @@ function Message({ message, text, raw, isBusy, onDecide, onDeleteSimilar }) {
         <div class="grow wrap">
           <p><strong>${t(key)}</strong></p>
           <p>${t(`${key}Text`)} ${!message.releasable && t("notReleasable")}</p>
-          <p class="soft sm">${plain(message.reason)}</p>
+          <p class="soft sm reason">${plain(message.reason)}</p>
         </div>
         ${canAllow && html`<button type="button" class="btn small" aria-busy=${isBusy} onClick=${allow}>${icon("user-check")}${t("alwaysAllow")}</button>`}
       </div>

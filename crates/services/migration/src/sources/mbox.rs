@@ -11,7 +11,9 @@ use bytes::Bytes;
 use channel_adapter::{FileContent, InboundFile, InboundMail, InboundMessage};
 use channel_mail::{ArchivedMail, read_archived_mail};
 use regex::bytes::Regex;
-use service_kit::portable::{Author, File, Identity, Item, Mail, Mailbox, Message, Staff, Thread};
+use service_kit::portable::{
+    Author, File, Identity, Item, MBOX_ID_PREFIX, Mail, Mailbox, Message, Staff, Thread,
+};
 
 use crate::source::{Batch, Parsed, Window};
 use crate::v1::{ItemKind, SkipReason};
@@ -50,7 +52,7 @@ static ESCAPED_LINE: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?m-u)^>(>*Fro
 
 /// Returns the ID of the thread that starts with a Message-ID, or that has Gmail's ID.
 pub(crate) fn thread_id(root: &str) -> String {
-    format!("mbox/{root}")
+    format!("{MBOX_ID_PREFIX}{root}")
 }
 
 fn pattern(source: &str) -> Regex {

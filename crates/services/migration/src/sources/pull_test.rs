@@ -139,6 +139,21 @@ async fn import_continues_after_each_restart_and_then_deletes_its_token() {
 }
 
 #[tokio::test]
+async fn import_without_an_account_goes_to_an_email_channel() {
+    let fake = Fake::start(answer).await;
+    let context = node(&Arc::new(Owners::default()));
+    for dry_run in [true, false] {
+        let request = v1::StartImportRequest {
+            account: String::new(),
+            dry_run,
+            ..start_request(&fake, TOKEN)
+        };
+        let import = call(&context, request).await.unwrap().import.unwrap();
+        assert_eq!(context.channel_account(&import.account).unwrap().channel.as_str(), "email");
+    }
+}
+
+#[tokio::test]
 async fn export_stays_at_the_sites_that_may_have_its_accounts() {
     let owners = Arc::new(Owners::default());
     let fra = node(&owners);

@@ -5,6 +5,7 @@ import { me } from "../../app/session.js";
 import { toastError } from "../../components/toast.js";
 import { uploadAttachment } from "../../lib/attachments.js";
 import { newId } from "../../lib/connection.js";
+import { withMentionHandles } from "../../lib/names.js";
 import { batch } from "../../lib/preact.js";
 import { uploadTicketFile } from "../../lib/ticket-files.js";
 import { isOpen } from "../agent/work.js";
@@ -99,7 +100,8 @@ export function sendDraft(draft, { status, snoozedUntilWallMs }) {
   const { item, mode, isMail, isConsulting } = draft;
   const { id, ticket } = item;
   const work = isOpen(item.work) ? item.work : undefined;
-  const text = saved(id, mode).trim();
+  const typed = saved(id, mode).trim();
+  const text = mode === "note" ? withMentionHandles(typed) : typed;
   const files = draftFiles(id, mode);
   const requestId = saved(id, `${mode}Id`) || newId();
   // A note goes where colleagues read it at once. Only a ticket's note can have files.

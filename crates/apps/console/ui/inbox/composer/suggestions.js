@@ -4,7 +4,7 @@ import { me } from "../../app/session.js";
 import { plain } from "../../components/text.js";
 import { connection, sleep } from "../../lib/connection.js";
 import { isSendKey, useQuery } from "../../lib/hooks.js";
-import { siteName, teamName } from "../../lib/names.js";
+import { mentionOf, siteName, teamName } from "../../lib/names.js";
 import { html, useId, useState } from "../../lib/preact.js";
 import { cannedReplies } from "../catalog.js";
 import { fillVariables, matchReplies } from "./completion.js";
@@ -38,7 +38,7 @@ function useSuggestions(trigger, variables) {
     return users?.map(({ user, displayName, team, site }) => ({
       title: displayName || user,
       detail: [teamName(team), siteName(site)].filter(Boolean).join(" · "),
-      text: `@${user} `,
+      text: `${mentionOf(user)} `,
     }));
   }
   return matchReplies(cannedReplies.value, trigger.query)

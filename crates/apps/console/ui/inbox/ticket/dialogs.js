@@ -1,12 +1,13 @@
 // The dialogs that snooze, assign, move, merge and split a ticket.
 
 import { navigate } from "../../app/router.js";
-import { me } from "../../app/session.js";
+import { hasRole, me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
 import { field } from "../../components/draft.js";
 import { Field } from "../../components/field.js";
 import { showDialog, showForm } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
+import { allPages } from "../../components/list.js";
 import { whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toast } from "../../components/toast.js";
@@ -72,15 +73,25 @@ export function askForSnooze(onChoose) {
   showDialog((onClose) => html`<${SnoozeDialog} onChoose=${onChoose} onClose=${onClose} />`);
 }
 
+/** Returns the users who have not accepted their invitation. Only an admin may read that. */
+async function loadInvited() {
+  if (!hasRole("ROLE_ADMIN")) return [];
+  const pages = await allPages((pageToken) => connection.call("UserService/ListUsers", { pageToken }));
+  return pages.flatMap(({ users }) => users.filter((user) => user.pending).map((user) => user.name));
+}
+
 /** The first match is chosen until the user chooses another, so that a name and Enter suffice. @param {Props} props */
 function AssignDialog({ ticket, onClose }) {
   const [query, setQuery] = useState("");
   const [chosen, setChosen] = useState(/** @type {string | undefined} */ (undefined));
+  const invited = useQuery(loadInvited, []).data ?? [];
   const namesakes = Map.groupBy(staffOptions(), ([, name]) => name);
   const staff = staffOptions().map(([value, name]) => ({
     value,
     name,
-    detail: namesakes.get(name)?.length === 1 ? "" : `@${value}`,
+    detail: [namesakes.get(name)?.length !== 1 && `@${value}`, invited.includes(value) && t("notJoined")]
+      .filter(Boolean)
+      .join(" · "),
   }));
   const choices = [
     ...staff.filter(({ value }) => value === me().name),

@@ -9,7 +9,7 @@ import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { accountName } from "../../lib/names.js";
 import { html, useRef, useState } from "../../lib/preact.js";
-import { ensureAccount, isOfKind } from "../channels/accounts.js";
+import { isOfKind } from "../channels/accounts.js";
 import { t as shared } from "../messages.js";
 import { Part, StepForm } from "../step.js";
 import { t } from "./messages.js";
@@ -73,29 +73,23 @@ function accountFields(kind, all) {
   /** @param {channels.Channel} channel @returns {import("../../components/draft.js").Option} */
   const option = (channel) => [channel.account, accountName(channel.account)];
   if (kind === "SOURCE_KIND_EXPORT")
-    return [field("account", t("missingChannels"), { options: [["", t("skipThem")], ...all.map(option)] })];
+    return [field("account", t("missingChannels"), { options: [["", t("addChannels")], ...all.map(option)] })];
   const mailboxes = all.filter(isMailbox);
   const options = mailboxes.map(option);
   return options.length > 1 ? [field("account", t("mailbox"), { options, hint: t("mailboxHint") })] : [];
 }
 
-/**
- * Returns the first mailbox. Without one, it adds the channel that "Connect email" will complete.
- * A dry run adds nothing, and counts with any channel.
- * @param {boolean} dryRun
- */
-async function firstMailbox(dryRun) {
+/** Returns the first mailbox. Without one, the cluster adds the channel that "Connect email" will complete. */
+async function firstMailbox() {
   const { channels } = await connection.call("ChannelService/ListChannels", {});
-  const mailbox = channels.find(isMailbox);
-  if (mailbox) return mailbox.account;
-  return dryRun ? (channels[0]?.account ?? "") : ensureAccount({ kind: "email" });
+  return channels.find(isMailbox)?.account ?? "";
 }
 
 /** Starts an import, and resolves to its ID. @param {Plan} plan @param {boolean} dryRun */
 export async function start({ kind, answers, file }, dryRun) {
   const { token, account: chosen = "", ...rest } = answers;
   if (isFile(kind) && !file) throw new ApiError({ message: t("noFile") });
-  const account = chosen || (kind === "SOURCE_KIND_EXPORT" ? "" : await firstMailbox(dryRun));
+  const account = chosen || (kind === "SOURCE_KIND_EXPORT" ? "" : await firstMailbox());
   const source = { ...rest, kind, fileName: file?.name, fileBytes: file?.size };
   const request = { requestId: newId(), source, token, account, dryRun };
   const response = await connection.call("MigrationService/StartImport", request, SLOW_CALL);

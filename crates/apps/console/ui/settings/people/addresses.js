@@ -23,3 +23,12 @@ export function parsePeople(text) {
   }
   return { people, invalid };
 }
+
+/**
+ * Returns the addresses of people that are also support mailboxes.
+ * @param {{email: string}[]} people @param {{publicAddress: string}[]} channels
+ */
+export function mailboxesAmong(people, channels) {
+  const mailboxes = channels.map(({ publicAddress }) => publicAddress.toLowerCase());
+  return people.map(({ email }) => email.toLowerCase()).filter((email) => mailboxes.includes(email));
+}

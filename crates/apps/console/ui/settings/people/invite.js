@@ -10,7 +10,7 @@ import { dateTime } from "../../lib/format.js";
 import { language } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
 import { namesIn } from "../routing/config.js";
-import { parsePeople } from "./addresses.js";
+import { mailboxesAmong, parsePeople } from "./addresses.js";
 import { agentField, answers, workFields } from "./fields.js";
 import { t } from "./messages.js";
 
@@ -18,6 +18,9 @@ import { t } from "./messages.js";
 
 /** The most people in one request. */
 const BATCH_SIZE = 50;
+
+/** The support mailboxes that the user has been warned about, and can now invite. @type {Set<string>} */
+const warned = new Set();
 
 export async function loadUsers() {
   const pages = await allPages((pageToken) => connection.call("UserService/ListUsers", { pageToken }));
@@ -48,12 +51,21 @@ export function inviteFields(config) {
   return [field("emails", t("emails"), { kind: "textarea", hint: t("emailsHint"), attributes }), ...workFields(config)];
 }
 
+/** @param {{email: string}[]} people @throws {ApiError} The first time that one of them is a support mailbox. */
+async function warnOfMailboxes(people) {
+  const { channels } = await connection.call("ChannelService/ListChannels", {});
+  const mailboxes = mailboxesAmong(people, channels).filter((address) => !warned.has(address));
+  for (const address of mailboxes) warned.add(address);
+  if (mailboxes.length > 0) throw new ApiError({ message: t("isMailbox", { email: mailboxes.join(", ") }) });
+}
+
 /** Invites everyone in a form, or no one if an address is mistyped. @param {Values} values */
 export async function invite(values) {
   const { people, invalid } = parsePeople(values.emails ?? "");
   if (invalid.length > 0 || people.length === 0)
     throw new ApiError({ message: t("notAnAddress", { text: invalid[0] ?? values.emails ?? "" }) });
   if (values.agent && people.length > 1) throw new ApiError({ message: t("oneForAgent") });
+  await warnOfMailboxes(people);
   const agent = answers(values) ? values.agent : "";
   const invitations = [];
   for (let at = 0; at < people.length; at += BATCH_SIZE) {
@@ -72,7 +84,7 @@ export async function invite(values) {
   return invitations;
 }
 
-/** Says for each person whether a mail is on its way, and shows their link. @param {{invitations: auth.Invitation[]}} props */
+/** Says for each person whether a mail is being sent, and shows their link. @param {{invitations: auth.Invitation[]}} props */
 export function Links({ invitations }) {
   return invitations.map(({ user, link }) => {
     const name = nameOf(user);
@@ -92,9 +104,9 @@ function showLinks(title, invitations) {
   );
 }
 
-/** Creates a link for a person, mails it if that is possible, and shows it. @param {auth.User} user */
-export async function sendLink(user) {
-  const request = { requestId: newId(), name: user.name, sendEmail: true, language: language.value };
+/** Creates a link for a person, mails it if that is wanted and possible, and shows it. @param {auth.User} user */
+export async function sendLink(user, sendEmail = true) {
+  const request = { requestId: newId(), name: user.name, sendEmail, language: language.value };
   const { link } = await connection.call("UserService/CreatePasswordLink", request);
   showLinks(t(user.pending ? "invitations" : "resetPassword"), [{ user, link }]);
 }

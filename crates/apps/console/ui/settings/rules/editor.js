@@ -14,7 +14,7 @@ import { dateTime } from "../../lib/format.js";
 import { useAction } from "../../lib/hooks.js";
 import { html, useState } from "../../lib/preact.js";
 import { t } from "./messages.js";
-import { toActions, toRows } from "./model.js";
+import { toActions, toRows, unknownVariable } from "./model.js";
 import { Actions, Conditions, fitsTrigger, needsValues } from "./rows.js";
 import { UNITS, enumText, fieldName, isTimed, unitOf } from "./words.js";
 
@@ -45,7 +45,7 @@ function toForm(entry) {
   };
 }
 
-/** @param {Form} form @returns {Entry} @throws {ApiError} If a condition cannot hold. */
+/** @param {Form} form @returns {Entry} @throws {ApiError} If a condition cannot hold, or an action is mistyped. */
 function fromForm({ name, trigger, amount, unit, businessHours, all, any, rows }) {
   /** @param {Condition} condition */
   function checked({ typed: _, ...condition }) {
@@ -55,6 +55,9 @@ function fromForm({ name, trigger, amount, unit, businessHours, all, any, rows }
     if (!condition.values?.length) throw new ApiError({ message: t("valueMissing", values) });
     return condition;
   }
+  const variable = unknownVariable(rows);
+  if (variable) throw new ApiError({ message: t("unknownVariable", { variable }) });
+  if (rows.notify?.length === 0) throw new ApiError({ message: t("valueMissing", { name: t("action-notify") }) });
   const shared = {
     name: name.trim(),
     conditions: { all: all.map(checked), any: any.map(checked) },
@@ -97,13 +100,13 @@ function matchRow({ ticket, dueWallMs }) {
   </li>`;
 }
 
-/** A result disappears when the trigger or a condition changes. @param {{form: Form}} props */
+/** A result disappears when the rule changes. @param {{form: Form}} props */
 function Preview({ form }) {
   const action = useAction();
   const [shown, setShown] = useState(
     /** @type {{key: string, result: tickets.PreviewRuleResponse} | undefined} */ (undefined),
   );
-  const key = JSON.stringify({ ...form, name: "", rows: {} });
+  const key = JSON.stringify({ ...form, name: "" });
   async function load() {
     const rule = { ...fromForm(form), name: t("preview"), actions: undefined };
     setShown({ key, result: await connection.call("RuleService/PreviewRule", { rule }) });
@@ -126,8 +129,6 @@ export function Editor({ title, entry, save, onClose }) {
   const { trigger } = form;
   async function submit() {
     if (Object.keys(form.rows).length === 0) throw new ApiError({ message: t("actionMissing") });
-    if (form.rows.notify?.length === 0)
-      throw new ApiError({ message: t("valueMissing", { name: t("action-notify") }) });
     await save({ ...entry, ...fromForm(form) });
   }
   const actions = html`<${Actions} rows=${form.rows} isMacro=${!trigger} onChange=${(rows) => change({ rows })} />`;

@@ -1,0 +1,179 @@
+//! Adds the channel accounts that an import needs, and carries their names and those of queues.
+//!
+//! Invariant: an existing account or name never changes, and a dry run only validates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_api::v1::{ApplyRoutingConfigRequest, ErrorReason, GetRoutingConfigRequest, Refusal};
+use serde_json::json;
+use service_kit::{
+    CONTROL_GROUP, DisplayName, Transaction, account_config, contended, not_allowed, queue_config,
+};
+use tokio::time::sleep;
+
+use crate::Service;
+use crate::apply::{REPLICA_POLL_INTERVAL, REPLICA_POLLS_MAX};
+use crate::format::{Account, Header};
+use crate::v1::Import;
+
+const EMAIL: &str = "email";
+/// The limit of `SetNameRequest.name`.
+const NAME_BYTES_MAX: usize = 256;
+const NAMES_PER_COMMIT: usize = 500;
+
+impl Service {
+    /// Returns the first line of an export without the `excluded` accounts.
+    pub(crate) fn header(&self, excluded: &BTreeSet<String>) -> Result<Header, Refusal> {
+        let mut header = Header::default();
+        for (id, account) in &self.context.routing_config()?.channel_accounts {
+            header.accounts.push(Account {
+                id: id.to_string(),
+                channel: account.channel.to_string(),
+                restricted: !account.residency.is_anywhere(),
+            });
+        }
+        header.accounts.retain(|account| !excluded.contains(&account.id));
+        for stored in self.context.store.local_control().all::<DisplayName>()? {
+            let DisplayName { key, name } = stored.value;
+            let is_excluded = key.strip_prefix("account/").is_some_and(|id| excluded.contains(id));
+            if self.is_configured(&key) && !is_excluded {
+                header.names.insert(key, name);
+            }
+        }
+        Ok(header)
+    }
+
+    /// Returns true if a key such as `queue/refunds` names a queue or an account of this cluster.
+    fn is_configured(&self, key: &str) -> bool {
+        let Some(config) = self.context.cluster.routing_config() else { return false };
+        match key.split_once('/') {
+            Some(("account", id)) => account_config(&config, id).is_some(),
+            Some(("queue", id)) => queue_config(&config, id).is_some(),
+            _ => false,
+        }
+    }
+
+    fn has_account(&self, id: &str) -> bool {
+        self.context.channel_account(id).is_ok()
+    }
+
+    /// Adds the accounts and the names that an export lists and the cluster lacks. A dry run gets an
+    /// existing account to count with instead.
+    ///
+    /// # Errors
+    /// Returns `NOT_ALLOWED` if the accounts cannot be added.
+    pub(crate) async fn adopt(&self, header: Header, import: &mut Import) -> Result<(), Refusal> {
+        let mut missing = header.accounts;
+        missing.retain(|account| !self.has_account(&account.id));
+        if import.account.is_empty() && !missing.is_empty() {
+            let stand_in = self.add_accounts(&missing, import.dry_run).await?;
+            if import.dry_run {
+                import.account = stand_in;
+            }
+        }
+        match import.dry_run {
+            true => Ok(()),
+            false => self.add_names(header.names).await,
+        }
+    }
+
+    /// Returns the first email account, and adds one if there is none. A dry run then gets another
+    /// account to count with.
+    pub(crate) async fn default_mailbox(&self, is_dry: bool) -> Result<String, Refusal> {
+        let config = self.context.routing_config()?;
+        for (id, account) in &config.channel_accounts {
+            if account.channel.as_str().split('-').next() == Some(EMAIL) {
+                return Ok(id.to_string());
+            }
+        }
+        let mut id = EMAIL.to_owned();
+        let mut number = 1;
+        while self.has_account(&id) {
+            number += 1;
+            id = format!("{EMAIL}-{number}");
+        }
+        let account = Account { id: id.clone(), channel: EMAIL.to_owned(), restricted: false };
+        let stand_in = self.add_accounts(&[account], is_dry).await?;
+        Ok(if is_dry { stand_in } else { id })
+    }
+
+    /// Adds accounts that are connected to nothing. Returns the account whose site and queue they get.
+    async fn add_accounts(&self, accounts: &[Account], is_dry: bool) -> Result<String, Refusal> {
+        let context = &self.context;
+        let failure =
+            |problem: &str| not_allowed(format!("nothing was imported, because {problem}"));
+        if let Some(Account { id, .. }) = accounts.iter().find(|account| account.restricted) {
+            return Err(failure(&format!(
+                "the channel account {id} had a data residency; add it with the sites that it may \
+                 use here, or choose an account that receives its tickets"
+            )));
+        }
+        let active = context.api.call_as_system(&GetRoutingConfigRequest::default()).await?;
+        let config = context.routing_config()?;
+        let existing = config.channel_accounts.iter();
+        let model = existing.min_by_key(|(_, account)| !account.residency.is_anywhere());
+        let Some((model_id, model)) = model else {
+            return Err(failure("the cluster has no channel yet; add one in the console"));
+        };
+        let mut types = BTreeSet::from_iter(config.channels.keys().map(|id| id.to_string()));
+        let mut toml = active.toml;
+        for account in accounts {
+            // A JSON string is also a TOML string, so a value cannot add a key.
+            let channel = json!(account.channel);
+            if types.insert(account.channel.clone()) {
+                toml.push_str(&format!("\n[channel.{channel}]\n"));
+            }
+            toml.push_str(&format!(
+                "\n[channel_account.{}]\nchannel = {channel}\nsite = {}\nqueue = {}\n",
+                json!(account.id),
+                json!(model.site.as_str()),
+                json!(model.queue.as_str()),
+            ));
+        }
+        let request = ApplyRoutingConfigRequest {
+            request_id: context.env.random.uuid(),
+            toml,
+            expected_version: active.version,
+            dry_run: is_dry,
+            ..ApplyRoutingConfigRequest::default()
+        };
+        let applied = match context.api.call_as_system(&request).await {
+            Err(refused) if refused.reason() == ErrorReason::RoutingConfigVersionStale => {
+                return Err(contended());
+            }
+            applied => applied?,
+        };
+        if let Some(error) = applied.errors.first() {
+            return Err(failure(&format!("a channel account cannot be added: {}", error.message)));
+        }
+        // The items find their accounts in the local replica, which can lag.
+        for _ in 0..REPLICA_POLLS_MAX {
+            if is_dry || accounts.iter().all(|account| self.has_account(&account.id)) {
+                return Ok(model_id.to_string());
+            }
+            sleep(REPLICA_POLL_INTERVAL).await;
+        }
+        Err(contended())
+    }
+
+    async fn add_names(&self, names: BTreeMap<String, String>) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let mut missing = Vec::new();
+        for (key, name) in names {
+            let is_valid = self.is_configured(&key)
+                && (1..=NAME_BYTES_MAX).contains(&name.len())
+                && !name.contains(char::is_control);
+            if is_valid && store.local_control().get::<DisplayName>(&key)?.is_none() {
+                missing.push(DisplayName { key, name });
+            }
+        }
+        for chunk in missing.chunks(NAMES_PER_COMMIT) {
+            let mut writes = Transaction::default();
+            for record in chunk {
+                writes.create(record);
+            }
+            store.commit(CONTROL_GROUP, writes).await?.ok_or_else(contended)?;
+        }
+        Ok(())
+    }
+}
