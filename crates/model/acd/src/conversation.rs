@@ -520,7 +520,8 @@ impl Conversation {
         self.first_customer_message()
     }
 
-    /// Returns the time of the customer's last message, or the opening time if there is none.
+    /// Returns the time of the customer's last message. Before they write, it is the time of the
+    /// first item, such as a greeting, or the opening time if there is no item.
     pub fn customer_acted_at(&self) -> CellTime {
         let mut newest_first = self.items.iter().rev();
         let wrote = newest_first.find(Item::is_customer_message);
