@@ -92,6 +92,8 @@ pub(crate) struct World {
     pub(crate) refusals: Mutex<Vec<Refusal>>,
     /// The engine's answer to every request that would start a conversation.
     pub(crate) queue_refusal: Mutex<Option<Refusal>>,
+    /// The engine's answer to every `Send`.
+    pub(crate) send_refusal: Mutex<Option<Refusal>>,
     /// The answer to every request to store a file.
     pub(crate) file_refusal: Mutex<Option<Refusal>>,
     pub(crate) skipped_ms: Mutex<u64>,
@@ -451,6 +453,7 @@ impl World {
         request: &api::SendRequest,
         call: &ForwardCall,
     ) -> Result<api::SendResponse, Refusal> {
+        self.send_refusal.lock().clone().map_or(Ok(()), Err)?;
         let id = &request.conversation_id;
         if self.summary(id).state() == ConversationState::Closed {
             return Err(refusal(ErrorReason::ConversationClosed, "closed"));
@@ -566,6 +569,7 @@ impl Fixture {
             people: Mutex::default(),
             refusals: Mutex::default(),
             queue_refusal: Mutex::default(),
+            send_refusal: Mutex::default(),
             file_refusal: Mutex::default(),
             skipped_ms: Mutex::default(),
             config: Arc::new(routing_config()),

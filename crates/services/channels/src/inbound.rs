@@ -324,19 +324,18 @@ impl Service {
         if !self.is_proven(incoming) {
             records.put(&IdentityDoubt::of_conversation(&self.context, &id));
         }
-        match self.submit(&request, incoming, cell, records).await {
+        match self.submit(&request, &self.open_request(arrival), incoming, cell, records).await {
             Ok(()) => Ok(Some(cell)),
             Err(refused) if has_ended(&refused) => Ok(None),
             Err(refused) => Err(refused),
         }
     }
 
-    /// Opens a conversation in the message's thread, and returns its cell.
-    async fn open_with(&self, arrival: &Arrival<'_>) -> Result<u32, Refusal> {
+    /// Returns the request that adds a message to its thread's open conversation, or starts one.
+    fn open_request(&self, arrival: &Arrival<'_>) -> OpenRequest {
         let incoming = arrival.incoming;
         let owner = incoming.owner();
-        let cell = self.cell_of(&owner)?;
-        let mut request = OpenRequest {
+        OpenRequest {
             request_id: incoming.id.clone(),
             account: owner.account,
             customer: owner.customer,
@@ -345,16 +344,22 @@ impl Service {
             sent_ms: incoming.sent_ms,
             asynchronous: true,
             skip_bot: incoming.mail.is_some() || self.is_mailbox(&incoming.account),
-            thread: incoming.thread_key.clone(),
+            thread: arrival.thread.map_or(&incoming.thread_key, |thread| &thread.key).clone(),
             verified: self.is_proven(incoming),
             ..OpenRequest::default()
-        };
+        }
+    }
+
+    /// Opens a conversation in the message's thread, and returns its cell.
+    async fn open_with(&self, arrival: &Arrival<'_>) -> Result<u32, Refusal> {
+        let incoming = arrival.incoming;
+        let cell = self.cell_of(&incoming.owner())?;
+        let mut request = self.open_request(arrival);
         if incoming.is_from_customer() {
             request.display_name.clone_from(&incoming.sender_name);
             request.language.clone_from(&incoming.language);
         }
         if let Some(thread) = arrival.thread {
-            request.thread.clone_from(&thread.key);
             request.queue.clone_from(&thread.queue);
             request.agent.clone_from(&thread.agent);
             let earlier = self.inherited(thread).await;
@@ -371,7 +376,8 @@ impl Service {
         }
         let records = self.records_of(arrival, cell, Headroom::Traffic)?;
         loop {
-            let Err(refused) = self.submit(&request, incoming, cell, records.clone()).await else {
+            let submitted = self.submit(&request, &request, incoming, cell, records.clone()).await;
+            let Err(refused) = submitted else {
                 return Ok(cell);
             };
             let preference = match request.agent.is_empty() {
@@ -403,11 +409,13 @@ impl Service {
     async fn submit<R: Rpc>(
         &self,
         request: &R,
+        for_spool: &OpenRequest,
         incoming: &Incoming,
         cell: u32,
         records: Transaction,
     ) -> Result<(), Refusal> {
-        let Err(refused) = self.call_engine(request, incoming, cell, records).await else {
+        let Err(refused) = self.call_engine(request, for_spool, incoming, cell, records).await
+        else {
             return Ok(());
         };
         let is_stored = match refused.reason() {
@@ -423,10 +431,12 @@ impl Service {
 
     /// The spool cannot hold records, so a webhook's message is offered without them if the cell has
     /// no leader. A polled one waits at its provider. One that casts doubt also waits, because it
-    /// must commit with its [`IdentityDoubt`].
+    /// must commit with its [`IdentityDoubt`]. The spool always gets an `Open`, which unlike a `Send`
+    /// says whether its sender is proven.
     async fn call_engine<R: Rpc>(
         &self,
         request: &R,
+        for_spool: &OpenRequest,
         incoming: &Incoming,
         cell: u32,
         records: Transaction,
@@ -443,7 +453,7 @@ impl Service {
         {
             return Err(refused);
         }
-        api.call_as_system(request).await?;
+        api.call_as_system(for_spool).await?;
         // The cell has a leader again. A conflict means that the first call has committed.
         store.commit(cell, records).await.map(drop)
     }

@@ -202,6 +202,16 @@ async fn webhook_at_an_isolated_site_is_acknowledged_after_spooling() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn further_message_is_spooled_as_an_open_because_a_send_cannot_remove_the_proof() {
+    let node = Fixture::start().await;
+    node.write(CHAT, "ann", "hello").await;
+    *node.world.send_refusal.lock() = Some(quorum_lost());
+    let again = vec![Event::Message(written("ann", "again"))];
+    assert_eq!(node.post(CHAT, "signed", again).await, 200);
+    assert_eq!(node.world.messages("c1-1").len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn mail_for_a_quarantined_conversation_is_kept_and_does_not_block_the_mailbox() {
     let node = Fixture::start().await;
     let fault = refusal(ErrorReason::StateMachineFault, "quarantined").retry(1_000);
