@@ -76,6 +76,8 @@ pub struct CompanyReport {
     pub chat_messages: u64,
     /// Scheduled chat messages for which no conversation was ready.
     pub chat_messages_unsent: u64,
+    /// Chat messages that were refused or not answered. A real client would send them again.
+    pub chat_messages_unacknowledged: usize,
     pub mails: usize,
     /// The replies to mails that the cluster has acknowledged.
     pub mail_replies: usize,
@@ -98,7 +100,7 @@ pub struct Memory {
 /// What was sent and did not arrive.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Lost {
-    /// Messages that never reached the other party's stream.
+    /// Acknowledged messages that never reached the other party's stream.
     pub chat_messages: usize,
     /// Mails whose text is in no ticket of their sender.
     pub mails: usize,
@@ -250,7 +252,7 @@ async fn measure(
     eprintln!("checking every mail and every reply");
     let audited = audit::run(cluster, &company.mailbox).await?;
     let lost = Lost {
-        chat_messages: chats.undelivered,
+        chat_messages: chats.lost,
         mails: audited.mails_lost,
         mail_replies: audited.replies_lost,
     };
@@ -275,6 +277,7 @@ async fn measure(
         lost_by_kind: lost,
         chat_messages: chats.activity.customer_messages + chats.activity.agent_messages,
         chat_messages_unsent: chats.activity.unsent,
+        chat_messages_unacknowledged: chats.undelivered - chats.lost,
         mails: audited.mails,
         mail_replies: audited.replies,
         calls: calls.collect(),
@@ -327,7 +330,10 @@ pub fn lines(report: &CompanyReport) -> Vec<String> {
             lost.mail_replies,
             report.mail_replies
         ),
-        format!("not sent      {} chat messages", report.chat_messages_unsent),
+        format!(
+            "chat messages {} not sent, {} not acknowledged",
+            report.chat_messages_unsent, report.chat_messages_unacknowledged
+        ),
         format!("errors        {:?}", report.errors),
         format!("setup errors  {:?}", report.setup_errors),
     ];

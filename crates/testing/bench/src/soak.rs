@@ -36,7 +36,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::state::{Activity, Soak, SoakState};
 use crate::args::BenchSoakArgs;
-use crate::closed_loop::DRAIN_TIMEOUT;
 use crate::load::{self, STREAMS_PER_CONNECTION};
 use crate::{format_latency, setup, usage};
 
@@ -72,6 +71,8 @@ pub struct SoakReport {
     pub delivery_ms: Percentiles,
     /// Messages that were sent and never arrived. The percentiles exclude them.
     pub undelivered: usize,
+    /// Those of them that the cluster had acknowledged. A real client would send the others again.
+    pub lost: usize,
     #[serde(flatten)]
     pub activity: Activity,
     /// The number of errors and refusals, by action and reason.
@@ -202,7 +203,7 @@ pub async fn measure(
     };
     let ((), minutes) = tokio::join!(sending, sample(cluster, soak, began, args.seconds));
     let (took_s, cpu) = (began.elapsed().as_secs_f64(), cpu_s(cluster));
-    let deadline = Instant::now() + DRAIN_TIMEOUT;
+    let deadline = Instant::now() + 2 * state::CALL_TIMEOUT;
     while soak.state().undelivered() > 0 && Instant::now() < deadline {
         sleep(Duration::from_millis(10)).await;
     }
@@ -222,6 +223,7 @@ pub async fn measure(
         delivered_per_s: round((state.overall.count() as f64) / took_s),
         delivery_ms: state.overall.percentiles(),
         undelivered: state.undelivered(),
+        lost: state.lost(),
         activity: state.activity.clone(),
         errors: state.errors.clone(),
         setup_errors,

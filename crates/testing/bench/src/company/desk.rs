@@ -290,7 +290,10 @@ impl Desk {
                 let chat = self.chat(&reply.conversation_id, message);
                 // A person opens the chat first, but that time is no part of the delivery.
                 let answering = page.perform(&script.answer_chat, chat);
-                tokio::join!(answering, self.show(&reply.conversation_id));
+                let (known, ()) = tokio::join!(answering, self.show(&reply.conversation_id));
+                if known.contains_key("answered") {
+                    page.company.soak.state().on_acknowledgment(&reply.request_id);
+                }
             }
             Some(Request::FinishWrapUp(finish)) => {
                 let epoch = json!({"ownerEpoch": finish.owner_epoch.to_string()});

@@ -159,6 +159,7 @@ impl<'a> SoakAgent<'a> {
             Response::Removed(removed) => {
                 self.release(&removed.conversation_id);
             }
+            Response::Done(done) => self.soak.state().on_acknowledgment(&done.request_id),
             Response::Refused(refused) => {
                 let failure = Failure::refused(refused.refusal);
                 self.soak.count_failure("agent action", failure);

@@ -182,6 +182,10 @@ async fn read(
                 progress.cursor = sequence;
                 message
             }
+            Some(Response::Sent(sent)) => {
+                soak.state().on_acknowledgment(&sent.request_id);
+                continue;
+            }
             Some(Response::Refused(refused)) => {
                 soak.count_failure("customer message", Failure::refused(refused.refusal));
                 continue;

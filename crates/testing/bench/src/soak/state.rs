@@ -156,6 +156,7 @@ impl Soak {
             per_second,
             text: "The parcel was due on Monday. ".repeat(9)[..TEXT_BYTES].to_owned(),
             in_flight: BTreeSet::new(),
+            acknowledged: BTreeSet::new(),
             last_id: 0,
             customers: Connected::default(),
             agents: Connected::default(),
@@ -201,6 +202,8 @@ pub struct SoakState {
     text: String,
     /// The numbers of the messages that were sent and have not arrived.
     in_flight: BTreeSet<u64>,
+    /// Those of them that the cluster has acknowledged.
+    acknowledged: BTreeSet<u64>,
     last_id: u64,
     pub customers: Connected,
     pub agents: Connected,
@@ -284,6 +287,11 @@ impl SoakState {
         self.in_flight.len()
     }
 
+    /// Returns the number of messages that were acknowledged and have not arrived.
+    pub fn lost(&self) -> usize {
+        self.acknowledged.len()
+    }
+
     /// Returns the scheduled time of a message.
     pub fn due(&self, number: u64) -> Instant {
         self.began + Duration::from_secs(number) / self.per_second
@@ -345,12 +353,18 @@ impl SoakState {
         is_sent
     }
 
+    /// Records that the cluster has stored a scheduled message, which may have arrived already.
+    pub fn on_acknowledgment(&mut self, request_id: &str) {
+        let awaited = number_of(request_id).filter(|number| self.in_flight.contains(number));
+        self.acknowledged.extend(awaited);
+    }
+
     /// Records the latency of a scheduled message when it first reaches the other party.
     pub fn on_delivery(&mut self, request_id: &str) {
-        let number = request_id.strip_prefix('m');
-        if let Some(number) = number.and_then(|number| number.parse::<u64>().ok())
+        if let Some(number) = number_of(request_id)
             && self.in_flight.remove(&number)
         {
+            self.acknowledged.remove(&number);
             let latency = self.due(number).elapsed();
             self.overall.record(latency);
             self.this_minute.record(latency);
@@ -358,9 +372,32 @@ impl SoakState {
     }
 }
 
+/// Returns the number of the scheduled message with this request ID.
+fn number_of(request_id: &str) -> Option<u64> {
+    request_id.strip_prefix('m')?.parse().ok()
+}
+
 /// Builds the request that sends a message on a customer's stream.
 pub fn customer_message(request_id: String, text: String) -> api::StreamConversationRequest {
     let send = api::SendRequest { request_id, text, ..Default::default() };
     let request = Some(stream_conversation_request::Request::Send(send));
     api::StreamConversationRequest { request }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_acknowledged_message_that_does_not_arrive_is_lost() {
+        let soak = Soak::new(1, 1);
+        let mut state = soak.state();
+        state.in_flight.extend(0..4);
+        state.on_delivery("m0");
+        for id in ["m0", "m1", "m2", "r3"] {
+            state.on_acknowledgment(id);
+        }
+        state.on_delivery("m1");
+        assert_eq!((state.undelivered(), state.lost()), (2, 1));
+    }
 }
