@@ -127,6 +127,8 @@ class Guides(unittest.TestCase):
 
     def test_three_sites(self) -> None:
         machines, page = self.machines, Page("deploy.md")
+        # These commands would format a disk.
+        self.assertEqual([language for _, language, _ in page.take("Encrypted disks")], ["text"])
         self.start_s3()
         prerequisites = page.section("2. Configure the nodes")
         joining = page.section("Join the other sites")

@@ -112,6 +112,8 @@ class Machines:
     def localize(self, text: str, root: Path | None = None) -> str:
         """Replaces the names, addresses and paths of the guide with local ones."""
         text = text.replace("https://s3.example.com", f"http://{S3_HOST}:{S3_PORT}")
+        # The guide's S3 service is public, but the local one is on loopback.
+        text = text.replace("backup configure --to s3:", "backup configure --allow-private-host --to s3:")
         for name, address in self.hosts.items():
             text = re.sub(rf"https://{re.escape(name)}(?!:)", f"https://{name}:443", text)
             text = text.replace(name, address)
