@@ -33,7 +33,7 @@ jobs:
     env:
       PART: ${{ matrix.part }}
       # These parts create namespaces, mount file systems or start mail servers.
-      NEEDS_ROOT: ${{ startsWith(matrix.part, 'chaos-') || contains(fromJSON('["upgrade", "interop-servers", "deployment"]'), matrix.part) }}
+      NEEDS_ROOT: ${{ startsWith(matrix.part, 'chaos-') || contains(fromJSON('["upgrade", "interop-servers", "deployment", "voice"]'), matrix.part) }}
     steps:
       - uses: actions/checkout@v5
         with:
