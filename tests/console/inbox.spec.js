@@ -211,6 +211,7 @@ test("nothing of an HTML mail is lost or run, and it is answered to all and forw
     await button(mail, "Actions for this email").click();
     await page.getByRole("menuitem", { name: "Forward" }).click();
     await expect(addresses(page, "To")).toHaveCount(0);
+    await expect(composer(page).locator(".mail-field")).toHaveAttribute("data-placeholder", "Message");
     await textbox(page, "To").fill("hotel@example.com");
     await textbox(page, "Reply").click();
     await page.keyboard.type("Please check this stay.");
@@ -321,6 +322,32 @@ test("the users of a contact form become customers once an admin has listed it",
     text: expect.stringMatching(/We will call at noon\.\s+Kind regards\s+Ada of the travel desk/),
   });
   expect(await team.mailbox("Finn").received()).not.toContain("We will call");
+});
+
+test("a draft follows a colleague's merge, and is a note in another customer's ticket", async ({
+  page,
+  cluster,
+  team,
+}) => {
+  const ann = team.mailbox("Ann Berg");
+  await ann.write("My bag is missing.", { subject: "Lost bag" });
+  await ann.write("It is blue.", { subject: "Color" });
+  await team.mailbox("Bob Stone").write("This is not mine.", { subject: "Wrong suitcase" });
+  const colleague = await writerFor(cluster, team.supervisor);
+  await openInbox(page, cluster, team.agent);
+  const colorId = await openRow(page, "Color");
+  await textbox(page, "Reply").click();
+  await page.keyboard.type("We have found it.");
+
+  const bagId = await openRow(page, "Lost bag");
+  await colleague("TicketService/MergeTickets", { ticketId: colorId, intoTicketId: bagId });
+  await expect(textbox(page, "Reply")).toHaveText("We have found it.");
+
+  const { ticketId: intoTicketId } = await ticketAbout(cluster, team, "Wrong suitcase");
+  await colleague("TicketService/MergeTickets", { ticketId: bagId, intoTicketId });
+  await expect(rows(page).filter({ hasText: "Wrong suitcase" })).toContainText("Draft: We have found it.");
+  await openRow(page, "Wrong suitcase");
+  await expect(textbox(page, "Note")).toHaveValue("We have found it.");
 });
 
 test("tickets are snoozed, merged, split and changed in bulk", async ({ page, cluster, team }) => {
@@ -516,6 +543,7 @@ test("agents pick from a queue, see each other, and read along in a live chat", 
   await button(page, "Emoji").click();
   await button(page, "👍").click();
   await textbox(page, "Reply").press("Enter");
+  await expect(rows(page)).toContainText(["Yes, it is free."]);
   await customer("ConversationService/Send", { requestId: newId(), conversationId, text: "Two seats, please." });
   await expect(message(ben, "👍").locator("b")).toHaveText("free");
   await expect(transcript(ben)).toContainText("Two seats, please.");

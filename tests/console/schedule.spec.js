@@ -82,3 +82,17 @@ test("from a forecast to an agent's shifts", async ({ page: sue, cluster, team, 
     await expect(roster.getByRole("button", { name: "Ada Lovelace, Tuesday" })).not.toHaveClass(/broken/);
   });
 });
+
+test("the outlook of a week with only email has hours, and no figures of live contacts", async ({
+  page,
+  cluster,
+  team,
+}) => {
+  const request = { requestId: newId(), queue: team.queue, csv: history(), deferred: true };
+  await cluster.api("ForecastService/ImportForecastHistory", request);
+  await signIn(page, cluster.url, team.supervisor, `/schedule?site=fra&queue=${team.queue}`);
+  await button(page, "Next week").click();
+  const outlook = page.getByRole("region", { name: "Outlook for Monday" });
+  await expect(outlook).toContainText(/hours needed/i);
+  await expect(outlook).not.toContainText(/Forecast contacts|service level/, { useInnerText: true });
+});

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { splitQuote } from "../../../crates/apps/console/ui/components/quote.js";
-import { MessageText, loadRichText } from "../../../crates/apps/console/ui/components/text.js";
+import { MessageText, loadRichText, stripFormatting } from "../../../crates/apps/console/ui/components/text.js";
 
 await loadRichText();
 
@@ -55,6 +55,11 @@ test("names, arithmetic, links and mails keep their marks", () => {
   for (const text of ["snake_case_name", "2**8 and 3**2", "_id_.txt", "**a\nb**"]) assert.equal(formatted(text), text);
   assert.equal(formatted("https://a.example/_b_/c"), "<a>https://a.example/_b_/c</>");
   assert.equal(formatted("**a**", true), "**a**");
+});
+
+test("a preview loses only the marks that are formatting", () => {
+  const kept = "2**8 https://a.example/_b_/c";
+  assert.equal(stripFormatting(`**_Yes_ now**, ${kept}`), `Yes now, ${kept}`);
 });
 
 test("only a quote at the end of a mail is split off", () => {

@@ -68,3 +68,10 @@ export function format(text, isVerbatim, decorate) {
   }
   return [...parts, decorate(text.slice(end))];
 }
+
+/** Returns the text that the result of `format` shows. @param {unknown} part @returns {string} */
+export function textOf(part) {
+  if (typeof part === "string") return part;
+  if (Array.isArray(part)) return part.map(textOf).join("");
+  return textOf(/** @type {{props: {children: unknown}}} */ (part).props.children);
+}

@@ -26,6 +26,12 @@ export function loadRichText() {
   return loading;
 }
 
+/** Removes the marks of chat formatting, for a preview. @param {string} text */
+export function stripFormatting(text) {
+  const rich = richText.value;
+  return rich ? rich.textOf(rich.format(text, false, (part) => part)) : text;
+}
+
 /**
  * A message's text with its line breaks, safe links and, unless it `isVerbatim`, chat formatting. `lang` is the
  * conversation's language tag, and `decorate` can mark up the parts that are not links.

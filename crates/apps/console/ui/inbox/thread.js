@@ -13,6 +13,8 @@ import { Empty, Loading, errorText, whenLoaded } from "../components/states.js";
 import { ObservedConversation } from "../conversations/observed.js";
 import { hasAdapter } from "../customers/summary.js";
 import { IncidentScripts } from "../incidents/banner.js";
+import { connection } from "../lib/connection.js";
+import { useQuery } from "../lib/hooks.js";
 import { html, signal, useEffect, useLayoutEffect, useMemo, useState } from "../lib/preact.js";
 import { appendToReply, dismiss } from "./agent/actions.js";
 import { Consultations, useConsultations } from "./agent/consult.js";
@@ -29,7 +31,7 @@ import { Actions, Title } from "./header.js";
 import { invitations, isConsultation, markMentionRead } from "./invitations.js";
 import { t } from "./messages.js";
 import { isConversationId, itemPath } from "./paths.js";
-import { hasOutcome, linkTicket, saved, setSaved } from "./saved.js";
+import { hasDraft, hasOutcome, linkTicket, mergeDrafts, saved, setSaved } from "./saved.js";
 import { isMissing, markRead, notifications } from "./ticket/data.js";
 import { TicketDetails } from "./ticket/details.js";
 import { isActive, isMerged } from "./ticket/labels.js";
@@ -69,6 +71,26 @@ function useReadMarks({ id, ticket, work }) {
       [id, work?.id, ...(ticket?.conversationIds ?? [])].includes(invitation.conversationId),
   );
   useEffect(() => void (mention && markMentionRead(mention.conversationId)), [mention?.wallMs]);
+}
+
+/** Moves the drafts that a colleague's merge has left behind, in this ticket or in one that was merged into it. @param {Item} item */
+function useMergedDrafts({ page }) {
+  const merges = page?.entries.filter(({ kind }) => kind === "ENTRY_KIND_MERGED") ?? [];
+  const moves = merges.flatMap(({ changes }) => changes.filter(({ field }) => field === "ticket_id"));
+  // A hidden tab waits, because two tabs could each add the draft.
+  const move = isPageVisible.value && moves.find(({ from }) => hasDraft(from, "reply") || hasDraft(from, "note"));
+  useQuery(
+    async (signal) => {
+      if (!move) return;
+      /** @param {string} ticketId */
+      const load = async (ticketId) =>
+        (await connection.call("TicketService/GetTicket", { ticketId }, { signal })).ticket;
+      const [from, into] = await Promise.all([load(move.from), load(move.to)]);
+      if (from && into)
+        mergeDrafts(move.from, move.to, from.account === into.account && from.customer === into.customer);
+    },
+    [move],
+  );
 }
 
 /** @param {Item} item @returns {import("./composer/index.js").Medium} */
@@ -176,6 +198,7 @@ function Panes({ item, query }) {
   const channel = useChannel(item);
   const rows = useMemo(() => mergeRows(page, work), [page, work?.id, work?.items, work?.notes]);
   useReadMarks(item);
+  useMergedDrafts(item);
   useOptions(work?.id ?? (ticket?.customer && !ticket.internal ? ticket.ticketId : ""));
   // This also has the node push the ticket's consultations, and the messages of a live chat that is not the user's.
   useLayoutEffect(() => {

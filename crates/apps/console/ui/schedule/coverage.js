@@ -76,19 +76,26 @@ export function Outlook(view) {
   const [level, handleSeconds, target] = [mean("serviceLevel"), mean("handleSeconds"), week.serviceLevelTarget];
   const tone = level === undefined ? "neutral" : level >= target ? "ok" : level >= target - 0.15 ? "warn" : "bad";
   const hours = (/** @type {number} */ halfHours) => t("hours", { hours: Math.round(halfHours / 2) });
-  const facts = [
+  // Email counts toward the hours, but not toward the contacts or the service level.
+  const isEmailOnly =
+    week.coverage.every((interval) => interval.contacts === 0) &&
+    week.coverage.some((interval) => interval.deferred + interval.deferredMissing > 0);
+  const liveFacts = [
     [html`<${MeasureLink} id="offered">${t("contacts")}<//>`, number(Math.round(contacts))],
     [
       html`<${MeasureLink} id="aht">${t("handleTime")}<//>`,
       stopwatch(handleSeconds && Math.round(handleSeconds) * 1000),
     ],
+  ];
+  const facts = [
+    ...(isEmailOnly ? [] : liveFacts),
     [t("hoursNeeded"), hours(sum((interval) => interval.needed + interval.deferred + interval.deferredMissing))],
     [t("hoursScheduled"), hours(sum((interval) => interval.scheduled))],
   ];
   return html`<section class="card outlook" aria-label=${title}>
     <header><h2>${title}</h2></header>
     <div class="body">
-      <div class="level">
+      <div class="level" hidden=${isEmailOnly}>
         <p class="row"><span class="value toned ${tone}">${percent(level)}</span><span class="soft"><${MeasureLink} id="expected_service_level">${t("expectedServiceLevel")}<//></span></p>
         ${
           level !== undefined &&

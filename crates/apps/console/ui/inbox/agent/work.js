@@ -1,6 +1,7 @@
 // A conversation that the agent handles, and what can be derived from it.
 
 import { splitQuote } from "../../components/quote.js";
+import { stripFormatting } from "../../components/text.js";
 import { queueName, userName } from "../../lib/names.js";
 import { t } from "../messages.js";
 import { draftKey, hasDraft, hasOutcome, saved } from "../saved.js";
@@ -72,7 +73,8 @@ export function isFromCustomer(item) {
 
 /** Returns the new part of a message's text, or the names of its files. @param {api.Message | undefined} message */
 export function gist(message) {
-  return splitQuote(message?.text ?? "").own || (message?.attachments.map(({ name }) => name).join(", ") ?? "");
+  const text = stripFormatting(splitQuote(message?.text ?? "").own);
+  return text || (message?.attachments.map(({ name }) => name).join(", ") ?? "");
 }
 
 /** Returns the customer's messages after the last reply from a person. @param {Work} work */

@@ -208,9 +208,11 @@ function useFiles(draft, handle) {
 }
 
 /** @param {Draft} draft @param {Medium} medium */
-function placeholderOf({ item: { ticket, work }, mode }, medium) {
+function placeholderOf({ item, mode, isMail }, medium) {
+  const { ticket, work } = item;
   if (mode === "note") return t("notePlaceholder");
   if (ticket?.problem) return tickets("resolutionHint");
+  if (isMail && currentEnvelope(item).kind === "forward") return t("message");
   if (medium !== "chat") return tickets("replyPlaceholder");
   if (work && stageOf(work) === "onHold" && !isOnCall()) return t("resumeFirst");
   return usesTouch() ? tickets("replyPlaceholder") : t("replyPlaceholder");

@@ -2,7 +2,7 @@
 
 import { me } from "../../app/session.js";
 import { icon } from "../../components/icon.js";
-import { Avatar, plain } from "../../components/text.js";
+import { Avatar, plain, stripFormatting } from "../../components/text.js";
 import { connection } from "../../lib/connection.js";
 import { dateTime, duration, stopwatch } from "../../lib/format.js";
 import { queueName, withMentionNames } from "../../lib/names.js";
@@ -88,7 +88,7 @@ function preview({ id, ticket, work }) {
   const draft =
     !isOpenItem(id) &&
     (saved(id, "reply") || draftFiles(id, "reply")[0]?.name || withMentionNames(saved(id, "note") || ""));
-  if (draft) return html`<span class="toned accent">${t("draft", { text: excerpt(draft) })}</span>`;
+  if (draft) return html`<span class="toned accent">${t("draft", { text: excerpt(stripFormatting(draft)) })}</span>`;
   const last = work?.items.findLast(({ message }) => message)?.message;
   const isOwn = last?.author?.kind === "KIND_AGENT" && last.author.name === me().agent;
   // In a conversation, a mail starts with its subject, which the row already shows.
