@@ -6,12 +6,15 @@
 //! Invariant: these mails go only to an address that is confirmed when they enter the outbox, and
 //! each enters it once.
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{
     Address, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored,
-    Transaction, contended, locales,
+    Transaction, account_config, contended, locales, queue_config,
 };
+use types::routing_config::RoutingConfig;
 
 use crate::Service;
 use crate::customer::public_entries;
@@ -38,14 +41,26 @@ fn first_unmailed(ticket: &Ticket, exchange: &Exchange) -> Option<u32> {
     (ticket.is_in_widget() && last < exchange.answer_sequence).then(|| last + 1)
 }
 
+/// Returns the time zone of the queue's opening hours, or else that of the channel account's site.
+fn company_zone(config: &RoutingConfig, ticket: &Ticket) -> Option<TimeZone> {
+    let queue = queue_config(config, &ticket.queue);
+    let name = match queue.and_then(|queue| queue.hours.as_ref()) {
+        Some(hours) => &config.hours.get(hours)?.time_zone,
+        None => &config.sites.get(&account_config(config, &ticket.account)?.site)?.time_zone,
+    };
+    TimeZone::get(name).ok()
+}
+
 /// Returns a message as a transcript shows it.
-fn transcript_part(comment: &CustomerComment, language: &str) -> String {
+fn transcript_part(comment: &CustomerComment, language: &str, zone: &TimeZone) -> String {
     let name = match comment.author_name.as_str() {
         _ if comment.from_customer => locales::text(language, "server.tickets.you"),
         "" => locales::text(language, "server.tickets.support"),
         name => name,
     };
-    let time = service_kit::utc_time(comment.wall_ms);
+    let wall_ms = i64::try_from(comment.wall_ms).unwrap_or_default();
+    let instant = Timestamp::from_millisecond(wall_ms).unwrap_or(Timestamp::UNIX_EPOCH);
+    let time = instant.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M %Z").to_string();
     let mut lines = vec![format!("{name}, {time}"), comment.text.clone()];
     lines.extend(comment.attachments.iter().map(|file| format!("[{}]", file.name)));
     lines.retain(|line| !line.is_empty());
@@ -271,6 +286,9 @@ impl Service {
             self.sync_open(id, &ticket.conversation_id).await?;
         }
         let language = &ticket.language;
+        let routing = self.context.cluster.routing_config();
+        let zone =
+            routing.and_then(|config| company_zone(&config, ticket)).unwrap_or(TimeZone::UTC);
         let now_ms = self.context.now_ms();
         let mut parts = Vec::new();
         let mut bytes = 0;
@@ -281,7 +299,7 @@ impl Service {
                 if !ticket.shows_customer(entry, now_ms) {
                     continue;
                 }
-                let part = transcript_part(&entry.to_comment(), language);
+                let part = transcript_part(&entry.to_comment(), language, &zone);
                 bytes += part.len() + 2;
                 if bytes > TRANSCRIPT_BYTES_MAX {
                     parts.push(locales::text(language, "server.tickets.shortened").to_owned());

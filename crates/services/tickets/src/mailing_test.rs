@@ -251,6 +251,19 @@ async fn transcript_waits_for_the_confirmation_has_no_notes_and_is_limited() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn transcript_has_the_local_time_of_the_site() {
+    let fixture = Fixture::start();
+    let (conversation_id, _) = leave_message(&fixture).await;
+    set(&fixture, ann(), ANN).await.unwrap();
+    let request = EmailMyTranscriptRequest { conversation_id, ..Default::default() };
+    fixture.call_as(ann(), request).await.unwrap();
+    fixture.pass(DAY).await;
+    confirm(&fixture, token(&fixture)).await.unwrap();
+    let text = mails(&fixture, "transcript/").remove(0).text;
+    assert!(text.contains("2025-12-31 19:00 EST"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn address_is_exported_and_erased() {
     let fixture = Fixture::start();
     set(&fixture, ann(), ANN).await.unwrap();
