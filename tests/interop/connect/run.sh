@@ -20,7 +20,7 @@ expect 200 '"queues"' SupervisorService/ListQueues "${admin[@]}" -d '{}'
 expect 200 '"queues"' SupervisorService/ListQueues "${admin[@]}" -d '{}' --http2-prior-knowledge
 expect 401 '"reason":"UNAUTHENTICATED"' SupervisorService/ListQueues -d '{}'
 expect 400 '"reason":"MESSAGE_MALFORMED"' SupervisorService/ListQueues "${admin[@]}" -d '{"unknown":1}'
-head -c 1100000 /dev/zero >"$work/large"
+printf '{"text":"%1100000s"}' x >"$work/large"
 expect 400 '"reason":"MESSAGE_TOO_LARGE"' ConversationService/Send "${admin[@]}" --data-binary "@$work/large"
 echo "curl: passed"
 
