@@ -62,10 +62,10 @@ fn pages(mut program: Command) -> Result<Vec<ManPage>, CliError> {
         let page = Man::new(command).manual(MANUAL);
         let mut text = Vec::new();
         page.render(&mut text)?;
-        pages.push(ManPage {
-            file: page.get_filename(),
-            text: String::from_utf8_lossy(&text).into_owned(),
-        });
+        // A long group of options has no spaces, so groff cannot justify it.
+        let text =
+            String::from_utf8_lossy(&text).replace(".SH SYNOPSIS\n", ".SH SYNOPSIS\n.ad l\n");
+        pages.push(ManPage { file: page.get_filename(), text });
     }
     pages.get_mut(1..).into_iter().for_each(|rest| rest.sort_by(|a, b| a.file.cmp(&b.file)));
     Ok(pages)
