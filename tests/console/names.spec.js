@@ -11,7 +11,7 @@ const test = base.extend({
   },
 });
 
-const SETTINGS = "queues agents skills sites channels intake hours users bots surveys callbacks regions rules";
+const SETTINGS = "queues agents skills sites channels intake hours bots surveys callbacks regions rules";
 /** The screens other than Operations. On those with a selector, the first match is opened too. */
 const SCREENS = [
   ["/inbox/all", "a.item"],
@@ -52,6 +52,10 @@ test("the demo's screens show no IDs, and a queue keeps the name that its lead t
     if (firstRow) await page.locator(firstRow).first().click();
     expect.soft((await shownText(page)).match(pattern), path).toBeNull();
   }
+  // Three people sign in with their agent's ID, which only that column shows.
+  await visit("/settings/users");
+  await expect(page.getByRole("columnheader", { name: "Signs in as" })).toBeVisible();
+  expect((await shownText(page)).match(pattern)).toEqual(["li-wei", "wang-fang", "zhang-min"]);
 
   await visit("/settings/queues?new");
   await page.getByLabel("Name", { exact: true }).fill("Rückerstattungen & Zahlungen");
