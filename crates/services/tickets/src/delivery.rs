@@ -13,7 +13,7 @@ use service_kit::{
 
 use crate::edit::{Actor, Edit};
 use crate::model::one_line;
-use crate::stored::EntryRecord;
+use crate::stored::{EntryRecord, Undo};
 use crate::update::{ATTEMPTS_MAX, CONCURRENT_UPDATES};
 use crate::v1::{
     self, ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, TicketChannel,
@@ -129,6 +129,16 @@ impl Edit<'_> {
         true
     }
 
+    /// Stops counting the latest reply as a response.
+    fn discount_reply(&mut self, undo: &Undo) {
+        self.clock.responded = undo.responded;
+        self.exchange.reply_sequence = undo.reply_sequence;
+        if undo.reply_sequence == 0 {
+            self.exchange.first_reply_wall_ms = 0;
+            self.exchange.first_replier.clear();
+        }
+    }
+
     /// Marks a reply as canceled, and gives the ticket back to its author.
     fn withdraw(&mut self, read: &Stored<EntryRecord>) {
         let mut changed = read.value.clone();
@@ -140,6 +150,7 @@ impl Edit<'_> {
         let sequence = entry.sequence;
         self.writes.update(read, &changed);
         if let Some(undo) = undo.filter(|_| sequence == self.exchange.reply_sequence) {
+            self.discount_reply(&undo);
             if self.exchange.last_author() == ActorKind::Staff {
                 self.ticket.preview = undo.preview;
             }
@@ -148,12 +159,6 @@ impl Edit<'_> {
                 self.exchange.set_last_author(ActorKind::Customer);
             }
             self.ticket.undelivered = false;
-            self.clock.responded = undo.responded;
-            self.exchange.reply_sequence = undo.reply_sequence;
-            if undo.reply_sequence == 0 {
-                self.exchange.first_reply_wall_ms = 0;
-                self.exchange.first_replier.clear();
-            }
         }
         // The author is still editing the reply, so the ticket is not offered again. It is offered
         // if the customer has written since, or if this cancellation has ended its conversation.
@@ -196,6 +201,16 @@ impl Service {
         }
     }
 
+    /// Returns the time of the reply before this one, or 0 if there is none that still stands.
+    async fn previous_reply_ms(&self, cell: u32, reply: &EntryRecord) -> Result<u64, Refusal> {
+        let previous = match reply.undo.as_ref().map_or(0, |undo| undo.reply_sequence) {
+            0 => None,
+            sequence => self.entry(cell, &reply.ticket_id, sequence).await?,
+        };
+        let previous = previous.filter(|previous| previous.value.entry().public);
+        Ok(previous.map_or(0, |previous| previous.value.entry().wall_ms))
+    }
+
     pub(crate) async fn record_delivery(
         &self,
         id: &str,
@@ -215,10 +230,22 @@ impl Service {
                     others.extend(self.entry(cell, &read.value.ticket_id, *other).await?);
                 }
             }
+            let has_latest_failed = matches!(delivery, Delivery::Failed(_))
+                && sequence == found.value.exchange().reply_sequence;
+            let failed = match read.value.undo.as_ref().filter(|_| has_latest_failed) {
+                Some(undo) => Some((undo, self.previous_reply_ms(cell, &read.value).await?)),
+                None => None,
+            };
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::system());
+            if let Some((_, previous_wall_ms)) = failed {
+                edit.note_undo(read.value.entry(), previous_wall_ms);
+            }
             if !edit.report(&read, &others, delivery) {
                 return Ok(());
+            }
+            if let Some((undo, _)) = failed {
+                edit.discount_reply(undo);
             }
             let (mut writes, _) = self.finish(edit)?;
             writes.use_reserve();
@@ -260,12 +287,7 @@ async fn cancel(
             service.end_conversation(conversation_id).await?;
             service.sync_open(&id, conversation_id).await?;
         }
-        let previous = match read.value.undo.as_ref().map_or(0, |undo| undo.reply_sequence) {
-            0 => None,
-            sequence => service.entry(cell, &id, sequence).await?,
-        };
-        let previous = previous.filter(|previous| previous.value.entry().public);
-        let previous_wall_ms = previous.map_or(0, |previous| previous.value.entry().wall_ms);
+        let previous_wall_ms = service.previous_reply_ms(cell, &read.value).await?;
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         edit.writes = writes;

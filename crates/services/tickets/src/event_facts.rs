@@ -52,8 +52,8 @@ impl Edit<'_> {
         self.exchange.undone_conversation_id.clear();
     }
 
-    /// Tells the reports that the latest reply is undone. `previous_wall_ms` is the time of the reply
-    /// that still stands, or 0.
+    /// Tells the reports that the latest reply is undone or has failed. `previous_wall_ms` is the
+    /// time of the reply that still stands, or 0.
     pub(crate) fn note_undo(&mut self, reply: &TicketEntry, previous_wall_ms: u64) {
         let conversation_id = match reply.conversation_id.as_str() {
             "" => self.attention.latest_conversation_id.clone(),

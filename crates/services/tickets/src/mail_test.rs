@@ -2,12 +2,12 @@
 
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest};
 use service_kit::{
-    DataSubject, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail, PersonalData as _,
-    SenderDoubt, Tickets as _, Transaction,
+    DataSubject, Delivery, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail,
+    PersonalData as _, SenderDoubt, Tickets as _, Transaction,
 };
 
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address};
-use crate::service_test::{DAY, list};
+use crate::service_test::{DAY, list, office_policy};
 use crate::sync_test::answer;
 use crate::v1::{TicketStatus as Status, *};
 
@@ -110,6 +110,29 @@ async fn reply_quotes_the_mail_counts_in_the_conversation_and_can_be_undone() {
     let ticket = fixture.call(GRACE, undo).await.unwrap().ticket.unwrap();
     assert_eq!((ticket.status(), &*ticket.preview), (Status::Open, "one"));
     assert!(ticket.awaits_reply && fixture.sent().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_resolution_nor_a_failed_reply_is_a_first_response() {
+    let fixture = Fixture::start();
+    fixture.configure(|settings| settings.sla_policies = office_policy(60, 0)).await.unwrap();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let state = async || fixture.ticket(&id).await.sla.unwrap().first_response.unwrap().state();
+    fixture.move_to(&id, Status::Resolved).await;
+    assert_eq!(state().await, SlaState::Paused);
+    fixture.move_to(&id, Status::Open).await;
+    assert_eq!(state().await, SlaState::Running);
+
+    let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
+    assert_eq!(state().await, SlaState::Met);
+    let bounce = Delivery::Failed("no such user".to_owned());
+    for _ in 0..2 {
+        fixture.service.report_delivery(&id, entry.sequence, &bounce).await.unwrap();
+    }
+    assert_eq!((state().await, fixture.events("report.reply_undone")), (SlaState::Running, 1));
+    assert!(fixture.ticket(&id).await.undelivered);
+    fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap();
+    assert_eq!(state().await, SlaState::Met);
 }
 
 #[tokio::test(start_paused = true)]

@@ -199,7 +199,6 @@ impl Edit<'_> {
                 *since_ms = self.policy.now_ms;
             }
         }
-        state.is_resolved_by_rule &= !ticket.is_active();
     }
 
     fn occasion(&self, rules: &[Rule]) -> Occasion {
@@ -313,7 +312,6 @@ impl Edit<'_> {
         }
         let before = self.ticket.clone();
         self.set(&changes);
-        self.rule_state.is_resolved_by_rule |= before.is_active() && !self.ticket.is_active();
         let changed = differences(&before, &self.ticket);
         outcomes.extend(self.perform(&actions, &rule.rule_id, &rule.name));
         if changed.is_empty() && outcomes.is_empty() {

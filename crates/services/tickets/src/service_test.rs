@@ -36,7 +36,10 @@ pub(crate) fn reply(id: &str) -> ReplyToMyTicketRequest {
     }
 }
 
-fn office_policy(first_response_minutes: u32, resolution_minutes: u32) -> Vec<SlaPolicy> {
+pub(crate) fn office_policy(
+    first_response_minutes: u32,
+    resolution_minutes: u32,
+) -> Vec<SlaPolicy> {
     vec![SlaPolicy {
         name: "Office".to_owned(),
         conditions: None,

@@ -115,8 +115,6 @@ impl Edit<'_> {
         }
         let is_done = !ticket.is_active();
         let is_running = !is_done && ticket.status() != TicketStatus::Pending;
-        // If the customer reopens what a rule has resolved, they still await a first response.
-        clock.responded |= is_done && !self.rule_state.is_resolved_by_rule;
         clock.since_wall_ms = u64::from(is_running) * clock.since_wall_ms.max(now_ms);
         if !is_overdue(clock) || clock.escalation_minutes == 0 || ticket.tier >= TIER_MAX {
             clock.escalate_at_used_ms = 0;

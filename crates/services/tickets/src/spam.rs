@@ -44,7 +44,6 @@ impl Edit<'_> {
             status: before.status,
             snoozed_until_wall_ms: before.snoozed_until_wall_ms,
             awaits_reply: before.awaits_reply,
-            responded: self.clock.responded,
             conversation_id: before.conversation_id.clone(),
             block_id: String::new(),
         });
@@ -73,7 +72,6 @@ impl Edit<'_> {
         if self.ticket.is_active() {
             self.ticket.resolved_wall_ms = 0;
             self.ticket.awaits_reply = mark.awaits_reply;
-            self.clock.responded = mark.responded || self.has_responded;
         }
         self.log_changes(&before);
     }
