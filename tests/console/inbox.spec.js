@@ -225,6 +225,17 @@ test("nothing of an HTML mail is lost or run, and it is answered to all and forw
     await expect(mailFrom(page, "Ada Lovelace").last()).toContainText(/Forwarded\s*Sent/);
     expect(await clara.received()).not.toContain("Please check");
   });
+
+  await test.step("the history names the person in Cc whose answer reopens the ticket", async () => {
+    const { headers } = await receivedMail(clara, "We have refunded");
+    const answer = {
+      From: "Tom Jensen <tom@example.com>",
+      Subject: `Re: ${INVOICE}`,
+      "In-Reply-To": headers.match(/^Message-ID:\s*(\S+)/im)[1],
+    };
+    await team.mailbox("Tom Jensen").write("", { raw: rawMail(answer, "Which card gets the refund?") });
+    await expect(thread(page).locator(".history", { hasText: "Tom Jensen" })).toContainText("→ Open");
+  });
 });
 
 test("a mail is undone before it leaves, and a new mail starts a ticket", async ({ page, cluster, team }) => {

@@ -289,4 +289,9 @@ test("trends survive a reload and the loss of the page's site, with 1,000 agents
   await button(page, "Trends as a table").click();
   await expect(samples.first().getByRole("cell").first()).toHaveText("4");
   expect((await samples.allTextContents()).slice(-before.length)).toEqual(before);
+  await button(page.getByRole("dialog"), "Close").click();
+
+  // The cluster records the recovery only after 30 seconds, which is longer than this waits.
+  await processes.restart("fra");
+  await expect(page.getByText("Frankfurt has been down since")).toHaveCount(0);
 });

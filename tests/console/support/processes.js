@@ -62,7 +62,7 @@ async function planNode(directory, site) {
  * `create(flags)` replaces `antiphon init`: it receives the first node's flags, and resolves to the command's output.
  *
  * `urls` has the address of each site, and `url` that of the first. `api` calls a running node as an admin.
- * `kill(site)` sends SIGKILL to the site's process, and `freeze(site)` sends SIGSTOP.
+ * `kill(site)` sends SIGKILL to the site's process, `restart(site)` starts it again, and `freeze(site)` sends SIGSTOP.
  */
 export async function startProcesses({ sites = ["fra", "sha", "iad"], routing, create } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "antiphon-console-"));
@@ -106,6 +106,10 @@ export async function startProcesses({ sites = ["fra", "sha", "iad"], routing, c
       setupToken: stderr.match(/--setup-token (\S+)/)?.[1],
       api,
       kill: (site) => kill(nodes.find((node) => node.site === site).child),
+      restart(site) {
+        const node = nodes.find((other) => other.site === site);
+        return launch(node, "serve", "--config", node.config);
+      },
       freeze: (site) => nodes.find((node) => node.site === site).child.kill("SIGSTOP"),
       stop,
     };

@@ -60,6 +60,22 @@ export function useTrend(scope, minutes) {
   );
 }
 
+/**
+ * A site stays recorded as down until it has been stable for a while. Shows it as degraded once a node there answers.
+ * @param {api.SiteView[]} sites @returns {api.SiteView[]}
+ */
+function useCurrentSites(sites) {
+  const down = sites.filter(({ state }) => state === "SITE_STATE_DOWN").map(({ site }) => site);
+  const { data: nodes } = useQuery(
+    async (signal) =>
+      down.length > 0 ? (await connection.call("ClusterService/GetStatus", {}, { signal })).nodes : [],
+    down,
+    down.length > 0 ? LIVE_INTERVAL_MS : 0,
+  );
+  const back = down.filter((site) => nodes?.some((node) => node.site === site && node.reachable));
+  return sites.map((view) => (back.includes(view.site) ? { ...view, state: "SITE_STATE_DEGRADED" } : view));
+}
+
 /** The state of the queues and sites, or undefined until the first update. */
 export function useStats() {
   const [stats, setStats] = useState(/** @type {api.RealtimeStats | undefined} */ (undefined));
@@ -83,7 +99,8 @@ export function useStats() {
     })();
     return () => controller.abort();
   }, []);
-  return stats;
+  const sites = useCurrentSites(stats?.sites ?? []);
+  return stats && { ...stats, sites };
 }
 
 /** @param {AbortSignal} signal */

@@ -11,7 +11,7 @@ import { itemPath } from "../paths.js";
 import { customerOf, label, money, nameIn } from "../ticket/labels.js";
 import { t } from "../ticket/messages.js";
 
-/** @typedef {{ticket: tickets.Ticket, entry: tickets.TicketEntry}} Props */
+/** @typedef {{ticket: tickets.Ticket, entry: tickets.TicketEntry, entries: tickets.TicketEntry[]}} Props */
 
 /** The entries that draw attention. @type {Partial<Record<tickets.EntryKind, string>>} */
 const TONES = {
@@ -59,8 +59,16 @@ function channelChange(entry) {
   return html`<${RouteRow} text=${routeChangeText(change)} isFailover=${text === "failover"} wallMs=${wallMs} />`;
 }
 
+/** Returns who has caused a customer's entry. A mail from someone in Cc also reopens a ticket. @param {Props} props */
+function participantOf({ ticket, entry, entries }) {
+  const cause = entries.find(({ sequence }) => sequence === entry.sequence - 1);
+  const sender = cause?.actorKind === "ACTOR_KIND_CUSTOMER" ? cause.mail?.from : undefined;
+  return sender?.name || sender?.address || customerOf(ticket);
+}
+
 /** @param {Props} props */
-export function HistoryEntry({ ticket, entry }) {
+export function HistoryEntry(props) {
+  const { ticket, entry } = props;
   const { kind, text, changes, number } = entry;
   if (kind === "ENTRY_KIND_CHANNEL_CHANGED") return channelChange(entry);
   const compensation =
@@ -83,7 +91,7 @@ export function HistoryEntry({ ticket, entry }) {
   return html`<div class="history ${TONES[kind] ? `toned ${TONES[kind]}` : "muted"}">
     ${icon(TONES[kind] ? "triangle-alert" : "history", "s")}
     <div class="grow">
-      <b>${plain(actorName(entry, customerOf(ticket)))}</b> · ${parts.filter(Boolean).join(" · ")}
+      <b>${plain(actorName(entry, participantOf(props)))}</b> · ${parts.filter(Boolean).join(" · ")}
       ${otherId ? html` · <a href=${itemPath(otherId)}>${t("openTicket", { id: otherId })}</a>` : hasText && html`<${MessageText} text=${text} />`}
     </div>
     ${timestamp(entry.wallMs)}

@@ -104,7 +104,10 @@ function renderRow(row, context) {
   const { item, rows, mails, canReply } = context;
   const { ticket } = item;
   if (change) return html`<${EventRow} key=${key} change=${change} wallMs=${wallMs} isCall=${isPhoneItem(item)} />`;
-  if (!message) return ticket && entry && html`<${HistoryEntry} key=${key} ticket=${ticket} entry=${entry} />`;
+  if (!message) {
+    const entries = item.page?.entries ?? [];
+    return ticket && entry && html`<${HistoryEntry} key=${key} ticket=${ticket} entry=${entry} entries=${entries} />`;
+  }
   if (!ticket || !entry?.mail) return messageRow(row, message, context);
   const newest = rows.findLast((other) => other.message && !isRoutineMail(other));
   const isNewest = message.kind === "KIND_CUSTOMER" && row === newest;
