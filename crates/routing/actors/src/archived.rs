@@ -107,6 +107,15 @@ pub fn archive_key(account: &AccountId, customer: &CustomerKey) -> Bytes {
     Bytes::from(format!("{account}\0{customer}"))
 }
 
+/// Returns the customer that a filter names. This is the inverse of [`archive_key`].
+fn customer_of(filter: &ArchiveFilter) -> Option<(AccountId, CustomerKey)> {
+    let ArchiveFilter::Customer(key) = filter else {
+        return None;
+    };
+    let (account, customer) = str::from_utf8(key).ok()?.split_once('\0')?;
+    Some((AccountId::new(account).ok()?, CustomerKey::new(customer).ok()?))
+}
+
 /// Returns the sort position of an ended conversation, in the order that the archive uses.
 pub fn archive_position(ended: &Conversation) -> ArchiveCursor {
     ArchiveCursor { closed_ms: ended.last_wall_ms(), conversation: ended.id.index.0 }
@@ -247,7 +256,15 @@ impl CellHandle {
         // Read the state first, so that a conversation evicted in between is found in the archive.
         let (cell, mut in_state) = self.view().with(|cell, _| {
             let state = cell.state();
-            let ended: Vec<_> = state.ended_conversations().cloned().collect();
+            // A desk reads a customer's history with every thread, so that must not scan the cell.
+            let ended: Vec<_> = match &customer_of(&query.by) {
+                Some((account, customer)) => state
+                    .customer_conversations(account, customer)
+                    .filter(|found| matches!(found.phase, Phase::Closed(_)))
+                    .cloned()
+                    .collect(),
+                None => state.ended_conversations().cloned().collect(),
+            };
             (state.meta().cell, ended)
         });
         in_state.retain(|found| wanted(found) && matches_query(found, &query));
@@ -460,4 +477,18 @@ fn decode_all(records: &[Bytes]) -> Result<Vec<Arc<Conversation>>, ports::Archiv
 fn decode(bytes: &[u8]) -> Result<Conversation, ports::ArchiveError> {
     codec::archive::decode(bytes)
         .map_err(|error| ports::ArchiveError::Unreachable { reason: error.to_string() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn customer_is_read_back_from_the_archive_key() {
+        let account = AccountId::new("mail-de").unwrap();
+        let customer = CustomerKey::new("ann@example.com").unwrap();
+        let filter = ArchiveFilter::Customer(archive_key(&account, &customer));
+        assert_eq!(customer_of(&filter), Some((account, customer)));
+        assert_eq!(customer_of(&ArchiveFilter::Time), None);
+    }
 }
