@@ -359,6 +359,30 @@ test("a draft follows a colleague's merge, and is a note in another customer's t
   await expect(rows(page).filter({ hasText: "Wrong suitcase" })).toContainText("Draft: We have found it.");
   await openRow(page, "Wrong suitcase");
   await expect(textbox(page, "Note")).toHaveValue("We have found it.");
+
+  await test.step("a draft stays in a ticket that its customer has reopened", async () => {
+    const clara = team.mailbox("Clara Jensen");
+    await clara.write("My flight is late.", { subject: "Delay" });
+    const { ticketId: delayId } = await ticketAbout(cluster, team, "Delay");
+    await colleague("TicketService/MergeTickets", { ticketId: delayId, intoTicketId });
+    await expect(transcript(page)).toContainText(`Merged ${delayId} into ${intoTicketId}`);
+    await clara.write("Is there any news?");
+    await expect(rows(page).filter({ hasText: "Delay" })).toContainText("Is there any news?");
+    expect(await openRow(page, "Delay")).toBe(delayId);
+    await textbox(page, "Reply").click();
+    await page.keyboard.type("It leaves at noon.");
+
+    // The draft of a later merge arrives only after the inbox has checked the earlier one.
+    await team.mailbox("Dan Reed").write("Mine is red.", { subject: "Red trunk" });
+    const trunkId = await openRow(page, "Red trunk");
+    await textbox(page, "Reply").click();
+    await page.keyboard.type("We are looking.");
+    await openRow(page, "Wrong suitcase");
+    await colleague("TicketService/MergeTickets", { ticketId: trunkId, intoTicketId });
+    await expect(textbox(page, "Note")).toHaveValue("We have found it.\nWe are looking.");
+    await openRow(page, "Delay");
+    await expect(textbox(page, "Reply")).toHaveText("It leaves at noon.");
+  });
 });
 
 test("tickets are snoozed, merged, split and changed in bulk", async ({ page, cluster, team }) => {

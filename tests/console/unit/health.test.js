@@ -3,7 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { groupsWithoutQuorum, nextFailures, situationOf } from "../../../crates/apps/console/ui/cluster/health.js";
+import {
+  groupsWithoutQuorum,
+  isRecovering,
+  nextFailures,
+  situationOf,
+} from "../../../crates/apps/console/ui/cluster/health.js";
 
 const SITES = ["fra", "iad", "sin"];
 
@@ -20,6 +25,14 @@ test("the worst condition describes the cluster", () => {
   assert.deepEqual(situationOf(statusWith("fra")), { kind: "siteDown", sites: ["fra"] });
   assert.deepEqual(situationOf(statusWith("sin")), { kind: "electing", groups: ["c1"] });
   assert.deepEqual(situationOf(statusWith("fra", "sin")), { kind: "noQuorum", groups: ["c1"] });
+});
+
+test("a site that is recorded as down is recovering once one of its own nodes answers", () => {
+  const view = { site: "fra", state: "SITE_STATE_DOWN" };
+  assert.equal(isRecovering(statusWith("fra").nodes, view), false);
+  assert.equal(isRecovering(statusWith().nodes, view), true);
+  assert.equal(isRecovering(statusWith().nodes, { ...view, state: "SITE_STATE_ISOLATED" }), false);
+  assert.deepEqual(situationOf({ ...statusWith(), stats: { sites: [view] } }), { kind: "recovering", sites: ["fra"] });
 });
 
 test("three sites survive one failure, and then no other", () => {

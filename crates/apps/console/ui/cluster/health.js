@@ -42,14 +42,21 @@ export function groupsLedBy(status, nodes) {
   return status.groups.filter(({ leader }) => nodes.some(({ node }) => node === leader)).map(({ group }) => group);
 }
 
+/**
+ * Returns true if a site answers again. It stays recorded as down until it has been stable for a while.
+ * @param {api.NodeView[]} nodes Those of other sites are ignored. @param {api.SiteView | undefined} view
+ */
+export function isRecovering(nodes, view) {
+  return view?.state === "SITE_STATE_DOWN" && nodes.some((node) => node.site === view.site && node.reachable);
+}
+
 /** @param {api.NodeView[]} nodes @param {api.SiteView | undefined} view @returns {Condition} */
 function conditionOf(nodes, view) {
   const reachable = nodes.filter((node) => node.reachable).length;
   if (view?.state === "SITE_STATE_ISOLATED") return "isolated";
   if (reachable === 0) return "down";
   if (view?.drained) return "drained";
-  // A site stays recorded as down until it has been stable for a while.
-  if (view?.state === "SITE_STATE_DOWN") return "recovering";
+  if (isRecovering(nodes, view)) return "recovering";
   if (reachable < nodes.length || view?.state === "SITE_STATE_DEGRADED") return "degraded";
   return view?.failedOver ? "failedOver" : "healthy";
 }

@@ -78,18 +78,25 @@ function useMergedDrafts({ page }) {
   const merges = page?.entries.filter(({ kind }) => kind === "ENTRY_KIND_MERGED") ?? [];
   const moves = merges.flatMap(({ changes }) => changes.filter(({ field }) => field === "ticket_id"));
   // A hidden tab waits, because two tabs could each add the draft.
-  const move = isPageVisible.value && moves.find(({ from }) => hasDraft(from, "reply") || hasDraft(from, "note"));
+  const pending = moves.filter(
+    ({ from }) => isPageVisible.value && (hasDraft(from, "reply") || hasDraft(from, "note")),
+  );
   useQuery(
     async (signal) => {
-      if (!move) return;
       /** @param {string} ticketId */
       const load = async (ticketId) =>
         (await connection.call("TicketService/GetTicket", { ticketId }, { signal })).ticket;
-      const [from, into] = await Promise.all([load(move.from), load(move.to)]);
-      if (from && into)
-        mergeDrafts(move.from, move.to, from.account === into.account && from.customer === into.customer);
+      for (const move of pending) {
+        const from = await load(move.from);
+        // The entry stays after the ticket has been reopened, or merged into a different one.
+        if (!from || !isMerged(from) || from.mergedInto !== move.to) continue;
+        const into = await load(move.to);
+        if (into) mergeDrafts(move.from, move.to, from.account === into.account && from.customer === into.customer);
+        // Moving a draft changes `pending`, which runs this query again for the rest.
+        return;
+      }
     },
-    [move],
+    [pending],
   );
 }
 

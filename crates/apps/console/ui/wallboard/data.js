@@ -2,6 +2,7 @@
 
 import { route } from "../app/router.js";
 import { me } from "../app/session.js";
+import { isRecovering } from "../cluster/health.js";
 import { toastError } from "../components/toast.js";
 import { isActiveCall } from "../conversations/summary.js";
 import { listCalls } from "../inbox/voice/cards.js";
@@ -61,19 +62,18 @@ export function useTrend(scope, minutes) {
 }
 
 /**
- * A site stays recorded as down until it has been stable for a while. Shows it as degraded once a node there answers.
+ * Shows a recovering site as degraded instead of down.
  * @param {api.SiteView[]} sites @returns {api.SiteView[]}
  */
 function useCurrentSites(sites) {
   const down = sites.filter(({ state }) => state === "SITE_STATE_DOWN").map(({ site }) => site);
-  const { data: nodes } = useQuery(
+  const { data: nodes = [] } = useQuery(
     async (signal) =>
       down.length > 0 ? (await connection.call("ClusterService/GetStatus", {}, { signal })).nodes : [],
     down,
     down.length > 0 ? LIVE_INTERVAL_MS : 0,
   );
-  const back = down.filter((site) => nodes?.some((node) => node.site === site && node.reachable));
-  return sites.map((view) => (back.includes(view.site) ? { ...view, state: "SITE_STATE_DEGRADED" } : view));
+  return sites.map((view) => (isRecovering(nodes, view) ? { ...view, state: "SITE_STATE_DEGRADED" } : view));
 }
 
 /** The state of the queues and sites, or undefined until the first update. */
