@@ -1,9 +1,12 @@
 //! Tests of the alert rule.
 
-use proto_api::v1::{QueueStaffing, QueueView, RealtimeStats, ServiceLevel, SiteState, SiteView};
+use proto_api::v1::{
+    GetStatusResponse, NodeView, QueueStaffing, QueueView, RealtimeStats, ServiceLevel, SiteState,
+    SiteView,
+};
 
 use crate::alerts::alerts;
-use crate::figures::{Measured, board};
+use crate::figures::{Measured, board, current_stats};
 use crate::model;
 use crate::service_test::row;
 use crate::stored::Sample;
@@ -140,6 +143,20 @@ fn site_that_is_down_is_critical_and_comes_first() {
         (found.iter()).map(|alert| (alert.kind(), alert.site.as_str(), alert.critical)).collect();
     let down = (AlertKind::SiteDown, "sha", true);
     assert_eq!(found, [down, (AlertKind::Occupancy, "iad", false)]);
+}
+
+#[test]
+fn site_that_answers_again_has_no_alert() {
+    let mut stats = RealtimeStats::default();
+    let mut nodes = Vec::new();
+    for (site, reachable) in [("iad", true), ("sha", false)] {
+        let state = SiteState::Down.into();
+        stats.sites.push(SiteView { site: site.into(), state, ..SiteView::default() });
+        nodes.push(NodeView { site: site.into(), reachable, ..NodeView::default() });
+    }
+    let status = GetStatusResponse { stats: Some(stats), nodes, ..GetStatusResponse::default() };
+    let found = raised(&current_stats(status).unwrap(), &Measured::default(), &[]);
+    assert_eq!(Vec::from_iter(found.iter().map(|alert| alert.site.as_str())), ["sha"]);
 }
 
 #[test]

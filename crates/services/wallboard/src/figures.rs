@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join5;
-use proto_api::v1::{GetStatusRequest, RealtimeStats, Refusal};
+use proto_api::v1::{GetStatusRequest, GetStatusResponse, RealtimeStats, Refusal, SiteState};
 use requests::errors::quorum_lost;
 use service_kit::{CELL_WAIT_MS, Dimension, MeasureQuery, MeasureRow, ServiceContext};
 use tokio::time::timeout;
@@ -26,7 +26,20 @@ const HISTORY_WAIT: Duration = Duration::from_millis(CELL_WAIT_MS + 1_000);
 /// Returns `QUORUM_LOST` if no cell has any.
 pub(crate) async fn read_stats(context: &ServiceContext) -> Result<Arc<RealtimeStats>, Refusal> {
     let status = context.api.call_as_system(&GetStatusRequest {}).await?;
-    status.stats.map(Arc::new).ok_or_else(quorum_lost)
+    current_stats(status).map(Arc::new).ok_or_else(quorum_lost)
+}
+
+/// Returns the statistics with each recovering site as degraded. A site stays recorded as down until
+/// it has been stable for a while, although its nodes answer.
+pub(crate) fn current_stats(status: GetStatusResponse) -> Option<RealtimeStats> {
+    let mut stats = status.stats?;
+    for view in &mut stats.sites {
+        let answers = status.nodes.iter().any(|node| node.site == view.site && node.reachable);
+        if view.state() == SiteState::Down && answers {
+            view.set_state(SiteState::Degraded);
+        }
+    }
+    Some(stats)
 }
 
 /// The measures of the reports for the current window.
