@@ -39,7 +39,7 @@ pub(crate) const WEB: &str = "web-de";
 pub(crate) const RESIDENT: &str = "app-us";
 const SITES: [&str; 2] = ["fra", "iad"];
 
-static SPEC: AdapterSpec = AdapterSpec {
+const SPEC: AdapterSpec = AdapterSpec {
     name: "fake",
     display_name: "Fake",
     description: "",
@@ -51,6 +51,9 @@ static SPEC: AdapterSpec = AdapterSpec {
         OptionSpec::optional("address", "", ""),
     ],
 };
+
+/// The same adapter under the name of the one whose webhooks do not prove their sender.
+const SMS_SPEC: AdapterSpec = AdapterSpec { name: "twilio", ..SPEC };
 
 #[derive(Default)]
 pub(crate) struct Provider {
@@ -92,8 +95,8 @@ pub(crate) struct World {
     pub(crate) refusals: Mutex<Vec<Refusal>>,
     /// The engine's answer to every request that would start a conversation.
     pub(crate) queue_refusal: Mutex<Option<Refusal>>,
-    /// The engine's answer to every `Send`.
-    pub(crate) send_refusal: Mutex<Option<Refusal>>,
+    /// The engine's answers to the next requests to `Send`.
+    pub(crate) send_refusals: Mutex<Vec<Refusal>>,
     /// The answer to every request to store a file.
     pub(crate) file_refusal: Mutex<Option<Refusal>>,
     pub(crate) skipped_ms: Mutex<u64>,
@@ -208,6 +211,7 @@ struct Site {
     world: Arc<World>,
     index: usize,
     account: String,
+    spec: &'static AdapterSpec,
 }
 
 #[async_trait::async_trait]
@@ -231,7 +235,7 @@ impl service_kit::Peers for Site {
 #[async_trait::async_trait]
 impl AdapterFactory for Site {
     fn spec(&self) -> &'static AdapterSpec {
-        &SPEC
+        self.spec
     }
 
     fn is_email(&self, options: &BTreeMap<String, String>) -> bool {
@@ -453,7 +457,7 @@ impl World {
         request: &api::SendRequest,
         call: &ForwardCall,
     ) -> Result<api::SendResponse, Refusal> {
-        self.send_refusal.lock().clone().map_or(Ok(()), Err)?;
+        self.send_refusals.lock().pop().map_or(Ok(()), Err)?;
         let id = &request.conversation_id;
         if self.summary(id).state() == ConversationState::Closed {
             return Err(refusal(ErrorReason::ConversationClosed, "closed"));
@@ -569,7 +573,7 @@ impl Fixture {
             people: Mutex::default(),
             refusals: Mutex::default(),
             queue_refusal: Mutex::default(),
-            send_refusal: Mutex::default(),
+            send_refusals: Mutex::default(),
             file_refusal: Mutex::default(),
             skipped_ms: Mutex::default(),
             config: Arc::new(routing_config()),
@@ -581,7 +585,8 @@ impl Fixture {
         world.memory.set(memory).ok();
         let dispatcher = testing::serve_api(&base, Handlers::new(&[engine]), world.clone());
         let [(context, first), (_, second)] = [0, 1].map(|index| {
-            let site = Arc::new(Site { world: world.clone(), index, account: String::new() });
+            let site =
+                Arc::new(Site { world: world.clone(), index, account: String::new(), spec: &SPEC });
             let context = ServiceContext {
                 node_name: SITES[index].to_owned(),
                 site: SITES[index].to_owned(),
@@ -599,6 +604,7 @@ impl Fixture {
                 .set(&(world.clone() as Arc<dyn service_kit::VisitorTokens>));
             let mut registry = Registry::default();
             let mut factories = channel_mail::factories();
+            factories.push(Arc::new(Site { spec: &SMS_SPEC, ..Site::clone(&site) }));
             factories.push(site);
             crate::register(&context, &mut registry, factories);
             (context, registry)

@@ -321,19 +321,21 @@ impl Service {
         };
         let (cell, id) = locate_conversation(id)?;
         let mut records = self.records_of(arrival, cell, Headroom::Upkeep)?;
+        let mut for_spool = None;
         if !self.is_proven(incoming) {
             records.put(&IdentityDoubt::of_conversation(&self.context, &id));
+            // The spool cannot hold that record, and only an `Open` can remove a proof without it.
+            for_spool = Some(self.open_request(incoming));
         }
-        match self.submit(&request, &self.open_request(arrival), incoming, cell, records).await {
+        match self.submit(&request, for_spool.as_ref(), incoming, cell, records).await {
             Ok(()) => Ok(Some(cell)),
             Err(refused) if has_ended(&refused) => Ok(None),
             Err(refused) => Err(refused),
         }
     }
 
-    /// Returns the request that adds a message to its thread's open conversation, or starts one.
-    fn open_request(&self, arrival: &Arrival<'_>) -> OpenRequest {
-        let incoming = arrival.incoming;
+    /// Returns the request that a message needs if nothing is known about its ticket.
+    fn open_request(&self, incoming: &Incoming) -> OpenRequest {
         let owner = incoming.owner();
         OpenRequest {
             request_id: incoming.id.clone(),
@@ -344,7 +346,7 @@ impl Service {
             sent_ms: incoming.sent_ms,
             asynchronous: true,
             skip_bot: incoming.mail.is_some() || self.is_mailbox(&incoming.account),
-            thread: arrival.thread.map_or(&incoming.thread_key, |thread| &thread.key).clone(),
+            thread: incoming.thread_key.clone(),
             verified: self.is_proven(incoming),
             ..OpenRequest::default()
         }
@@ -354,12 +356,13 @@ impl Service {
     async fn open_with(&self, arrival: &Arrival<'_>) -> Result<u32, Refusal> {
         let incoming = arrival.incoming;
         let cell = self.cell_of(&incoming.owner())?;
-        let mut request = self.open_request(arrival);
+        let mut request = self.open_request(incoming);
         if incoming.is_from_customer() {
             request.display_name.clone_from(&incoming.sender_name);
             request.language.clone_from(&incoming.language);
         }
         if let Some(thread) = arrival.thread {
+            request.thread.clone_from(&thread.key);
             request.queue.clone_from(&thread.queue);
             request.agent.clone_from(&thread.agent);
             let earlier = self.inherited(thread).await;
@@ -376,7 +379,7 @@ impl Service {
         }
         let records = self.records_of(arrival, cell, Headroom::Traffic)?;
         loop {
-            let submitted = self.submit(&request, &request, incoming, cell, records.clone()).await;
+            let submitted = self.submit(&request, None, incoming, cell, records.clone()).await;
             let Err(refused) = submitted else {
                 return Ok(cell);
             };
@@ -409,7 +412,7 @@ impl Service {
     async fn submit<R: Rpc>(
         &self,
         request: &R,
-        for_spool: &OpenRequest,
+        for_spool: Option<&OpenRequest>,
         incoming: &Incoming,
         cell: u32,
         records: Transaction,
@@ -431,12 +434,11 @@ impl Service {
 
     /// The spool cannot hold records, so a webhook's message is offered without them if the cell has
     /// no leader. A polled one waits at its provider. One that casts doubt also waits, because it
-    /// must commit with its [`IdentityDoubt`]. The spool always gets an `Open`, which unlike a `Send`
-    /// says whether its sender is proven.
+    /// must commit with its [`IdentityDoubt`]. `for_spool` replaces the request in that offer.
     async fn call_engine<R: Rpc>(
         &self,
         request: &R,
-        for_spool: &OpenRequest,
+        for_spool: Option<&OpenRequest>,
         incoming: &Incoming,
         cell: u32,
         records: Transaction,
@@ -453,7 +455,10 @@ impl Service {
         {
             return Err(refused);
         }
-        api.call_as_system(for_spool).await?;
+        match for_spool {
+            Some(open) => api.call_as_system(open).await.map(drop)?,
+            None => api.call_as_system(request).await.map(drop)?,
+        }
         // The cell has a leader again. A conflict means that the first call has committed.
         store.commit(cell, records).await.map(drop)
     }

@@ -202,13 +202,23 @@ async fn webhook_at_an_isolated_site_is_acknowledged_after_spooling() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn further_message_is_spooled_as_an_open_because_a_send_cannot_remove_the_proof() {
-    let node = Fixture::start().await;
-    node.write(CHAT, "ann", "hello").await;
-    *node.world.send_refusal.lock() = Some(quorum_lost());
-    let again = vec![Event::Message(written("ann", "again"))];
-    assert_eq!(node.post(CHAT, "signed", again).await, 200);
-    assert_eq!(node.world.messages("c1-1").len(), 2);
+async fn further_message_stays_in_its_conversation_when_the_leader_is_lost() {
+    // An SMS must arrive without a second `Send`, which could not remove a proof of identity.
+    for (adapter, refused_sends) in [("fake", 1), ("twilio", 2)] {
+        let node = Fixture::start().await;
+        node.configure(CHAT, |settings| {
+            settings.adapter = adapter.to_owned();
+            settings.options.insert("token".to_owned(), "hunter2".to_owned());
+        })
+        .await;
+        node.write(CHAT, "ann", "hello").await;
+        // A ticket's first conversation has no thread, unlike its later ones.
+        node.world.ticket("T1-1", |ticket| ticket.key = "ticket:T1-1".to_owned());
+        *node.world.send_refusals.lock() = vec![quorum_lost(); refused_sends];
+        let again = vec![Event::Message(written("ann", "again"))];
+        assert_eq!(node.post(CHAT, "signed", again).await, 200, "{adapter}");
+        assert_eq!(node.world.messages("c1-1").len(), 2, "{adapter}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

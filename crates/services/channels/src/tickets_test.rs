@@ -17,7 +17,7 @@ pub(crate) struct Ticket {
     id: String,
     cell: u32,
     pub(crate) customer: Address,
-    key: String,
+    pub(crate) key: String,
     conversation_id: String,
     pub(crate) agent: String,
     last_sequence: u32,
