@@ -281,13 +281,6 @@ pub fn one_line(text: &str, bytes: usize) -> String {
     truncate(&words.join(" "), bytes).to_owned()
 }
 
-/// Formats a time in Unix milliseconds for the text of a mail.
-pub fn utc_time(wall_ms: u64) -> String {
-    let instant = i64::try_from(wall_ms).ok().map(jiff::Timestamp::from_millisecond);
-    let instant = instant.and_then(Result::ok).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
-    instant.strftime("%Y-%m-%d %H:%M UTC").to_string()
-}
-
 /// Returns 24 hexadecimal digits that identify `parts`.
 pub fn short_hash(parts: &[&str]) -> String {
     let hash = ring::digest::digest(&ring::digest::SHA256, parts.join("\0").as_bytes());

@@ -16,7 +16,7 @@ use crate::create::from_identity;
 use crate::edit::{Actor, Edit};
 use crate::entities::parts_prefix;
 use crate::files::PATH_MS;
-use crate::mail::{ComposedMail, mailboxes, prefixed, quote_heading, quoted_mail};
+use crate::mail::{ComposedMail, company_zone, mailboxes, prefixed, quote_heading, quoted_mail};
 use crate::messages::{Comment, UNDO_MS};
 use crate::model::{Policy, user_of};
 use crate::stored::{Attention, EntryRecord, MailParts, Signature, TicketRecord};
@@ -51,10 +51,9 @@ fn subject_of(record: &TicketRecord, mail: &NewMail, earlier: Option<&EntryRecor
 }
 
 /// Adds the mail that a mail quotes or forwards.
-fn quote(comment: &mut Comment, mail: &mut ComposedMail, earlier: &EntryRecord, language: &str) {
+fn quote(comment: &mut Comment, mail: &mut ComposedMail, earlier: &EntryRecord) {
     let is_forward = mail.headers.forwarded;
     let parts = earlier.mail.clone().unwrap_or_default();
-    mail.outbox.quote_heading = quote_heading(earlier, language, is_forward);
     if parts.html_file_id.is_empty() {
         mail.outbox.quoted_text.clone_from(&earlier.entry().text);
     }
@@ -166,7 +165,10 @@ impl Service {
         let outbox = OutboxMail { subject, to, cc, bcc, references, ..OutboxMail::default() };
         let mut composed = ComposedMail { headers, outbox, is_private, ..ComposedMail::default() };
         if let Some(earlier) = &earlier {
-            quote(comment, &mut composed, earlier, &ticket.language);
+            let zone = company_zone(self.context.cluster.routing_config().as_deref(), ticket);
+            composed.outbox.quote_heading =
+                quote_heading(earlier, &ticket.language, &zone, is_forward);
+            quote(comment, &mut composed, earlier);
         }
         Ok(composed)
     }

@@ -13,7 +13,7 @@ use service_kit::{
 
 use crate::edit::{Actor, Edit};
 use crate::model::one_line;
-use crate::stored::{EntryRecord, Undo};
+use crate::stored::{EntryRecord, TicketRecord, Undo};
 use crate::update::{ATTEMPTS_MAX, CONCURRENT_UPDATES};
 use crate::v1::{
     self, ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, TicketChannel,
@@ -70,6 +70,13 @@ impl EntryRecord {
     pub(crate) fn reply_state(&self) -> ReplyState {
         self.entry().delivery.as_ref().map_or(ReplyState::Unspecified, ReplyDelivery::state)
     }
+}
+
+/// What a ticket goes back to when its latest reply stops counting.
+struct Rollback {
+    undo: Undo,
+    /// The time of the reply that still stands, in Unix milliseconds, or 0.
+    reply_wall_ms: u64,
 }
 
 impl Edit<'_> {
@@ -139,17 +146,17 @@ impl Edit<'_> {
         }
     }
 
-    /// Marks a reply as canceled, and gives the ticket back to its author.
-    fn withdraw(&mut self, read: &Stored<EntryRecord>) {
+    /// Marks a reply as canceled, and gives the ticket back to its author. `undo` is absent unless it
+    /// is the latest reply.
+    fn withdraw(&mut self, read: &Stored<EntryRecord>, undo: Option<Undo>) {
         let mut changed = read.value.clone();
-        let undo = changed.undo.take();
         let entry = changed.entry_mut();
         entry.public = false;
         entry.delivery =
             Some(ReplyDelivery { state: ReplyState::Canceled.into(), ..ReplyDelivery::default() });
         let sequence = entry.sequence;
         self.writes.update(read, &changed);
-        if let Some(undo) = undo.filter(|_| sequence == self.exchange.reply_sequence) {
+        if let Some(undo) = undo {
             self.discount_reply(&undo);
             if self.exchange.last_author() == ActorKind::Staff {
                 self.ticket.preview = undo.preview;
@@ -201,14 +208,31 @@ impl Service {
         }
     }
 
-    /// Returns the time of the reply before this one, or 0 if there is none that still stands.
-    async fn previous_reply_ms(&self, cell: u32, reply: &EntryRecord) -> Result<u64, Refusal> {
-        let previous = match reply.undo.as_ref().map_or(0, |undo| undo.reply_sequence) {
-            0 => None,
-            sequence => self.entry(cell, &reply.ticket_id, sequence).await?,
+    /// Returns what a ticket goes back to without a reply, or `None` unless that is its latest one.
+    /// It skips the earlier replies that have failed or were canceled while this one was on its way.
+    async fn rollback(
+        &self,
+        cell: u32,
+        record: &TicketRecord,
+        reply: &EntryRecord,
+    ) -> Result<Option<Rollback>, Refusal> {
+        let is_latest = reply.entry().sequence == record.exchange().reply_sequence;
+        let Some(mut undo) = reply.undo.clone().filter(|_| is_latest) else {
+            return Ok(None);
         };
-        let previous = previous.filter(|previous| previous.value.entry().public);
-        Ok(previous.map_or(0, |previous| previous.value.entry().wall_ms))
+        while undo.reply_sequence != 0
+            && let Some(previous) = self.entry(cell, &reply.ticket_id, undo.reply_sequence).await?
+        {
+            let previous = previous.value;
+            let reply_wall_ms = previous.entry().wall_ms;
+            let is_lost =
+                matches!(previous.reply_state(), ReplyState::Failed | ReplyState::Canceled);
+            match previous.undo.filter(|_| is_lost) {
+                Some(earlier) => undo = earlier,
+                None => return Ok(Some(Rollback { undo, reply_wall_ms })),
+            }
+        }
+        Ok(Some(Rollback { undo, reply_wall_ms: 0 }))
     }
 
     pub(crate) async fn record_delivery(
@@ -230,22 +254,20 @@ impl Service {
                     others.extend(self.entry(cell, &read.value.ticket_id, *other).await?);
                 }
             }
-            let has_latest_failed = matches!(delivery, Delivery::Failed(_))
-                && sequence == found.value.exchange().reply_sequence;
-            let failed = match read.value.undo.as_ref().filter(|_| has_latest_failed) {
-                Some(undo) => Some((undo, self.previous_reply_ms(cell, &read.value).await?)),
-                None => None,
+            let rollback = match delivery {
+                Delivery::Failed(_) => self.rollback(cell, &found.value, &read.value).await?,
+                _ => None,
             };
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::system());
-            if let Some((_, previous_wall_ms)) = failed {
-                edit.note_undo(read.value.entry(), previous_wall_ms);
+            if let Some(rollback) = &rollback {
+                edit.note_undo(read.value.entry(), rollback.reply_wall_ms);
             }
             if !edit.report(&read, &others, delivery) {
                 return Ok(());
             }
-            if let Some((undo, _)) = failed {
-                edit.discount_reply(undo);
+            if let Some(rollback) = &rollback {
+                edit.discount_reply(&rollback.undo);
             }
             let (mut writes, _) = self.finish(edit)?;
             writes.use_reserve();
@@ -287,14 +309,14 @@ async fn cancel(
             service.end_conversation(conversation_id).await?;
             service.sync_open(&id, conversation_id).await?;
         }
-        let previous_wall_ms = service.previous_reply_ms(cell, &read.value).await?;
+        let rollback = service.rollback(cell, &found.value, &read.value).await?;
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         edit.writes = writes;
-        if request.sequence == edit.exchange.reply_sequence {
-            edit.note_undo(read.value.entry(), previous_wall_ms);
+        if let Some(rollback) = &rollback {
+            edit.note_undo(read.value.entry(), rollback.reply_wall_ms);
         }
-        edit.withdraw(&read);
+        edit.withdraw(&read, rollback.map(|rollback| rollback.undo));
         let (mut writes, ticket) = service.finish(edit)?;
         writes.use_reserve();
         Ok((writes, v1::CancelReplyResponse { ticket: Some(ticket) }))

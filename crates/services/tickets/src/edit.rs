@@ -571,6 +571,8 @@ impl<'a> Edit<'a> {
         let before = self.read.as_ref().map(|read| read.value.ticket().clone());
         if self.ticket.is_active() {
             self.restore_from_spam();
+            let is_reopened = before.as_ref().is_some_and(|before| !before.is_active());
+            self.ticket.awaits_reply |= is_reopened && self.exchange.is_unanswered();
         }
         if self.has_responded && self.ticket.status() == TicketStatus::New {
             self.move_to(TicketStatus::Open);

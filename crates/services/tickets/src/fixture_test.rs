@@ -423,6 +423,17 @@ impl Fixture {
         self.records(1).0.events_after(0).filter(|stored| stored.event.kind == kind).count()
     }
 
+    /// Returns each change of a wait in cell 1, as its conversations and its new state.
+    pub(crate) fn waits(&self) -> Vec<String> {
+        let events = Vec::from_iter(self.records(1).0.events_after(0));
+        let waits = events.iter().filter(|stored| stored.event.kind == "report.wait_changed");
+        Vec::from_iter(waits.map(|stored| {
+            ["unanswered", "wait"]
+                .map(|name| service_kit::event_fact(&stored.event, name))
+                .join(" ")
+        }))
+    }
+
     /// Appends an event about a conversation on `mail-us`, and lets the service handle it.
     pub(crate) async fn happen(&self, kind: &str, conversation_id: &str, data: &[(&str, &str)]) {
         let data = data.iter().chain(&[("account", "mail-us")]);

@@ -7,15 +7,20 @@
 //! its recipients did not have only if that is the latest one, the customer is on both, and that
 //! recipient is new to the thread.
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use service_kit::mail_fields::{Recipients, bare_subject};
-use service_kit::{OutboxMail, locales};
+use service_kit::{OutboxMail, account_config, locales, queue_config};
 use text::is_blank;
+use types::routing_config::RoutingConfig;
 
 use crate::check::SUBJECT_BYTES_MAX;
 use crate::edit::push_recent;
 use crate::model::one_line;
 use crate::stored::{EntryRecord, MailParts, MailThread};
-use crate::v1::{ActorKind, MailHeaders, Mailbox, ReplyState, SenderWarning, TicketAttachment};
+use crate::v1::{
+    ActorKind, MailHeaders, Mailbox, ReplyState, SenderWarning, Ticket, TicketAttachment,
+};
 
 /// The limit on a ticket's participants, and on its third parties.
 const PARTICIPANTS_MAX: usize = 100;
@@ -217,15 +222,39 @@ pub(crate) fn quoted_mail(
     None
 }
 
+/// Returns the time zone of a ticket's opening hours, or else that of its account's site, or else UTC.
+pub(crate) fn company_zone(config: Option<&RoutingConfig>, ticket: &Ticket) -> TimeZone {
+    let name = config.and_then(|config| {
+        let queue = queue_config(config, &ticket.queue);
+        Some(match queue.and_then(|queue| queue.hours.as_ref()) {
+            Some(hours) => &config.hours.get(hours)?.time_zone,
+            None => &config.sites.get(&account_config(config, &ticket.account)?.site)?.time_zone,
+        })
+    });
+    name.and_then(|name| TimeZone::get(name).ok()).unwrap_or(TimeZone::UTC)
+}
+
+/// Formats a time in Unix milliseconds for the text of a mail.
+pub(crate) fn local_time(wall_ms: u64, zone: &TimeZone) -> String {
+    let wall_ms = i64::try_from(wall_ms).unwrap_or_default();
+    let instant = Timestamp::from_millisecond(wall_ms).unwrap_or(Timestamp::UNIX_EPOCH);
+    instant.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M %Z").to_string()
+}
+
 /// Returns the line above a quoted or forwarded entry.
-pub(crate) fn quote_heading(content: &EntryRecord, language: &str, is_forward: bool) -> String {
+pub(crate) fn quote_heading(
+    content: &EntryRecord,
+    language: &str,
+    zone: &TimeZone,
+    is_forward: bool,
+) -> String {
     let entry = content.entry();
     let name = match entry.mail.as_ref().and_then(|headers| headers.from.as_ref()) {
         Some(from) if from.name.is_empty() => from.address.clone(),
         Some(from) => format!("{} <{}>", from.name, from.address),
         None => entry.public_author().to_owned(),
     };
-    let time = service_kit::utc_time(entry.wall_ms);
+    let time = local_time(entry.wall_ms, zone);
     let key = match (is_forward, name.is_empty()) {
         (_, true) => "server.tickets.earlierMessage",
         (true, false) => "server.tickets.forwarded",

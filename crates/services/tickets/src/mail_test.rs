@@ -136,6 +136,55 @@ async fn neither_a_resolution_nor_a_failed_reply_is_a_first_response() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn two_replies_that_never_arrive_are_no_first_response() {
+    for (is_canceled, order) in [(false, [0, 1]), (false, [1, 0]), (true, [0, 1]), (true, [1, 0])] {
+        let fixture = Fixture::start();
+        fixture.configure(|settings| settings.sla_policies = office_policy(60, 0)).await.unwrap();
+        let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+        let mut sequences = Vec::new();
+        for _ in order {
+            let reply = fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap();
+            sequences.push(reply.entry.unwrap().sequence);
+        }
+        let mut states = Vec::new();
+        for sequence in order.map(|at| sequences[at]) {
+            if is_canceled {
+                let ticket_id = id.clone();
+                let undo = CancelReplyRequest { ticket_id, sequence, ..Default::default() };
+                fixture.call(GRACE, undo).await.unwrap();
+            } else {
+                let bounce = Delivery::Failed("no such user".to_owned());
+                fixture.service.report_delivery(&id, sequence, &bounce).await.unwrap();
+            }
+            states.push(fixture.ticket(&id).await.sla.unwrap().first_response.unwrap().state());
+        }
+        assert_eq!(states, [SlaState::Met, SlaState::Running], "{is_canceled} {order:?}");
+        assert!(fixture.ticket(&id).await.awaits_reply, "{is_canceled} {order:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reopened_ticket_awaits_a_reply_if_it_has_never_had_one() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    assert!(!fixture.move_to(&id, Status::Resolved).await.awaits_reply);
+    assert!(fixture.move_to(&id, Status::Open).await.awaits_reply);
+
+    fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap();
+    deliver(&fixture, ANN, "mail:a", mail(ANN, "thanks", |_| {})).await;
+    fixture.move_to(&id, Status::Resolved).await;
+    assert!(!fixture.move_to(&id, Status::Open).await.awaits_reply);
+}
+
+#[tokio::test(start_paused = true)]
+async fn quotation_has_the_local_time_of_the_site() {
+    let fixture = Fixture::start();
+    let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+    let heading = reply_with(&fixture, &id, None).await.quote_heading;
+    assert!(heading.contains("2025-12-31 19:00 EST"), "{heading}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn undone_reply_and_the_one_that_replaces_it_name_the_same_conversation() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
@@ -194,12 +243,8 @@ async fn wait_for_a_reply_outlasts_a_snooze() {
     fixture.pass(0).await;
     fixture.pass(DAY).await;
     fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap();
-    let events = Vec::from_iter(fixture.records(1).0.events_after(0));
-    let waits = events.iter().filter(|stored| stored.event.kind == "report.wait_changed");
-    let waits = Vec::from_iter(waits.map(|stored| {
-        ["unanswered", "wait"].map(|name| service_kit::event_fact(&stored.event, name))
-    }));
-    assert_eq!(waits, [[&*conversation, "open"], [&*conversation, "answered"]]);
+    let waits = fixture.waits();
+    assert_eq!(waits, [format!("{conversation} open"), format!("{conversation} answered")]);
 }
 
 #[tokio::test(start_paused = true)]

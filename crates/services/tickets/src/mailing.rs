@@ -6,15 +6,13 @@
 //! Invariant: these mails go only to an address that is confirmed when they enter the outbox, and
 //! each enters it once.
 
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{
     Address, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored,
-    Transaction, account_config, contended, locales, queue_config,
+    Transaction, contended, locales,
 };
-use types::routing_config::RoutingConfig;
 
 use crate::Service;
 use crate::customer::public_entries;
@@ -22,6 +20,7 @@ use crate::edit::{Actor, Edit};
 use crate::entities::{part_id, parts_prefix};
 use crate::list::ENTRIES_PER_PAGE;
 use crate::mail::prefixed;
+use crate::mail::{company_zone, local_time};
 use crate::messages::message_file;
 use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress};
 use crate::v1::{CustomerComment, CustomerEmail, ReplyState, Ticket};
@@ -41,16 +40,6 @@ fn first_unmailed(ticket: &Ticket, exchange: &Exchange) -> Option<u32> {
     (ticket.is_in_widget() && last < exchange.answer_sequence).then(|| last + 1)
 }
 
-/// Returns the time zone of the queue's opening hours, or else that of the channel account's site.
-fn company_zone(config: &RoutingConfig, ticket: &Ticket) -> Option<TimeZone> {
-    let queue = queue_config(config, &ticket.queue);
-    let name = match queue.and_then(|queue| queue.hours.as_ref()) {
-        Some(hours) => &config.hours.get(hours)?.time_zone,
-        None => &config.sites.get(&account_config(config, &ticket.account)?.site)?.time_zone,
-    };
-    TimeZone::get(name).ok()
-}
-
 /// Returns a message as a transcript shows it.
 fn transcript_part(comment: &CustomerComment, language: &str, zone: &TimeZone) -> String {
     let name = match comment.author_name.as_str() {
@@ -58,9 +47,7 @@ fn transcript_part(comment: &CustomerComment, language: &str, zone: &TimeZone) -
         "" => locales::text(language, "server.tickets.support"),
         name => name,
     };
-    let wall_ms = i64::try_from(comment.wall_ms).unwrap_or_default();
-    let instant = Timestamp::from_millisecond(wall_ms).unwrap_or(Timestamp::UNIX_EPOCH);
-    let time = instant.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M %Z").to_string();
+    let time = local_time(comment.wall_ms, zone);
     let mut lines = vec![format!("{name}, {time}"), comment.text.clone()];
     lines.extend(comment.attachments.iter().map(|file| format!("[{}]", file.name)));
     lines.retain(|line| !line.is_empty());
@@ -286,9 +273,7 @@ impl Service {
             self.sync_open(id, &ticket.conversation_id).await?;
         }
         let language = &ticket.language;
-        let routing = self.context.cluster.routing_config();
-        let zone =
-            routing.and_then(|config| company_zone(&config, ticket)).unwrap_or(TimeZone::UTC);
+        let zone = company_zone(self.context.cluster.routing_config().as_deref(), ticket);
         let now_ms = self.context.now_ms();
         let mut parts = Vec::new();
         let mut bytes = 0;

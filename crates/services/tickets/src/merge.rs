@@ -143,7 +143,11 @@ impl Edit<'_> {
         // A status that staff chose before the merge must not bury the other ticket's question.
         if source.ticket().awaits_reply {
             self.exchange.customer_sequence = self.record.last_sequence;
-            self.exchange.customer_conversation_id.clear();
+            // No conversation of this ticket shows that question, but its own wait continues.
+            self.exchange.customer_item = u64::MAX;
+            if !self.ticket.awaits_reply {
+                self.exchange.customer_conversation_id.clear();
+            }
             self.ticket.revision = self.policy.era.next(self.ticket.revision);
         }
         if source.redirects {

@@ -51,6 +51,23 @@ async fn merge_of_one_customer_redirects_replies() {
     assert_eq!((fixture.engine.list(false).len(), fixture.events("ticket.resolved")), (1, 1));
 }
 
+#[tokio::test(start_paused = true)]
+async fn wait_of_the_remaining_ticket_outlasts_a_merge_and_a_failed_reply() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let conversation = fixture.ticket(&kept).await.conversation_id;
+    let merged = write(&fixture, BOB, "mail:b", "two").await;
+    merge(&fixture, &merged, &kept).await.unwrap();
+    let reply = fixture.call("root", answer(&kept, Status::Resolved)).await.unwrap().entry.unwrap();
+    fixture.pass(0).await;
+    let bounce = Delivery::Failed("no such user".to_owned());
+    fixture.service.report_delivery(&kept, reply.sequence, &bounce).await.unwrap();
+    fixture.pass(0).await;
+    fixture.call("root", answer(&kept, Status::Resolved)).await.unwrap();
+    let waits = fixture.waits();
+    assert_eq!(waits, [format!("{conversation} open"), format!("{conversation} answered")]);
+}
+
 /// Returns the copy of a reply in the ticket into which its own was merged.
 async fn copied_reply(fixture: &Fixture, id: &str) -> TicketEntry {
     let entries = fixture.read("root", id).await.unwrap().entries;

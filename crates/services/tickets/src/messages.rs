@@ -8,7 +8,7 @@ use ticket_model::NO_WRITTEN_REPLY;
 
 use crate::edit::Edit;
 use crate::mail::{ComposedMail, mailboxes};
-use crate::stored::{EntryRecord, Undo};
+use crate::stored::{EntryRecord, Exchange, Undo};
 use crate::v1::{
     ActorKind, EntryKind, MailHeaders, NotificationKind, ReplyDelivery, ReplyState, RuleTrigger,
     TicketAttachment, TicketChannel, TicketEntry, TicketStatus,
@@ -45,6 +45,15 @@ impl Comment {
             content.mail = Some(mail.parts.clone());
         }
         content
+    }
+}
+
+impl Exchange {
+    /// Returns true if the customer has the last word, and staff have never replied.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        self.last_author() == ActorKind::Customer
+            && self.customer_sequence != 0
+            && self.reply_sequence == 0
     }
 }
 
