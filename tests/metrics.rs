@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
-use client::api::{OpenRequest, RateRequest};
+use client::api::{OpenRequest, RateRequest, SetLogLevelRequest};
 use testkit::canaries::{CANARIES, find_canaries};
 use testkit::cluster::ClusterSetup;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -108,13 +108,17 @@ async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
     // level.
     let setup = ClusterSetup {
         routing_config: Some(data("routing.toml")),
-        overrides: vec!["log.level=trace,h2=trace,hyper=trace,tonic=trace,tower=trace".to_owned()],
+        overrides: vec!["log.level=trace".to_owned()],
         // That much logging delays heartbeats beyond what the `lan` profile tolerates.
         profile: Some("global".to_owned()),
         ..ClusterSetup::default()
     };
     let cluster = TestCluster::start_with(setup).await?;
     let (customers, agents) = (cluster.client_at(1)?, cluster.client_at(2)?);
+    // Tracing the transport takes so much CPU time that three such nodes can lose their quorum. This
+    // node has every message, as the customer's edge and as a replica.
+    let filter = "trace,h2=trace,hyper=trace,tonic=trace,tower=trace".to_owned();
+    customers.call(SetLogLevelRequest { filter, ..SetLogLevelRequest::default() }).await?;
     let [key, name, first, customer_text, agent_text, note, reason, comment, ..] = CANARIES;
     let (mut session, _) = people::sign_in(&agents, "ana").await?;
     let open = OpenRequest { display_name: name.to_owned(), ..people::opening(key, first) };
@@ -137,7 +141,8 @@ async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
     let read = customers.supervisor().transcript(&id).await?;
     ensure!(read.items.len() >= 3, "{read:?}");
     wait_until("trace output in the logs", || async {
-        (1..3).all(|at| cluster.log_output(at).contains("\"level\":\"TRACE\""))
+        cluster.log_output(1).contains("\"target\":\"h2::")
+            && cluster.log_output(2).contains("\"level\":\"DEBUG\"")
     })
     .await?;
     for at in 0..3 {

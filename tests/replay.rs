@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
-use crate::support::{TIMEOUT, TestCluster, antiphon};
+use crate::support::{TIMEOUT, TestCluster, antiphon, wait_until};
 
-/// Arguments for eight times human typing speed, at which the replay lasts long enough to kill all
-/// three nodes in turn.
+/// Arguments for eight times human typing speed, at which the replay usually lasts long enough to
+/// kill all three nodes in turn.
 ///
 /// The traffic counts as real, because `wait_until_busy` reads the queue counters.
 const SLOW_REPLAY_ARGS: [&str; 5] = ["--speed", "8", "--concurrency", "20", "--count-as-real"];
@@ -34,13 +34,19 @@ async fn rolling_crashes_lose_and_duplicate_nothing() -> anyhow::Result<()> {
     let mut replay = cluster.replay(&SLOW_REPLAY_ARGS)?;
     cluster.wait_until_busy().await?;
     for at in 0..3 {
+        // On a slow machine, the previous recovery can outlast the replay.
+        if !replay.is_running() {
+            replay.expect_exact_match().await?;
+            let earlier = cluster.answered().await;
+            replay = cluster.replay(&SLOW_REPLAY_ARGS)?;
+            wait_until("the next replay", || async { cluster.answered().await > earlier }).await?;
+        }
         cluster.kill(at).await?;
         // Wait until the other two nodes have a leader before restarting this one.
         cluster.leader(TIMEOUT).await?;
         cluster.serve(at)?;
         cluster.wait_until_healthy(RECOVERY_TIMEOUT).await?;
     }
-    assert!(replay.is_running(), "the replay finished before all faults were injected");
     replay.expect_exact_match().await?;
     Ok(())
 }
@@ -53,11 +59,11 @@ async fn simultaneous_crash_loses_and_duplicates_nothing() -> anyhow::Result<()>
     for at in 0..3 {
         cluster.kill(at).await?;
     }
+    assert!(replay.is_running(), "the replay finished before the crash");
     for at in 0..3 {
         cluster.serve(at)?;
     }
     cluster.wait_until_healthy(RECOVERY_TIMEOUT).await?;
-    assert!(replay.is_running(), "the replay finished before all faults were injected");
     replay.expect_exact_match().await?;
     verify_cluster(&mut cluster).await
 }
