@@ -385,6 +385,31 @@ async fn first_reply_goes_to_its_author_and_the_ticket_stays_with_its_assignee()
 }
 
 #[tokio::test(start_paused = true)]
+async fn late_first_reply_has_its_time_although_the_ticket_was_resolved_without_it() {
+    let fixture = Fixture::start(64);
+    let created_ms = fixture.context.now_ms();
+    let emit = |kind: &str, id: &str, facts: &str| {
+        fixture.ticket(kind, id, created_ms, &format!("firstReplyTargetMs={HOUR_MS} {facts}"));
+    };
+    let reply = |id: &str| {
+        let facts = format!("status=open firstReplyWallMs={}", fixture.context.now_ms());
+        emit("ticket.commented", id, &facts);
+    };
+    for id in ["T1-1", "T1-2"] {
+        emit("ticket.created", id, "status=new awaitsFirstReply=true");
+    }
+    reply("T1-1");
+    fixture.pass(2 * HOUR_MS).await;
+    emit("ticket.resolved", "T1-2", "status=resolved");
+    fixture.pass(2 * HOUR_MS).await;
+    emit("ticket.updated", "T1-2", "status=open changed=status awaitsFirstReply=true");
+    reply("T1-2");
+    fixture.pass(MINUTE_MS).await;
+    assert_eq!(fixture.in_calendar_time("first_reply_time").await, Some(7_200.0));
+    assert_eq!(fixture.in_calendar_time("first_reply_in_time").await, Some(0.5));
+}
+
+#[tokio::test(start_paused = true)]
 async fn undone_reply_leaves_its_segment_until_another_replaces_it() {
     let fixture = Fixture::start(64);
     let now_ms = fixture.context.now_ms();

@@ -163,17 +163,27 @@ impl Update<'_> {
 
     /// Updates the fact of the first reply, which counts when its period does. Returns true if it has
     /// changed. A later change of the target or of the hours does not change the past.
-    fn note_first_reply(&self, fact: &mut Fact, opened_wall_ms: u64) -> bool {
+    ///
+    /// If an earlier period has `missed` the target, the reply only adds its time to that period.
+    fn note_first_reply(
+        &self,
+        fact: &mut Fact,
+        period_wall_ms: u64,
+        missed: Option<&Fact>,
+    ) -> bool {
         let replied_ms = self.data.number("firstReplyWallMs").filter(|_| self.is_request());
         if replied_ms.is_some() == fact.response_ms.is_some() {
             return false;
         }
+        let opened_wall_ms = missed.map_or(period_wall_ms, |period| period.opened_wall_ms);
         // It stays empty if the reply was undone, or the ticket was merged.
         *fact = Fact { opened_wall_ms, ended_wall_ms: opened_wall_ms, ..Fact::default() };
         fact.is_spam = self.data.flag("spam");
         if let Some((calendar_ms, business_ms)) = replied_ms.map(|wall_ms| self.waited(wall_ms)) {
-            fact.await_answer(&self.time, self.queued_ms(), self.target_ms);
-            fact.answer_after((calendar_ms, business_ms));
+            if missed.is_none() {
+                fact.await_answer(&self.time, self.queued_ms(), self.target_ms);
+                fact.answer_after((calendar_ms, business_ms));
+            }
             fact.response_ms = Some(calendar_ms);
             fact.business_response_ms = business_ms;
         }
@@ -273,7 +283,8 @@ impl Reporting {
         let index = all.last().map_or(0, |last| last.index + u32::from(update.reopens(last)));
         let index = index.min(FIRST_REPLY_INDEX - 1);
         let mut earlier = all.iter().filter(|fact| fact.index < index);
-        let is_reply_counted = earlier.any(|fact| fact.business_met_service_level.is_some());
+        let missed = earlier.find(|fact| fact.business_met_service_level.is_some());
+        let is_reply_counted = missed.is_some();
         let keeps_names = !update.is_active()
             && all.last().is_some_and(|last| last.index == index && last.is_resolved);
         let names = if keeps_names { &[][..] } else { &names[..] };
@@ -288,11 +299,11 @@ impl Reporting {
             opened_ms = fact.opened_wall_ms;
             has_new_names || *fact != before
         })?;
-        if !is_reply_counted && !data.flag("imported") {
+        if !data.flag("imported") {
             let author = Some(data.text("firstReplier")).filter(|author| !author.is_empty());
             let names = names_of(config, data, author.unwrap_or(agent));
             let key = (SERIES, number, FIRST_REPLY_INDEX);
-            let change = |fact: &mut Fact| update.note_first_reply(fact, opened_ms);
+            let change = |fact: &mut Fact| update.note_first_reply(fact, opened_ms, missed);
             facts::update((records, &mut *writes), key, (names.as_slice(), entry.wall_ms), change)?;
         }
         record_missed_reply((records, &mut *writes), (number, index), entry.wall_ms)?;
