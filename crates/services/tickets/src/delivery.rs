@@ -261,7 +261,7 @@ impl Service {
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::system());
             if let Some(rollback) = &rollback {
-                edit.note_undo(read.value.entry(), rollback.reply_wall_ms);
+                edit.note_undo(&read.value, rollback.reply_wall_ms);
             }
             if !edit.report(&read, &others, delivery) {
                 return Ok(());
@@ -314,7 +314,7 @@ async fn cancel(
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         edit.writes = writes;
         if let Some(rollback) = &rollback {
-            edit.note_undo(read.value.entry(), rollback.reply_wall_ms);
+            edit.note_undo(&read.value, rollback.reply_wall_ms);
         }
         edit.withdraw(&read, rollback.map(|rollback| rollback.undo));
         let (mut writes, ticket) = service.finish(edit)?;

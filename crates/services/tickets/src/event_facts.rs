@@ -6,8 +6,8 @@ use service_kit::MINUTE_MS;
 
 use crate::edit::{CONVERSATIONS_MAX, Edit};
 use crate::model::label;
-use crate::stored::{Exchange, TicketRecord};
-use crate::v1::{ActorKind, Ticket, TicketChannel, TicketEntry, TicketStatus};
+use crate::stored::{EntryRecord, Exchange, TicketRecord};
+use crate::v1::{ActorKind, Ticket, TicketChannel, TicketStatus};
 
 fn is_with_staff(ticket: &Ticket) -> bool {
     ticket.is_active() && ticket.status() != TicketStatus::Pending
@@ -54,20 +54,26 @@ impl Edit<'_> {
 
     /// Tells the reports that the latest reply is undone or has failed. `previous_wall_ms` is the
     /// time of the reply that still stands, or 0.
-    pub(crate) fn note_undo(&mut self, reply: &TicketEntry, previous_wall_ms: u64) {
-        let conversation_id = match reply.conversation_id.as_str() {
-            "" => self.attention.latest_conversation_id.clone(),
-            id => id.to_owned(),
+    pub(crate) fn note_undo(&mut self, content: &EntryRecord, previous_wall_ms: u64) {
+        let reply = content.entry();
+        // The ticket can have a later conversation by now.
+        let conversation_id = match &content.undo {
+            Some(undo) if reply.conversation_id.is_empty() => undo.conversation_id.clone(),
+            _ => reply.conversation_id.clone(),
         };
         let replied = reply.wall_ms.to_string();
         let previous = previous_wall_ms.to_string();
         let undoes_resolution = (self.ticket.resolved_wall_ms >= reply.wall_ms).to_string();
-        let facts = [
+        let mut facts = vec![
             ("conversation", conversation_id.as_str()),
             ("repliedWallMs", replied.as_str()),
             ("previousReplyWallMs", previous.as_str()),
             ("undoesResolution", undoes_resolution.as_str()),
         ];
+        // The reports have ignored this wait for as long as the conversation had a reply.
+        if self.exchange.unanswered_conversation_ids.contains(&conversation_id) {
+            facts.extend([("unanswered", conversation_id.as_str()), ("wait", "open")]);
+        }
         self.emit("report.reply_undone", &facts);
         self.exchange.undone_conversation_id = conversation_id;
     }

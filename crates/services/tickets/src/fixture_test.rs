@@ -423,6 +423,13 @@ impl Fixture {
         self.records(1).0.events_after(0).filter(|stored| stored.event.kind == kind).count()
     }
 
+    /// Returns a fact of cell 1's latest event of a kind.
+    pub(crate) fn latest_fact(&self, kind: &str, name: &str) -> String {
+        let events = Vec::from_iter(self.records(1).0.events_after(0));
+        let found = events.iter().rfind(|stored| stored.event.kind == kind).unwrap();
+        service_kit::event_fact(&found.event, name).to_owned()
+    }
+
     /// Returns each change of a wait in cell 1, as its conversations and its new state.
     pub(crate) fn waits(&self) -> Vec<String> {
         let events = Vec::from_iter(self.records(1).0.events_after(0));

@@ -141,10 +141,12 @@ async fn two_replies_that_never_arrive_are_no_first_response() {
         let fixture = Fixture::start();
         fixture.configure(|settings| settings.sla_policies = office_policy(60, 0)).await.unwrap();
         let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
+        let conversation = fixture.ticket(&id).await.conversation_id;
         let mut sequences = Vec::new();
-        for _ in order {
-            let reply = fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap();
+        for status in [Status::Open, Status::Resolved] {
+            let reply = fixture.call(GRACE, answer(&id, status)).await.unwrap();
             sequences.push(reply.entry.unwrap().sequence);
+            fixture.pass(0).await;
         }
         let mut states = Vec::new();
         for sequence in order.map(|at| sequences[at]) {
@@ -156,10 +158,17 @@ async fn two_replies_that_never_arrive_are_no_first_response() {
                 let bounce = Delivery::Failed("no such user".to_owned());
                 fixture.service.report_delivery(&id, sequence, &bounce).await.unwrap();
             }
+            fixture.pass(0).await;
             states.push(fixture.ticket(&id).await.sla.unwrap().first_response.unwrap().state());
         }
         assert_eq!(states, [SlaState::Met, SlaState::Running], "{is_canceled} {order:?}");
         assert!(fixture.ticket(&id).await.awaits_reply, "{is_canceled} {order:?}");
+        // The reports must take the reply out of the first conversation, and let that wait again.
+        let undone = fixture.latest_fact("report.reply_undone", "conversation");
+        assert_eq!(undone, conversation, "{is_canceled} {order:?}");
+        if !is_canceled {
+            assert_eq!(fixture.latest_fact("report.reply_undone", "unanswered"), conversation);
+        }
     }
 }
 
@@ -189,11 +198,7 @@ async fn undone_reply_and_the_one_that_replaces_it_name_the_same_conversation() 
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
     let conversation = fixture.ticket(&id).await.conversation_id;
-    let latest = |kind: &str, name: &str| {
-        let events = Vec::from_iter(fixture.records(1).0.events_after(0));
-        let found = events.iter().rfind(|stored| stored.event.kind == kind).unwrap();
-        service_kit::event_fact(&found.event, name).to_owned()
-    };
+    let latest = |kind: &str, name: &str| fixture.latest_fact(kind, name);
     let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
     fixture.pass(0).await;
     let ticket_id = id.clone();
@@ -212,11 +217,7 @@ async fn events_name_the_queue_before_a_move_and_the_conversation_that_an_assign
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
     let before = fixture.ticket(&id).await;
-    let latest = |kind: &str, name: &str| {
-        let events = Vec::from_iter(fixture.records(1).0.events_after(0));
-        let found = events.iter().rfind(|stored| stored.event.kind == kind).unwrap();
-        service_kit::event_fact(&found.event, name).to_owned()
-    };
+    let latest = |kind: &str, name: &str| fixture.latest_fact(kind, name);
     let changes = TicketChanges { queue: Some("travel-en".to_owned()), ..Default::default() };
     fixture.update(&id, |request| request.changes = Some(changes)).await.unwrap();
     assert_eq!(latest("ticket.updated", "moved"), "true");

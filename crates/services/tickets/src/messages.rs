@@ -118,6 +118,7 @@ impl Edit<'_> {
             preview: self.ticket.preview.clone(),
             responded: self.clock.responded,
             reply_sequence: self.exchange.reply_sequence,
+            conversation_id: self.attention.latest_conversation_id.clone(),
         });
         self.ticket.preview = content.entry().excerpt();
         self.ticket.awaits_reply = false;
