@@ -69,6 +69,22 @@ impl SingleNode {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_node_stops_without_a_warning_about_leadership() -> anyhow::Result<()> {
+    let dir = temp_dir()?;
+    let path = dir.path().join("log");
+    let node = SingleNode::start("true", std::fs::File::create(&path)?.into()).await?;
+    wait_until("the node to lead", || async {
+        let leads = node.metric("antiphon_raft_is_leader{group=\"control\"}").await;
+        leads.is_ok_and(|value| value > 0.0)
+    })
+    .await?;
+    node.terminate().await?;
+    let log = std::fs::read_to_string(path)?;
+    ensure!(!log.contains("take over leadership"), "{log}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn node_starts_and_stops_while_its_output_is_stalled() -> anyhow::Result<()> {
     let (_reader, mut writer) = UnixStream::pair()?;
     writer.set_nonblocking(true)?;

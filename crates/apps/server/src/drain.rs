@@ -150,7 +150,8 @@ async fn transfer_leadership_and_wait<M: StateMachine>(
     until: Instant,
 ) {
     let mut leadership = group.leadership();
-    if !leadership.borrow().is_self {
+    let is_single_node = state.nodes.len() == 1;
+    if is_single_node || !leadership.borrow().is_self {
         return;
     }
     let transfer =
