@@ -52,7 +52,7 @@ const SPEC: AdapterSpec = AdapterSpec {
     ],
 };
 
-/// The same adapter under the name of the one whose webhooks do not prove their sender.
+/// The fake adapter under Twilio's name, so that its senders count as unproven.
 const SMS_SPEC: AdapterSpec = AdapterSpec { name: "twilio", ..SPEC };
 
 #[derive(Default)]

@@ -324,7 +324,7 @@ impl Service {
         let mut for_spool = None;
         if !self.is_proven(incoming) {
             records.put(&IdentityDoubt::of_conversation(&self.context, &id));
-            // The spool cannot hold that record, and only an `Open` can remove a proof without it.
+            // The spool cannot hold that record. An `Open` marks the conversation as unverified too.
             for_spool = Some(self.open_request(incoming));
         }
         match self.submit(&request, for_spool.as_ref(), incoming, cell, records).await {
@@ -334,7 +334,7 @@ impl Service {
         }
     }
 
-    /// Returns the request that a message needs if nothing is known about its ticket.
+    /// Returns an `Open` for a message, without the thread, queue or agent of its ticket.
     fn open_request(&self, incoming: &Incoming) -> OpenRequest {
         let owner = incoming.owner();
         OpenRequest {
@@ -434,7 +434,7 @@ impl Service {
 
     /// The spool cannot hold records, so a webhook's message is offered without them if the cell has
     /// no leader. A polled one waits at its provider. One that casts doubt also waits, because it
-    /// must commit with its [`IdentityDoubt`]. `for_spool` replaces the request in that offer.
+    /// must commit with its [`IdentityDoubt`]. If `for_spool` is set, the spool gets that instead.
     async fn call_engine<R: Rpc>(
         &self,
         request: &R,

@@ -146,8 +146,8 @@ impl Edit<'_> {
         }
     }
 
-    /// Marks a reply as canceled, and gives the ticket back to its author. `undo` is absent unless it
-    /// is the latest reply.
+    /// Marks a reply as canceled, and gives the ticket back to its author. `undo` is `None` if a
+    /// later reply exists.
     fn withdraw(&mut self, read: &Stored<EntryRecord>, undo: Option<Undo>) {
         let mut changed = read.value.clone();
         let entry = changed.entry_mut();
@@ -208,8 +208,8 @@ impl Service {
         }
     }
 
-    /// Returns what a ticket goes back to without a reply, or `None` unless that is its latest one.
-    /// It skips the earlier replies that have failed or were canceled while this one was on its way.
+    /// Returns the values that a ticket had before `reply`, or `None` if a later reply exists.
+    /// If the replies just before it have failed or were canceled, goes back past those too.
     async fn rollback(
         &self,
         cell: u32,

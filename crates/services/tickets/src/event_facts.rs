@@ -70,7 +70,7 @@ impl Edit<'_> {
             ("previousReplyWallMs", previous.as_str()),
             ("undoesResolution", undoes_resolution.as_str()),
         ];
-        // The reports have ignored this wait for as long as the conversation had a reply.
+        // Announce the wait again, because the reports ignored it while this reply counted.
         if self.exchange.unanswered_conversation_ids.contains(&conversation_id) {
             facts.extend([("unanswered", conversation_id.as_str()), ("wait", "open")]);
         }

@@ -143,7 +143,8 @@ impl Edit<'_> {
         // A status that staff chose before the merge must not bury the other ticket's question.
         if source.ticket().awaits_reply {
             self.exchange.customer_sequence = self.record.last_sequence;
-            // No conversation of this ticket shows that question, but its own wait continues.
+            // The question is in no transcript here, so no stream position may count as having seen
+            // it. The conversation is kept while its own customer waits, for the reports.
             self.exchange.customer_item = u64::MAX;
             if !self.ticket.awaits_reply {
                 self.exchange.customer_conversation_id.clear();
