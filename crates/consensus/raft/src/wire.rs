@@ -128,8 +128,10 @@ fn entry_to_proto(entry: &Entry) -> pb::Entry {
 
 fn entry_from_proto(entry: pb::Entry) -> Result<Entry, BadMessage> {
     let id = entry.log_id.ok_or_else(|| BadMessage::new("entry has no log ID"))?;
-    let body =
-        Body::from_encoded(entry.body).map_err(|error| BadMessage::new(error.to_string()))?;
+    // The body is a slice of a receive buffer that all groups share. The log's cache can hold a
+    // quiet group's entry for weeks, and would keep that whole buffer allocated.
+    let encoded = Bytes::copy_from_slice(&entry.body);
+    let body = Body::from_encoded(encoded).map_err(|error| BadMessage::new(error.to_string()))?;
     Ok(Entry::new(log_id_from_proto(id), body))
 }
 
@@ -360,6 +362,15 @@ mod tests {
         {
             assert!(append(prev, entries).is_err(), "{entries:?} after {prev}");
         }
+    }
+
+    #[test]
+    fn received_entry_releases_the_receive_buffer() {
+        let buffer = Bytes::from(b"\x0a\x04tick, and the entries of other groups".to_vec());
+        let received = pb::Entry { log_id: id(1), body: buffer.slice(..6) };
+        let entry = entry_from_proto(received).unwrap();
+        assert!(buffer.is_unique());
+        assert_eq!(entry.payload.command(), Some(&b"tick"[..]));
     }
 
     #[test]
