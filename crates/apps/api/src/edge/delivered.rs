@@ -14,8 +14,8 @@ pub(super) struct DeliveredWork {
     assigned: BTreeSet<String>,
     /// Maps each offer ID to its conversation ID.
     offers: BTreeMap<String, String>,
-    /// The conversation and offer IDs seen so far in the cell's snapshot of the agent's work, which
-    /// is still being received.
+    /// The IDs of those conversations and offers that arrived since a snapshot of the agent's work
+    /// last began or finished.
     in_snapshot: BTreeSet<String>,
 }
 
@@ -45,8 +45,14 @@ impl DeliveredWork {
                 self.offers.insert(offer.offer_id.clone(), id.unwrap_or_default());
                 self.in_snapshot.insert(offer.offer_id.clone());
             }
-            Response::OfferEnded(ended) => drop(self.offers.remove(&ended.offer_id)),
-            Response::Removed(gone) => drop(self.assigned.remove(&gone.conversation_id)),
+            Response::OfferEnded(ended) => {
+                self.offers.remove(&ended.offer_id);
+                self.in_snapshot.remove(&ended.offer_id);
+            }
+            Response::Removed(gone) => {
+                self.assigned.remove(&gone.conversation_id);
+                self.in_snapshot.remove(&gone.conversation_id);
+            }
             _ => {}
         }
     }
@@ -107,6 +113,19 @@ mod tests {
             conversation: summary(conversation),
             ..Offer::default()
         })
+    }
+
+    #[test]
+    fn finished_work_is_forgotten() {
+        let ended = OfferEnded { offer_id: "o".to_owned(), ..OfferEnded::default() };
+        let gone = ConversationRemoved { conversation_id: "a".to_owned(), reason: String::new() };
+        let mut delivered = DeliveredWork::default();
+        delivered.record(&offer("o", "a"));
+        delivered.record(&Response::OfferEnded(ended));
+        delivered.record(&assigned("a"));
+        delivered.record(&Response::Removed(gone));
+        assert!(delivered.is_empty());
+        assert_eq!(delivered.in_snapshot, BTreeSet::new());
     }
 
     #[test]
