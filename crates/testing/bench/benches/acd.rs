@@ -332,7 +332,8 @@ fn life_cycle(log: &mut BenchCell, open: Open) -> u32 {
         request_id,
         by: agent_actor.clone(),
         reason: String::new(),
-        wrap_up: false,
+        // Email has no wrap-up unless the agent asks for it.
+        wrap_up: true,
     }));
     let request_id = request(log.index + 1);
     log.apply(Command::FinishWrapUp(OwnerAction { conversation: id, request_id, by: agent_actor }));

@@ -90,12 +90,14 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         BenchCommand::Soak(args) => {
             let report =
                 on_one_thread(async |executor| soak::run(&server()?, &args, &executor).await)?;
-            print(&report, args.output, soak::lines)
+            print(&report, args.output, soak::lines)?;
+            ensure_nothing_lost(report.lost)
         }
         BenchCommand::Company(args) => {
             let report =
                 on_one_thread(async |executor| company::run(&server()?, &args, &executor).await)?;
-            print(&report, args.output, company::lines)
+            print(&report, args.output, company::lines)?;
+            ensure_nothing_lost(report.lost)
         }
         BenchCommand::Archive(args) => {
             let dialogues = dialogue::read(&args.texts)?;
@@ -131,6 +133,12 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         BenchCommand::Routing(args) => print(&routing::run(&args)?, args.output, routing::lines),
         BenchCommand::Schedule(args) => print(&schedule::run(&args)?, args.output, schedule::lines),
     }
+}
+
+/// Fails a run that lost messages. A slow run still succeeds, because speed depends on the machine.
+fn ensure_nothing_lost(lost: usize) -> anyhow::Result<()> {
+    anyhow::ensure!(lost == 0, "{lost} accepted messages never arrived");
+    Ok(())
 }
 
 /// Runs the load generator on a single-threaded runtime. Handing work between generator threads

@@ -16,8 +16,7 @@ use std::sync::OnceLock;
 use fuzz::{Target, pack};
 use libfuzzer_sys::fuzz_target;
 
-/// Maximum size of the file that stores one fuzz target's corpus. With 24 targets, the repository
-/// holds less than 220 KiB.
+/// Maximum size of the file that stores one fuzz target's corpus.
 const PACK_BYTES_MAX: usize = 9 * 1024;
 
 static TARGET: OnceLock<&Target> = OnceLock::new();
