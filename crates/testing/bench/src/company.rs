@@ -35,7 +35,7 @@ use self::script::Script;
 use crate::args::{BenchCompanyArgs, BenchSoakArgs};
 use crate::soak::state::{Soak, SoakState};
 use crate::soak::{self, Minute, SoakReport, customer, round, routing_config};
-use crate::{format_latency, usage};
+use crate::{format_latency, setup, usage};
 
 /// The time between two messages of a chat, in seconds.
 const MESSAGE_INTERVAL_S: u32 = 20;
@@ -289,7 +289,8 @@ async fn measure(
 
 /// Returns the sum of the terms of all Raft groups.
 async fn terms(cluster: &LocalCluster) -> anyhow::Result<u64> {
-    let status = cluster::admin(cluster)?.operator().get_status(GetStatusRequest {}).await?;
+    let status =
+        setup::admin_client(cluster, 0)?.operator().get_status(GetStatusRequest {}).await?;
     ensure!(!status.groups.is_empty(), "the status has no Raft groups");
     Ok(status.groups.iter().map(|group| group.term).sum())
 }

@@ -85,7 +85,7 @@ pub async fn run(binary: &Path, args: &BenchImportArgs) -> anyhow::Result<Import
     cluster.serve(0)?;
     cluster.wait_until_responding(0, START_TIMEOUT).await?;
     let pid = cluster.pid(0).context("the node has exited")?;
-    let measured = measure(&cluster.client(&[0])?, pid, args.threads).await;
+    let measured = measure(&setup::admin_client(&cluster, 0)?, pid, args.threads).await;
     cluster.kill(0).await?;
     measured.with_context(|| format!("node logs:\n{}", cluster.logs()))
 }

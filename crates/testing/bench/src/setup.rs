@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use client::api;
+use client::{Client, Options, api};
 use testkit::cluster::{ClusterSetup, LocalCluster, SITES};
 
 use crate::usage;
@@ -91,6 +91,14 @@ pub async fn with_cluster<T>(
     let mut cluster = LocalCluster::start(binary, dir, &ClusterSetup::default()).await?;
     let measured = measure(&mut cluster).await;
     measured.with_context(|| format!("node logs:\n{}", cluster.logs()))
+}
+
+/// Returns an admin's client of one node. Unlike [`LocalCluster::client`], it waits and retries as
+/// the SDK does by default.
+pub fn admin_client(cluster: &LocalCluster, node: usize) -> anyhow::Result<Client> {
+    let options = Options { learn_endpoints: false, ..Options::default() };
+    let address = cluster.nodes[node].api.clone();
+    Ok(Client::connect([address], options)?.with_token(&cluster.token)?)
 }
 
 /// Applies `limits` to the cluster's routing configuration. Returns a channel account whose

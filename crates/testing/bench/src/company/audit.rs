@@ -10,8 +10,8 @@ use testkit::cluster::LocalCluster;
 use tickets::v1::{GetTicketRequest, ListTicketsRequest, TicketFilter};
 use tokio::time::{Instant, sleep};
 
-use super::cluster;
 use super::mailbox::{self, Log, Mailbox};
+use crate::setup;
 
 /// The pause before each mail's two calls, which keeps them below the default `rate_limit.per_user`.
 const PAUSE: Duration = Duration::from_millis(12);
@@ -37,7 +37,7 @@ enum Missing {
 
 /// Checks every mail. Fails if the cluster does not answer.
 pub async fn run(cluster: &LocalCluster, mailbox: &Mailbox) -> anyhow::Result<Audited> {
-    let client = cluster::admin(cluster)?;
+    let client = setup::admin_client(cluster, 0)?;
     let mails = *mailbox.count.borrow();
     let mut unsettled = Vec::from_iter((0..mails).map(|mail| (mail, Missing::Mail)));
     let mut replies = 0;

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use client::{Client, Options, api};
+use client::api;
 use testkit::cluster::{ClusterSetup, LocalCluster, NodeLocation, SITES, admin_token};
 use tickets::v1::{ListTicketsRequest, TicketFilter};
 use tokio::process::Command;
@@ -140,15 +140,9 @@ fn routing_toml(chats: usize, desks: usize) -> String {
     .concat()
 }
 
-/// Returns an admin's client, which waits and retries as the SDK does by default.
-pub fn admin(cluster: &LocalCluster) -> anyhow::Result<Client> {
-    let options = Options { learn_endpoints: false, ..Options::default() };
-    Ok(Client::connect(cluster.addresses(), options)?.with_token(&cluster.token)?)
-}
-
 /// Applies the routing configuration for the size of this run.
 pub async fn configure(cluster: &LocalCluster, chats: usize, desks: usize) -> anyhow::Result<()> {
-    let operator = admin(cluster)?.operator();
+    let operator = setup::admin_client(cluster, 0)?.operator();
     let current = operator.get_routing_config(api::GetRoutingConfigRequest { version: 0 }).await?;
     let request = api::ApplyRoutingConfigRequest {
         toml: routing_toml(chats, desks),

@@ -24,7 +24,7 @@ use tokio::time::{interval, sleep};
 
 use super::routing_config;
 use super::state::{Failure, RETRY_DELAY, Soak};
-use crate::load;
+use crate::{load, setup};
 
 /// The number of wallboards. Half of them poll every second, and half stream statistics.
 pub const WALLBOARDS: usize = 10;
@@ -33,7 +33,7 @@ const EVENT_TYPES: [&str; 3] = ["conversation.closed", "bot.*", "ticket.*"];
 
 /// Enables the built-in bot on each site's bot account.
 pub async fn enable_bots(cluster: &LocalCluster) -> anyhow::Result<()> {
-    let client = cluster.client(&[0])?;
+    let client = setup::admin_client(cluster, 0)?;
     for site in 0..SITES.len() {
         let request = bots::v1::SetBotRequest {
             account: routing_config::account(site, true),
@@ -59,14 +59,14 @@ pub async fn prepare<'a>(
         event_types: EVENT_TYPES.map(str::to_owned).to_vec(),
         ..Default::default()
     };
-    let client = cluster.client(&[0])?;
+    let client = setup::admin_client(cluster, 0)?;
     client.call(request).await.context("adding the webhook")?;
 
     let loops = FuturesUnordered::new();
     loops.push(accept_webhooks(soak, listener, executor).boxed_local());
     loops.push(write_tickets(soak, client).boxed_local());
     for site in (0..SITES.len()).cycle().take(WALLBOARDS / 2) {
-        loops.push(poll_wallboard(soak, cluster.client(&[site])?).boxed_local());
+        loops.push(poll_wallboard(soak, setup::admin_client(cluster, site)?).boxed_local());
         for channel in load::connect((&cluster.nodes[site].api, &cluster.token), 1).await? {
             loops.push(watch_statistics(soak, channel).boxed_local());
         }
