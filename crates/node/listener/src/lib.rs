@@ -44,7 +44,7 @@ use platform::{
 use requests::limits::CONNECTIONS_MAX;
 use requests::metrics::{RpcMetrics, StatusOverride};
 use requests::network::network_of;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::body::Body;
@@ -76,6 +76,9 @@ const AGE_JITTER: f64 = 0.1;
 const ADMIN_MAX_AGE: Duration = Duration::from_secs(3_600);
 /// How long a caller that is not a member may keep a connection to the peer port. A join takes less.
 const GUEST_CONNECTION_MAX: Duration = Duration::from_secs(15);
+/// How long an HTTP/1 connection stays open between requests. A request fails if it is sent just as
+/// the node closes the connection, so this exceeds the 60 s for which proxies commonly reuse one.
+const HTTP1_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Size of a connection's send buffer, in bytes.
 const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 
@@ -102,7 +105,8 @@ pub struct ListenerLimits {
     pub(crate) keepalive_interval: Duration,
     /// The connection is closed if a ping is not answered within this time.
     pub(crate) keepalive_timeout: Duration,
-    /// Maximum time from accepting a connection until its protocol is identified.
+    /// Maximum time from accepting a connection until its protocol is identified. An HTTP/1
+    /// connection then has as long again for the headers of its first request.
     pub handshake_timeout: Duration,
     /// Maximum connection age, after which the connection is closed gracefully so that the client
     /// reconnects.
@@ -580,11 +584,24 @@ async fn serve_http1(
     let mut builder = http1::Builder::new();
     builder
         .timer(TokioTimer::new())
-        .header_read_timeout(limits.handshake_timeout)
+        // This timer also runs between requests.
+        .header_read_timeout(HTTP1_IDLE_TIMEOUT)
         .max_buf_size(64 * 1024);
     let answering = CallHandler::new(services.routes, services.metrics, limits, slot, from);
-    let service = service_fn(move |request| answering.clone().handle_boxed(request));
-    drive!(builder.serve_connection(TokioIo::new(connection), service), shared, slot);
+    let requested = Notify::new();
+    let service = service_fn(|request| {
+        requested.notify_one();
+        answering.clone().handle_boxed(request)
+    });
+    let serving =
+        async { drive!(builder.serve_connection(TokioIo::new(connection), service), shared, slot) };
+    tokio::select! {
+        biased;
+        () = serving => {}
+        Err(_) = tokio::time::timeout(limits.handshake_timeout, requested.notified()) => {
+            tracing::debug!("closing a connection that sent no request in time");
+        }
+    }
 }
 
 async fn age(shared: &ListenerShared) {

@@ -62,6 +62,33 @@ async fn idle_connection_is_closed_after_the_handshake_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn incomplete_first_headers_time_out() {
+    let env = memory::env(1);
+    let (_server, address) = server(&env, bounds()).await;
+    let mut slow = env.network.dial(&address.to_string()).await.unwrap();
+    slow.write_all(b"GET / HTTP/1.1\r\nhost: example.com\r\n").await.unwrap();
+    let start = Instant::now();
+    assert!(is_closed(&mut slow).await);
+    assert_eq!(start.elapsed(), Duration::from_secs(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn proxy_can_reuse_an_http_1_connection_after_a_minute() {
+    let env = memory::env(1);
+    let (_server, address) = server(&env, ListenerLimits::api(2, Duration::from_secs(3_600))).await;
+    let mut proxy = env.network.dial(&address.to_string()).await.unwrap();
+    let request = b"GET / HTTP/1.1\r\nhost: x\r\n\r\n";
+    proxy.write_all(request).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    proxy.write_all(request).await.unwrap();
+    let start = Instant::now();
+    let mut answers = String::new();
+    proxy.read_to_string(&mut answers).await.unwrap();
+    assert_eq!(answers.matches("HTTP/1.1 ").count(), 2, "{answers}");
+    assert_eq!(start.elapsed(), Duration::from_secs(75));
+}
+
+#[tokio::test(start_paused = true)]
 async fn connection_over_the_limit_is_closed_immediately() {
     let env = memory::env(1);
     let (_server, address) = server(&env, bounds()).await;
