@@ -105,8 +105,8 @@ pub struct ListenerLimits {
     pub(crate) keepalive_interval: Duration,
     /// The connection is closed if a ping is not answered within this time.
     pub(crate) keepalive_timeout: Duration,
-    /// Maximum time from accepting a connection until its protocol is identified. An HTTP/1
-    /// connection then has as long again for the headers of its first request.
+    /// Maximum time from accepting a connection until its protocol is identified. The same limit
+    /// then applies to the headers of an HTTP/1 connection's first request.
     pub handshake_timeout: Duration,
     /// Maximum connection age, after which the connection is closed gracefully so that the client
     /// reconnects.
@@ -595,6 +595,7 @@ async fn serve_http1(
     });
     let serving =
         async { drive!(builder.serve_connection(TokioIo::new(connection), service), shared, slot) };
+    // A first request that arrives in time disables the second branch, and serving continues.
     tokio::select! {
         biased;
         () = serving => {}

@@ -93,7 +93,7 @@ pub async fn with_cluster<T>(
     measured.with_context(|| format!("node logs:\n{}", cluster.logs()))
 }
 
-/// Returns an admin's client of one node. Unlike [`LocalCluster::client`], it waits and retries as
+/// Returns an admin client for one node. Unlike [`LocalCluster::client`], it waits and retries as
 /// the SDK does by default.
 pub fn admin_client(cluster: &LocalCluster, node: usize) -> anyhow::Result<Client> {
     let options = Options { learn_endpoints: false, ..Options::default() };

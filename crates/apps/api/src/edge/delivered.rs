@@ -14,8 +14,8 @@ pub(super) struct DeliveredWork {
     assigned: BTreeSet<String>,
     /// Maps each offer ID to its conversation ID.
     offers: BTreeMap<String, String>,
-    /// The IDs of those conversations and offers that arrived since a snapshot of the agent's work
-    /// last began or finished.
+    /// The IDs in `assigned` and `offers` that the current snapshot has listed. Between snapshots,
+    /// it also collects IDs, which `begin_snapshot` discards.
     in_snapshot: BTreeSet<String>,
 }
 
