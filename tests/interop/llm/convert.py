@@ -86,7 +86,9 @@ def convert_chat_model():
         # llama.cpp expects the two halves of each rotary head to be interleaved.
         if heads := head_counts.get(name.split(".")[-2]):
             values = values.reshape(heads, 2, len(values) // heads // 2, -1).swapaxes(1, 2).reshape(values.shape)
-        writer.add_tensor(names.get_name(name, SUFFIXES), values.astype(np.float16) if values.ndim == 2 else values)
+        # conda-forge's llama.cpp generates tokens four times as fast from 8-bit weights as from 16-bit floats.
+        kind = gguf.GGMLQuantizationType.Q8_0 if values.ndim == 2 else gguf.GGMLQuantizationType.F32
+        writer.add_tensor(names.get_name(name, SUFFIXES), gguf.quantize(values, kind), raw_dtype=kind)
     finish_file(writer, "chat.gguf")
 
 
