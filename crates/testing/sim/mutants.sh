@@ -11,7 +11,7 @@
 #   --hours H    Simulated hours of faults per seed. Default: what the mutant needs.
 #
 # Environment:
-#   JOBS         Seeds to run in parallel. Default: 1.
+#   JOBS         Mutants to test in parallel. Default: 1.
 #   SECONDS_MAX  Start no further mutant after this many seconds. The last line counts those skipped.
 #   SIM          Path of the `sim` binary. Default: build it.
 #
@@ -46,13 +46,17 @@ if [ ${#names[@]} -eq 0 ]; then
         names=("${names[@]:0:few}")
     fi
 fi
+for name in "${names[@]}"; do
+    grep -qP "^$name\t" <<<"$list" || { echo "unknown mutant: $name" >&2 && exit 2; }
+done
 deadline=$(($(date +%s) + ${SECONDS_MAX:-864000}))
 logs=$(mktemp -d)
-export SIM logs
+touch "$logs/tested" "$logs/found"
 
 # Succeeds if the seed passes without any mutant. Otherwise its violation cannot be attributed to one. Results are cached.
-passes_without_mutant() {
-    local seed=$1 hours=$2 faults=$3 control="$logs/control-$1-$2-$3"
+passes_without_mutant() (
+    seed=$1 hours=$2 faults=$3 control="$logs/control-$1-$2-$3"
+    exec 9>"$control.lock" && flock 9
     if [ ! -e "$control" ]; then
         if timeout 600 "$SIM" --seed "$seed" --hours "$hours" --faults "$faults" >"$control.txt" 2>&1; then
             echo passed >"$control"
@@ -62,48 +66,45 @@ passes_without_mutant() {
         fi
     fi
     [ "$(cat "$control")" = passed ]
+)
+
+# Prints the first invariant that a run's output reports as violated.
+violated_rule() {
+    local rule
+    rule=$(sed -n 's/^violation: //p' "$1" | head -n 1)
+    [ "$rule" != "state machine invariants" ] || rule=$(sed -n 's/^ *rule: //p' "$1" | head -n 1)
+    echo "$rule"
 }
 
-# Runs one seed with a mutant enabled, unless another seed has already detected it.
-run_seed() {
-    local name=$1 hours=$2 faults=$3 seed=$4 out="$logs/$1-$4.txt" code=0
-    [ -e "$logs/found-$name" ] && return 0
-    timeout 600 "$SIM" --seed "$seed" --hours "$hours" --faults "$faults" --mutant "$name" >"$out" 2>&1 || code=$?
-    echo "$seed" >>"$logs/ran-$name"
-    if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && passes_without_mutant "$seed" "$hours" "$faults"; then
-        echo "$seed" >>"$logs/found-$name"
-    else
-        [ "$code" -le 1 ] || echo "$name: seed $seed exited with code $code: $(tail -n 1 "$out")" >&2
-        rm "$out"
-    fi
-}
-export -f passes_without_mutant run_seed
-
-tested=0
-missed=0
-: >"$logs/took"
-for name in "${names[@]}"; do
-    row=$(grep -P "^$name\t" <<<"$list") || { echo "unknown mutant: $name" >&2 && exit 2; }
-    [ "$(date +%s)" -lt "$deadline" ] || continue
-    tested=$((tested + 1))
+# Runs one seed after another with a mutant enabled, until one detects it.
+test_mutant() {
+    local name=$1 out="$logs/$1.txt" row mutant_hours faults seed code
+    [ "$(date +%s)" -lt "$deadline" ] || return 0
+    echo "$name" >>"$logs/tested"
+    row=$(grep -P "^$name\t" <<<"$list")
     mutant_hours=${hours:-$(cut -f2 <<<"$row" | awk '{ print $1 / 60 }')}
     faults=$(cut -f4 <<<"$row")
-    seq 1 "$seeds" | xargs -P "$jobs" -I{} bash -c 'run_seed "$@"' _ "$name" "$mutant_hours" "$faults" {}
-    if [ -e "$logs/found-$name" ]; then
-        seed=$(sort -n "$logs/found-$name" | head -n 1)
-        out="$logs/$name-$seed.txt"
-        rule=$(sed -n 's/^violation: //p' "$out" | head -n 1)
-        machine_rule=$(sed -n 's/^ *rule: //p' "$out" | head -n 1)
-        [ "$rule" != "state machine invariants" ] || rule=$machine_rule
-        echo "$name found by seed $seed after $(wc -l <"$logs/ran-$name") seeds: $rule"
-        echo "$seed" >>"$logs/took"
-    else
-        echo "$name NOT FOUND in $seeds seeds"
-        echo "$((seeds + 1))" >>"$logs/took"
-        missed=$((missed + 1))
-    fi
-done
-median=$(sort -n "$logs/took" | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }')
+    for seed in $(seq 1 "$seeds"); do
+        code=0
+        timeout 600 "$SIM" --seed "$seed" --hours "$mutant_hours" --faults "$faults" --mutant "$name" >"$out" 2>&1 || code=$?
+        if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && passes_without_mutant "$seed" "$mutant_hours" "$faults"; then
+            echo "$name found by seed $seed after $seed seeds: $(violated_rule "$out")"
+            echo "$seed" >>"$logs/found"
+            return
+        fi
+        [ "$code" -le 1 ] || echo "$name: seed $seed exited with code $code: $(tail -n 1 "$out")" >&2
+    done
+    echo "$name NOT FOUND in $seeds seeds"
+}
+export -f passes_without_mutant violated_rule test_mutant
+export SIM logs list seeds hours deadline
+
+# The first seed detects most mutants, so running one mutant's seeds in parallel would waste the others.
+printf '%s\n' "${names[@]}" | xargs -P "$jobs" -I{} bash -c 'test_mutant "$@"' _ {}
+
+tested=$(($(wc -l <"$logs/tested")))
+missed=$((tested - $(wc -l <"$logs/found")))
+median=$(sort -n "$logs/found" | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }')
 summary="$tested tested, $missed not found, median ${median:-0} seeds"
 [ "$tested" -eq ${#names[@]} ] || summary+=", $((${#names[@]} - tested)) not started within $SECONDS_MAX s"
 echo "$summary, logs in $logs"
