@@ -7,7 +7,7 @@
 #
 #   NAME...      Mutants to test. Default: all that `sim --mutants` lists.
 #   --few N      Test only N mutants, rotating through the list daily. Intended for a separate CI job.
-#   --seeds N    Try seeds 1 to N for each mutant. Default: 100.
+#   --seeds N    Try seeds 1 to N for each mutant, after its seed in mutant-seeds.txt. Default: 100.
 #   --hours H    Simulated hours of faults per seed. Default: what the mutant needs.
 #
 # Environment:
@@ -76,28 +76,33 @@ violated_rule() {
     echo "$rule"
 }
 
+# Prints the seeds to try for a mutant, each once.
+seeds_for() {
+    { sed -n "s/^$1 //p" "$here/mutant-seeds.txt" && seq 1 "$seeds"; } | awk '!seen[$0]++'
+}
+
 # Runs one seed after another with a mutant enabled, until one detects it.
 test_mutant() {
-    local name=$1 out="$logs/$1.txt" row mutant_hours faults seed code
+    local name=$1 out="$logs/$1.txt" row mutant_hours faults seed code tried=0
     [ "$(date +%s)" -lt "$deadline" ] || return 0
     echo "$name" >>"$logs/tested"
     row=$(grep -P "^$name\t" <<<"$list")
     mutant_hours=${hours:-$(cut -f2 <<<"$row" | awk '{ print $1 / 60 }')}
     faults=$(cut -f4 <<<"$row")
-    for seed in $(seq 1 "$seeds"); do
-        code=0
+    for seed in $(seeds_for "$name"); do
+        code=0 tried=$((tried + 1))
         timeout 600 "$SIM" --seed "$seed" --hours "$mutant_hours" --faults "$faults" --mutant "$name" >"$out" 2>&1 || code=$?
         if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && passes_without_mutant "$seed" "$mutant_hours" "$faults"; then
-            echo "$name found by seed $seed after $seed seeds: $(violated_rule "$out")"
-            echo "$seed" >>"$logs/found"
+            echo "$name found by seed $seed after $tried seeds: $(violated_rule "$out")"
+            echo "$tried" >>"$logs/found"
             return
         fi
         [ "$code" -le 1 ] || echo "$name: seed $seed exited with code $code: $(tail -n 1 "$out")" >&2
     done
-    echo "$name NOT FOUND in $seeds seeds"
+    echo "$name NOT FOUND in $tried seeds"
 }
-export -f passes_without_mutant violated_rule test_mutant
-export SIM logs list seeds hours deadline
+export -f passes_without_mutant violated_rule seeds_for test_mutant
+export SIM here logs list seeds hours deadline
 
 # The first seed detects most mutants, so running one mutant's seeds in parallel would waste the others.
 printf '%s\n' "${names[@]}" | xargs -P "$jobs" -I{} bash -c 'test_mutant "$@"' _ {}
