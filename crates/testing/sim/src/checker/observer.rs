@@ -216,6 +216,7 @@ impl NodeObserver {
         let report = LeaderReport {
             term,
             voters: status.voters.clone(),
+            is_joint: status.is_joint,
             last_log: status.last_log,
             committed: status.committed,
         };

@@ -3,7 +3,8 @@
 //!
 //! The voter set comes from the leader's own report. Only entries appended after that set was first
 //! observed in the term are checked, because earlier ones may have been committed by different
-//! voters.
+//! voters. Nothing is checked during joint consensus: the report then combines the old and the new
+//! set, and a majority of each need not be a majority of their union.
 
 use super::CheckResult;
 
@@ -17,6 +18,8 @@ pub struct LeaderReport {
     pub term: u64,
     /// Node IDs of the voters.
     pub voters: Vec<u64>,
+    /// Whether the group is in joint consensus, so that `voters` is the union of two sets.
+    pub is_joint: bool,
     /// Index of the last entry in the leader's log.
     pub last_log: u64,
     /// The leader's commit index.
@@ -41,7 +44,7 @@ impl CommitTracker {
         if report.term < self.term {
             return None;
         }
-        if report.term != self.term || report.voters != self.voters {
+        if report.term != self.term || report.voters != self.voters || report.is_joint {
             self.term = report.term;
             self.voters.clone_from(&report.voters);
             self.upto = report.last_log;
@@ -76,7 +79,7 @@ mod tests {
     use super::*;
 
     fn report(term: u64, voters: &[u64], (last_log, committed): (u64, u64)) -> LeaderReport {
-        LeaderReport { term, voters: voters.to_vec(), last_log, committed }
+        LeaderReport { term, voters: voters.to_vec(), is_joint: false, last_log, committed }
     }
 
     #[test]
@@ -93,6 +96,16 @@ mod tests {
         assert_eq!(group.observe(&report(1, &[1, 2], (8, 8))), None, "the voter set changed");
         assert_eq!(group.observe(&report(1, &[1, 2], (9, 9))), Some(9));
         assert_eq!(group.observe(&report(2, &[1, 2], (9, 9))), None, "the leader changed");
+    }
+
+    #[test]
+    fn skips_entries_of_joint_consensus() {
+        let joint = |log| LeaderReport { is_joint: true, ..report(1, &[1, 2, 3, 4], log) };
+        let mut group = CommitTracker::default();
+        assert_eq!(group.observe(&joint((5, 4))), None);
+        assert_eq!(group.observe(&joint((7, 7))), None, "nodes 1 and 2 can be both majorities");
+        assert_eq!(group.observe(&report(1, &[1, 2, 4], (8, 7))), None);
+        assert_eq!(group.observe(&report(1, &[1, 2, 4], (9, 9))), Some(9));
     }
 
     #[test]
