@@ -15,7 +15,7 @@
 #   SECONDS_MAX  Start no further mutant after this many seconds. The last line counts those skipped.
 #   SIM          Path of the `sim` binary. Default: build it.
 #
-# Exits with 1 if a mutant was not detected or none was tested.
+# Exits with 1 if a mutant was not detected, a seed failed without a mutant, or no mutant was tested.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 seeds=100
@@ -51,17 +51,23 @@ for name in "${names[@]}"; do
 done
 deadline=$(($(date +%s) + ${SECONDS_MAX:-864000}))
 logs=$(mktemp -d)
-touch "$logs/tested" "$logs/found"
+touch "$logs/tested" "$logs/found" "$logs/failed"
+
+# Usage: simulate SEED HOURS FAULTS [ARGUMENT...]
+# The timeout only ends a run that hangs. The longest runs take several minutes.
+simulate() {
+    timeout 1800 "$SIM" --seed "$1" --hours "$2" --faults "$3" "${@:4}" 2>&1
+}
 
 # Succeeds if the seed passes without any mutant. Otherwise its violation cannot be attributed to one. Results are cached.
 passes_without_mutant() (
     seed=$1 hours=$2 faults=$3 control="$logs/control-$1-$2-$3"
     exec 9>"$control.lock" && flock 9
     if [ ! -e "$control" ]; then
-        if timeout 600 "$SIM" --seed "$seed" --hours "$hours" --faults "$faults" >"$control.txt" 2>&1; then
+        if simulate "$seed" "$hours" "$faults" >"$control.txt"; then
             echo passed >"$control"
         else
-            echo "seed $seed ($hours h) fails without any mutant: see $control.txt" >&2
+            echo "seed $seed ($hours h) fails without any mutant: see $control.txt" | tee -a "$logs/failed" >&2
             echo failed >"$control"
         fi
     fi
@@ -91,7 +97,7 @@ test_mutant() {
     faults=$(cut -f4 <<<"$row")
     for seed in $(seeds_for "$name"); do
         code=0 tried=$((tried + 1))
-        timeout 600 "$SIM" --seed "$seed" --hours "$mutant_hours" --faults "$faults" --mutant "$name" >"$out" 2>&1 || code=$?
+        simulate "$seed" "$mutant_hours" "$faults" --mutant "$name" >"$out" || code=$?
         if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && passes_without_mutant "$seed" "$mutant_hours" "$faults"; then
             echo "$name found by seed $seed after $tried seeds: $(violated_rule "$out")"
             echo "$tried" >>"$logs/found"
@@ -101,7 +107,7 @@ test_mutant() {
     done
     echo "$name NOT FOUND in $tried seeds"
 }
-export -f passes_without_mutant violated_rule seeds_for test_mutant
+export -f simulate passes_without_mutant violated_rule seeds_for test_mutant
 export SIM here logs list seeds hours deadline
 
 # The first seed detects most mutants, so running one mutant's seeds in parallel would waste the others.
@@ -109,8 +115,10 @@ printf '%s\n' "${names[@]}" | xargs -P "$jobs" -I{} bash -c 'test_mutant "$@"' _
 
 tested=$(($(wc -l <"$logs/tested")))
 missed=$((tested - $(wc -l <"$logs/found")))
+failed=$(($(wc -l <"$logs/failed")))
 median=$(sort -n "$logs/found" | awk '{ all[NR] = $1 } END { print all[int((NR + 1) / 2)] }')
 summary="$tested tested, $missed not found, median ${median:-0} seeds"
 [ "$tested" -eq ${#names[@]} ] || summary+=", $((${#names[@]} - tested)) not started within $SECONDS_MAX s"
+[ "$failed" -eq 0 ] || summary+=", $failed FAILED WITHOUT A MUTANT"
 echo "$summary, logs in $logs"
-[ "$missed" -eq 0 ] && [ "$tested" -gt 0 ]
+[ "$missed" -eq 0 ] && [ "$failed" -eq 0 ] && [ "$tested" -gt 0 ]

@@ -59,7 +59,7 @@ fn running_fewer_than_minimum_seeds_fails() {
 }
 
 #[test]
-fn seed_that_fails_without_mutant_does_not_count_as_detection() {
+fn seed_that_fails_without_mutant_is_a_failure_and_no_detection() {
     let run_mutants = |variables: &[(&str, &str)]| run("mutants.sh", &["--seeds", "3"], variables);
     let (succeeded, printed) = run_mutants(&[("FOUND", "2")]);
     assert!(
@@ -67,7 +67,8 @@ fn seed_that_fails_without_mutant_does_not_count_as_detection() {
         "{printed}"
     );
     let (succeeded, printed) = run_mutants(&[("FOUND", "1"), ("SICK", "1")]);
-    assert!(succeeded && printed.contains("a-bug found by seed 2 after 2 seeds"), "{printed}");
+    assert!(printed.contains("a-bug found by seed 2 after 2 seeds"), "{printed}");
+    assert!(!succeeded && printed.contains(", 1 FAILED WITHOUT A MUTANT,"), "{printed}");
     let (succeeded, printed) = run_mutants(&[("FOUND", "3"), ("SICK", "3")]);
     assert!(!succeeded && printed.contains("a-bug NOT FOUND in 3 seeds"), "{printed}");
 }
