@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use types::ids::{CellId, LogIndex, NodeId};
 
 use super::peer_rpc::PEER_CALL_TIMEOUT;
-use super::quorum::{RangeDigest, VoterReport, can_evict, chain_hashes, quorum_day};
+use super::quorum::{RangeDigest, VoterPoll, VoterReport, chain_hashes};
 use super::record::record_hash;
 use super::{CellArchive, DAY_MS};
 
@@ -102,9 +102,9 @@ impl EvictionPoller {
         if candidate.hashes.is_empty() && !has_expired {
             return None;
         }
-        let reports = self.poll_voters(&candidate).await;
+        let poll = self.poll_voters(&candidate).await;
         self.rounds = self.rounds.saturating_add(1);
-        let day = quorum_day(&reports)?;
+        let day = poll.day()?;
         let node_archive = &self.archive.shared.node_archive;
         let retention_days = match has_expired {
             true => node_archive.confirmed_retention_days().await,
@@ -117,7 +117,7 @@ impl EvictionPoller {
         }
         let next = match candidate.hashes.is_empty() {
             true => expiry_command(&record, candidate.upto, keep_from_day)?,
-            false if can_evict(candidate.range_digest, &reports, self.rounds) => {
+            false if poll.allows_eviction(candidate.range_digest, self.rounds) => {
                 eviction_command(&record, &candidate, (day, keep_from_day))
             }
             false => return None,
@@ -157,10 +157,13 @@ impl EvictionPoller {
         candidate
     }
 
-    async fn poll_voters(&self, candidate: &EvictionCandidate) -> Vec<VoterReport> {
-        let voters = self.group.status().voters;
-        let reports = voters.iter().map(|voter| self.voter_report(*voter, candidate));
-        join_all(reports).await
+    async fn poll_voters(&self, candidate: &EvictionCandidate) -> VoterPoll {
+        let mut sets = Vec::new();
+        for voters in self.group.status().voter_sets {
+            let reports = voters.iter().map(|voter| self.voter_report(*voter, candidate));
+            sets.push(join_all(reports).await);
+        }
+        VoterPoll { sets }
     }
 
     /// Fetches one voter's report on whether it has archived the candidate's conversations. The

@@ -50,9 +50,33 @@ pub(super) struct VoterReport {
     pub(super) day: Option<u32>,
 }
 
+/// The reports of one polling round, by voter set.
+///
+/// During joint consensus, the old and the new voters must each satisfy the rules. A majority of
+/// their union may contain only one of the voters that remain.
+#[derive(Debug)]
+pub(super) struct VoterPoll {
+    /// One report for each voter of each set.
+    pub(super) sets: Vec<Vec<VoterReport>>,
+}
+
+impl VoterPoll {
+    /// Returns true if every voter set allows the eviction of a range after `rounds` rounds.
+    pub(super) fn allows_eviction(&self, expected: RangeDigest, rounds: u32) -> bool {
+        !self.sets.is_empty() && self.sets.iter().all(|set| can_evict(expected, set, rounds))
+    }
+
+    /// Returns the latest day that a majority of every voter set has reached, or `None` if no
+    /// majority of some set responded.
+    pub(super) fn day(&self) -> Option<u32> {
+        let days: Option<Vec<u32>> = self.sets.iter().map(|set| quorum_day(set)).collect();
+        days?.into_iter().min()
+    }
+}
+
 /// Returns true if a majority of all voters report the `expected` digest. If the cell spans several
 /// sites, those voters must be in at least two.
-pub(super) fn is_safe(expected: RangeDigest, reports: &[VoterReport]) -> bool {
+fn is_safe(expected: RangeDigest, reports: &[VoterReport]) -> bool {
     let majority = reports.len() / 2 + 1;
     let all_sites: BTreeSet<&str> = reports.iter().map(|report| report.site.as_str()).collect();
     let behind = mutant!(CountArchiveBehind);
@@ -66,7 +90,7 @@ pub(super) fn is_safe(expected: RangeDigest, reports: &[VoterReport]) -> bool {
 /// The range must be safely archived, and reachable voters that have not written it yet get
 /// `LAGGARD_ROUNDS` rounds to catch up. A voter that misses an eviction has to repair the range
 /// from a peer, which costs both nodes more than the wait.
-pub(super) fn can_evict(expected: RangeDigest, reports: &[VoterReport], rounds: u32) -> bool {
+fn can_evict(expected: RangeDigest, reports: &[VoterReport], rounds: u32) -> bool {
     let answers = |report: &&VoterReport| report.day.is_some();
     let all = reports.iter().filter(answers).all(|report| report.range_digest == Some(expected));
     is_safe(expected, reports) && (all || rounds >= LAGGARD_ROUNDS)
@@ -74,7 +98,7 @@ pub(super) fn can_evict(expected: RangeDigest, reports: &[VoterReport], rounds: 
 
 /// Returns the latest day that a majority of all voters have reached on their own clocks, or `None`
 /// if no majority responded. With three voters, one wrong clock does not affect the result.
-pub(super) fn quorum_day(reports: &[VoterReport]) -> Option<u32> {
+fn quorum_day(reports: &[VoterReport]) -> Option<u32> {
     let mut days: Vec<u32> = reports.iter().filter_map(|report| report.day).collect();
     days.sort_unstable_by(|a, b| b.cmp(a));
     days.get(reports.len() / 2).copied()
@@ -160,6 +184,27 @@ mod tests {
         reports[1].range_digest = Some(EXPECTED);
         reports[2].range_digest = Some(EXPECTED);
         assert!(can_evict(EXPECTED, &reports, 1));
+    }
+
+    #[test]
+    fn eviction_during_joint_consensus_needs_a_majority_of_the_new_voters() {
+        let held = Some((1, 5));
+        let old = vec![report("fra", held), report("iad", held), report("sha", held)];
+        let new = vec![report("fra", held), report("sin", None), report("gru", None)];
+        let mut poll = VoterPoll { sets: vec![old, new] };
+        assert!(!poll.allows_eviction(EXPECTED, LAGGARD_ROUNDS));
+        poll.sets[1][1].range_digest = Some(EXPECTED);
+        assert!(poll.allows_eviction(EXPECTED, LAGGARD_ROUNDS));
+    }
+
+    #[test]
+    fn day_during_joint_consensus_needs_a_majority_of_both_voter_sets() {
+        let old = days(&[Some(20_001); 3]);
+        let new = days(&[Some(20_001), None, None]);
+        let mut poll = VoterPoll { sets: vec![old, new] };
+        assert_eq!(poll.day(), None);
+        poll.sets[1][1].day = Some(20_000);
+        assert_eq!(poll.day(), Some(20_000));
     }
 
     #[test]
