@@ -103,7 +103,11 @@ test_mutant() {
             echo "$tried" >>"$logs/found"
             return
         fi
-        [ "$code" -le 1 ] || echo "$name: seed $seed exited with code $code: $(tail -n 1 "$out")" >&2
+        if [ "$code" -gt 1 ]; then
+            echo "$name: seed $seed exited with code $code: $(tail -n 1 "$out")" >&2
+            # Fails the run at its end if the mutant is not the cause.
+            passes_without_mutant "$seed" "$mutant_hours" "$faults" || true
+        fi
     done
     echo "$name NOT FOUND in $tried seeds"
 }

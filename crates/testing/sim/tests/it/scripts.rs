@@ -72,3 +72,11 @@ fn seed_that_fails_without_mutant_is_a_failure_and_no_detection() {
     let (succeeded, printed) = run_mutants(&[("FOUND", "3"), ("SICK", "3")]);
     assert!(!succeeded && printed.contains("a-bug NOT FOUND in 3 seeds"), "{printed}");
 }
+
+#[test]
+fn seed_that_crashes_without_mutant_is_a_failure() {
+    let variables = [("FOUND", "2"), ("DIES", "1")];
+    let (succeeded, printed) = run("mutants.sh", &["--seeds", "3"], &variables);
+    assert!(printed.contains("a-bug found by seed 2 after 2 seeds"), "{printed}");
+    assert!(!succeeded && printed.contains(", 1 FAILED WITHOUT A MUTANT,"), "{printed}");
+}
