@@ -95,7 +95,7 @@ command -v llama-server >/dev/null ||
     micromamba create --yes --quiet --prefix "$cache/llama" --channel conda-forge 'llama.cpp=*=cpu*'
 python3 -m venv "$cache/venv"
 "$cache/venv/bin/pip" install --quiet gguf==0.19.0 huggingface_hub numpy mcp==2.4.1
-if [[ ! -f $cache/chat.gguf || ! -f $cache/embeddings.gguf ]]; then
+if [[ $here/convert.py -nt $cache/chat.gguf || $here/convert.py -nt $cache/embeddings.gguf ]]; then
     "$cache/venv/bin/python" "$here/convert.py" "$cache"
 fi
 # The grammar ends every reply after one word, so that a small model on one thread finishes in time.
