@@ -31,7 +31,6 @@ test("a conversation continues after kill -9 of the site that both pages use @ga
   page: agent,
   newPerson,
 }) => {
-  test.setTimeout(240_000);
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {
     const team = await createTeam(cluster, { site: "fra" });

@@ -9,7 +9,6 @@ import { openWidget, send, transcript as widgetTranscript } from "./support/widg
 const FAILOVER = { timeout: 45_000 };
 
 test("both pages move to another site when their node goes silent", async ({ page: agent, newPerson }) => {
-  test.setTimeout(240_000);
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {
     const team = await createTeam(cluster, { site: "fra" });

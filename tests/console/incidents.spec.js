@@ -292,7 +292,6 @@ test("an admin schedules a peak, keeps a colleague's change, and follows a faile
 });
 
 test("the status page keeps updating after kill -9 of its site", async ({ page }) => {
-  test.setTimeout(180_000);
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {
     const knowsAllSites = async (response) =>

@@ -5,7 +5,8 @@ export default defineConfig({
   // Each test needs a cluster and a browser, and CI machines have two cores.
   workers: 1,
   forbidOnly: true,
-  timeout: 120_000,
+  // Only ends a test that hangs. Each action and assertion has its own limit.
+  timeout: 240_000,
   expect: { timeout: 20_000 },
   reporter: "list",
   use: {

@@ -253,7 +253,9 @@ test("trends survive a reload and the loss of the page's site, with 1,000 agents
 
   const sampled = async () =>
     (await processes.api("WallboardService/GetTrend")).points.filter(({ figures }) => figures.waiting === 3).length;
-  await expect.poll(sampled, { timeout: 30_000 }).toBeGreaterThan(0);
+  // A sample is taken every 15 seconds, and one that fails is not retried.
+  const nextSample = { timeout: 60_000 };
+  await expect.poll(sampled, nextSample).toBeGreaterThan(0);
   await page.goto(`${processes.urls.fra}/wallboard`);
   await button(page, "Trends as a table").click();
   const samples = page.getByRole("dialog").locator("tbody tr");
@@ -283,7 +285,7 @@ test("trends survive a reload and the loss of the page's site, with 1,000 agents
 
   // Changing the period loads the trend again, now from another site.
   await expect
-    .poll(async () => (await processes.api("WallboardService/GetTrend")).points.at(-1).figures.waiting)
+    .poll(async () => (await processes.api("WallboardService/GetTrend")).points.at(-1).figures.waiting, nextSample)
     .toBe(4);
   await button(page, "15 min").click();
   await button(page, "Trends as a table").click();

@@ -50,7 +50,6 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     await expect(texts(widget)).toHaveText(["Can I move my Friday flight to Saturday?", "We will be with you soon."]);
     await expect(widget.getByText("Delivered")).toBeVisible();
     await expect(widget.getByRole("status")).toHaveText("You are number 2 in line.");
-    await expectAccessible(page, "widget-waiting");
     const [first] = (
       await cluster.api("SupervisorService/ListConversations", { queue: team.queue })
     ).conversations.filter((conversation) => conversation.customerDisplayName !== "Alex");
@@ -63,6 +62,7 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     expect(await widget.getByRole("status").textContent(), "announced at most every 15 s").toBe(
       "You are number 2 in line.",
     );
+    await expectAccessible(page, "widget-waiting");
   });
 
   const agent = await logInAgent(cluster, team, page);
@@ -388,7 +388,7 @@ test("a reply in a live chat is read once the widget says so", async ({ page, cl
   await expect(texts(widget).last()).toHaveText("Your code is RX-42.");
   const isRead = async () => {
     const { ticket, entries } = await cluster.api("TicketService/GetTicket", { conversationId });
-    return ticket.customerReadSequence >= entries.find((entry) => entry.text === "Your code is RX-42.").sequence;
+    return ticket.customerReadSequence >= entries.find((entry) => entry.text === "Your code is RX-42.")?.sequence;
   };
   await button(widget, "Minimize").click();
   await expect.poll(isRead).toBe(true);
