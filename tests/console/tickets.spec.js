@@ -78,7 +78,15 @@ test("a question goes from the bot to an agent, waits for the customer, and ends
   await test.step("the customer sees only the replies, with their file", async () => {
     await textbox(page, "Reply").fill(`Is this your baggage tag? ${HOSTILE}`);
     await attach(page, textFile("tag.txt", "LIS 4471"));
+    // The ticket must stay on the screen even if the stream reports the wrap-up before the call returns.
+    await page.route("**/UpdateTicket", async (route) => {
+      const response = await route.fetch();
+      if (response.ok()) await button(page, "Finish wrap-up").waitFor();
+      await route.fulfill({ response });
+    });
     await choose(page, "Other ways to send", "Send and wait");
+    await expect(page.getByText(/\d: Pending$/)).toBeVisible();
+    await page.unroute("**/UpdateTicket");
     await expect(group(page, "Overview")).toContainText(/First response\s*Met\s*Resolution\s*Paused/);
     await button(page, "Finish wrap-up").click();
     await button(widget, "Back").click();

@@ -5,7 +5,7 @@ import { me } from "../../app/session.js";
 import { toast } from "../../components/toast.js";
 import { focusRequest, moveOn, resolve } from "../agent/actions.js";
 import { explained, requireSession } from "../agent/session.js";
-import { isOpen } from "../agent/work.js";
+import { isOpen, stageOf } from "../agent/work.js";
 import { drained } from "../composer/outbox.js";
 import { isOpenItem, minePath, openNext } from "../paths.js";
 import { setSaved } from "../saved.js";
@@ -27,7 +27,8 @@ export function leave({ id, work }, updated) {
   if (isWorkable(updated)) return toast(t("staysOpen"), "accent");
   toast(t("statusSet", { id: updated.ticketId, status: label(updated.status) }));
   if (callIn(work?.id)) return;
-  if (work && isOpen(work)) {
+  // This needs the stage from before the change. `isOpen` would see a wrap-up that the stream has reported since.
+  if (work && ["active", "onHold"].includes(stageOf(work))) {
     setSaved(work.id, "isFinished", true);
     void moveOn(work.id);
   } else if (isOpenItem(id)) openNext();
