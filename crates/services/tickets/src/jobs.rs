@@ -96,14 +96,11 @@ impl Worker for Jobs {
     }
 }
 
+// Jobs have no horizon, because staff choose the date of a follow-up.
 #[async_trait::async_trait]
 impl Timer for Jobs {
     fn kind(&self) -> &'static str {
         Job::KIND
-    }
-
-    fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY.delay_ms_max)
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {

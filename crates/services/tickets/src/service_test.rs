@@ -524,6 +524,8 @@ async fn due_follow_up_reopens_the_ticket_for_its_user_unless_canceled() {
         .await
         .unwrap();
     fixture.move_to(&id, Status::Resolved).await;
+    // The runner looks for misdated timers meanwhile, and must not take the follow-up for one.
+    fixture.pass(0).await;
     fixture.pass(HOUR - 1).await;
     assert_eq!(fixture.ticket(&id).await.status(), Status::Resolved);
     fixture.pass(1).await;
