@@ -78,7 +78,7 @@ pub fn decode(cell: u32, mut block: Bytes) -> Option<Vec<HashedRecord>> {
     let (uncompressed_len, compression) = (block.get_u32_le() as usize, block.get_u8());
     let count = usize::from(block.get_u8());
     block.advance(2);
-    if uncompressed_len > BLOCK_BYTES_MAX {
+    if uncompressed_len > BLOCK_BYTES_MAX || count > BLOCK_RECORDS_MAX {
         return None;
     }
     let mut uncompressed: Bytes = match compression {
@@ -238,6 +238,17 @@ mod tests {
         let large: Vec<ArchiveRecord> = (0..40).map(|n| record(n, vec![1; 40 << 10])).collect();
         assert_eq!(records_for_next_block(&large), 2);
         assert_eq!(records_for_next_block(&[record(1, vec![0; BLOB_BYTES_MAX])]), 1);
+    }
+
+    #[test]
+    fn block_with_too_many_records_is_malformed() {
+        let decodes = |count| {
+            let mut block = Vec::new();
+            encode(&mut block, &vec![record(1, Vec::new()); count]);
+            decode(7, block.into()).is_some()
+        };
+        assert!(decodes(BLOCK_RECORDS_MAX));
+        assert!(!decodes(BLOCK_RECORDS_MAX + 1));
     }
 
     #[test]

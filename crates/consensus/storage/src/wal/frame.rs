@@ -130,8 +130,9 @@ impl BatchEncoder {
 /// Parses and validates the frame at `offset`.
 pub fn parse(salt: u32, bytes: &Bytes, offset: usize) -> Result<LogFrame, FrameError> {
     let raw = LOG_FORMAT.parse(salt, bytes, offset)?;
-    if raw.header.batch == u64::MAX {
-        return Err(FrameError::Invalid); // No batch could follow this one.
+    // Batches are numbered from 1, and no batch could follow `u64::MAX`.
+    if !(1..u64::MAX).contains(&raw.header.batch) {
+        return Err(FrameError::Invalid);
     }
     let body = FrameBody::decode(raw.header.kind, raw.body).ok_or(FrameError::Invalid)?;
     Ok(LogFrame {
@@ -296,6 +297,12 @@ mod tests {
         assert!(parse(7, &entry(u64::MAX - 1, u64::MAX - 1), 0).is_ok());
         assert_eq!(parse(7, &entry(u64::MAX, 1), 0), Err(FrameError::Invalid));
         assert_eq!(parse(7, &entry(1, u64::MAX), 0), Err(FrameError::Invalid));
+    }
+
+    #[test]
+    fn frame_with_batch_number_zero_is_invalid() {
+        assert!(parse(7, &entry(1, 1), 0).is_ok());
+        assert_eq!(parse(7, &entry(1, 0), 0), Err(FrameError::Invalid));
     }
 
     #[test]

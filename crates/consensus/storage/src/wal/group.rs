@@ -333,7 +333,7 @@ impl GroupLog {
         let bytes = segment.reader.read_at(start, len as usize).await;
         let bytes = bytes.map_err(|error| WalError::Read { reason: error.to_string().into() })?;
         let mut records = Vec::with_capacity(locations.len());
-        for (index, location) in (first..).zip(locations) {
+        for (index, location) in (first..u64::MAX).zip(locations) {
             let offset = u64::from(location.offset) - start;
             let frame = parse(segment.salt, &bytes, offset as usize).ok();
             let entry = frame.filter(|frame| frame.group == self.id()).map(|frame| frame.body);

@@ -180,7 +180,7 @@ impl WrittenLog {
     /// Updates the locations of the entries from index `first` onward after they were rewritten.
     /// Entries that have since been removed or replaced are skipped.
     pub fn update_locations(&mut self, first: u64, locations: &[EntryLocation]) {
-        for (index, location) in (first..).zip(locations) {
+        for (index, location) in (first..u64::MAX).zip(locations) {
             let at = index.checked_sub(self.first).map(|at| at as usize);
             let retained = at.and_then(|at| self.locations.get_mut(at));
             if let Some(retained) = retained.filter(|retained| retained.chain == location.chain) {

@@ -448,3 +448,12 @@ async fn entry_storage_reports_location_and_chain_hash() {
     assert!(matches!(log.entry_storage(3), EntryStorage::Stored { .. }));
     assert_eq!(log.entry_storage(4), EntryStorage::Missing);
 }
+
+#[tokio::test]
+async fn entry_with_the_highest_valid_index_is_read_from_disk() {
+    let disk = MemoryDisk::default();
+    let log = open(&disk).await.group(GROUP);
+    append_durably(&log, vec![entry(u64::MAX - 1, "last")]).await.unwrap();
+    let disk = disk.crash(&Unsynced::Lost);
+    assert_eq!(indexes(&open(&disk).await.group(GROUP)).await, [u64::MAX - 1]);
+}
