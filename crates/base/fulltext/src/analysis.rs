@@ -1,10 +1,11 @@
 //! Splits text into the terms that an index stores.
 //!
 //! The language of a query is rarely known, so each word has both its English and its German stem.
+//! The latter has no accents, so a word also matches when it is typed without them.
 //! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
 
 use frostem::{Algorithm, Stemmer};
-use text::{fold, simplified};
+use text::{fold, simplified, unaccented};
 
 /// Longer words are truncated, because they are identifiers or noise.
 const WORD_CHARS_MAX: usize = 40;
@@ -14,7 +15,7 @@ const WORD_CHARS_MAX: usize = 40;
 pub struct Word {
     /// The English stem, or one or two Chinese characters in their simplified form.
     pub term: String,
-    /// The German stem, if it differs from `term`.
+    /// The German stem of the word without its accents, if it differs from `term`.
     pub alternative: Option<String>,
 }
 
@@ -50,6 +51,9 @@ pub fn words(text: &str) -> Vec<Word> {
         }
         if !word.is_empty() {
             let term = english.stem(&word).into_owned();
+            if !word.is_ascii() {
+                word = word.chars().map(unaccented).collect();
+            }
             let alternative = Some(german.stem(&word).into_owned()).filter(|stem| *stem != term);
             words.push(Word { term, alternative });
             word.clear();
@@ -88,6 +92,13 @@ mod tests {
             assert!(is_match(left, right), "{left} and {right}");
         }
         assert!(!is_match("refund", "return"));
+    }
+
+    #[test]
+    fn accents_of_latin_letters_are_optional() {
+        assert!(is_match("Envío RÉSERVÉE ação Łódź Nguyễn", "envio reservee acao lodz nguyen"));
+        assert!(is_match("Müller Müller", "Mueller Muller"));
+        assert!(!is_match("мой", "мои"));
     }
 
     #[test]

@@ -121,6 +121,17 @@ pub fn simplified(letter: char) -> char {
     found.map_or(letter, |at| SIMPLIFIED[at].1)
 }
 
+/// Returns a [folded](fold) Latin letter without its accents, and any other character as it is.
+pub fn unaccented(character: char) -> char {
+    match character {
+        // Unicode does not decompose letters with a stroke.
+        'đ' => 'd',
+        'ł' => 'l',
+        'ø' => 'o',
+        _ => character.nfd().next().filter(char::is_ascii_alphabetic).unwrap_or(character),
+    }
+}
+
 /// Returns the normal form of a tag, such as a topic: [folded](fold), with no whitespace at either
 /// end and single spaces between words.
 pub fn normalize_tag(tag: &str) -> String {

@@ -15,7 +15,7 @@ use requests::{limits, normalize};
 use service_kit::{
     Entity as _, Order, Scan, ask_groups, invalid_page_token, merge_runs, principal,
 };
-use text::simplified;
+use text::{simplified, unaccented};
 use tokio::time::timeout;
 
 use crate::callers::number_digits;
@@ -101,6 +101,10 @@ fn words(profile: &Profile) -> Vec<String> {
             starts_word = !character.is_alphanumeric();
         }
     }
+    let without_accents = words.iter().filter_map(|word| {
+        Some(String::from_iter(word.chars().map(unaccented))).filter(|plain| plain != word)
+    });
+    words.extend(Vec::from_iter(without_accents));
     words.truncate(NAME_KEYS_MAX);
     let addresses = profile.members.iter().map(|member| &member.address);
     let others = std::iter::once(&details.external_id).chain(addresses);
@@ -136,6 +140,15 @@ fn is_match(profile: &Profile, query: &str) -> bool {
     let starts = |part: &str| words.iter().any(|word| word.starts_with(part));
     let query = canonical(query);
     starts(&query) || query.split(' ').all(starts)
+}
+
+/// Returns true if a scan of `prefixes` has met the profile before `cursor`, under another of its
+/// words. A cursor has an index key, a NUL and an ID.
+fn is_on_earlier_page(profile: &Profile, prefixes: &BTreeSet<String>, cursor: &str) -> bool {
+    index_keys(profile).iter().any(|key| {
+        prefixes.iter().any(|prefix| key.starts_with(prefix))
+            && format!("{key}\0{}", profile.id).as_str() <= cursor
+    })
 }
 
 impl Service {
@@ -207,7 +220,9 @@ impl Service {
                     break;
                 }
                 let items = page.items.into_iter().map(|stored| stored.value);
-                let items = items.filter(|profile| is_match(profile, query));
+                let items = items.filter(|profile| {
+                    is_match(profile, query) && !is_on_earlier_page(profile, &keys, &cursors[&cell])
+                });
                 found.extend(items.map(|profile| (profile.id.clone(), profile)));
                 if !page.next_cursor.is_empty() {
                     unfinished.insert(cell, page.next_cursor);

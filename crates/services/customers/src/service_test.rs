@@ -673,20 +673,30 @@ async fn search_by_ids_returns_only_those_profiles_that_exist() {
 #[tokio::test(start_paused = true)]
 async fn spellings_of_a_name_find_each_other_across_pages() {
     let fixture = Fixture::new();
-    let names = ["Müller", "Mueller", "Bauermüller", "張偉", "张伟", "Muller"];
-    let rows = (0..90).map(|n| format!("{},x{n}\n", names[n % names.len()]));
+    let names = ["Müller", "Mueller", "Bauermüller", "張偉", "张伟", "Muller", "José García"];
+    let rows = (0..105).map(|n| format!("{},x{n}\n", names[n % names.len()]));
     let rows = String::from_iter(rows);
     fixture.import(&format!("name,identity.web-de\n{rows}")).await;
-    for (query, count) in
-        [("MÜLL", 30), ("mueller", 30), ("bauermueller", 15), ("张伟", 30), ("偉", 30)]
-    {
+    for (query, count) in [
+        ("MÜLL", 30),
+        ("mueller", 30),
+        ("bauermueller", 15),
+        ("张伟", 30),
+        ("偉", 30),
+        ("muller", 30),
+        ("jose garcia", 15),
+        ("josé", 15),
+        ("m", 45),
+    ] {
         let query = query.to_owned();
         let mut request = SearchCustomersRequest { query, ..Default::default() };
         let first = fixture.call(request.clone()).await.unwrap();
         let mut found = first.customers;
-        if !first.next_page_token.is_empty() {
-            request.page_token = first.next_page_token;
-            found.extend(fixture.call(request.clone()).await.unwrap().customers);
+        request.page_token = first.next_page_token;
+        while !request.page_token.is_empty() {
+            let next = fixture.call(request.clone()).await.unwrap();
+            found.extend(next.customers);
+            request.page_token = next.next_page_token;
         }
         let ids = std::collections::BTreeSet::from_iter(
             found.iter().map(|customer| &customer.customer_id),
