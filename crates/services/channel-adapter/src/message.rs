@@ -185,6 +185,8 @@ pub enum DeliveryStatus {
 pub struct Suspended {
     /// The claimed sender. May be empty.
     pub sender: String,
+    /// The subject of a mail. May be empty.
+    pub subject: String,
     /// Why the data did not become a message.
     pub cause: SuspensionCause,
     /// The cause in detail, for staff.

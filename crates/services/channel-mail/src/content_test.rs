@@ -176,3 +176,13 @@ fn inline_answers_forwarded_mail_and_signatures_are_no_history() {
         assert_eq!(quotes::new_bytes(text), text.len(), "{text}");
     }
 }
+
+#[test]
+fn each_html_part_starts_a_new_line() {
+    let mail = message(
+        "Content-Type: multipart/mixed; boundary=a\n\n\
+         --a\nContent-Type: text/html\n\n<html><body>alpha</body></html>\n\
+         --a\nContent-Type: text/html\n\nomega\n--a--\n",
+    );
+    assert_eq!(mail.text, "alpha\nomega");
+}

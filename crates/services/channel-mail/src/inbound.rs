@@ -89,6 +89,7 @@ fn suspended(raw: &Bytes, mail: &Part<'_>, own_address: &str, reason: &str) -> S
     let author = sender::author(mail, own_address);
     Suspended {
         sender: author.map_or_else(|| sender::claimed(mail), |author| author.mailbox.address),
+        subject: subject(mail),
         cause: SuspensionCause::Unreadable,
         reason: reason.to_owned(),
         raw: raw.clone(),

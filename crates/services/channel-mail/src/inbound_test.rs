@@ -335,3 +335,9 @@ fn truncated_mail_never_panics() {
         release(&raw[..length]);
     }
 }
+
+#[test]
+fn mail_without_a_valid_sender_keeps_its_subject() {
+    let event = read("From: nobody\nSubject: Parcel\n\nWhere is it?");
+    assert!(matches!(event, Some(Event::Suspended(mail)) if mail.subject == "Parcel"));
+}

@@ -168,7 +168,7 @@ pub(crate) fn suspended(sender: &str, reason: &str, raw: &[u8]) -> Event {
         reason: reason.to_owned(),
         raw: Bytes::copy_from_slice(raw),
         size_bytes: raw.len() as u64,
-        reference: String::new(),
+        ..Suspended::default()
     })
 }
 

@@ -279,6 +279,15 @@ async fn own_mail_is_suspended_but_a_forged_sender_or_another_cluster_is_deliver
 }
 
 #[tokio::test(start_paused = true)]
+async fn mail_that_cannot_be_released_is_listed_with_its_subject() {
+    let node = Fixture::start().await;
+    let unreadable = Suspended { subject: "Parcel".to_owned(), ..Suspended::default() };
+    node.deliver(MAIL, Event::Suspended(unreadable)).await;
+    let entry = suspended(&node, false).await.remove(0);
+    assert_eq!((&*entry.subject, entry.releasable), ("Parcel", false));
+}
+
+#[tokio::test(start_paused = true)]
 async fn released_mail_is_whole_and_marked_and_its_sender_can_be_allowed() {
     let node = Fixture::start().await;
     node.deliver(MAIL, Event::Suspended(forged(&"x".repeat(300_000)))).await;

@@ -241,11 +241,12 @@ impl Service {
         let key = hash(&[account, &data.sender, &data.size_bytes.to_string(), &content]);
         let sender = read.map_or(data.sender.as_str(), |message| self.author_of(account, message));
         let mail = read.and_then(|message| message.mail.as_deref());
+        let subject = mail.map_or(&data.subject, |mail| &mail.subject);
         let entry = SuspendedMessage {
             sender: truncate(sender, ID_BYTES_MAX).to_owned(),
             size_bytes: data.size_bytes,
             cause: cause.into(),
-            subject: mask_text(mail.map_or("", |mail| truncate(&mail.subject, SUBJECT_BYTES_MAX))),
+            subject: mask_text(truncate(subject, SUBJECT_BYTES_MAX)),
             releasable: read.is_some(),
             ..self.new_entry(account, &key, &data.reason)?
         };

@@ -152,7 +152,7 @@ impl Provider {
             reason: "it looks like spam".to_owned(),
             size_bytes: raw.len() as u64,
             raw,
-            reference: String::new(),
+            ..Suspended::default()
         }));
     }
 
