@@ -7,6 +7,7 @@ use std::time::Duration;
 use ports::Authenticator;
 use proto_api::v1::{Principal, Refusal, Role};
 use records::Query;
+use requests::errors::unauthenticated;
 use service_kit::block_list::{BLOCK_KIND, DISABLED_WIDGET_KIND};
 use service_kit::{CONTROL_GROUP, Entity as _};
 use tokio::sync::watch;
@@ -29,8 +30,12 @@ impl Authenticator for Auth {
         token: &str,
         address: Option<IpAddr>,
     ) -> Result<Principal, Refusal> {
-        if token == DEV_TOKEN && self.deps.dev_credentials {
-            return Ok(system_admin("system:dev", 0));
+        if token == DEV_TOKEN {
+            return match self.deps.dev_credentials {
+                true => Ok(system_admin("system:dev", 0)),
+                // The CLI sends this token to a local node if the user has given none.
+                false => Err(unauthenticated("you are not signed in")),
+            };
         }
         if let Some(key) = token.strip_prefix(api_keys::PREFIX) {
             return api_keys::authenticate(self, key);

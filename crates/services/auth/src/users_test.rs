@@ -159,7 +159,8 @@ async fn sample_users_work_only_in_dev_mode_even_with_the_same_records() {
     };
     let production = crate::register(&dev.context, &mut Default::default(), deps).await.unwrap();
     assert_eq!(reason(production.authenticate(&token)), Some(Unauthenticated));
-    assert_eq!(reason(production.authenticate("dev")), Some(Unauthenticated));
+    let refused = production.authenticate("dev").unwrap_err();
+    assert_eq!((refused.reason(), &*refused.message), (Unauthenticated, "you are not signed in"));
 }
 
 #[tokio::test]
