@@ -17,6 +17,8 @@ use service_kit::{Event, has_ended, locate_conversation};
 
 /// A queue that every agent can serve.
 pub(crate) const QUEUE: &str = "account-en";
+/// An agent who has no session, and so cannot pick a conversation.
+pub(crate) const OFFLINE_AGENT: &str = "offline";
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Conversation {
@@ -168,6 +170,9 @@ impl Engine {
 
     pub(crate) fn pick(&self, id: &str, agent: &str) -> Result<(), Refusal> {
         match self.get(id).summary.agent.as_str() {
+            "" if agent == OFFLINE_AGENT => {
+                return Err(refusal(ErrorReason::AgentNotReady, "offline"));
+            }
             "" => {}
             owner if owner == agent => return Ok(()),
             _ => return Err(refusal(ErrorReason::NotOwner, "taken")),

@@ -368,6 +368,7 @@ impl Service {
     ///
     /// # Errors
     /// An agent who cannot take a live chat gets `NOT_OWNER`, or the refusal of `PickConversation`.
+    /// So do other staff who pick a waiting one, because it would still count as unanswered.
     pub(crate) async fn write_into(
         &self,
         conversation: &ConversationSummary,
@@ -378,7 +379,8 @@ impl Service {
         let caller = principal(call)?;
         let line = Line::of(comment)?;
         let id = &conversation.conversation_id;
-        let must_own = !conversation.asynchronous && caller.role() == Role::Agent;
+        let takes = picks && owner(conversation).is_empty() && !caller.agent.is_empty();
+        let must_own = !conversation.asynchronous && (takes || caller.role() == Role::Agent);
         let may_own = match owner(conversation) {
             "" => picks || must_own,
             agent => agent == caller.agent,

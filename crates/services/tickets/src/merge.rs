@@ -159,6 +159,8 @@ impl Edit<'_> {
             self.mail.set_apart(source.mail(), &self.ticket.customer);
         }
         if status.from != label(TicketStatus::Resolved.as_str_name()) {
+            let priority = source.ticket().priority.max(self.ticket.priority);
+            self.apply(&TicketChanges { priority, ..TicketChanges::default() });
             self.exchange.unseen_wall_ms = self.policy.now_ms;
             let was_workable = ["new", "open"].contains(&status.from.as_str());
             if was_workable || !self.ticket.is_active() {

@@ -5,6 +5,7 @@ use service_kit::{DataSubject, Delivery, PersonalData as _, Tickets as _};
 
 use crate::fixture_test::{Fixture, address};
 use crate::mail_test::{ANN, deliver, mail, person, reply_with, to};
+use crate::service_test::changes;
 use crate::sync_test::{answer, ask};
 use crate::v1::{TicketStatus as Status, *};
 
@@ -49,6 +50,25 @@ async fn merge_of_one_customer_redirects_replies() {
     assert_eq!(fixture.texts(&kept).await, ["one", "two", "three"]);
     assert_eq!(fixture.ticket(&kept).await.status(), Status::Open);
     assert_eq!((fixture.engine.list(false).len(), fixture.events("ticket.resolved")), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn remaining_ticket_takes_the_higher_priority_of_an_unresolved_one() {
+    use TicketPriority::{Low, Normal, Urgent};
+    for (priority, status, expected) in [
+        (Urgent, Status::Open, Urgent),
+        (Low, Status::Open, Normal),
+        (Urgent, Status::Resolved, Normal),
+    ] {
+        let fixture = Fixture::start();
+        let kept = write(&fixture, ANN, "mail:a", "one").await;
+        let merged = write(&fixture, ANN, "mail:b", "two").await;
+        let prioritize = changes(|changes| changes.set_priority(priority));
+        fixture.update(&merged, |request| request.changes = prioritize).await.unwrap();
+        fixture.move_to(&merged, status).await;
+        merge(&fixture, &merged, &kept).await.unwrap();
+        assert_eq!(fixture.ticket(&kept).await.priority(), expected, "{priority:?}, {status:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

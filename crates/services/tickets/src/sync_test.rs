@@ -1,7 +1,7 @@
 //! Tests that tickets and their conversations follow each other, with the default settings.
 
 use proto_api::v1::author::Kind as By;
-use proto_api::v1::{ErrorReason, OpenRequest};
+use proto_api::v1::{ErrorReason, OpenRequest, Principal};
 use service_kit::erasures::Tombstone;
 use service_kit::testing::fill;
 use service_kit::{
@@ -10,8 +10,8 @@ use service_kit::{
 };
 
 use crate::customer_test::leave_message;
-use crate::engine_test::author;
-use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, address};
+use crate::engine_test::{OFFLINE_AGENT, author};
+use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, address, staff};
 use crate::service_test::{DAY, changes};
 use crate::v1::{TicketStatus as Status, *};
 
@@ -105,6 +105,25 @@ async fn reply_picks_the_chat_and_appears_once() {
     fixture.pass(0).await;
     assert_eq!(fixture.texts(&id).await, ["Where-is-my-bag?", "Tonight", "Tonight"]);
     assert_eq!(fixture.engine.list(false), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_who_cannot_take_a_waiting_chat_sends_nothing() {
+    let fixture = Fixture::start();
+    let offline = Principal { agent: OFFLINE_AGENT.to_owned(), ..staff("sam") };
+    let (conversation, id) = ask(&fixture, "web-us").await;
+    let refused = fixture.call_as(offline.clone(), answer(&id, Status::Resolved)).await;
+    assert_eq!(refused, Err(ErrorReason::AgentNotReady));
+    assert_eq!(fixture.texts(&id).await, ["Where-is-my-bag?"]);
+
+    // Neither a colleague's chat nor a message has to be taken first.
+    fixture.engine.pick(&conversation, GRACE).unwrap();
+    fixture.pass(1).await;
+    let (_, message_id) = ask(&fixture, MESSENGER).await;
+    for id in [id, message_id] {
+        fixture.call_as(offline.clone(), answer(&id, Status::Open)).await.unwrap();
+        assert_eq!(fixture.texts(&id).await, ["Where-is-my-bag?", "Tonight"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

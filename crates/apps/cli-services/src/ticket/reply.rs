@@ -56,8 +56,9 @@ enum StatusAfterReply {
 
 /// Send a message to a ticket's customer, on whichever channel reaches them.
 ///
-/// An unassigned ticket is assigned to you. Recipients and a subject apply only to email. A mail
-/// ends with your signature, and leaves after ten seconds.
+/// An unassigned ticket is assigned to you. To take a live chat, you must have the inbox open.
+/// Recipients and a subject apply only to email, and others in the thread get a copy only with
+/// --cc. A mail ends with your signature, and leaves after ten seconds.
 #[derive(Args)]
 pub(super) struct ReplyArgs {
     #[command(flatten)]
@@ -113,8 +114,13 @@ pub(super) async fn reply(args: ReplyArgs) -> Result<Exit, CliError> {
 fn describe_reply(response: api::ReplyToTicketResponse) -> String {
     let entry = response.entry.unwrap_or_default();
     let delivery = timeline::delivery(&entry).unwrap_or_else(|| "stored".to_owned());
-    let status = enum_label(response.ticket.unwrap_or_default().status());
-    format!("reply {} is {delivery}; the ticket is {status}", entry.sequence)
+    let ticket = response.ticket.unwrap_or_default();
+    let is_open = matches!(ticket.status(), api::TicketStatus::New | api::TicketStatus::Open);
+    let state = match is_open && ticket.live && ticket.assignee.is_empty() {
+        true => "the chat still waits for an agent".to_owned(),
+        false => format!("the ticket is {}", enum_label(ticket.status())),
+    };
+    format!("reply {} is {delivery}; {state}", entry.sequence)
 }
 
 /// Send a mail with a subject of its own, and print the ID of its new ticket.
@@ -173,6 +179,14 @@ mod tests {
             let value = api::TicketStatus::try_from(*status as i32).unwrap();
             assert_eq!(enum_label(value), status.to_possible_value().unwrap().get_name());
         }
+    }
+
+    #[test]
+    fn reply_that_has_not_taken_the_chat_says_so() {
+        let status = api::TicketStatus::Open.into();
+        let ticket = api::Ticket { status, live: true, ..Default::default() };
+        let response = api::ReplyToTicketResponse { ticket: Some(ticket), entry: None };
+        assert!(describe_reply(response).ends_with("; the chat still waits for an agent"));
     }
 
     #[test]
