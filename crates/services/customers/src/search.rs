@@ -1,6 +1,7 @@
 //! Finds profiles through index keys: `w/WORD` for each word, and `t/TIME/ID` for the last change.
 //!
-//! Keys have the profile's own spelling. A search scans each equivalent spelling of its first word.
+//! Keys have the profile's own spelling, and a name also has keys without its accents. A search
+//! scans each equivalent spelling of its first word.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -10,10 +11,11 @@ use futures::future::{join_all, try_join_all};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use records::limits::INDEX_KEYS_MAX;
+use records::{Query, Record};
 use requests::errors::field_invalid;
 use requests::{limits, normalize};
 use service_kit::{
-    Entity as _, Order, Scan, ask_groups, invalid_page_token, merge_runs, principal,
+    Entity as _, Order, Scan, Stored, ask_groups, invalid_page_token, merge_runs, principal,
 };
 use text::{simplified, unaccented};
 use tokio::time::timeout;
@@ -101,17 +103,17 @@ fn words(profile: &Profile) -> Vec<String> {
             starts_word = !character.is_alphanumeric();
         }
     }
-    let without_accents = words.iter().filter_map(|word| {
-        Some(String::from_iter(word.chars().map(unaccented))).filter(|plain| plain != word)
-    });
-    words.extend(Vec::from_iter(without_accents));
     words.truncate(NAME_KEYS_MAX);
+    let without_accents = Vec::from_iter(words.iter().filter_map(|word| {
+        Some(String::from_iter(word.chars().map(unaccented))).filter(|plain| plain != word)
+    }));
     let addresses = profile.members.iter().map(|member| &member.address);
     let others = std::iter::once(&details.external_id).chain(addresses);
     for text in others.chain(&details.tags) {
         words.push(fold(text).trim_start_matches('+').to_owned());
     }
     words.extend(details.fields.values().filter_map(|value| number_digits(value)));
+    words.extend(without_accents);
     words.retain(|word| !word.is_empty());
     words
 }
@@ -144,10 +146,10 @@ fn is_match(profile: &Profile, query: &str) -> bool {
 
 /// Returns true if a scan of `prefixes` has met the profile before `cursor`, under another of its
 /// words. A cursor has an index key, a NUL and an ID.
-fn is_on_earlier_page(profile: &Profile, prefixes: &BTreeSet<String>, cursor: &str) -> bool {
-    index_keys(profile).iter().any(|key| {
+fn is_on_earlier_page(profile: &Record, prefixes: &BTreeSet<String>, cursor: &str) -> bool {
+    profile.index_keys.iter().any(|key| {
         prefixes.iter().any(|prefix| key.starts_with(prefix))
-            && format!("{key}\0{}", profile.id).as_str() <= cursor
+            && format!("{key}\0{}", profile.key.id()).as_str() <= cursor
     })
 }
 
@@ -203,7 +205,7 @@ impl Service {
                 let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, key);
                 scan.cursor.clone_from(&cursors[&cell]);
                 scan.limit = limit as u32;
-                reads.push(store.scan::<Profile>(cell, scan));
+                reads.push(store.query(cell, Query::Scan(scan), None));
             }
             try_join_all(reads)
         };
@@ -214,16 +216,18 @@ impl Service {
         for (cell, pages) in answers.cells.into_iter().zip(answers.found) {
             let mut taken = 0;
             for (key, page) in keys.iter().zip(pages) {
-                taken += page.items.len();
+                taken += page.records.len();
                 if taken > limit {
                     unfinished.insert(cell, key.clone());
                     break;
                 }
-                let items = page.items.into_iter().map(|stored| stored.value);
-                let items = items.filter(|profile| {
-                    is_match(profile, query) && !is_on_earlier_page(profile, &keys, &cursors[&cell])
-                });
-                found.extend(items.map(|profile| (profile.id.clone(), profile)));
+                for record in &page.records {
+                    let profile = Stored::<Profile>::decode(record)?.value;
+                    let is_new = !is_on_earlier_page(record, &keys, &cursors[&cell]);
+                    if is_new && is_match(&profile, query) {
+                        found.insert(profile.id.clone(), profile);
+                    }
+                }
                 if !page.next_cursor.is_empty() {
                     unfinished.insert(cell, page.next_cursor);
                     break;
@@ -283,4 +287,22 @@ async fn search(
     }
     response.customers.extend(join_all(checks).await.into_iter().flatten());
     Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use records::Key;
+
+    use super::*;
+
+    #[test]
+    fn only_stored_keys_put_a_profile_on_an_earlier_page() {
+        let is_repeat = |keys: &[&str]| {
+            let mut profile = Record::new(Key::new(Profile::KIND, "cus_1_2"), Vec::new());
+            profile.index_keys = keys.iter().map(|&key| key.into()).collect();
+            is_on_earlier_page(&profile, &spelling_keys("garc"), "w/garcía\0cus_1_1")
+        };
+        assert!(is_repeat(&["w/garcía", "w/garcia"]));
+        assert!(!is_repeat(&["w/garcía", "w/ana"]));
+    }
 }

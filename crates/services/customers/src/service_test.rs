@@ -673,7 +673,15 @@ async fn search_by_ids_returns_only_those_profiles_that_exist() {
 #[tokio::test(start_paused = true)]
 async fn spellings_of_a_name_find_each_other_across_pages() {
     let fixture = Fixture::new();
-    let names = ["Müller", "Mueller", "Bauermüller", "張偉", "张伟", "Muller", "José García"];
+    let names = [
+        "Müller",
+        "Mueller",
+        "Bauermüller",
+        "張偉",
+        "张伟",
+        "Muller",
+        "José Ramón de los Ángeles Pérez García",
+    ];
     let rows = (0..105).map(|n| format!("{},x{n}\n", names[n % names.len()]));
     let rows = String::from_iter(rows);
     fixture.import(&format!("name,identity.web-de\n{rows}")).await;
