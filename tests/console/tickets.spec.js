@@ -37,6 +37,24 @@ async function download(page, file) {
   return readFile(await saved.path(), "utf8");
 }
 
+/**
+ * Holds back the successful responses of a method, and returns a function that releases them. A route cannot do this in
+ * Firefox, where `route.fetch` sends the request without its body.
+ */
+async function holdResponses(page, method) {
+  const hold = await page.evaluateHandle((path) => {
+    const released = Promise.withResolvers();
+    const send = globalThis.fetch;
+    globalThis.fetch = async (...request) => {
+      const response = await send(...request);
+      if (response.ok && response.url.endsWith(path)) await released.promise;
+      return response;
+    };
+    return released;
+  }, `/${method}`);
+  return () => hold.evaluate((released) => released.resolve());
+}
+
 test("a question goes from the bot to an agent, waits for the customer, and ends with a survey @gate", async ({
   page,
   newPerson,
@@ -79,14 +97,12 @@ test("a question goes from the bot to an agent, waits for the customer, and ends
     await textbox(page, "Reply").fill(`Is this your baggage tag? ${HOSTILE}`);
     await attach(page, textFile("tag.txt", "LIS 4471"));
     // The ticket must stay on the screen even if the stream reports the wrap-up before the call returns.
-    await page.route("**/UpdateTicket", async (route) => {
-      const response = await route.fetch();
-      if (response.ok()) await button(page, "Finish wrap-up").waitFor();
-      await route.fulfill({ response });
-    });
+    const release = await holdResponses(page, "UpdateTicket");
     await choose(page, "Other ways to send", "Send and wait");
+    await button(page, "Finish wrap-up").waitFor();
+    expect(await page.getByText(/\d: Pending$/).count()).toBe(0);
+    await release();
     await expect(page.getByText(/\d: Pending$/)).toBeVisible();
-    await page.unroute("**/UpdateTicket");
     await expect(group(page, "Overview")).toContainText(/First response\s*Met\s*Resolution\s*Paused/);
     await button(page, "Finish wrap-up").click();
     await button(widget, "Back").click();
