@@ -19,6 +19,8 @@ use service_kit::{Event, has_ended, locate_conversation};
 pub(crate) const QUEUE: &str = "account-en";
 /// An agent who has no session, and so cannot pick a conversation.
 pub(crate) const OFFLINE_AGENT: &str = "offline";
+/// An agent who has no capacity to pick a conversation.
+pub(crate) const BUSY_AGENT: &str = "busy";
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Conversation {
@@ -171,8 +173,9 @@ impl Engine {
     pub(crate) fn pick(&self, id: &str, agent: &str) -> Result<(), Refusal> {
         match self.get(id).summary.agent.as_str() {
             "" if agent == OFFLINE_AGENT => {
-                return Err(refusal(ErrorReason::AgentNotReady, "offline"));
+                return Err(refusal(ErrorReason::AgentNotLoggedIn, "offline"));
             }
+            "" if agent == BUSY_AGENT => return Err(refusal(ErrorReason::AgentAtCapacity, "busy")),
             "" => {}
             owner if owner == agent => return Ok(()),
             _ => return Err(refusal(ErrorReason::NotOwner, "taken")),

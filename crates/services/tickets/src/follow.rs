@@ -368,7 +368,7 @@ impl Service {
     ///
     /// # Errors
     /// An agent who cannot take a live chat gets `NOT_OWNER`, or the refusal of `PickConversation`.
-    /// So do other staff who pick a waiting one, because it would still count as unanswered.
+    /// Other staff are refused only if they lack a session, which they can remedy.
     pub(crate) async fn write_into(
         &self,
         conversation: &ConversationSummary,
@@ -379,8 +379,7 @@ impl Service {
         let caller = principal(call)?;
         let line = Line::of(comment)?;
         let id = &conversation.conversation_id;
-        let takes = picks && owner(conversation).is_empty() && !caller.agent.is_empty();
-        let must_own = !conversation.asynchronous && (takes || caller.role() == Role::Agent);
+        let must_own = !conversation.asynchronous && caller.role() == Role::Agent;
         let may_own = match owner(conversation) {
             "" => picks || must_own,
             agent => agent == caller.agent,
@@ -389,7 +388,15 @@ impl Service {
             let Err(refused) = self.reply_as(&caller.agent, id, &line).await else {
                 return Ok(());
             };
-            use ErrorReason::{ConversationClosed, ConversationFull, WrongState};
+            use ErrorReason::{
+                AgentNotLoggedIn, AgentUnreachable, ConversationClosed, ConversationFull,
+                WrongState,
+            };
+            let lacks_session = matches!(refused.reason(), AgentNotLoggedIn | AgentUnreachable);
+            if lacks_session && !conversation.asynchronous {
+                let message = "open the inbox in the console to answer a live chat".to_owned();
+                return Err(Refusal { message, ..refused });
+            }
             let has_no_owner =
                 matches!(refused.reason(), ConversationClosed | ConversationFull | WrongState);
             if !is_declined(&refused) || (must_own && !has_no_owner) {

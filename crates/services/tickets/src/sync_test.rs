@@ -10,7 +10,7 @@ use service_kit::{
 };
 
 use crate::customer_test::leave_message;
-use crate::engine_test::{OFFLINE_AGENT, author};
+use crate::engine_test::{BUSY_AGENT, OFFLINE_AGENT, author};
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, address, staff};
 use crate::service_test::{DAY, changes};
 use crate::v1::{TicketStatus as Status, *};
@@ -108,12 +108,22 @@ async fn reply_picks_the_chat_and_appears_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn supervisor_who_cannot_take_a_waiting_chat_sends_nothing() {
+async fn supervisor_without_capacity_writes_into_a_chat_that_keeps_waiting() {
+    let fixture = Fixture::start();
+    let busy = Principal { agent: BUSY_AGENT.to_owned(), ..staff("sam") };
+    let (_, id) = ask(&fixture, "web-us").await;
+    let ticket = fixture.call_as(busy, answer(&id, Status::Open)).await.unwrap().ticket.unwrap();
+    assert!(ticket.live && ticket.assignee.is_empty());
+    assert_eq!(fixture.texts(&id).await, ["Where-is-my-bag?", "Tonight"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_needs_a_session_to_answer_a_waiting_chat() {
     let fixture = Fixture::start();
     let offline = Principal { agent: OFFLINE_AGENT.to_owned(), ..staff("sam") };
     let (conversation, id) = ask(&fixture, "web-us").await;
     let refused = fixture.call_as(offline.clone(), answer(&id, Status::Resolved)).await;
-    assert_eq!(refused, Err(ErrorReason::AgentNotReady));
+    assert_eq!(refused, Err(ErrorReason::AgentNotLoggedIn));
     assert_eq!(fixture.texts(&id).await, ["Where-is-my-bag?"]);
 
     // Neither a colleague's chat nor a message has to be taken first.
