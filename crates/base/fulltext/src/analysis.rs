@@ -1,7 +1,7 @@
 //! Splits text into the terms that an index stores.
 //!
 //! The language of a query is rarely known, so each word has both its English and its German stem.
-//! The latter has no accents, so a word also matches when it is typed without them.
+//! Accents are removed before German stemming, so a word in any language matches without them.
 //! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
 
 use frostem::{Algorithm, Stemmer};

@@ -25,7 +25,7 @@ use crate::stored::Profile;
 use crate::{Service, v1};
 
 const PAGE_SIZE: usize = 50;
-/// The most index keys for a name, which leaves room for the addresses.
+/// The most index keys for a name as it is written, which leaves room for the addresses.
 const NAME_KEYS_MAX: usize = 10;
 /// The length of a word in an index key. Longer queries are compared with the profile.
 const KEY_CHARS_MAX: usize = 32;

@@ -368,7 +368,7 @@ impl Service {
     ///
     /// # Errors
     /// An agent who cannot take a live chat gets `NOT_OWNER`, or the refusal of `PickConversation`.
-    /// Other staff are refused only if they lack a session, which they can remedy.
+    /// Other staff are refused only if they would take the chat but have no session.
     pub(crate) async fn write_into(
         &self,
         conversation: &ConversationSummary,
