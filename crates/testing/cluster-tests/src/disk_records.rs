@@ -257,6 +257,26 @@ async fn table_survives_a_restart_a_failover_to_new_replicas_and_a_recovery() {
     node.kill().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn nodes_with_slow_disks_get_the_records_before_they_vote() {
+    const BATCHES: u32 = 50;
+    let (env, disk) = env_with_disk(632);
+    let first = single_node(&env, BATCHES).await;
+    disk.faults(|faults| faults.sync_delay = std::time::Duration::from_millis(40));
+    let others =
+        [join(&env, &first, 1, "fra").await.unwrap(), join(&env, &first, 2, "iad").await.unwrap()];
+    let cell = first.cells().all().remove(0);
+    let have_votes = async || (ports::Group::status(&cell.group).voters.len() == 3).then_some(());
+    until("the new nodes vote", have_votes).await;
+    for other in &others {
+        let parcels = other.store().replica(CELL).unwrap().records().usage_of(Parcel::KIND);
+        assert_eq!(parcels.records, u64::from(BATCHES * BATCH));
+    }
+    for node in others.iter().chain([&first]) {
+        node.kill().await;
+    }
+}
+
 fn uploaded_bytes(backup: backup::v1::Backup) -> u64 {
     backup.parts.iter().map(|part| part.uploaded_bytes).sum()
 }
