@@ -290,3 +290,16 @@ fn frames(call: u64, pending: StreamEvents) -> Vec<ForwardRequest> {
     let frames = granted.into_iter().chain(stop).map(Some);
     frames.map(|frame| ForwardRequest { call, frame }).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_has_room_for_every_stream_of_the_largest_node_and_a_call() {
+        let conn = ForwardConn::new(mpsc::channel(1).0, WINDOW);
+        for _ in 0..=requests::limits::STREAMS_MAX {
+            conn.register(PendingCall::Call(oneshot::channel().0)).unwrap();
+        }
+    }
+}

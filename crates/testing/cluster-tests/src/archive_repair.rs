@@ -38,7 +38,7 @@ pub(crate) async fn record(archive: &CellArchive, id: ConversationId) -> Option<
     store.get(1, id.index.0).await.unwrap()
 }
 
-async fn discard_record(archive: &CellArchive, id: ConversationId) -> ArchiveRecord {
+pub(crate) async fn discard_record(archive: &CellArchive, id: ConversationId) -> ArchiveRecord {
     let found = record(archive, id).await.expect("the conversation is archived");
     let (store, at) = (&archive.shared.node_archive.store, found.seal_position());
     store.discard(1, at, at).await.unwrap();

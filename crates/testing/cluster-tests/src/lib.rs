@@ -71,6 +71,7 @@ mod scripted_day_test;
 mod search_stories;
 mod sites;
 mod skip_entry;
+mod slow_link;
 mod spool_order;
 mod startup;
 mod stubs;

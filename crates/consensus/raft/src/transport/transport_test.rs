@@ -399,6 +399,27 @@ async fn append_deadline_grows_with_the_bytes_in_flight() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn append_deadline_covers_the_bytes_that_another_group_has_in_flight() {
+    let pair = pair(identity(1), identity(2)).await;
+    let time_until_failure = async |group, append| {
+        pair.remote.transport.register_group(group, delaying_peer(usize::MAX));
+        let mut peers = PeerClientFactory::new(pair.local.transport.clone(), group);
+        let mut peer = peers.new_client(2, &member(2)).await;
+        let input = futures::stream::iter([append]).chain(futures::stream::pending()).boxed();
+        let mut answers = peer.stream_append(input, RPCOption::new(TEST_TIMEOUT)).await.unwrap();
+        let sent = Instant::now();
+        assert!(answers.next().await.unwrap().is_err());
+        sent.elapsed()
+    };
+    let link = pair.local.transport.link(2, PeerChannel::Append);
+    link.conn(Instant::now() + TEST_TIMEOUT).await.unwrap();
+    let large = time_until_failure(7, large_append(512 << 10));
+    let small = time_until_failure(8, append());
+    let (large, small) = futures::future::join(large, small).await;
+    assert!(large.min(small) >= Duration::from_secs(4), "{large:?} and {small:?}");
+}
+
 /// Returns how long a session takes to fail when the peer never responds to `appends`.
 async fn time_until_failure(
     appends: impl IntoIterator<Item = AppendEntriesRequest<Types>>,
