@@ -64,7 +64,7 @@ fn writes(numbers: std::ops::Range<u32>) -> Transaction {
 }
 
 /// Stores batches of parcels, and moves them out of the memory and the snapshots of `nodes`.
-async fn store_on_disk(nodes: &[Node], batches: u32) {
+pub(crate) async fn store_on_disk(nodes: &[Node], batches: u32) {
     for first in (0..batches).map(|batch| batch * BATCH) {
         nodes[0].store().commit(CELL, writes(first..first + BATCH)).await.unwrap();
     }

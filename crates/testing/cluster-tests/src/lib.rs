@@ -42,6 +42,7 @@ mod executors;
 mod flood;
 mod free_text;
 mod gate;
+mod health;
 mod hostile_clients;
 mod inbox_stories;
 mod incident_response;
