@@ -34,6 +34,7 @@ use types::ids::ConversationId;
 use crate::invariants::no_panics;
 use crate::invariants::records_consistent::RecordFacts;
 use crate::invariants::requests_answered::InboxFacts;
+use crate::invariants::site_loss_survived::SiteLossFacts;
 use crate::trace::Trace;
 use conversation::{Completeness, HistoryReport};
 use groups::GroupChecker;
@@ -103,6 +104,7 @@ struct CheckerState {
     history: Mutex<History>,
     records: Mutex<RecordFacts>,
     inbox: Mutex<InboxFacts>,
+    site_loss: Mutex<SiteLossFacts>,
     violations: Mutex<Vec<ViolationReport>>,
     cluster_events: Mutex<VecDeque<String>>,
     trace: Trace,
@@ -130,6 +132,7 @@ impl Checker {
                 history: Mutex::default(),
                 records: Mutex::default(),
                 inbox: Mutex::default(),
+                site_loss: Mutex::default(),
                 violations: Mutex::default(),
                 cluster_events: Mutex::default(),
                 trace,
@@ -169,6 +172,11 @@ impl Checker {
     /// Calls `f` with the observations of the record stores.
     pub fn records<T>(&self, f: impl FnOnce(&mut RecordFacts) -> T) -> T {
         f(&mut self.shared.records.lock())
+    }
+
+    /// Calls `f` with what was observed during the current trial of a site's loss.
+    pub fn site_loss<T>(&self, f: impl FnOnce(&mut SiteLossFacts) -> T) -> T {
+        f(&mut self.shared.site_loss.lock())
     }
 
     /// Calls `f` with what the inbox's customers, its staff and the provider have done.

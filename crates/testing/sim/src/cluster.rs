@@ -578,6 +578,7 @@ impl Process {
                     let token = auth::recovery_token(key, id, TOKEN_EXPIRES_WALL_MS);
                     *self.state.admin_token.lock() = Some(token);
                     self.register(&inspector);
+                    crate::load::site_loss::start(node.service_context(), &self.checker);
                     crate::load::records::start(node.service_context(), &self.checker);
                     let random = env.random.fork();
                     let duplicates = duplicates::redeliver(&self.checker, &inspector, &random);

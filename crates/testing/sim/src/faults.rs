@@ -117,6 +117,20 @@ impl FaultInjector {
         self.counts.keys().any(|kind| kind.damages_disk())
     }
 
+    /// Returns the site whose disks are damaged and have not been replaced yet.
+    pub fn damaged_site(&self) -> Option<usize> {
+        self.damaged.as_ref().map(|damaged| damaged.site)
+    }
+
+    /// Makes every active fault expire, unless it is of one of the `kept` kinds.
+    pub fn expire_except(&mut self, kept: &[FaultKind]) {
+        for (until_ms, fault) in &mut self.active {
+            if !kept.contains(&fault.kind) {
+                *until_ms = 0;
+            }
+        }
+    }
+
     /// Returns true if `fault` would keep disk damage confined to one site.
     fn may_damage(&self, cluster: &Cluster, fault: &Fault) -> bool {
         let site = cluster.nodes()[fault.node].site;

@@ -14,6 +14,7 @@
 //! | `committed_on_quorum` | Committed entries are synced on a majority of voters. |
 //! | `no_gap` | Entries are applied in order, without gaps. |
 //! | `restart_durability` | Applied entries survive a restart. |
+//! | `site_loss_survived` | A site can be lost whenever the status has said so for a while. |
 //! | `fatal_errors` | Only disk failures are fatal to a node. |
 //! | `no_halts` | Replicas never halt. |
 //! | `deterministic_state` | Replica state matches a replay of the log. |
@@ -84,6 +85,7 @@ pub mod restart_durability;
 pub mod rollback_detected;
 pub mod same_transcripts;
 pub mod single_cell;
+pub mod site_loss_survived;
 pub mod spool_delivered;
 pub mod stale_actions_fenced;
 pub mod stats_match_state;

@@ -17,6 +17,7 @@ pub mod readers;
 pub mod records;
 mod routing_config;
 mod single_attempt;
+pub mod site_loss;
 mod staff;
 mod supervisors;
 

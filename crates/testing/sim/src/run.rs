@@ -4,6 +4,8 @@
 //! Every phase has a time limit, and the first violation ends the run. The inputs come from
 //! `params` and `faults`, and the invariants are evaluated by `checker`.
 
+mod site_loss;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -181,6 +183,9 @@ impl Simulation {
         load::start(&mut self.world, &self.cluster, &self.params, &self.shared);
         self.set_links();
         self.fault_phase(schedule)?;
+        if !schedule.is_empty() {
+            self.try_site_loss()?;
+        }
         self.heal_all();
         self.liveness_phase()?;
         self.run_until(SENDS_TIMEOUT_MS, "every send completes", |run| {
