@@ -1,6 +1,7 @@
 //! Tests of `CustomerService`, on in-memory stores and a fake engine.
 
 mod callers_test;
+mod late_pass_test;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -194,6 +195,7 @@ struct Fixture {
     others: Arc<Others>,
     items: Items,
     open: Open,
+    timers: Vec<Arc<dyn Timer>>,
     _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
 
@@ -227,7 +229,7 @@ impl Fixture {
         let open = Open::default();
         let state = EngineState { items: items.clone(), open: open.clone() };
         let engine = serve_api(&context, Handlers::new(&[declare_engine]), state);
-        let runner = Runner::start(&context, registry.workers, registry.timers);
+        let runner = Runner::start(&context, registry.workers, registry.timers.clone());
         Self {
             context,
             clock,
@@ -236,6 +238,7 @@ impl Fixture {
             others,
             items,
             open,
+            timers: registry.timers,
             _running: (engine, runner),
         }
     }

@@ -1,0 +1,95 @@
+//! Tests of a deposed leader that continues an erasure after another node has completed it.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+
+use super::*;
+
+const BOB: &str = "web-us:bob";
+const NOTE_ID: &str = "note";
+
+/// A service that keeps one record in cell 2, and can stall an erasure.
+struct Notes {
+    store: Store,
+    calls: AtomicUsize,
+    /// The number of the call to `erase` that waits for `resume`.
+    stalled_call: usize,
+    has_stalled: Notify,
+    resume: Notify,
+}
+
+#[async_trait::async_trait]
+impl PersonalData for Notes {
+    async fn export(
+        &self,
+        _: &DataSubject,
+    ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal> {
+        Ok(Vec::new())
+    }
+
+    async fn erase(&self, _: &DataSubject) -> Result<(), Refusal> {
+        if self.calls.fetch_add(1, Ordering::Relaxed) == self.stalled_call {
+            self.has_stalled.notify_one();
+            self.resume.notified().await;
+        }
+        let mut writes = Transaction::default();
+        writes.delete::<Pointer>(NOTE_ID);
+        self.store.commit(2, writes).await.map(drop)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_pass_of_a_completed_erasure_changes_nothing() {
+    // The pass stalls before it starts, before the tombstones, or after them.
+    for stalled_call in [None, Some(0), Some(1)] {
+        let fixture = Fixture::new();
+        let store = &fixture.context.store;
+        let notes = Arc::new(Notes {
+            store: store.clone(),
+            calls: AtomicUsize::new(0),
+            stalled_call: stalled_call.unwrap_or(usize::MAX),
+            has_stalled: Notify::new(),
+            resume: Notify::new(),
+        });
+        let data = Arc::downgrade(&(notes.clone() as Arc<dyn PersonalData>));
+        fixture.context.links.personal_data.lock().push(data);
+        let erase = fixture.call(EraseCustomerRequest {
+            request_id: fixture.id(),
+            customer_id: String::new(),
+            reason: "request 13".to_owned(),
+            identity: key(BOB),
+        });
+        let mut erase = Box::pin(erase);
+        assert!(futures::poll!(&mut erase).is_pending());
+        let job = records::Query::Get(records::Key::new(ErasureJob::KIND, &hash_of(&at(BOB))));
+        let job = store.query(1, job, None).await.unwrap().records.remove(0);
+        let eraser = fixture.timers.iter().find(|timer| timer.kind() == ErasureJob::KIND).unwrap();
+        let mut late_pass = eraser.fire(1, &job);
+        if stalled_call.is_some() {
+            tokio::select! {
+                biased;
+                result = &mut late_pass => panic!("the pass did not stall: {result:?}"),
+                () = notes.has_stalled.notified() => {}
+            }
+        }
+        erase.await.unwrap();
+
+        let cutoff_ms = fixture.context.now_ms();
+        fixture.clock.advance_ms(1_000);
+        fixture.import("identity.web-us\nbob\n").await;
+        fixture.open.lock().push("c1-20".to_owned());
+        let mut writes = Transaction::default();
+        writes.put(&Pointer { id: NOTE_ID.to_owned(), ..Pointer::default() });
+        store.commit(2, writes).await.unwrap();
+        notes.resume.notify_one();
+        let result = late_pass.await;
+
+        assert_eq!(*fixture.open.lock(), ["c1-20"], "{stalled_call:?}");
+        assert!(store.get::<Pointer>(2, NOTE_ID).await.unwrap().is_some(), "{stalled_call:?}");
+        assert!(fixture.get(BOB).await.is_ok(), "{stalled_call:?}");
+        let tombstone = store.existing::<erasures::Tombstone>(1, &hash_of(&at(BOB))).await;
+        assert_eq!(tombstone.unwrap().value.erased_wall_ms, cutoff_ms);
+        assert_eq!(result.unwrap_err().reason(), ErrorReason::Conflict);
+    }
+}
