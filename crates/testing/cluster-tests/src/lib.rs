@@ -63,6 +63,7 @@ mod multi_cell;
 mod node_keys;
 mod paging;
 mod private_hosts;
+mod privilege_escalation;
 mod quality_stories;
 mod record_store;
 mod recover;
