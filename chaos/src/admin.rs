@@ -118,7 +118,16 @@ pub(crate) async fn settle<T>(
     read: impl AsyncFn() -> anyhow::Result<T>,
     is_done: impl Fn(&T) -> bool,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + PATIENCE;
+    settle_within(PATIENCE, read, is_done).await
+}
+
+/// Like `settle`, with another time limit.
+pub(crate) async fn settle_within<T>(
+    limit: Duration,
+    read: impl AsyncFn() -> anyhow::Result<T>,
+    is_done: impl Fn(&T) -> bool,
+) -> anyhow::Result<T> {
+    let deadline = Instant::now() + limit;
     loop {
         let result = read().await?;
         if is_done(&result) || Instant::now() >= deadline {

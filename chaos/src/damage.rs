@@ -99,6 +99,13 @@ pub fn corruption_log_message(kind: DataFile) -> &'static str {
 
 /// Returns the most recently modified file of the given kind.
 fn newest_file(data: &Path, kind: DataFile) -> anyhow::Result<PathBuf> {
+    let changed = |path: &PathBuf| path.metadata().and_then(|metadata| metadata.modified()).ok();
+    let newest_file = files(data, kind).into_iter().max_by_key(changed);
+    newest_file.with_context(|| format!("no {kind:?} file found in {}", data.display()))
+}
+
+/// Returns the files of one kind in a data directory.
+pub(crate) fn files(data: &Path, kind: DataFile) -> Vec<PathBuf> {
     let (folder, extension) = match kind {
         DataFile::Log => ("log", "wal"),
         DataFile::Snapshot => ("snapshots", "snap"),
@@ -108,9 +115,7 @@ fn newest_file(data: &Path, kind: DataFile) -> anyhow::Result<PathBuf> {
     let mut found = Vec::new();
     collect_files(&data.join(folder), &mut found);
     found.retain(|path| path.extension().is_some_and(|is| is == extension));
-    let changed = |path: &PathBuf| path.metadata().and_then(|metadata| metadata.modified()).ok();
-    let newest_file = found.into_iter().max_by_key(changed);
-    newest_file.with_context(|| format!("no {kind:?} file found in {}", data.display()))
+    found
 }
 
 fn collect_files(dir: &Path, found: &mut Vec<PathBuf>) {

@@ -8,7 +8,7 @@ mod agents;
 mod audit;
 mod log;
 mod mail_server;
-mod tickets;
+pub(crate) mod tickets;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -10,7 +10,8 @@
 //!
 //! In the channel scenarios, the customers write through a fake provider (`channels`). The inbox
 //! scenario adds a mailbox, and agents who work on its tickets (`inbox`). The voice scenarios add
-//! Asterisk and phone calls (`voice`).
+//! Asterisk and phone calls (`voice`). A scenario that moves data between nodes starts with
+//! `initial_data`.
 //!
 //! Faults that do not need a real machine are tested in `sim`. The invariants are defined in
 //! `sim::invariants` and by `antiphon verify`.
@@ -22,6 +23,7 @@ pub mod damage;
 pub mod disk;
 pub mod faults;
 pub mod inbox;
+mod initial_data;
 pub mod load;
 pub mod machine;
 pub mod metrics;
@@ -36,5 +38,6 @@ pub mod scenario;
 #[cfg(test)]
 mod scenario_test;
 pub mod shim;
+mod stored;
 pub mod voice;
 pub mod wan;

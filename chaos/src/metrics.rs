@@ -60,6 +60,8 @@ pub const METRIC_NAMES: &[&str] = &[
     "repeated_max",
     "not_restored",
     "records_lost",
+    "files_lost",
+    "transfer_ratio",
     "requests_lost",
     "replies_lost",
     "misfiled",

@@ -126,17 +126,16 @@ impl ClusterMonitor {
         fetch_task.await.ok()?
     }
 
-    /// Fetches the number of reservations that other cells hold on the agents of the cells that a
-    /// node leads.
+    /// Fetches the sum of a node's metric over all of its labels.
     ///
     /// # Errors
     /// Fails if the metrics page is unavailable.
-    pub async fn remote_reservations(&self, admin: &str) -> anyhow::Result<u64> {
+    pub async fn total(&self, admin: &str, name: &str) -> anyhow::Result<u64> {
         let (env, admin) = (self.env.clone(), admin.to_owned());
         let fetch = async move { page(&env, &admin).await };
         let page = self.env.edge.spawn("look", fetch).await??;
         let counts = page.lines().filter_map(|line| {
-            let sample = line.strip_prefix("antiphon_remote_reservations{")?;
+            let sample = line.strip_prefix(name)?.strip_prefix(['{', ' '])?;
             sample.rsplit(' ').next()?.parse::<u64>().ok()
         });
         Ok(counts.sum())

@@ -107,9 +107,12 @@ pub struct ScenarioReport {
     /// Number of transcript items, customer records and attachments that were acknowledged before a
     /// backup began, and are missing or different after its restore.
     pub not_restored: Option<usize>,
-    /// Number of records and files that were stored before the faults, and are missing or different
-    /// afterward.
+    /// Number of records that were stored before the faults, and are missing or different afterward.
     pub records_lost: Option<usize>,
+    /// Number of files of the initial data that are missing or different after the faults.
+    pub files_lost: Option<usize>,
+    /// The bytes of snapshots and records that were sent to new nodes, divided by those they needed.
+    pub transfer_ratio: Option<f64>,
     /// The metrics of a channel scenario. In JSON, they are keys of the report itself.
     #[serde(flatten)]
     pub channels: Option<ChannelMetrics>,
@@ -221,6 +224,8 @@ impl ScenarioReport {
             "abandon_timeout_error_percent" => self.abandon_timeout_error_percent,
             "not_restored" => self.not_restored.and_then(count),
             "records_lost" => self.records_lost.and_then(count),
+            "files_lost" => self.files_lost.and_then(count),
+            "transfer_ratio" => self.transfer_ratio,
             "detected_ms" => channels?.detected_ms,
             "moved" => count(channels?.moved),
             "misrouted" => count(channels?.misrouted),

@@ -5,7 +5,10 @@
 //! in `faults` and measurements in `metrics`.
 
 mod calls;
+mod data;
+mod growth;
 mod operator;
+mod purge;
 mod restore;
 mod retention;
 mod upgrade;
@@ -29,6 +32,7 @@ use crate::channels::ChannelLoad;
 use crate::damage;
 use crate::faults::{FaultInjector, Roles};
 use crate::inbox::InboxLoad;
+use crate::initial_data::InitialData;
 use crate::load::{Dialogues, LoadGenerator, routing_config};
 use crate::machine::{self, Machine};
 use crate::metrics::{self, CustomerHistories, DrainOutcome, RecoveryScope, Round, RunTimeline};
@@ -138,7 +142,11 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     let records = scenario_run.store_records().await?;
     let mut inbox = scenario_run.fill_inbox().await?;
     scenario_run.place_calls(dir.path()).await?;
+    if scenario.grows {
+        scenario_run.grow().await?;
+    }
     let (lasted_us, converged) = scenario_run.inject_faults().await?;
+    scenario_run.check_data_of_survivors().await;
     if let Some(inbox) = &mut inbox {
         inbox.stop().await?;
     }
@@ -161,6 +169,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     }
     scenario_run.count_lost_records(&records).await?;
     scenario_run.destroy_and_restore().await;
+    scenario_run.check_initial_data().await;
     scenario_run.verify_replicas().await;
     let mut output = scenario_run.finish(lasted_us).await;
     output.logs.extend(provider_log);
@@ -182,6 +191,8 @@ struct ScenarioRun<'r> {
     voice: Option<VoiceLoad>,
     /// The backup and the data that it must contain, in a scenario that creates one.
     backup: Option<BackupRun>,
+    /// The data with which the cluster started, if any.
+    data: Option<InitialData>,
     upgrade: UpgradeProgress,
     monitor: ClusterMonitor,
     timeline: RunTimeline,
@@ -195,7 +206,7 @@ struct ScenarioRun<'r> {
 }
 
 impl<'r> ScenarioRun<'r> {
-    /// Starts the cluster and ramps up the load.
+    /// Starts the cluster, stores its initial data and ramps up the load.
     async fn start(
         scenario: &'r Scenario,
         options: &'r Options,
@@ -212,6 +223,7 @@ impl<'r> ScenarioRun<'r> {
             overrides: scenario.set.clone(),
             profile: Some(scenario.profile.clone()),
             one_cell: false,
+            starts_alone: scenario.grows,
             routing_config: Some(config_path),
         };
         let binary = match scenario.needs.contains(&Prerequisite::OldBinary) {
@@ -239,6 +251,7 @@ impl<'r> ScenarioRun<'r> {
             channels: None,
             voice: None,
             backup: None,
+            data: None,
             upgrade: UpgradeProgress::default(),
             monitor,
             timeline: RunTimeline::new(scenario),
@@ -249,6 +262,8 @@ impl<'r> ScenarioRun<'r> {
         };
         scenario_run.monitor_nodes();
         scenario_run.record_event("cluster is serving".to_owned());
+        let stored = scenario_run.store_initial_data(dir).await;
+        stored.with_context(|| scenario_run.injector.cluster.logs())?;
         let filled = scenario_run.ramp_up(&near, &api).await;
         filled.with_context(|| scenario_run.injector.cluster.logs())?;
         scenario_run.timeline.loaded_us = scenario_run.checker.now_us();
@@ -295,12 +310,12 @@ impl<'r> ScenarioRun<'r> {
     }
 
     /// Runs one round of faults and waits until the round ends.
-    async fn round(&mut self, number: u32, ends: Instant) -> anyhow::Result<Convergence> {
+    async fn round(&mut self, number: u32, mut ends: Instant) -> anyhow::Result<Convergence> {
         let cell = self.scenario.cell();
         let leader = self.injector.cluster.leader_of(Some(&cell), START_TIMEOUT);
         let leader = leader.await?;
         let roles = Roles::new(leader, self.scenario.node_count());
-        let began = Instant::now();
+        let mut began = Instant::now();
         let mut round = Round::default();
         let faults = self.scenario.faults_of(number);
         for fault in faults {
@@ -317,6 +332,9 @@ impl<'r> ScenarioRun<'r> {
             if fault.what == FaultAction::BackUp {
                 self.back_up().await?;
             }
+            let paused = self.waiting_step(&fault.what).await?;
+            began += paused;
+            ends += paused;
             self.flood(&fault.what, roles).await?;
             if let Some(channels) = &mut self.channels {
                 let targets = fault.what.targets().into_iter();
@@ -346,9 +364,20 @@ impl<'r> ScenarioRun<'r> {
         self.timeline.rounds.push(round);
         if heals && !is_last && !is_well {
             // Wait for recovery, because overlapping faults could cost the cluster its quorum.
-            self.wait_healthy(Instant::now() + CONVERGE_TIMEOUT).await;
+            self.wait_healthy(Instant::now() + self.data_timeout()).await;
         }
         Ok(converged)
+    }
+
+    /// Runs a `purge` or `await_healthy` step, and returns how long it took. Other steps are ignored.
+    async fn waiting_step(&mut self, action: &FaultAction) -> anyhow::Result<Duration> {
+        let began = Instant::now();
+        match action {
+            FaultAction::Purge => self.erase_and_purge().await?,
+            FaultAction::AwaitHealthy => self.require_healthy().await?,
+            _ => return Ok(Duration::ZERO),
+        }
+        Ok(began.elapsed())
     }
 
     /// Starts the flooding clients of a `flood` or `anonymous_flood` step. Other steps are ignored.

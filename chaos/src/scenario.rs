@@ -6,7 +6,7 @@
 mod fault;
 
 use std::collections::BTreeMap;
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
@@ -21,6 +21,11 @@ pub use fault::{DataFile, Fault, FaultAction, NodeSelector};
 
 /// Maximum number of nodes per site. With three sites, more would overload the test machines.
 const NODES_MAX: u8 = 4;
+/// The least MiB of tickets in a scenario that moves data. It is eight times the flow control window
+/// between two nodes, and about 256 chunks of a transfer.
+const DATA_MIB_MIN: u32 = 64;
+/// The MiB of tickets with `--smoke`, unless the scenario overrides it.
+const SMOKE_DATA_MIB: u32 = 16;
 
 /// Embeds scenario files by name.
 macro_rules! embed {
@@ -59,6 +64,8 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = embed![
     "node-replaced",
     "site-replaced",
     "node-added",
+    "grow-with-history",
+    "purge-missed",
     "rolling-upgrade",
     "channel-down",
     "channel-egress-cut",
@@ -122,6 +129,14 @@ pub struct Scenario {
     /// Configuration overrides for every node, as `section.key=value`.
     #[serde(default)]
     pub set: Vec<String>,
+    /// The MiB of tickets with which the cluster starts, besides files and archived chats. Parsing
+    /// raises it to a minimum if the scenario moves data.
+    #[serde(default)]
+    pub data_mib: u32,
+    /// Whether the cluster starts as a single node. The other sites join under load before the first
+    /// fault, and the link to the last one breaks when it has half of the data.
+    #[serde(default)]
+    pub grows: bool,
     /// The client load.
     pub load: Load,
     /// If set, the active and waiting customers write through a fake provider.
@@ -262,6 +277,8 @@ pub struct Smoke {
     pub waiting: Option<usize>,
     /// Number of mails in the backlog.
     pub backlog: Option<NonZeroUsize>,
+    /// The MiB of tickets with which the cluster starts.
+    pub data_mib: Option<NonZeroU32>,
     /// A factor that scales all durations and fault times.
     pub time_scale: Option<f64>,
     /// Number of fault rounds.
@@ -333,6 +350,7 @@ pub(crate) fn parse(name: &str, text: &str) -> anyhow::Result<Scenario> {
     if !scenario.schedules_from.is_empty() {
         scenario.schedules = schedules_from(&scenario.schedules_from)?;
     }
+    scenario.require_data();
     scenario.validate().with_context(|| format!("scenario {name}"))?;
     let schedules = scenario.schedules.iter_mut().map(|schedule| &mut schedule.faults);
     for faults in schedules.chain([&mut scenario.faults]) {
@@ -370,11 +388,28 @@ impl Scenario {
         format!("{}-n{number}", self.site_of(node))
     }
 
+    /// Gives initial data to a scenario that moves data, and requires that none of it is lost.
+    fn require_data(&mut self) {
+        if self.grows || self.actions().any(FaultAction::moves_data) {
+            self.data_mib = self.data_mib.max(DATA_MIB_MIN);
+        }
+        if self.data_mib > 0 {
+            for metric in ["records_lost", "files_lost", "violations"] {
+                self.required.insert(metric.to_owned(), 0.0);
+            }
+        }
+    }
+
     fn validate(&self) -> anyhow::Result<()> {
         ensure!(self.sites.len() >= 3, "at least three sites are required");
         ensure!((1..=NODES_MAX).contains(&self.nodes), "`nodes` must be between 1 and {NODES_MAX}");
         self.validate_channels()?;
         self.validate_voice()?;
+        ensure!(
+            !self.grows
+                || (self.node_count() == 3 && self.needs.contains(&Prerequisite::Namespaces)),
+            "`grows` needs `namespaces`, and three sites with one node each"
+        );
         ensure!(
             self.needs.contains(&Prerequisite::OldBinary)
                 || !self.actions().any(FaultAction::is_upgrade_step),
@@ -507,6 +542,7 @@ impl Scenario {
         if let Some(inbox) = &mut self.inbox {
             inbox.backlog = smoke.backlog.unwrap_or(inbox.backlog);
         }
+        self.data_mib = self.data_mib.min(smoke.data_mib.map_or(SMOKE_DATA_MIB, NonZeroU32::get));
         self.rounds = smoke.rounds.unwrap_or(self.rounds);
         let times = smoke.time_scale.unwrap_or(1.0);
         self.before_s *= times;

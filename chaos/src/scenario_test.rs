@@ -209,3 +209,18 @@ fn voice_scenarios_have_fifty_calls_and_must_lose_no_caller() {
         }
     }
 }
+
+#[test]
+fn scenario_that_moves_data_starts_with_data_without_asking_for_it() {
+    assert_eq!(find("leader-killed").unwrap().into_smoke().data_mib, 0);
+    let mut scenarios = vec![parse_modified("do = \"kill\"", "do = \"replace\"").unwrap()];
+    let names = ["node-added", "restore-from-backup", "purge-missed", "rolling-upgrade"];
+    scenarios.extend(names.map(|name| find(name).unwrap()));
+    for scenario in scenarios {
+        assert_eq!(scenario.data_mib, 64, "{}", scenario.name);
+        let short = scenario.into_smoke();
+        assert_eq!(short.data_mib, 16);
+        assert_eq!(short.required["records_lost"], 0.0);
+        assert_eq!(short.required["files_lost"], 0.0);
+    }
+}

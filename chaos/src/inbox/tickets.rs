@@ -12,10 +12,10 @@ use crate::admin::{Admin, PATIENCE, POLL_INTERVAL};
 /// The fields of a ticket that the scenario uses.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Ticket {
-    pub(super) ticket_id: String,
+pub(crate) struct Ticket {
+    pub(crate) ticket_id: String,
     pub(super) account: String,
-    pub(super) customer: String,
+    pub(crate) customer: String,
     pub(super) status: String,
     pub(super) merged_into: String,
     pub(super) conversation_ids: Vec<String>,
@@ -95,7 +95,7 @@ pub(super) async fn of_customer(api: &Admin, address: &str) -> anyhow::Result<Ve
 }
 
 /// Returns every ticket. They are listed by age, so that a change moves none to an earlier page.
-pub(super) async fn all(api: &Admin) -> anyhow::Result<Vec<Ticket>> {
+pub(crate) async fn all(api: &Admin) -> anyhow::Result<Vec<Ticket>> {
     let mut tickets = Vec::new();
     let mut token = String::new();
     loop {

@@ -19,10 +19,8 @@ use crate::scenario::FaultAction;
 const DRAIN_SPREAD: &str = "2s";
 /// How long the drain command waits for the node to be drained.
 const DRAIN_WAIT: &str = "10s";
-/// How long the replace command waits for a dead site to be replaced.
-const REPLACE_WAIT: &str = "40s";
-/// Timeout for any command. It covers the command's own wait plus the wait for its first response.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that a command gets for its first response, beyond its own wait.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl ScenarioRun<'_> {
     /// Runs the operator command for a drain, resume or site replacement step. Other steps are
@@ -52,7 +50,8 @@ impl ScenarioRun<'_> {
     /// Replaces a dead site through the CLI. Records an invariant violation if one command does not
     /// complete the replacement.
     async fn replace_site(&mut self, site: &str) {
-        let args = ["site", "replace", site, "--yes", "--wait", REPLACE_WAIT];
+        let wait = format!("{}s", self.data_timeout().as_secs());
+        let args = ["site", "replace", site, "--yes", "--wait", &wait];
         let ended = self.command(&args).await;
         self.record_event(format!("`antiphon site replace {site}` exit code: {ended:?}"));
         if ended != Some(0) {
@@ -110,7 +109,7 @@ impl ScenarioRun<'_> {
         command.args(args).args(["--addr", &addresses]);
         command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
         command.stdin(Stdio::null()).kill_on_drop(true);
-        let ended = timeout(COMMAND_TIMEOUT, command.output()).await;
+        let ended = timeout(self.data_timeout() + RESPONSE_TIMEOUT, command.output()).await;
         Ok(ended.with_context(|| format!("`antiphon {}` timed out", args.join(" ")))??)
     }
 }

@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use client::api::{self, ConversationState, TranscriptItem, author, transcript_item::Content};
 use client::{Client, Options};
 use platform::AbortOnDrop;
-use serde_json::{Value, json};
+use serde_json::json;
 use sim::checker::Checker;
 use sim::checker::history::{Call, Outcome};
 use tokio::sync::watch;
@@ -21,13 +21,10 @@ use tokio::time::sleep;
 use super::{ScenarioRun, addresses};
 use crate::admin::{Admin, run_all, settle};
 use crate::load::{CONVERSATION_UNITS, LoadGenerator};
+use crate::stored::{SMALL_FILE_BYTES, Stored, upload};
 
 /// The writer's pause after each customer record and attachment.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
-/// The maximum size of an attachment's random content.
-const FILE_BYTES_MAX: u64 = 200_000;
-/// The start of a PNG file. The server detects an attachment's type from its content.
-const PNG_SIGNATURE: &[u8] = b"\x89PNG\r\n\x1a\n";
 
 /// A scenario's backup, and the writer of its customer records and attachments.
 pub(super) struct BackupRun {
@@ -40,16 +37,6 @@ pub(super) struct BackupRun {
 
 /// A customer record or an attachment, and when it was acknowledged in microseconds.
 type Written = (u64, Stored);
-
-pub(super) enum Stored {
-    /// The response of `GetCustomer`.
-    Customer(Value),
-    Attachment {
-        /// The request for `GetDownload`.
-        download: Value,
-        content: Vec<u8>,
-    },
-}
 
 impl ScenarioRun<'_> {
     /// Configures a destination in `dir`, and starts the writer.
@@ -107,7 +94,8 @@ impl ScenarioRun<'_> {
         self.record_event("every node and its data destroyed".to_owned());
         self.injector.cluster.restore(&backup.dir).await?;
         self.record_event("the restored node responds".to_owned());
-        self.injector.cluster.join_others().await?;
+        self.injector.cluster.start_others().await?;
+        self.require_healthy().await?;
         self.record_check(true, "the other sites joined, and all nodes are healthy".to_owned());
 
         self.compare((&lengths, &transcripts), &written).await?;
@@ -182,7 +170,8 @@ impl ScenarioRun<'_> {
 
     async fn remote_reservations(&self) -> anyhow::Result<u64> {
         let nodes = self.injector.cluster.nodes.iter();
-        let counts = nodes.map(|node| self.monitor.remote_reservations(&node.admin));
+        let counts =
+            nodes.map(|node| self.monitor.total(&node.admin, "antiphon_remote_reservations"));
         Ok(run_all(counts).await?.iter().sum())
     }
 
@@ -222,7 +211,8 @@ async fn write(
         written.push((at_us, Stored::Customer(customer)));
 
         let conversation = checker.guarantees(|it| it.recent(random.next_u64()));
-        match upload(&admin, &conversation.context("no conversation")?, number).await {
+        let conversation = conversation.context("no conversation")?;
+        match upload(&admin, &conversation, SMALL_FILE_BYTES, number).await {
             Ok(attachment) => written.push((checker.now_us(), attachment)),
             // Short-lived customers close their conversations at any moment.
             Err(error) if error.to_string().contains("CONVERSATION_CLOSED") => {}
@@ -231,49 +221,6 @@ async fn write(
         sleep(WRITE_PAUSE).await;
     }
     Ok(written)
-}
-
-pub(super) async fn upload(
-    admin: &Admin,
-    conversation_id: &str,
-    turn: usize,
-) -> anyhow::Result<Stored> {
-    let random = &admin.env.random;
-    let words = (0..=random.below(FILE_BYTES_MAX / 8)).map(|_| random.next_u64());
-    let mut content = PNG_SIGNATURE.to_vec();
-    content.extend(words.flat_map(u64::to_le_bytes));
-    let request =
-        json!({"conversationId": conversation_id, "name": "photo.png", "sizeBytes": content.len()});
-    let grant = admin.call("attachments.v1.AttachmentService/CreateUpload", request).await?;
-    let put = admin.http.put(file_url(admin, &grant, turn)?).body(content.clone());
-    let stored: Value = serde_json::from_slice(&admin.send(put).await?)?;
-    let download = json!({"conversationId": conversation_id, "attachmentId": stored["id"]});
-    Ok(Stored::Attachment { download, content })
-}
-
-/// Returns the URL of an upload or a download. Successive turns use different nodes.
-fn file_url(admin: &Admin, grant: &Value, turn: usize) -> anyhow::Result<String> {
-    let path = grant["path"].as_str().context("the response has no path")?;
-    Ok(format!("http://{}{path}", admin.nodes[turn % admin.nodes.len()]))
-}
-
-impl Stored {
-    /// Returns true if the cluster has an identical copy.
-    pub(super) async fn is_in(&self, admin: &Admin, turn: usize) -> anyhow::Result<bool> {
-        match self {
-            Self::Customer(expected) => {
-                let request = json!({"customerId": expected["customer"]["customerId"]});
-                let method = "customers.v1.CustomerService/GetCustomer";
-                Ok(admin.call(method, request).await? == *expected)
-            }
-            Self::Attachment { download, content } => {
-                let method = "attachments.v1.AttachmentService/GetDownload";
-                let grant = admin.call(method, download.clone()).await?;
-                let get = admin.http.get(file_url(admin, &grant, turn)?);
-                Ok(admin.send(get).await? == *content)
-            }
-        }
-    }
 }
 
 /// Returns, by conversation, the highest sequence number that was acknowledged before `before_us`.
@@ -352,7 +299,7 @@ mod tests {
             client: "talk-fra-0".to_owned(),
             op: "send".into(),
             conversation: "c1-1".to_owned(),
-            args: Value::Null,
+            args: json!(null),
             call_ns: 0,
             return_ns: Some(return_us * 1_000),
             outcome,

@@ -5,8 +5,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
 use super::ScenarioRun;
-use super::restore::{Stored, upload};
 use crate::admin::{Admin, items, run_all, settle};
+use crate::stored::{SMALL_FILE_BYTES, Stored, upload};
 
 /// The number of attachments and of resolved tickets for each site.
 const RECORDS_PER_SITE: usize = 4;
@@ -21,9 +21,9 @@ pub(super) struct ExpiringData {
 
 impl ScenarioRun<'_> {
     /// Stores attachments and resolved tickets, which also fills the audit log. Does nothing unless the
-    /// scenario has a limit for `records_lost`.
+    /// scenario has a limit for `records_lost`, and no initial data to which that applies.
     pub(super) async fn store_records(&self) -> anyhow::Result<Option<ExpiringData>> {
-        if !self.scenario.required.contains_key("records_lost") {
+        if !self.scenario.required.contains_key("records_lost") || self.data.is_some() {
             return Ok(None);
         }
         let admin = Admin::new(self.network.observer.env(), &self.injector.cluster).await?;
@@ -37,7 +37,7 @@ impl ScenarioRun<'_> {
             let draw = admin.env.random.next_u64();
             let conversation = self.checker.guarantees(|known| known.recent(draw));
             let conversation = conversation.context("no conversation")?;
-            data.attachments.push(upload(&admin, &conversation, turn).await?);
+            data.attachments.push(upload(&admin, &conversation, SMALL_FILE_BYTES, turn).await?);
             data.tickets.push(resolved_ticket(&admin, site).await?);
         }
         let read = async || audit_entries(&admin).await;

@@ -13,9 +13,7 @@ use super::ScenarioRun;
 
 /// Timeout for reading all conversations from all nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout for one `antiphon verify` command.
-const VERIFY_TIMEOUT: Duration = Duration::from_secs(120);
-/// The additional time for each mail of a backlog, which takes about eight log entries.
+/// The additional time to verify each mail of a backlog, which takes about eight log entries.
 const VERIFY_MS_PER_MAIL: u64 = 10;
 
 impl ScenarioRun<'_> {
@@ -67,7 +65,7 @@ impl ScenarioRun<'_> {
         command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
         command.args(args).stdin(Stdio::null()).kill_on_drop(true);
         let mails = self.scenario.inbox.as_ref().map_or(0, |inbox| inbox.backlog.get() as u64);
-        let limit = VERIFY_TIMEOUT + Duration::from_millis(mails * VERIFY_MS_PER_MAIL);
+        let limit = self.data_timeout() + Duration::from_millis(mails * VERIFY_MS_PER_MAIL);
         match timeout(limit, command.output()).await {
             Ok(Ok(out)) if out.status.success() => {
                 self.report.checks_passed.push(format!("verified: {what}"))

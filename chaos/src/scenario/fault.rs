@@ -135,6 +135,11 @@ pub enum FaultAction {
     },
     /// Creates a backup. After the load, every node is destroyed and the backup is restored.
     BackUp,
+    /// Erases a customer, and waits until every running node has purged them. The schedule pauses
+    /// meanwhile.
+    Purge,
+    /// Waits until every node has caught up and is healthy. The schedule pauses meanwhile.
+    AwaitHealthy,
     /// Suspends the process with `SIGSTOP`.
     Freeze {
         /// The nodes to suspend.
@@ -274,6 +279,52 @@ pub enum DataFile {
 }
 
 impl FaultAction {
+    /// Returns true if this action makes a node fetch, restore, rewrite or convert its data. Such a
+    /// step proves nothing on an empty cluster, so its scenario gets initial data.
+    pub fn moves_data(&self) -> bool {
+        // There is no wildcard, so that the compiler asks this of every new action.
+        match self {
+            Self::Replace { .. }
+            | Self::ReplaceSite { .. }
+            | Self::Add { .. }
+            | Self::Remove { .. }
+            | Self::Upgrade { .. }
+            | Self::RollBack { .. }
+            | Self::Finalize { .. }
+            | Self::BackUp
+            | Self::FlipBit { .. }
+            | Self::Truncate { .. }
+            | Self::RestoreData { .. }
+            | Self::Purge => true,
+            Self::Kill { .. }
+            | Self::PowerOff { .. }
+            | Self::Start { .. }
+            | Self::Drain { .. }
+            | Self::Resume { .. }
+            | Self::Restart { .. }
+            | Self::Freeze { .. }
+            | Self::Thaw { .. }
+            | Self::Isolate { .. }
+            | Self::Cut { .. }
+            | Self::Degrade { .. }
+            | Self::Flood { .. }
+            | Self::AnonymousFlood { .. }
+            | Self::StopProvider { .. }
+            | Self::CutProvider { .. }
+            | Self::RestoreProvider
+            | Self::KillAsterisk
+            | Self::StartAsterisk
+            | Self::Heal
+            | Self::ShiftClock { .. }
+            | Self::SlowSync { .. }
+            | Self::FailSync { .. }
+            | Self::FillDisk { .. }
+            | Self::FreeDisk { .. }
+            | Self::CopyData { .. }
+            | Self::AwaitHealthy => false,
+        }
+    }
+
     /// Returns true if this action undoes a fault, such as by restarting or replacing a node or
     /// restoring links.
     pub fn is_recovery(&self) -> bool {
@@ -353,6 +404,8 @@ impl FaultAction {
             | Self::KillAsterisk
             | Self::StartAsterisk
             | Self::Finalize { .. }
+            | Self::Purge
+            | Self::AwaitHealthy
             | Self::BackUp => Vec::new(),
         }
     }

@@ -94,6 +94,8 @@ pub struct ClusterSetup {
     pub profile: Option<String>,
     /// Whether all sites share one cell instead of having one each.
     pub one_cell: bool,
+    /// Whether the first node serves alone until the caller joins the others.
+    pub starts_alone: bool,
     /// The initial routing configuration file. Defaults to the sample configuration.
     pub routing_config: Option<PathBuf>,
     /// Configuration overrides for every node, as `section.key=value`.
@@ -119,7 +121,9 @@ impl LocalCluster {
         }
         cluster.init(setup).await?;
         cluster.serve_first().await?;
-        cluster.join_others().await?;
+        if !setup.starts_alone {
+            cluster.join_others().await?;
+        }
         Ok(cluster)
     }
 
@@ -156,10 +160,16 @@ impl LocalCluster {
 
     /// Joins every other node to the first one, and waits until the cluster is healthy.
     pub async fn join_others(&mut self) -> anyhow::Result<()> {
+        self.start_others().await?;
+        self.wait_until_healthy(START_TIMEOUT).await
+    }
+
+    /// Joins every other node to the first one, without waiting for them to copy its data.
+    pub async fn start_others(&mut self) -> anyhow::Result<()> {
         for at in 1..self.nodes.len() {
             self.join((at, 0)).await?;
         }
-        self.wait_until_healthy(START_TIMEOUT).await
+        Ok(())
     }
 
     /// Sets the binary for the processes that are started from now on.
@@ -202,6 +212,9 @@ impl LocalCluster {
         let mut command = self.command(0, &["init", "--profile", profile]);
         if setup.one_cell {
             command.arg("--one-cell");
+        }
+        if setup.starts_alone {
+            command.arg("--single-node");
         }
         let sample = self.nodes[0].config.with_file_name("sample-routing.toml");
         if setup.routing_config.is_none() {
