@@ -6,6 +6,7 @@
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 use std::{io, thread};
 
 use parking_lot::Mutex;
@@ -24,6 +25,8 @@ type Job = Box<dyn FnOnce() + Send>;
 #[derive(Clone)]
 pub struct Compute {
     pool: Option<Arc<Pool>>,
+    /// How long each inline job takes, in Tokio time.
+    inline_delay: Duration,
 }
 
 struct Pool {
@@ -44,18 +47,23 @@ impl Compute {
                 .spawn(move || worker_loop(&queue))?;
         }
         let capacity = Arc::new(Semaphore::new(QUEUED_JOBS_MAX));
-        Ok(Self { pool: Some(Arc::new(Pool { jobs, capacity })) })
+        Ok(Self { pool: Some(Arc::new(Pool { jobs, capacity })), inline_delay: Duration::ZERO })
     }
 
     /// Creates a `Compute` that runs each job in the awaiting task. Used by tests and the
     /// simulation, which must control every thread.
     pub fn inline() -> Self {
-        Self { pool: None }
+        Self::slow_inline(Duration::ZERO)
+    }
+
+    /// Like [`Self::inline`], but each result arrives after `delay`, as on a slow machine.
+    pub fn slow_inline(delay: Duration) -> Self {
+        Self { pool: None, inline_delay: delay }
     }
 
     /// Starts another pool, whose jobs never wait for those of this one. It is inline if this one is.
     pub fn sibling(&self, threads: usize) -> io::Result<Self> {
-        if self.pool.is_some() { Self::threads(threads) } else { Ok(Self::inline()) }
+        if self.pool.is_some() { Self::threads(threads) } else { Ok(self.clone()) }
     }
 
     /// Lowers the scheduling priority of a pool with one thread, and of the threads that its later
@@ -73,10 +81,17 @@ impl Compute {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let pool = self.pool.clone();
+        let Self { pool, inline_delay } = self.clone();
         async move {
             match pool {
-                None => job(),
+                None => {
+                    let result = job();
+                    if !inline_delay.is_zero() {
+                        // Boxing keeps the timer out of every caller's future.
+                        Box::pin(tokio::time::sleep(inline_delay)).await;
+                    }
+                    result
+                }
                 Some(pool) => pool.run(job).await,
             }
         }
@@ -133,6 +148,14 @@ mod tests {
     async fn pool_and_inline_compute_return_the_same_result() {
         assert_eq!(Compute::inline().run(|| 6 * 7).await, 42);
         assert_eq!(Compute::threads(2).unwrap().run(|| 6 * 7).await, 42);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn sibling_of_a_slow_compute_is_slow_too() {
+        let delay = Duration::from_millis(50);
+        let began = tokio::time::Instant::now();
+        Compute::slow_inline(delay).sibling(1).unwrap().run(|| ()).await;
+        assert_eq!(began.elapsed(), delay);
     }
 
     #[cfg(target_os = "linux")]

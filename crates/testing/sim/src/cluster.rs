@@ -14,10 +14,11 @@ use std::time::Duration;
 use config::Config;
 use parking_lot::Mutex;
 use platform::memory::{Faults, MemoryDisk, Unsynced};
-use platform::{Env, Random};
+use platform::{Compute, Env, Random};
 use prost::Message as _;
 use proto_internal::raft::v1::RollbackGuardFile;
 use server::{InitOptions, JoinTokens, NodeError, NodeInspector, init};
+use service_kit::ServiceContext;
 use tokio::time::sleep;
 use topology::placement::{cells_of_node, control_voters};
 use types::ids::NodeId;
@@ -35,7 +36,7 @@ const PEER_PORT: u16 = 7401;
 /// Raft group ID of the control group.
 const CONTROL: u32 = 0;
 /// Raft group ID of the first cell.
-const FIRST_CELL: u32 = 1;
+pub(crate) const FIRST_CELL: u32 = 1;
 /// Delay before retrying a node that failed to start.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// When the clients' admin token expires: a century after the simulated clocks start.
@@ -64,6 +65,8 @@ pub struct NodeHost {
     snapshot: Option<DiskSnapshot>,
     /// True if the current disk is a restored snapshot.
     is_rolled_back: bool,
+    /// How long each background job of the node's next process takes.
+    next_job_delay: Duration,
     state: Arc<ProcessState>,
 }
 
@@ -79,6 +82,7 @@ struct DiskSnapshot {
 #[derive(Default)]
 struct ProcessState {
     inspector: Mutex<Option<NodeInspector>>,
+    context: Mutex<Option<ServiceContext>>,
     /// A recovery token from the node's copy of the cluster key.
     admin_token: Mutex<Option<String>>,
     ready: Mutex<bool>,
@@ -134,6 +138,10 @@ impl Cluster {
                 let mut config = config(site, &name, host, nodes.first());
                 config.raft.snapshot_threshold_mib = params.snapshot_log_mib;
                 config.raft.trailing_entries = params.keep_entries;
+                if params.has_old_records {
+                    // Their transactions are larger than the smallest segments.
+                    config.limits.log_segment_mib = 1;
+                }
                 nodes.push(NodeHost {
                     host,
                     site,
@@ -146,6 +154,7 @@ impl Cluster {
                     former_names: Vec::new(),
                     snapshot: None,
                     is_rolled_back: false,
+                    next_job_delay: Duration::ZERO,
                     state: Arc::default(),
                 });
             }
@@ -447,7 +456,31 @@ impl Cluster {
             is_rolled_back: node.is_rolled_back,
             poll_interval: Duration::from_millis(params.poll_ms),
         };
-        world.start(node.host, node.disk.clone(), |env| process.run(env));
+        let compute = Compute::slow_inline(std::mem::take(&mut node.next_job_delay));
+        world.start(node.host, node.disk.clone(), |env| process.run(Env { compute, ..env }));
+    }
+
+    /// Makes each background job of a node's next process take `delay`. Storing one chunk of a table
+    /// is such a job.
+    pub fn slow_down_next_process(&mut self, index: usize, delay: Duration) {
+        self.nodes[index].next_job_delay = delay;
+    }
+
+    /// Returns what a node's services use, or `None` if it is not running.
+    pub fn service_context(&self, index: usize) -> Option<ServiceContext> {
+        self.nodes[index].state.context.lock().clone()
+    }
+
+    /// Runs a task inside a node, as a service would. Returns false if the node is not running.
+    pub fn spawn_on<F>(&self, index: usize, task: impl FnOnce(ServiceContext) -> F) -> bool
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let Some(context) = self.service_context(index) else {
+            return false;
+        };
+        context.env.edge.spawn("simulated service", task(context.clone())).detach();
+        true
     }
 
     /// Terminates a node's process. `unsynced` decides what happens to writes that were not yet
@@ -467,6 +500,7 @@ impl Cluster {
             self.checker.groups(|groups| groups.record_power_loss(index));
         }
         *node.state.inspector.lock() = None;
+        *node.state.context.lock() = None;
         *node.state.ready.lock() = false;
     }
 
@@ -574,6 +608,7 @@ impl Process {
                     let mut ready = node.ready();
                     let inspector = node.inspector();
                     *self.state.inspector.lock() = Some(inspector.clone());
+                    *self.state.context.lock() = Some(node.service_context().clone());
                     let (key, id) = (node.cluster_key(), &node.identity().cluster_id);
                     let token = auth::recovery_token(key, id, TOKEN_EXPIRES_WALL_MS);
                     *self.state.admin_token.lock() = Some(token);

@@ -11,6 +11,7 @@ mod schedule;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use platform::memory::Unsynced;
 
@@ -37,6 +38,8 @@ const ISOLATE_LEADER_MS: u64 = 5_000;
 /// Range of the delay between the end of a disk-damaging fault and the replacement of the node, in
 /// milliseconds.
 const REPLACED_AFTER_MS: (u64, u64) = (20_000, 180_000);
+/// Range of the time that a slow receiver takes to store one chunk, in milliseconds.
+const SLOW_JOB_MS: (u64, u64) = (50, 250);
 
 /// The nodes of one site whose disks are corrupted, unreliable or lost.
 struct DamagedSite {
@@ -264,6 +267,7 @@ impl FaultInjector {
             | FaultKind::Restart
             | FaultKind::BitFlip
             | FaultKind::ArchiveTail
+            | FaultKind::SlowReceiver
             | FaultKind::WipeDisk => {
                 restart(world, cluster, params, fault.node);
             }
@@ -276,7 +280,7 @@ impl FaultInjector {
             FaultKind::Drain => drop(self.drains.spawn(world, cluster, load::resume_drained_sites)),
             FaultKind::ArchivesFull => reject_archive_writes(cluster, false),
             FaultKind::Freeze if world.is_frozen(host) => world.wake(host),
-            FaultKind::Freeze | FaultKind::Join | FaultKind::Leave => {}
+            FaultKind::Freeze | FaultKind::Join | FaultKind::Leave | FaultKind::Purge => {}
             FaultKind::Clock | FaultKind::FarClock => {
                 world.clock(host).set_offset_ms(params.clock_offsets_ms[fault.node])
             }
@@ -344,6 +348,8 @@ impl FaultInjector {
             },
             FaultKind::ArchivesFull => reject_archive_writes(cluster, true),
             FaultKind::Join => return cluster.join_late(world, params),
+            FaultKind::Purge => return cluster.spawn_on(node, load::purges::start),
+            FaultKind::SlowReceiver => return miss_purge(world, cluster, fault),
             FaultKind::Leave => cluster.leave(node),
             FaultKind::WipeDisk => cluster.wipe_disk(world, node, fault.draw.is_multiple_of(2)),
             FaultKind::DiskRollback => return cluster.snapshot_disk(node),
@@ -393,6 +399,19 @@ fn resolve_targets(cluster: &Cluster, fault: &Fault) -> Fault {
     fault
 }
 
+/// Kills the fault's node, has its peer start a purge, and makes its next process slow. Returns false if
+/// the peer is not running.
+fn miss_purge(world: &mut World, cluster: &mut Cluster, fault: &Fault) -> bool {
+    if !cluster.spawn_on(fault.peer, load::purges::start) {
+        return false;
+    }
+    cluster.terminate(world, fault.node, Termination::Killed, &Unsynced::Kept);
+    let (min, max) = SLOW_JOB_MS;
+    let delay = Duration::from_millis(min + fault.draw % (max - min));
+    cluster.slow_down_next_process(fault.node, delay);
+    true
+}
+
 /// Maps the random value `draw` to an offset in `-max..=max`.
 fn signed_offset(draw: u64, max: u64) -> i64 {
     (draw % (2 * max + 1)) as i64 - max as i64
@@ -438,7 +457,6 @@ fn restart(world: &mut World, cluster: &mut Cluster, params: &RunParams, index: 
 mod tests {
     use std::path::Path;
     use std::sync::atomic::AtomicU64;
-    use std::time::Duration;
 
     use platform::memory::SyncFault;
     use tokio::time::interval;

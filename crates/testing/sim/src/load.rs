@@ -13,6 +13,7 @@ pub mod customers;
 mod inbox;
 mod operators;
 mod pending_call;
+pub mod purges;
 pub mod readers;
 pub mod records;
 mod routing_config;

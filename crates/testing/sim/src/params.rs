@@ -29,6 +29,12 @@ const CROWD_CUSTOMERS: usize = 150;
 /// agents), in milliseconds.
 const CROWD_PACE_MS: u64 = 20_000;
 
+/// Every seed that is one less than a multiple of this starts with old records.
+const OLD_RECORDS_EVERY: u64 = 4;
+/// The largest window of a connection, as a power of two. A run with old records has it, because a
+/// small one makes a distant link slower than a cluster supports.
+const WINDOW_BITS_MAX: u64 = 19;
+
 /// The user's inputs, from which all other parameters are derived.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RunOptions {
@@ -76,6 +82,8 @@ pub struct RunParams {
     pub is_crowded: bool,
     /// Mean pause between the actions of a customer or agent, in milliseconds.
     pub pace_ms: u64,
+    /// If true, the first cell starts with so many records that their transfer has many chunks.
+    pub has_old_records: bool,
     /// Disk sync latency, in milliseconds.
     pub sync_ms: u64,
     /// Log growth that triggers a snapshot, in MiB. With 0, a snapshot is due at twice the size of
@@ -114,6 +122,8 @@ impl RunParams {
         let one_cell = is_drawn && independent(0xce11).below(2) == 0;
         let closed = independent(0xab5e).below(2 * sites.len() as u64);
         let is_crowded = !night && independent(0xc40d).below(CROWDED_ONE_IN) == 0;
+        let has_old_records = options.seed % OLD_RECORDS_EVERY == OLD_RECORDS_EVERY - 1;
+        let window_bits_min = if has_old_records { WINDOW_BITS_MAX } else { 14 };
         let unstaffed = Some(closed as usize).filter(|site| !one_cell && *site < sites.len());
         let (profile, delay_us, jitter_us_max) = match far {
             true => (TimingProfile::Global, (20_000, 110_000), 20_000),
@@ -136,12 +146,13 @@ impl RunParams {
             profile,
             delay_us,
             jitter_us: between(0, jitter_us_max),
-            window: 1 << between(14, 19),
+            window: 1 << between(window_bits_min, WINDOW_BITS_MAX),
             customers: match between(2, 6) as usize {
                 _ if is_crowded => CROWD_CUSTOMERS,
                 few => few,
             },
             is_crowded,
+            has_old_records,
             pace_ms: match (night, quiet) {
                 (true, _) => between(20_000, 120_000),
                 (false, true) => between(3_000, 20_000),
@@ -202,7 +213,7 @@ impl fmt::Display for RunParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "sites {:?}{}{}{}, profile {:?}, tick {} ms, delay {}-{} us + {} us, window {} B, {} \
+            "sites {:?}{}{}{}{}, profile {:?}, tick {} ms, delay {}-{} us + {} us, window {} B, {} \
              customers per site, pace {} ms, sync {} ms, {} trailing entries, mean fault \
              interval {} ms, {} s of faults, clock offsets {:?} ms, clock drifts {:?} ppm",
             self.sites,
@@ -212,6 +223,7 @@ impl fmt::Display for RunParams {
                 None => String::new(),
             },
             if self.joins_late { ", the last node joins late" } else { "" },
+            if self.has_old_records { ", old records" } else { "" },
             self.profile,
             self.tick_ms,
             self.delay_us.0,

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use acd::conversation::Conversation;
 use acd::idempotency::IDEMPOTENCY_TTL_MS;
 use platform::memory::{MemoryDisk, Unsynced};
+use service_kit::Purges;
 use types::ids::{CellId, ConversationId};
 
 use crate::checker::conversation::HistoryReport;
@@ -37,6 +38,8 @@ const REPLACE_TIMEOUT_MS: u64 = 300_000;
 /// Time limit for firing the deadlines that are due once every node is ready. That takes at most an
 /// election and a few log entries.
 const DEADLINES_TIMEOUT_MS: u64 = 120_000;
+/// Time limit for every node to complete a purge. Slow nodes fetch their tables, and copy them in turn.
+const PURGE_TIMEOUT_MS: u64 = 600_000;
 /// Time limit for serving all open conversations.
 const DRAIN_TIMEOUT_MS: u64 = 3_600_000;
 /// Time limit for the inbox's audit. It reports a violation by itself after half an hour, plus the time
@@ -178,6 +181,9 @@ impl Simulation {
 
     fn phases(&mut self, schedule: &[Fault]) -> Result<(), Violated> {
         self.bootstrap()?;
+        if self.params.has_old_records {
+            self.store_old_records()?;
+        }
         let token = self.cluster.admin_token();
         self.shared.authenticate(token.expect("the nodes are running"));
         load::start(&mut self.world, &self.cluster, &self.params, &self.shared);
@@ -256,6 +262,20 @@ impl Simulation {
                     >= run.params.initial_cells
         };
         self.run_until(BOOTSTRAP_TIMEOUT_MS, "the cluster bootstraps", is_bootstrapped)
+    }
+
+    /// Fills the first cell, and waits for the purge after which only the tables have those records.
+    fn store_old_records(&mut self) -> Result<(), Violated> {
+        self.cluster.spawn_on(0, load::purges::store_old_records);
+        self.run_until(PURGE_TIMEOUT_MS, "the old records are stored and purged", |run| {
+            run.purges().any(|purges| purges.completed > 0)
+        })
+    }
+
+    /// Returns what each running node knows of the purges.
+    fn purges(&self) -> impl Iterator<Item = Purges> {
+        let contexts = self.node_indexes().filter_map(|index| self.cluster.service_context(index));
+        contexts.map(|context| load::purges::known_to(&context))
     }
 
     fn fault_phase(&mut self, schedule: &[Fault]) -> Result<(), Violated> {
@@ -373,6 +393,10 @@ impl Simulation {
             |run| run.any_remote_request().is_none(),
             Self::any_remote_request,
         )?;
+        // A node completes a purge only after all of its replicas have caught up.
+        self.run_until(PURGE_TIMEOUT_MS, "every purge completes", |run| {
+            run.purges().all(|purges| purges.completed >= purges.started)
+        })?;
         let bounded =
             |run: &Self| run.node_indexes().all(|index| run.cluster.logs_are_bounded(index));
         self.run_until(RELEASE_TIMEOUT_MS, "every log is compacted", bounded)

@@ -98,10 +98,15 @@ pub enum FaultKind {
     DiskRollback,
     /// An operator drains a site and later resumes it.
     Drain,
+    /// A purge starts, which rewrites the tables and empties the logs.
+    Purge,
+    /// A process is killed and misses a purge. The next process must fetch the tables, and stores
+    /// their chunks more slowly than they arrive. It stays slow for as long as it runs.
+    SlowReceiver,
 }
 
 /// Every fault kind with its command-line name.
-pub const KINDS: [(FaultKind, &str); 29] = [
+pub const KINDS: [(FaultKind, &str); 31] = [
     (FaultKind::Crash, "crash"),
     (FaultKind::Power, "power"),
     (FaultKind::Blackout, "blackout"),
@@ -131,6 +136,8 @@ pub const KINDS: [(FaultKind, &str); 29] = [
     (FaultKind::WipeDisk, "wipe-disk"),
     (FaultKind::DiskRollback, "disk-rollback"),
     (FaultKind::Drain, "drain"),
+    (FaultKind::Purge, "purge"),
+    (FaultKind::SlowReceiver, "slow-receiver"),
 ];
 
 impl FaultKind {
@@ -142,6 +149,7 @@ impl FaultKind {
                 | Self::Power
                 | Self::Restart
                 | Self::Freeze
+                | Self::SlowReceiver
                 | Self::PartialAppend
                 | Self::BitFlip
                 | Self::ArchiveTail

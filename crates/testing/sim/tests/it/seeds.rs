@@ -66,6 +66,14 @@ fn leader_is_isolated_between_commit_and_its_propagation() {
 }
 
 #[test]
+fn slow_receiver_catches_up_after_a_purge() {
+    let args = ["--sites", "3", "--hours", "0.003", "--faults", "slow-receiver", "--only", "0"];
+    let (passed, printed) = run(3, &args);
+    assert!(passed, "{printed}");
+    assert!(printed.contains("old records") && printed.contains("1 slow-receiver"), "{printed}");
+}
+
+#[test]
 fn invariants_hold_under_faults() {
     // `seeds.sh` runs any number of seeds, and CI runs it on many more.
     for seed in 5..=6 {
