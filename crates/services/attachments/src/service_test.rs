@@ -1,5 +1,6 @@
 //! Tests of three nodes at three sites that share their record stores.
 
+mod loss_test;
 mod recording_test;
 mod unsent_test;
 

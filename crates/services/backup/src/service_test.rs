@@ -730,6 +730,21 @@ async fn manifest_whose_parts_were_deleted_is_not_listed_as_complete() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn backup_whose_index_is_missing_keeps_its_other_objects() {
+    let node = Fixture::with(v1::BackupSettings { keep_last: 2, ..settings() }).await;
+    let first = node.back_up().await;
+    // The index is the last object of a part.
+    let in_cell = |path: &PathBuf| path.parent().is_some_and(|dir| dir.ends_with("c1"));
+    let index = node.stored().into_iter().rfind(in_cell).unwrap();
+    let disk = &node.context.env.disk;
+    disk.rename(&index, Path::new("/backups/aside")).await.unwrap();
+    node.back_up().await;
+    disk.rename(Path::new("/backups/aside"), &index).await.unwrap();
+    let backup = node.sources().await.backup(Some(&first.backup_id), node.key()).await;
+    backup.unwrap().verify(1).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn unmounted_destination_fails_backups_and_loses_none() {
     let node = Fixture::with(v1::BackupSettings { keep_last: 1, ..settings() }).await;
     let real = node.back_up().await.backup_id;

@@ -1,10 +1,10 @@
 //! Tests of cells whose records are only on disk.
 
+mod damage;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bootstrap::NodeError;
-use bootstrap::replace::is_corruption;
 use config::Config;
 use platform::Env;
 use platform::memory::{self, MemoryDisk};
@@ -141,24 +141,6 @@ fn table_path(disk: &MemoryDisk, data_dir: &str) -> PathBuf {
     paths.find(|path| path.extension().is_some_and(|end| end == "records")).unwrap()
 }
 
-/// Stops a node, and puts back the table that it had two checkpoints earlier.
-async fn stop_with_outdated_table(env: &Env, disk: &MemoryDisk, node: &Node, data_dir: &str) {
-    let path = table_path(disk, data_dir);
-    let copy = disk.content(&path).unwrap();
-    for number in BATCH..BATCH + 2 {
-        node.store().commit(CELL, writes(number..number + 1)).await.unwrap();
-        let is_applied = async || {
-            let parcels = node.store().replica(CELL)?.records().usage_of(Parcel::KIND);
-            (parcels.records > u64::from(number)).then_some(())
-        };
-        until("the replica has the parcel", is_applied).await;
-        node.cells().all().remove(0).group.snapshot().await.unwrap();
-    }
-    node.kill().await;
-    let name = path.file_name().unwrap().to_str().unwrap();
-    storage::files::write(env, path.parent().unwrap(), name, copy.into()).await.unwrap();
-}
-
 /// Flips a bit in the content of one parcel, in the table of a stopped node.
 fn damage_table(disk: &MemoryDisk, data_dir: &str) {
     let path = table_path(disk, data_dir);
@@ -167,18 +149,6 @@ fn damage_table(disk: &MemoryDisk, data_dir: &str) {
     for at in (0..content.len()).filter(|at| content[*at..].starts_with(&stored[..16])) {
         disk.corrupt(&path, at as u64, &[1]);
     }
-}
-
-/// Starts a node, and returns the error with which it stops.
-async fn run_until_failure(env: &Env, config: Config) -> Arc<NodeError> {
-    let env = Env { random: env.random.fork(), ..env.clone() };
-    let node = match server::run(config, env).await {
-        Ok(node) => node,
-        Err(error) => return Arc::new(error),
-    };
-    let failure = timeout(WAIT, node.failure()).await.expect("the node stops");
-    node.kill().await;
-    failure
 }
 
 /// Requests a purge and starts it. Returns when every node has completed it.
@@ -332,79 +302,6 @@ async fn live_and_offline_verification_read_the_table() {
     assert!(passes().await);
     damage_table(&disk, "/cluster/fra");
     assert!(!passes().await);
-}
-
-#[tokio::test(start_paused = true)]
-async fn damaged_table_stops_the_node_which_is_then_rebuilt_from_its_peers() {
-    let (env, disk) = env_with_disk(614);
-    let dev = three_nodes(&env).await;
-    let [sha, fra, iad] = dev.nodes() else {
-        panic!("expected three nodes");
-    };
-    fra.kill().await;
-    damage_table(&disk, "/cluster/fra");
-    let mut config = node_config(1, "fra");
-    config.node.name = "fra-n1".to_owned();
-    config.node.replace_damaged = true;
-    let failure = run_until_failure(&env, config.clone()).await;
-    assert!(is_corruption(&failure), "{failure}");
-
-    let rebuilt = start_and_wait_ready(&env, config).await.unwrap();
-    assert_ne!(rebuilt.identity().node_id, fra.identity().node_id);
-    let id = parcel(BATCH / 2).id();
-    let read = async || {
-        let id = id.clone();
-        let found = rebuilt.store().read_local(CELL, move |records| records.get::<Parcel>(&id));
-        found.await.ok()?
-    };
-    assert!(until("the replica catches up", read).await.value == parcel(BATCH / 2));
-    for node in [sha, iad, &rebuilt] {
-        node.kill().await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn single_node_with_a_damaged_table_stops_and_names_the_file() {
-    let (env, disk) = env_with_disk(615);
-    single_node(&env, 1).await.kill().await;
-    server::check_snapshots(&single_config(), &env).await.unwrap();
-    damage_table(&disk, "/cluster/sha");
-    // The first run finds the damage, and the second one refuses to start the cell.
-    for _ in 0..2 {
-        let failure = run_until_failure(&env, single_config()).await;
-        assert_eq!(failure.reason(), "DATA_DAMAGED", "{failure}");
-        let message = failure.to_string();
-        assert!(message.contains(".records is damaged") && message.len() < 250, "{message}");
-    }
-    assert!(server::check_snapshots(&single_config(), &env).await.is_err());
-}
-
-#[tokio::test(start_paused = true)]
-async fn node_with_an_outdated_table_is_rebuilt_from_its_peers() {
-    let (env, disk) = env_with_disk(617);
-    let dev = three_nodes(&env).await;
-    let [sha, fra, iad] = dev.nodes() else {
-        panic!("expected three nodes");
-    };
-    stop_with_outdated_table(&env, &disk, fra, "/cluster/fra").await;
-    let mut config = node_config(1, "fra");
-    config.node.name = "fra-n1".to_owned();
-    config.node.replace_damaged = true;
-    let rebuilt = start_and_wait_ready(&env, config).await.unwrap();
-    assert_ne!(rebuilt.identity().node_id, fra.identity().node_id);
-    for node in [sha, iad, &rebuilt] {
-        node.kill().await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn single_node_with_an_outdated_table_stops_and_names_the_file() {
-    let (env, disk) = env_with_disk(618);
-    let node = single_node(&env, 1).await;
-    stop_with_outdated_table(&env, &disk, &node, "/cluster/sha").await;
-    let failure = run_until_failure(&env, single_config()).await;
-    assert_eq!(failure.reason(), "DATA_DAMAGED", "{failure}");
-    assert!(failure.to_string().contains(".records is damaged"), "{failure}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -80,3 +80,15 @@ async fn crash_before_the_rename_keeps_every_record_and_the_erasure_can_be_repea
     assert!(!has_secret(&disk));
     assert_eq!(chain(&archive).await, Ok(expected_digest(&[1, 3].map(record))));
 }
+
+#[tokio::test]
+async fn file_whose_header_was_unreadable_at_the_start_keeps_its_records() {
+    let disk = MemoryDisk::default();
+    open(&disk).await.append(records(1..4)).await.unwrap();
+    let disk = disk.crash(&Unsynced::Lost);
+    disk.corrupt(&segment(0), 0, &[1]);
+    let archive = open(&disk).await;
+    disk.corrupt(&segment(0), 0, &[1]);
+    archive.erase(CELL, BTreeSet::new()).await.unwrap();
+    assert_eq!(chain(&archive).await, Ok(expected_digest(&records(1..4))));
+}

@@ -211,3 +211,19 @@ async fn failed_attempts_to_create_a_table_leave_at_most_one_file() {
     }
     assert_eq!(disk.paths().len(), 1);
 }
+
+#[tokio::test]
+async fn table_whose_snapshot_is_missing_stays_until_its_group_has_a_new_snapshot() {
+    let disk = MemoryDisk::default();
+    filled(&disk, 1).await;
+    let table = table_path(&disk);
+    let snapshot = disk.paths().into_iter().find(|path| *path != table).unwrap();
+    platform::Disk::remove(&disk, &snapshot).await.unwrap();
+    let store = open(&disk).await.unwrap();
+    store.begin(GroupId(2), Bytes::new()).await.unwrap().finish().await.unwrap();
+    assert!(store.remove_unused().await.is_err());
+    assert!(disk.paths().contains(&table));
+
+    store.begin(GROUP, Bytes::new()).await.unwrap().finish().await.unwrap();
+    assert!(!disk.paths().contains(&table));
+}

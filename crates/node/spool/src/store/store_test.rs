@@ -202,3 +202,13 @@ async fn purge_deletes_unreadable_files_and_keeps_messages() {
     spool_store.remove_unreadable().await.unwrap();
     assert_eq!(env.disk.list(&dir).await.unwrap(), [file_name(1)]);
 }
+
+#[tokio::test]
+async fn purge_keeps_an_intact_message_that_was_absent_at_the_start() {
+    let env = memory::env(7);
+    let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+    let content = encode_file(&message("c1-1", "1", "put back"));
+    files::write(&env, &spool_store.dir, &file_name(7), content).await.unwrap();
+    spool_store.remove_unreadable().await.unwrap();
+    assert_eq!(texts(&spool_store), [["put back"]]);
+}
