@@ -56,5 +56,7 @@ pub use host::Host;
 pub use incarnation::IdentityConflict;
 pub use profile::Profile;
 pub use rollback_guard::RollbackGuard;
-pub use transport::{Identity, Inbox, RECEIVE_BYTES_MAX, configure_server, http2_over};
+pub use transport::{
+    Identity, Inbox, RECEIVE_BYTES_MAX, configure_server, http2_over, transfer_time,
+};
 pub use types::{Member, decode_command};

@@ -33,6 +33,7 @@ pub use inbox::Inbox;
 pub(crate) use inbox::{InboundHandler, SnapshotPart, failure};
 pub(crate) use link::{Link, PeerResponse};
 pub(crate) use peer::PeerClientFactory;
+pub use sessions::transfer_time;
 
 use crate::directory::{Directory, MembershipStatus};
 use crate::profile::{Profile, SharedProfile};

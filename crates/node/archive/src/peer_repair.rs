@@ -11,15 +11,22 @@ use std::time::Duration;
 use acd::archive::ArchivedRange;
 use proto_internal::raft::v1::{ArchiveCopyRequest, ArchiveHashesRequest};
 use storage::archive::{
-    ArchiveRecord, HASHES_MAX, Hash16, RecordHash, RecordHashPage, SealPosition, chain_step,
+    APPEND_BYTES_MAX, APPEND_RECORDS_MAX, ArchiveRecord, BLOB_BYTES_MAX, HASHES_MAX, Hash16,
+    PAGE_BYTES_MAX, PAGE_RECORDS_MAX, RecordHash, RecordHashPage, SealPosition, chain_step,
 };
 
 use super::CellArchive;
 use super::record::decode_record;
 use super::verified_ranges::VerifiedPrefix;
 
-/// Timeout for fetching one page from a peer.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for fetching one page of hashes from a peer.
+const HASHES_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for fetching one page of records, which can consist of the largest conversation. A
+/// broken connection ends the call sooner.
+const RECORDS_TIMEOUT: Duration = raft::transfer_time(BLOB_BYTES_MAX);
+const _: () = assert!(BLOB_BYTES_MAX + PAGE_BYTES_MAX <= forward::link::FRAME_BYTES_MAX);
+// Each page is stored with one append.
+const _: () = assert!(PAGE_BYTES_MAX <= APPEND_BYTES_MAX && PAGE_RECORDS_MAX <= APPEND_RECORDS_MAX);
 /// Maximum number of records that differ from the peer's that one attempt repairs. At about 40
 /// bytes each, they take 2.5 MiB. The next attempt handles the rest.
 const DIFFERENCES_MAX: usize = 65_536;
@@ -241,7 +248,7 @@ impl CellArchive {
             conversation: after.conversation,
             upto: range.upto.0,
         };
-        let answer = self.call_peer(peer, request, PAGE_TIMEOUT).await;
+        let answer = self.call_peer(peer, request, HASHES_TIMEOUT).await;
         let Some(page) = answer else {
             return Err("the peer did not respond".to_owned());
         };
@@ -289,7 +296,7 @@ impl CellArchive {
             conversation: after.conversation,
             upto: range.upto.0,
         };
-        let answer = self.call_peer(peer, request, PAGE_TIMEOUT).await;
+        let answer = self.call_peer(peer, request, RECORDS_TIMEOUT).await;
         let Some(page) = answer else {
             return Err("the peer did not respond".to_owned());
         };

@@ -26,9 +26,9 @@ use super::flow_control::{GrantTracker, SendCredit, WINDOW};
 use super::forwarded::{ClientSide, ForwardedStream};
 use super::stream_events::{StreamEventQueue, StreamEvents};
 
-/// Maximum number of calls and streams in flight on one connection: a node's 20,000 streams plus
-/// its unary calls, rounded up. Further ones are refused.
-const CALLS_MAX: usize = 32_768;
+/// Maximum number of calls and streams in flight on one connection: the streams of the largest
+/// node, and room for its unary calls. Further ones are refused.
+const CALLS_MAX: usize = requests::limits::STREAMS_MAX + 16_384;
 /// Capacity of the edge's queue for one stream's messages from the leader to the client: the
 /// flow-control window granted to the leader, plus one slot for a final error.
 const DOWNSTREAM_CAPACITY: usize = WINDOW.messages as usize + 1;

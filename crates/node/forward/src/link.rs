@@ -16,11 +16,11 @@ use proto_internal::raft::v1::{
 };
 use raft::Directory;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Status, Streaming};
 
 use super::conn::ForwardConn;
 use super::flow_control::WINDOW;
@@ -28,11 +28,14 @@ use super::relay::RelayState;
 
 /// Capacity of the connection's send queue, in frames. Senders wait when it is full.
 const OUT_FRAMES_MAX: usize = 4_096;
-/// Maximum frame size. An API response is at most 16 MiB.
-pub(super) const FRAME_BYTES_MAX: usize = 17 * 1024 * 1024;
+/// Maximum frame size: the largest API response, and room for its envelope.
+pub const FRAME_BYTES_MAX: usize = requests::limits::SEND_BYTES_MAX + 1024 * 1024;
 /// HTTP/2 flow-control window of a connection, sized for a busy edge at a round-trip time of 250
 /// ms.
 pub(super) const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Interval between the empty frames of [`send_heartbeats`].
+const HEARTBEAT_INTERVAL: Duration =
+    Duration::from_millis(ports::KEEPALIVE_INTERVAL.as_millis() as u64 / 2);
 /// Timeout for dialing, and separately for the handshake. Each takes one round trip of up to 250
 /// ms, or another after packet loss.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -202,17 +205,40 @@ impl LinkTask {
         tokio::select! {
             biased;
             () = conn.close_requested.notified() => {}
-            () = receive(&conn, opened.incoming) => {}
+            received = receive(&conn, opened.incoming) => {
+                if let Err(status) = received {
+                    let reason = root_cause(&status);
+                    tracing::info!(peer = self.peer, reason, "forwarding connection to a peer broke");
+                }
+            }
             () = conn.send_events() => {}
+            () = send_heartbeats(&conn.out) => {}
         }
         self.state_tx.send_replace(None);
         conn.fail_all();
     }
 }
 
-async fn receive(conn: &ForwardConn, mut incoming: Streaming<ForwardResponse>) {
-    while let Ok(Some(response)) = incoming.message().await {
+async fn receive(
+    conn: &ForwardConn,
+    mut incoming: Streaming<ForwardResponse>,
+) -> Result<(), Status> {
+    while let Some(response) = incoming.message().await? {
         conn.deliver(response);
+    }
+    Ok(())
+}
+
+/// Sends empty frames until the connection closes, so that the peer has no need to ping this node.
+///
+/// A peer sends a keepalive ping when it receives no data. If it is sending a large frame over a
+/// slow link, the ping waits behind that frame, and its timeout would close a working connection.
+pub(super) async fn send_heartbeats<Frame: Default>(out: &mpsc::Sender<Frame>) {
+    loop {
+        sleep(HEARTBEAT_INTERVAL).await;
+        if out.send(Frame::default()).await.is_err() {
+            return;
+        }
     }
 }
 

@@ -37,7 +37,7 @@ use types::ids::NodeId;
 
 use super::connected_edges::{ConnectedEdges, EdgeLocation};
 use super::flow_control::WINDOW;
-use super::link::FRAME_BYTES_MAX;
+use super::link::{FRAME_BYTES_MAX, send_heartbeats};
 use super::session::ForwardSession;
 use super::{Forwarder, millis, timeout_refusal};
 
@@ -227,7 +227,7 @@ impl ForwardService for ForwardHandler {
         let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
         // The queue is empty, so this cannot fail.
         let _ = out.try_send(self.hello());
-        let session = ForwardSession::new(self, &edge, window, out);
+        let session = ForwardSession::new(self, &edge, window, out.clone());
         let (control, edge) = (self.control.clone(), edge.node);
         let executor = self.forwarder.shared.env.edge.clone();
         let stop = self.forwarder.shared.stop.clone();
@@ -239,6 +239,7 @@ impl ForwardService for ForwardHandler {
                     () = removed(control, edge) => {}
                     () = session.receive_frames(incoming) => {}
                     () = session.send_grants() => {}
+                    () = send_heartbeats(&out) => {}
                 }
                 session.end();
             })

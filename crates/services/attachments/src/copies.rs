@@ -201,7 +201,16 @@ impl Attachments {
         let mut bytes = BytesMut::with_capacity(file.size_bytes as usize);
         for offset in (0..file.size_bytes).step_by(CHUNK_BYTES) {
             let chunk = ReadChunk { blob: file.blob.clone(), offset, sha256: file.sha256.clone() };
-            bytes.extend_from_slice(&self.call(node, Operation::Read(chunk)).await.ok()?);
+            match self.call(node, Operation::Read(chunk)).await {
+                Ok(data) => bytes.extend_from_slice(&data),
+                Err(refused) => {
+                    // Only a holder is expected to have the file.
+                    if file.holders.iter().any(|holder| holder == node) {
+                        tracing::warn!(node, error = refused.message, "cannot fetch an attachment");
+                    }
+                    return None;
+                }
+            }
         }
         Some(bytes.freeze())
     }

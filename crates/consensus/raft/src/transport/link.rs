@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -58,6 +58,8 @@ pub(crate) struct Conn {
     calls: Mutex<BTreeMap<u64, mpsc::Sender<PeerResponse>>>,
     last_call: AtomicU64,
     last_received: Mutex<Instant>,
+    /// The size of the unacknowledged appends of all groups.
+    append_bytes: AtomicUsize,
     disconnect: Notify,
     /// Dropped calls whose `Farewell` frame, which tells the peer to release the call's state, has
     /// not been sent yet. Each one had a frame in `out`, so this list grows no faster than that
@@ -224,6 +226,11 @@ impl Call {
         self.responses.recv().await
     }
 
+    /// Returns the size of the unacknowledged appends of all groups on this call's connection.
+    pub(super) fn append_bytes(&self) -> &AtomicUsize {
+        &self.conn.append_bytes
+    }
+
     /// Closes the connection if it has received nothing for any call since `sent`.
     pub(crate) fn disconnect_if_silent_since(&self, sent: Instant) {
         if *self.conn.last_received.lock() < sent {
@@ -303,6 +310,7 @@ impl LinkTask {
             calls: Mutex::default(),
             last_call: AtomicU64::new(0),
             last_received: Mutex::new(Instant::now()),
+            append_bytes: AtomicUsize::new(0),
             disconnect: Notify::new(),
             farewells: Mutex::default(),
             has_farewells: Notify::new(),

@@ -2,7 +2,7 @@
 //!
 //! Up to [`APPENDS_IN_FLIGHT_MAX`] appends are in flight, and responses arrive in the order of the
 //! appends. The session fails if the oldest append misses its deadline, which grows with the bytes
-//! in flight. openraft decides which entries to send.
+//! that all groups have in flight on the connection. openraft decides which entries to send.
 //!
 //! After each commit, openraft sends an append without entries to announce the commit index. A
 //! busy session holds it for up to [`COMMIT_NOTICE_DELAY`], and drops it if another append follows,
@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
@@ -201,7 +202,8 @@ impl<S> AppendSession<S> {
         let at = Instant::now();
         let bytes = append.entries.iter().map(|entry| entry.payload.encoded().len()).sum();
         let frame = pb::exchange_request::Body::Append(wire::append_to_proto(append));
-        let due = at + self.response_timeout + transfer_time(self.bytes + bytes);
+        let bytes_ahead = self.call.append_bytes().load(Ordering::Relaxed);
+        let due = at + self.response_timeout + transfer_time(bytes_ahead + bytes);
         let sending = tokio::time::timeout_at(due, self.call.send(frame));
         match sending.await {
             Ok(Ok(())) => {
@@ -219,6 +221,7 @@ impl<S> AppendSession<S> {
                 self.announced = Some((last.or(append.prev_log_id), append.leader_commit));
                 self.in_flight.push_back(InFlightAppend { at, due, bytes });
                 self.bytes += bytes;
+                self.call.append_bytes().fetch_add(bytes, Ordering::Relaxed);
                 Ok(())
             }
             Ok(Err(_)) => Err(network_error("the connection closed")),
@@ -236,6 +239,7 @@ impl<S> AppendSession<S> {
                     return Err(network_error("received a response with no append in flight"));
                 };
                 self.bytes -= sent.bytes;
+                self.call.append_bytes().fetch_sub(sent.bytes, Ordering::Relaxed);
                 if let Some(pb::append_response::Outcome::Conflict(_)) = answer.outcome {
                     self.hint.forget();
                 }
@@ -262,8 +266,15 @@ impl<S> AppendSession<S> {
     }
 }
 
+impl<S> Drop for AppendSession<S> {
+    fn drop(&mut self) {
+        self.call.append_bytes().fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 /// Returns the time needed to transfer `bytes` at the minimum assumed bandwidth.
-fn transfer_time(bytes: usize) -> Duration {
+#[must_use]
+pub const fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 * 1_000 / MIN_LINK_BYTES_PER_S)
 }
 
