@@ -50,7 +50,9 @@ use crate::{election_priority, heartbeats, skip};
 
 /// Maximum command size: 12 MiB of payload plus its envelope. The largest command is a routing
 /// configuration, with up to 6 MiB each for its text and its encoded form.
-pub(crate) const COMMAND_BYTES_MAX: usize = 12 * 1024 * 1024 + 64 * 1024;
+pub const COMMAND_BYTES_MAX: usize = 12 * 1024 * 1024 + 64 * 1024;
+const _: () = assert!(COMMAND_BYTES_MAX < storage::PAYLOAD_BYTES_MAX);
+const _: () = assert!(records::limits::TXN_BYTES_MAX < COMMAND_BYTES_MAX as u64);
 
 /// Resource limits for a group.
 #[derive(Debug, Clone)]

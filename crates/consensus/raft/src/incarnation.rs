@@ -20,6 +20,9 @@ use tokio::time::Instant;
 const HISTORY_MAX: usize = 64;
 /// How long a connected process counts as running after its last frame. It sends one every second.
 const LIVENESS_WINDOW: Duration = Duration::from_millis(2_500);
+const _: () = assert!(
+    2 * crate::rollback_guard::WATERMARK_INTERVAL.as_millis() < LIVENESS_WINDOW.as_millis()
+);
 /// Refusals that are closer together than this count as one. A refused process retries every second,
 /// and its connection backoff can delay an attempt by 300 ms. The attempt after that must still count.
 const REFUSAL_SPACING: Duration = Duration::from_millis(700);
@@ -28,6 +31,7 @@ const REFUSAL_SPACING: Duration = Duration::from_millis(700);
 const REFUSALS_TO_REPORT: u32 = 5;
 /// Number of refusals after which the duplicate process stops. By then, its peers report it.
 pub(crate) const REFUSALS_TO_STOP: u32 = 7;
+const _: () = assert!(REFUSALS_TO_REPORT < REFUSALS_TO_STOP);
 /// How long a duplicate process is reported after its last refusal, so that monitoring sees it.
 const DUPLICATE_REPORT_PERIOD: Duration = Duration::from_secs(60);
 

@@ -51,7 +51,10 @@ pub use error::{MembershipError, StartError};
 pub use export::{ExportedState, import_state};
 pub use failure_log::FailureLog;
 pub use force_new_cluster::force_new_cluster;
-pub use group::{GroupHandle, GroupOptions, GroupSpec, ReplicaProgress, RunningGroup, SkipMarker};
+pub use group::{
+    COMMAND_BYTES_MAX, GroupHandle, GroupOptions, GroupSpec, ReplicaProgress, RunningGroup,
+    SkipMarker,
+};
 pub use host::Host;
 pub use incarnation::IdentityConflict;
 pub use profile::Profile;

@@ -33,6 +33,7 @@ const WATERMARKS_FILE: &str = "watermarks";
 pub(crate) const WATERMARK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node keeps running after it learns of its conflict, so that its peers learn of it too.
 const NOTICE_PERIOD: Duration = Duration::from_millis(2_500);
+const _: () = assert!(2 * WATERMARK_INTERVAL.as_millis() < NOTICE_PERIOD.as_millis());
 /// Maximum number of peers that are tracked. It is far above the size of a cluster.
 const PEERS_MAX: usize = 4_096;
 

@@ -36,11 +36,14 @@ pub(crate) use peer::PeerClientFactory;
 pub use sessions::transfer_time;
 
 use crate::directory::{Directory, MembershipStatus};
+use crate::group::COMMAND_BYTES_MAX;
+use crate::log::APPEND_BYTES_MAX;
 use crate::profile::{Profile, SharedProfile};
 use crate::rollback_guard::{RollbackGuard, WATERMARK_INTERVAL};
 
 /// Maximum size of a received message: more than an append batch and the largest command together.
 pub const RECEIVE_BYTES_MAX: usize = 16 * 1024 * 1024;
+const _: () = assert!(APPEND_BYTES_MAX + COMMAND_BYTES_MAX < RECEIVE_BYTES_MAX);
 /// The keepalive timeout for the append and snapshot channels.
 ///
 /// A ping queues behind earlier data, which can take seconds to drain on a new WAN connection. Call
@@ -48,13 +51,13 @@ pub const RECEIVE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The HTTP/2 flow control window, sized for the maximum bytes of unacknowledged appends on a link
 /// with a 250 ms round-trip time.
-const STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+const STREAM_WINDOW_BYTES: u32 = APPEND_BYTES_IN_FLIGHT_MAX as u32;
 /// Maximum number of unacknowledged appends per session (one Raft group's replication stream to one
 /// follower). openraft queues the same number on the receiver.
 pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;
 /// Maximum bytes of unacknowledged appends per session (one Raft group's replication stream to one
 /// follower): four full batches.
-pub(crate) const APPEND_BYTES_IN_FLIGHT_MAX: usize = 8 * 1024 * 1024;
+pub(crate) const APPEND_BYTES_IN_FLIGHT_MAX: usize = 4 * APPEND_BYTES_MAX;
 
 /// Maximum number of concurrent HTTP/2 streams per connection. A peer needs three, plus as many
 /// that are closing.

@@ -29,7 +29,9 @@ mod wal;
 use std::{fmt, io};
 
 pub use data_dir::{DataDir, DataDirError, NodeIdentity, read_identity_from};
-pub use snapshot::{Snapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+pub use snapshot::{
+    CHUNK_BYTES_MAX, Snapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter,
+};
 pub use table::{Table, TableChunks, TableView};
 pub use wal::{
     ChainHash, EntryId, EntryStorage, FoundAt, GroupLog, Journal, JournalContent, JournalFault,

@@ -35,15 +35,16 @@ pub const ENDED_BYTES_MAX: u64 = 64 << 20;
 /// Number of ended but still modifiable conversations above which the oldest are sealed (made
 /// immutable for archiving) early. The other half of [`ENDED_MAX`] is left for conversations that
 /// are being archived.
-pub const LINGERING_MAX: usize = 5_000;
+pub const LINGERING_MAX: usize = ENDED_MAX as usize / 2;
 /// Estimated size in bytes of the ended but still modifiable conversations above which the oldest
 /// are sealed (made immutable for archiving) early.
-pub const LINGERING_BYTES_MAX: u64 = 32 << 20;
+pub const LINGERING_BYTES_MAX: u64 = ENDED_BYTES_MAX / 2;
 /// Estimated size in bytes from which an ended conversation counts as large.
 const LARGE_BYTES: u64 = 256 << 10;
 /// Maximum number of ended conversations that one log entry seals (makes immutable for archiving)
 /// early. It exceeds the number that one entry can end, so sealing keeps up.
 pub const SEALS_MAX: usize = 512;
+const _: () = assert!(SEALS_MAX > crate::deadlines::TICK_MAX);
 /// Maximum number of expired customer records that one `ArchivedUpto` command removes.
 pub const CUSTOMER_EVICTIONS_MAX: usize = 16_384;
 /// Approximate memory used by a transcript item or note, excluding its text, in bytes.

@@ -42,6 +42,7 @@ pub const STAFF_LIMIT: SizeLimit =
 /// At this limit, a request to hold, resume, transfer, requeue or assign is refused. Accepts and
 /// timeouts still take effect but add no item. The closing item is always written.
 pub const ENTRIES_MAX: usize = STAFF_LIMIT.entries + 500;
+const _: () = assert!(records::Era::STEP > ENTRIES_MAX as u64);
 /// Maximum number of agents who are temporarily not offered one conversation because they declined
 /// it. The oldest entry is evicted first.
 pub const SKIPPED_AGENTS_MAX: usize = 256;

@@ -56,7 +56,7 @@ use types::ids::{
 };
 
 /// Maximum size in bytes of a message or internal note.
-pub const BODY_BYTES_MAX: usize = 64 * 1_024;
+pub const BODY_BYTES_MAX: usize = types::ids::BODY_BYTES_MAX;
 /// Default retry delay for refusals, in milliseconds.
 pub(crate) const RETRY_MS: u64 = 1_000;
 

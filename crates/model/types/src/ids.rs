@@ -17,6 +17,14 @@ pub const CUSTOMER_BYTES_MAX: usize = 254;
 pub const REQUEST_ID_BYTES_MAX: usize = 36;
 /// Maximum length of a thread key, in bytes.
 pub const THREAD_BYTES_MAX: usize = 64;
+/// Maximum length of a message or an internal note, in bytes.
+pub const BODY_BYTES_MAX: usize = 64 * 1_024;
+/// Maximum length of the reason for closing a conversation or for a supervisor action, in bytes.
+pub const REASON_BYTES_MAX: usize = 1_024;
+/// Maximum length of a rating comment, in bytes.
+pub const COMMENT_BYTES_MAX: usize = 4_096;
+/// Maximum number of topics per conversation.
+pub const TOPICS_MAX: usize = 16;
 /// Maximum length of a system notice, in bytes.
 pub const NOTICE_BYTES_MAX: usize = 4_096;
 /// Maximum number of skill levels that one reassignment may change.

@@ -37,7 +37,8 @@ const REQUEST_FILE: &str = "join-request";
 /// How long to keep retrying, for example when the node is started before the rest of its cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for one join attempt at one seed (a configured address of an existing node).
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
+const ATTEMPT_TIMEOUT: Duration =
+    requests::limits::UNARY_DEADLINE.saturating_add(Duration::from_secs(2));
 /// Timeout for checking a seed's cluster ID at startup. A running seed responds within this time.
 const SEED_CHECK_TIMEOUT: Duration = Duration::from_millis(400);
 /// The reason code returned by a node that belongs to a different cluster.

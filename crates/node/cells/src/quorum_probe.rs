@@ -15,7 +15,7 @@ const QUORUM_TIMEOUT_ELECTIONS: u32 = 3;
 
 /// Lower bound for the quorum contact timeout. Matches the time for which a leader still counts a
 /// silent member as reachable.
-const MIN_QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+const MIN_QUORUM_TIMEOUT: Duration = Duration::from_millis(crate::group_view::REACHABLE_MS);
 
 /// Checks whether this node can reach a quorum of the control group or of any cell. A node that can
 /// reach none is isolated.

@@ -32,7 +32,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Timeout for a name lookup or a `Discover` call, which takes a few round trips of up to 250 ms.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of addresses in each step of a search: an old and a new one for each of 64 nodes.
-const ADDRESSES_MAX: usize = 128;
+const ADDRESSES_MAX: usize = 2 * topology::state::NODES_MAX;
 
 /// The responses of one search, by the address that was called.
 type Responses = BTreeMap<String, DiscoverResponse>;

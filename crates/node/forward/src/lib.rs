@@ -61,9 +61,9 @@ use self::link::{LinkIdentity, PeerLink};
 use self::route::{LeaderRoutes, Route};
 
 /// Maximum time that a call can take.
-const CALL_DEADLINE_MAX: Duration = Duration::from_secs(10);
+const CALL_DEADLINE_MAX: Duration = requests::limits::UNARY_DEADLINE;
 /// Time after which opening a stream is refused if no leader was found.
-const OPEN_DEADLINE: Duration = Duration::from_secs(10);
+const OPEN_DEADLINE: Duration = requests::limits::OPEN_STREAM_WAIT;
 /// Time within which a node that follows the control group learns about a new cell.
 pub const CELL_PROPAGATION_WAIT: Duration = Duration::from_secs(1);
 /// How long to wait for a connection to a node. A healthy node is already connected, and one that

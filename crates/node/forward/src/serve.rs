@@ -47,7 +47,7 @@ const OUT_FRAMES_MAX: usize = 4_096;
 /// Timeout for receiving the handshake frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a join request waits for the control group.
-const JOIN_DEADLINE: Duration = Duration::from_secs(10);
+const JOIN_DEADLINE: Duration = requests::limits::UNARY_DEADLINE;
 
 /// Server implementation of the node-to-node `ForwardService`.
 #[derive(Clone)]

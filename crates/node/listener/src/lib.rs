@@ -75,7 +75,8 @@ const AGE_JITTER: f64 = 0.1;
 /// open.
 const ADMIN_MAX_AGE: Duration = Duration::from_secs(3_600);
 /// How long a caller that is not a member may keep a connection to the peer port. A join takes less.
-const GUEST_CONNECTION_MAX: Duration = Duration::from_secs(15);
+const GUEST_CONNECTION_MAX: Duration =
+    requests::limits::UNARY_DEADLINE.saturating_add(Duration::from_secs(5));
 /// How long an HTTP/1 connection stays open between requests. A request fails if it is sent just as
 /// the node closes the connection, so this exceeds the 60 s for which proxies commonly reuse one.
 const HTTP1_IDLE_TIMEOUT: Duration = Duration::from_secs(75);

@@ -47,6 +47,7 @@ use crate::isolation::NetworkIsolation;
 /// Timeout for a request forwarded to another node. Its part of a support bundle can be several
 /// MiB, and collecting its metrics can take 2 s.
 const PEER_TIMEOUT: Duration = Duration::from_secs(8);
+const _: () = assert!(PEER_TIMEOUT.as_millis() < requests::limits::UNARY_DEADLINE.as_millis());
 /// Delay before a drill (a simulated site outage) cuts this node off the network, so that the
 /// response to the drill request can still be sent.
 const ISOLATION_DELAY: Duration = Duration::from_millis(300);

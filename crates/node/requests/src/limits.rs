@@ -7,15 +7,15 @@ use std::time::Duration;
 
 /// Maximum length of a message or note, in bytes. Enforced by validation rather than by the receive
 /// limit, so that an oversized text gets a typed refusal and the stream stays open.
-pub const TEXT_BYTES_MAX: usize = 64 * 1024;
+pub const TEXT_BYTES_MAX: usize = types::ids::BODY_BYTES_MAX;
 /// Maximum length of the reason for closing a conversation or for a supervisor action, in bytes.
-pub const CLOSE_REASON_BYTES_MAX: usize = 1024;
+pub const CLOSE_REASON_BYTES_MAX: usize = types::ids::REASON_BYTES_MAX;
 /// Maximum length of a rating comment, in bytes.
-pub const COMMENT_BYTES_MAX: usize = 4 * 1024;
+pub const COMMENT_BYTES_MAX: usize = types::ids::COMMENT_BYTES_MAX;
 /// Maximum length of a short field, in bytes: names, display names and agent status reasons.
-pub const SHORT_BYTES_MAX: usize = 128;
+pub const SHORT_BYTES_MAX: usize = types::ids::NAME_BYTES_MAX;
 /// Maximum number of topics per conversation.
-pub const TOPICS_MAX: usize = 16;
+pub const TOPICS_MAX: usize = types::ids::TOPICS_MAX;
 /// Maximum number of customer attributes in an `Open` request.
 pub const ATTRIBUTES_MAX: usize = types::routing_config::ATTRIBUTES_MAX;
 /// Maximum size of a routing configuration file, in bytes: 20,000 agents of 300 bytes each. An
@@ -25,12 +25,14 @@ pub const ROUTING_CONFIG_BYTES_MAX: usize = 6 * 1024 * 1024;
 /// Maximum size of a request, in bytes. It is far above the 64 KiB text limit so that an oversized
 /// text, such as a pasted log, is still decoded and refused with its own size and limit.
 pub const RECEIVE_BYTES_MAX: usize = 1024 * 1024;
+const _: () = assert!(TEXT_BYTES_MAX < RECEIVE_BYTES_MAX);
 /// Maximum size of a `ClusterService` request, in bytes: twice the routing configuration limit,
 /// which leaves room for escaping it in JSON.
 pub const RECEIVE_CLUSTER_BYTES_MAX: usize = 2 * ROUTING_CONFIG_BYTES_MAX;
 /// Maximum size of a response, in bytes. A transcript page or an assigned conversation has less
 /// than 4 MiB, and a list of 1,000 agents is far smaller than the limit.
 pub const SEND_BYTES_MAX: usize = 16 * 1024 * 1024;
+const _: () = assert!(RECEIVE_CLUSTER_BYTES_MAX <= SEND_BYTES_MAX);
 
 /// Maximum duration of a unary call, regardless of the client's deadline.
 pub const UNARY_DEADLINE: Duration = Duration::from_secs(10);
@@ -45,6 +47,7 @@ pub const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 ///
 /// A service's own timeout is not shortened in this way, so services use `service_kit::CELL_WAIT`.
 pub const CELLS_WAIT: Duration = Duration::from_secs(5);
+const _: () = assert!(CELLS_WAIT.as_millis() < UNARY_DEADLINE.as_millis());
 /// How long a check of a new routing configuration waits to read the cluster's active configuration
 /// before it uses this node's possibly stale copy.
 pub const CHECK_CONFIG_WAIT: Duration = Duration::from_secs(2);
@@ -109,6 +112,7 @@ pub const TRANSCRIPT_PAGE_BYTES: usize = 2 * 1024 * 1024;
 /// Maximum estimated size of the notes in one response, in bytes. Together with the transcript
 /// items, they stay below the 4 MiB that gRPC clients accept by default.
 pub const NOTES_PAGE_BYTES: usize = 1536 * 1024;
+const _: () = assert!(TRANSCRIPT_PAGE_BYTES + NOTES_PAGE_BYTES < 4 << 20);
 /// Number of conversations that a listing scans before it yields to other tasks. Takes about one
 /// millisecond.
 pub const LISTING_SCAN_MAX: usize = 4_096;
@@ -154,9 +158,9 @@ pub const SERVER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 pub const SERVER_KEEPALIVE_WAIT: Duration = Duration::from_secs(5);
 /// Timeout for a call, including reading its request. For a stream, it applies only until the
 /// stream has started. Twice [`UNARY_DEADLINE`], to allow as long for sending as for processing.
-pub const SERVER_CALL_WAIT: Duration = Duration::from_secs(20);
+pub const SERVER_CALL_WAIT: Duration = UNARY_DEADLINE.saturating_mul(2);
 /// Timeout for receiving the body of a unary request.
-pub const REQUEST_BODY_WAIT: Duration = Duration::from_secs(10);
+pub const REQUEST_BODY_WAIT: Duration = SERVER_CALL_WAIT.saturating_sub(UNARY_DEADLINE);
 /// Timeout for setting up a connection, including the TLS handshake.
 pub const SERVER_HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
 

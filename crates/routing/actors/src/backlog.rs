@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 pub const OVERLOAD_THRESHOLD: usize = 2_048;
 /// Maximum total weight of the backlog, which bounds it to 128 MiB of message bodies.
 pub const BACKLOG_MAX: usize = 32_768;
+const _: () = assert!(OVERLOAD_THRESHOLD < BACKLOG_MAX);
 /// A command has a weight of one, plus one for each full multiple of this many bytes in its body.
 const BYTES_PER_WEIGHT: usize = 4_096;
 /// How long the cell counts as overloaded after the backlog was last at the threshold, in

@@ -12,7 +12,7 @@ use types::ids::LogIndex;
 /// Number of hashes kept. A checkpoint is due every 10,000 entries, so its index is always covered.
 /// At a cell's peak rate of 20,000 entries/s the buffer spans 0.8 s, while collecting hashes and
 /// committing the checkpoint takes a few round trips. At 24 bytes each, this is 384 KiB per cell.
-const STATE_HASHES_MAX: usize = 16_384;
+pub(crate) const STATE_HASHES_MAX: usize = 16_384;
 
 /// The state machine hash after each of the most recent entries, oldest first.
 #[derive(Debug, Default)]

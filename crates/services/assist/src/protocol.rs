@@ -9,6 +9,7 @@ use crate::stored::Endpoint;
 
 /// The longest reply. It fits in a message.
 const REPLY_BYTES_MAX: usize = 32 * 1024;
+const _: () = assert!(REPLY_BYTES_MAX < requests::limits::TEXT_BYTES_MAX);
 /// The most calls that are read from one reply.
 const TOOL_CALLS_MAX: usize = 8;
 const DIMENSIONS_MAX: usize = 4_096;

@@ -45,9 +45,9 @@ pub use health::METRICS;
 service_kit::include_messages!("antiphon.attachments", stored);
 
 /// The upper bound of the configurable size limit of a file.
-pub const SIZE_BYTES_MAX: u64 = 25 * MIB;
+pub const SIZE_BYTES_MAX: u64 = service_kit::FILE_BYTES_MAX as u64;
 /// The largest mail, which is also the largest file that can be stored.
-const MAIL_BYTES_MAX: u64 = 64 * MIB;
+const MAIL_BYTES_MAX: u64 = service_kit::MAIL_BYTES_MAX as u64;
 const MIB: u64 = 1 << 20;
 
 /// The service's state on one node.

@@ -25,6 +25,7 @@ use crate::{MIB, SIZE_BYTES_MAX};
 const DIRECTORY: &str = "attachments";
 /// The size of the parts in which files are copied between nodes.
 pub(crate) const CHUNK_BYTES: usize = 512 * 1024;
+const _: () = assert!(CHUNK_BYTES < service_kit::PEER_PAYLOAD_BYTES_MAX);
 /// The age at which an unfinished transfer is deleted.
 const TRANSFER_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 /// How often a purge checks whether the unfinished transfers are gone.

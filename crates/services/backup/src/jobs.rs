@@ -27,9 +27,12 @@ use crate::{BackupError, Result, Service, mark};
 pub(crate) const METHOD: &str = "backup.job";
 /// How long a request waits for the job's result.
 const POLL_TIME: Duration = Duration::from_secs(3);
+/// How long the coordinator waits for the response to one request.
+const CALL_TIMEOUT: Duration = POLL_TIME.saturating_mul(3);
 /// The time without a request after which a job is canceled, and without a response after which
 /// the coordinator gives up.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
+const _: () = assert!(2 * CALL_TIMEOUT.as_millis() < SILENCE_MAX.as_millis());
 /// Maximum number of jobs on a node: several for each of at most 65 groups.
 const JOBS_MAX: usize = 1_024;
 /// The name under which the cluster key is encrypted in a manifest.
@@ -126,7 +129,7 @@ impl Service {
         let request = Bytes::from(request.encode_to_vec());
         let mut answered = Instant::now();
         let problem = loop {
-            let call = self.context.peers.call(node, METHOD, request.clone(), 3 * POLL_TIME);
+            let call = self.context.peers.call(node, METHOD, request.clone(), CALL_TIMEOUT);
             match call.await.map(JobResponse::decode) {
                 Ok(Ok(JobResponse { outcome: None })) => answered = Instant::now(),
                 Ok(Ok(JobResponse { outcome: Some(Outcome::Done(part)) })) => return Ok(part),

@@ -14,7 +14,7 @@ use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 
 use crate::v1::Destination;
 
-/// The timeout of one request, which carries at most a 25 MiB attachment or a part's index.
+/// The timeout of one request, which carries at most one attachment or a part's index.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often, and for how long, a failed request is repeated.
 const RETRIES: (usize, Duration) = (5, Duration::from_secs(60));

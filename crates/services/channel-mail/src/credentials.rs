@@ -22,9 +22,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// How long a claim lasts. It covers a request and storing its result.
 const CLAIM_MS: u64 = 15_000;
+const _: () = assert!(REQUEST_TIMEOUT.as_millis() < CLAIM_MS as u128);
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
 /// Together, the attempts outlast another node's claim.
 const CLAIM_ATTEMPTS_MAX: usize = 100;
+const _: () = assert!(CLAIM_ATTEMPTS_MAX as u128 * CLAIM_INTERVAL.as_millis() > CLAIM_MS as u128);
 const STORE_INTERVAL: Duration = Duration::from_secs(5);
 /// Together, the attempts last an hour. The next renewal then starts its own.
 const STORE_ATTEMPTS_MAX: usize = 720;

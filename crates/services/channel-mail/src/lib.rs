@@ -62,6 +62,7 @@ pub use client::{Contents, MailClient, TestArrival};
 pub use compose::{Composed, Origin, compose_mail};
 pub use consent::{Consent, Granted, Hosting};
 pub use inbound::{STAFF_TOKEN, read_mail, release_mail};
+pub use mailbox::DOWNLOAD_BYTES_MAX;
 pub use settings::SPEC;
 pub use suggest::{SuggestedServer, Suggestion, suggest_servers};
 

@@ -32,7 +32,7 @@ const SEARCH_WINDOW: u32 = 1_000;
 /// How long a mail that the server lists but does not return may block the later ones.
 pub(crate) const UNREADABLE_TIME_MAX: Duration = Duration::from_secs(600);
 /// The largest suspended mail that can be fetched as a whole.
-pub(crate) const DOWNLOAD_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const DOWNLOAD_BYTES_MAX: usize = 64 * 1024 * 1024;
 const DAY_S: i64 = 86_400;
 
 /// A position in a mailbox.

@@ -16,6 +16,7 @@ use crate::stored::{FileReference, Incoming, IncomingMail, Mailbox, RelationKind
 
 /// The most text of a message. With the remarks and a heading, it fits in a transcript item.
 pub(crate) const KEPT_BYTES_MAX: usize = 56 * 1024;
+const _: () = assert!(KEPT_BYTES_MAX < requests::limits::TEXT_BYTES_MAX);
 const REMARKS_BYTES_MAX: usize = 6 * 1024;
 /// The longest subject or excerpt.
 const LINE_BYTES_MAX: usize = 1024;

@@ -30,6 +30,7 @@ use crate::service::{LEADER_WAIT, Service};
 use crate::stored::{Download, FileReference, Held, HeldChunk, Incoming};
 
 const CHUNK_BYTES: usize = 192 * 1024;
+const _: () = assert!(CHUNK_BYTES < records::limits::RECORD_BYTES_MAX as usize);
 /// How long after a piece of a file was stored its `Held` must exist.
 const CHUNK_CHECK_MS: u64 = 3_600_000;
 /// A held message takes a place in its queue within 16 seconds. The attempts span at least a week,

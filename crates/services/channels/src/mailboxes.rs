@@ -26,6 +26,7 @@ use crate::v1::{self, ChannelSettings, MailboxSource};
 
 /// How long a server may take. It leaves time to respond within a call's deadline.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(8);
+const _: () = assert!(SERVER_TIMEOUT.as_millis() < requests::limits::UNARY_DEADLINE.as_millis());
 const REFERENCE_CHARS: usize = 8;
 /// The options that decide which folder of which mailbox a cursor belongs to.
 const MAILBOX_OPTIONS: [&str; 3] = ["address", "imap_host", "graph_url"];

@@ -31,7 +31,8 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time that a relayed call gets for its work in the cluster.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The largest mail that `Files::put_mail` stores.
-const MAIL_BYTES_MAX: usize = 64 * 1024 * 1024;
+const MAIL_BYTES_MAX: usize = service_kit::MAIL_BYTES_MAX;
+const _: () = assert!(channel_mail::DOWNLOAD_BYTES_MAX <= MAIL_BYTES_MAX);
 
 /// Converts a failure inside the cluster. It does not count against the provider.
 pub(crate) fn from_refusal(refused: Refusal) -> ProviderError {

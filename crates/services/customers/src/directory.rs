@@ -22,7 +22,7 @@ use crate::model::{cell_of, hash_of};
 use crate::stored::{Member, Pointer, PointerUpdate, Profile};
 
 /// How long a claim or a lock lasts. It exceeds [`CHANGE_TIMEOUT`] by more than any clock skew.
-pub(crate) const LEASE_MS: u64 = 60_000;
+pub(crate) const LEASE_MS: u64 = 3 * CHANGE_TIMEOUT.as_millis() as u64;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a handler tries to update the pointers before it leaves them to the timer.
 const INLINE_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);

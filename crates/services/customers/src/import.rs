@@ -18,6 +18,7 @@ const ROWS_MAX: usize = 200;
 const CONCURRENT_ROWS: usize = 32;
 /// The size at which [`split_import`] ends a batch, well below the limit of a request.
 const BATCH_BYTES: usize = 64 * 1024;
+const _: () = assert!(BATCH_BYTES < requests::limits::RECEIVE_BYTES_MAX);
 const ERRORS_MAX: usize = 200;
 const COLUMNS: &str = "external_id name language region time_zone level tags";
 

@@ -20,6 +20,7 @@ use crate::{Service, Shared, v1};
 
 const PURPOSE: &str = "export position";
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
+const _: () = assert!(RESPONSE_BYTES_MAX < requests::limits::SEND_BYTES_MAX);
 
 /// The sections of the file. Staff come before the items that name them.
 const STAFF: u32 = 0;

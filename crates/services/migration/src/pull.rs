@@ -34,7 +34,7 @@ const TOKEN_WAIT_MS: u64 = MINUTE_MS;
 /// How often one file waits for a rate limit.
 const FILE_ATTEMPTS_MAX: usize = 5;
 /// The largest file that `AttachmentSettings` can allow.
-const FILE_BYTES_MAX: usize = 25 << 20;
+const FILE_BYTES_MAX: usize = service_kit::FILE_BYTES_MAX;
 
 /// The import that a batch belongs to.
 pub(crate) struct Run<'a> {

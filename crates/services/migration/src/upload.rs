@@ -29,13 +29,15 @@ use crate::{Service, Shared, format, sources};
 
 pub(crate) const PEER_METHOD: &str = "migration.send";
 const PART_BYTES_MAX: usize = 512 * 1024;
+const _: () = assert!(PART_BYTES_MAX < service_kit::PEER_PAYLOAD_BYTES_MAX);
 /// The longest record: a mail of 64 MiB in Base64.
-const RECORD_BYTES_MAX: usize = 96 << 20;
+const RECORD_BYTES_MAX: usize = service_kit::MAIL_BYTES_MAX / 2 * 3;
 /// The number of imports whose unused bytes a node holds.
 const UPLOADS_MAX: usize = 4;
 /// How long a call waits for the previous part, and then for its own. A client waits 5 s.
 const WAIT: Duration = Duration::from_secs(2);
 const PEER_TIMEOUT: Duration = Duration::from_secs(8);
+const _: () = assert!(2 * WAIT.as_millis() < PEER_TIMEOUT.as_millis());
 
 service_kit::declare_handlers!(|shared: &Shared, request, call| {
     SendImportFileRequest => send(&shared.service, request).await,

@@ -31,6 +31,7 @@ const SHORT_PERIOD_MS_MAX: u64 = 32 * DAY_MS;
 /// How long [`Jobs::run`] waits, which fits into a call from another node. A scan that takes longer
 /// is slow.
 const POLL_WAIT: Duration = Duration::from_millis(1_500);
+const _: () = assert!(POLL_WAIT.as_millis() < service_kit::CELL_WAIT.as_millis());
 /// The pause before [`until_done`] asks again.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 /// How long [`promptly`] waits. A client allows 5 s, of which the response may need 0.5 s.

@@ -30,7 +30,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 /// The number of records from which an index is built before it is searched.
 const EAGER_RECORDS_MIN: u64 = 1_000;
 /// Searches wait for a new index during this time. If it takes longer, they ask another node.
-const BUILD_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const BUILD_WAIT: Duration = Duration::from_secs(2);
 /// The time between updates while there are no searches.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a search waits for an update before it uses the previous view.

@@ -19,9 +19,10 @@ use crate::stored::{Filter, IndexHit, IndexHits, IndexQuery};
 /// The name of the peer method.
 pub(crate) const METHOD: &str = "search.query";
 /// The limit for one node, which may wait 2 s for its index.
-const PEER_TIMEOUT: Duration = Duration::from_millis(2_500);
+const PEER_TIMEOUT: Duration =
+    crate::indexes::BUILD_WAIT.saturating_add(Duration::from_millis(500));
 /// The limit for all nodes together.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = PEER_TIMEOUT.saturating_mul(2);
 /// The limit for all nodes together once there are hits from an outdated index.
 const OUTDATED_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -11,6 +11,7 @@ use crate::spreadsheet::escape_formula;
 
 /// The most days under which one record is indexed, which leaves room for its other index keys.
 const INDEXED_DAYS_MAX: usize = 24;
+const _: () = assert!(INDEXED_DAYS_MAX < records::limits::INDEX_KEYS_MAX);
 
 /// A table whose rows come from the records of one kind, in every cell. A service adds it to
 /// [`Links::export_tables`](crate::Links), and documents it in `docs/reference/data-export.md`.

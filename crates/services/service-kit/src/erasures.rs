@@ -17,6 +17,7 @@ use crate::{Address, Entity, Store, Transaction};
 
 /// The erasures in one [`RestoredErasures`]. Each takes about 45 bytes.
 const RESTORED_PER_RECORD: usize = 4_000;
+const _: () = assert!(45 * RESTORED_PER_RECORD < records::limits::RECORD_BYTES_MAX as usize);
 
 /// Hides an identity's conversations. It never expires, because a backup or a longer retention can
 /// outlast any fixed time.

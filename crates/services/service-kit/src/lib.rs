@@ -144,6 +144,11 @@ pub use vault::{SealedValue, SecretPurpose, Vault};
 #[doc(hidden)]
 pub use {inventory, proto_api::rpc::Rpc, requests::methods};
 
+/// The upper bound of the configurable size limit of a file, in bytes.
+pub const FILE_BYTES_MAX: usize = 25 << 20;
+/// The size of the largest mail, in bytes.
+pub const MAIL_BYTES_MAX: usize = 64 << 20;
+
 /// One minute, in milliseconds.
 pub const MINUTE_MS: u64 = 60_000;
 /// One hour, in milliseconds.

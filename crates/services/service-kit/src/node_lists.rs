@@ -18,7 +18,7 @@ use crate::{PeerHandler, ServiceContext};
 
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a node's list holds. One or two of its calls can be lost.
-const LIST_LIFETIME: Duration = Duration::from_secs(15);
+const LIST_LIFETIME: Duration = REPEAT_INTERVAL.saturating_mul(3);
 const PEER_WAIT: Duration = Duration::from_secs(1);
 
 /// One node's list. Its encoding must fit a peer call.

@@ -21,6 +21,7 @@ use crate::{CONTROL_GROUP, Entity, Page, Store, Stored, ask_groups};
 const LATER_PAGE_ITEMS_MIN: u32 = 250;
 /// How long a run starts further pages. The last one must end within [`crate::CELL_WAIT`].
 const RUN_TIME: Duration = Duration::from_secs(2);
+const _: () = assert!(RUN_TIME.as_millis() < crate::CELL_WAIT.as_millis());
 /// The longest cursor: an index key, a separator and an ID.
 const CURSOR_BYTES_MAX: usize = 2 * KEY_BYTES_MAX + 1;
 /// The width of the time in milliseconds at the start of a position.

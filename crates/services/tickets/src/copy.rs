@@ -35,6 +35,7 @@ const DERIVED_SUBJECT_BYTES: usize = 120;
 const REACTION_MS: u64 = 2_000;
 /// The size of the entries in one transaction, whose outbox messages repeat their text.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
+const _: () = assert!(2 * BATCH_BYTES_MAX < records::limits::TXN_BYTES_MAX as usize);
 /// What an entry takes besides its content: its keys, and the fixed part of an outbox message.
 const ENTRY_OVERHEAD_BYTES: usize = 600;
 

@@ -39,6 +39,7 @@ pub(crate) const SEGMENT_MARK: char = '~';
 pub(crate) const SEGMENT_DIGITS: usize = 12;
 /// The number of a record's 32 keys that dimensions may take. With 16 tags, they need at most 28.
 const DIMENSION_KEYS_MAX: usize = 28;
+const _: () = assert!(DIMENSION_KEYS_MAX < records::limits::INDEX_KEYS_MAX);
 /// The number of users other than the assignee whose lists have a ticket in a hidden segment.
 const INVOLVED_KEYS_MAX: usize = 8;
 

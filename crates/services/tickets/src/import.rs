@@ -37,6 +37,7 @@ const CONCURRENT_THREADS: usize = 64;
 const CONCURRENT_FILES: usize = 8;
 /// The size at which the entries of a transaction end. One more entry and the ticket still fit.
 const ENTRIES_BYTES_MAX: usize = 512 * 1024;
+const _: () = assert!(ENTRIES_BYTES_MAX < records::limits::TXN_BYTES_MAX as usize);
 /// An upper bound on what a record's ID or index key adds to a transaction.
 const KEY_BYTES: usize = 256;
 

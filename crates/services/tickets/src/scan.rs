@@ -20,7 +20,7 @@ use crate::v1::{Ticket, TicketStatus};
 /// The number of tickets that are examined to fill one page, or to count one view, in one cell.
 pub(crate) const READS_MAX: usize = 1_000;
 /// The size at which an answer takes no further ticket, so that it fits a peer call.
-pub(crate) const ANSWER_BYTES: usize = 384 * 1024;
+pub(crate) const ANSWER_BYTES: usize = service_kit::PEER_PAYLOAD_BYTES_MAX / 2;
 /// The number of tickets that are read from a range in order to sort them differently.
 const SORTED_MAX: u32 = 500;
 /// The largest step in which a range is read. The first step is one ticket.

@@ -31,6 +31,7 @@ use crate::{Service, lines, v1};
 
 /// The largest file that `UploadPrompt` takes. It must fit into one request.
 pub const UPLOAD_BYTES_MAX: usize = 1_000_000;
+const _: () = assert!(UPLOAD_BYTES_MAX < requests::limits::RECEIVE_BYTES_MAX);
 const PATH: &str = "/voice/prompts";
 const SOUNDS_MAX: u64 = 2_000;
 const CHECK_INTERVAL_MS: u64 = 7 * DAY_MS;

@@ -21,6 +21,7 @@ use crate::v1::{Event, EventGap, ListEventsRequest, ListEventsResponse};
 
 /// Maximum duration of a long poll in milliseconds, which is below the deadline of a unary call.
 const WAIT_MS_MAX: u32 = 8_000;
+const _: () = assert!(WAIT_MS_MAX < requests::limits::UNARY_DEADLINE.as_millis() as u32);
 const CURSOR_BYTES_MAX: usize = 16 * 1024;
 const PAGE: PageLimits = PageLimits { default: 100, max: 250 };
 

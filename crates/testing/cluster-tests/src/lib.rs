@@ -25,6 +25,7 @@ mod bots_stories;
 mod callback_requests;
 mod channel_failover;
 mod clocks;
+mod constants;
 mod control_lost;
 mod conversations;
 mod credentials;

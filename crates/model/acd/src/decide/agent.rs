@@ -25,7 +25,7 @@ use types::ids::{AgentId, CellTime, RequestId, Session, SkillId};
 use types::routing_config::Pool;
 
 /// Maximum length in bytes of a not-ready reason or a team name.
-const REASON_BYTES_MAX: usize = 128;
+const REASON_BYTES_MAX: usize = types::ids::NAME_BYTES_MAX;
 
 fn idempotency_records<'s>(
     state: &'s State,

@@ -20,9 +20,9 @@ use crate::routing_decisions::RoutingMethod;
 use crate::transcript::{Author, ItemKind};
 
 /// Maximum length in bytes of a close reason.
-const REASON_BYTES_MAX: usize = 1_024;
+const REASON_BYTES_MAX: usize = types::ids::REASON_BYTES_MAX;
 /// Maximum length in bytes of a rating comment.
-const COMMENT_BYTES_MAX: usize = 4_096;
+const COMMENT_BYTES_MAX: usize = types::ids::COMMENT_BYTES_MAX;
 
 pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, close.conversation)?;

@@ -41,7 +41,7 @@ use types::routing_config::{
 };
 
 /// Maximum number of topics per conversation.
-const TOPICS_MAX: usize = 16;
+const TOPICS_MAX: usize = types::ids::TOPICS_MAX;
 /// Maximum length in bytes of a topic or a customer's display name.
 const TEXT_BYTES_MAX: usize = 256;
 /// Maximum number of a customer's past conversations that are searched for the request ID of an

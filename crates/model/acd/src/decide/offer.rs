@@ -25,7 +25,7 @@ use types::ids::{AgentId, CellTime, ChannelId, OwnerEpoch, RequestId};
 use types::routing_config::QueueTimers;
 
 /// Maximum length in bytes of a decline reason.
-const REASON_BYTES_MAX: usize = 128;
+const REASON_BYTES_MAX: usize = types::ids::NAME_BYTES_MAX;
 /// An expired offer does not count as missed if the client showed it after more than a quarter of
 /// the offer period.
 const SHOWN_LATE_DIVISOR: u64 = 4;

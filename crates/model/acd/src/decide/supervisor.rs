@@ -26,7 +26,7 @@ use crate::transcript::{Author, RequeueReason};
 use types::ids::{AgentId, Body, QueueId, RequestId, StaffId};
 
 /// Maximum length in bytes of a supervisor's reason.
-pub(super) const SUPERVISOR_REASON_BYTES_MAX: usize = 1_024;
+pub(super) const SUPERVISOR_REASON_BYTES_MAX: usize = types::ids::REASON_BYTES_MAX;
 
 /// Builds the record of a supervisor's action for the routing decision.
 pub(super) fn supervisor_order(

@@ -21,7 +21,7 @@ use types::routing_config::ATTRIBUTES_MAX;
 /// and supervisors.
 const ROWS_MAX: usize = REQUESTS_MAX + 2 * ROLE_REQUESTS_MAX + FINAL_REQUESTS_MAX;
 /// Maximum number of topics per conversation.
-const TOPICS_MAX: usize = 16;
+const TOPICS_MAX: usize = types::ids::TOPICS_MAX;
 /// Number of transcript items allowed beyond `ENTRIES_MAX`. The step that reaches the limit may add
 /// two items, and the closing item is always written.
 const LAST_ITEMS: usize = 2;

@@ -25,7 +25,7 @@ pub(super) const DEFAULT_CAPACITY: u32 = 100;
 pub(super) const DEFAULT_TENANT: &str = "default";
 
 /// Maximum number of a customer's previous conversations that an intake rule can count.
-const RECENT_MAX: u32 = 8;
+const RECENT_MAX: u32 = acd::RECENT_CONVERSATIONS_MAX as u32;
 
 /// The valid top-level keys and section types, in rendering order.
 pub(super) const SECTIONS: &[&str] = &[

@@ -23,6 +23,7 @@ use super::LeaderDeps;
 /// Number of log entries after which the next checkpoint (a comparison of the replicas' hashes) is
 /// due.
 const INTERVAL_ENTRIES: u64 = 10_000;
+const _: () = assert!(INTERVAL_ENTRIES < crate::state_hashes::STATE_HASHES_MAX as u64);
 /// Cell time after which a checkpoint is due if any command was applied since the last one, in
 /// milliseconds.
 const INTERVAL_MS: u64 = 60_000;

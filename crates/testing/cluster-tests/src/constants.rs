@@ -1,0 +1,27 @@
+//! Compile-time checks of constants that must agree, although their crates do not depend on each
+//! other.
+
+use requests::limits;
+use storage::archive;
+use types::ids;
+
+// A routing configuration's text and its encoded form share one log entry.
+const _: () = assert!(
+    limits::ROUTING_CONFIG_BYTES_MAX + codec::routing_config::ROUTING_CONFIG_BYTES_MAX
+        < raft::COMMAND_BYTES_MAX
+);
+
+// Whatever a state machine produces can be stored and sent.
+const _: () = assert!(codec::snapshot::CHUNK_BYTES_MAX < storage::CHUNK_BYTES_MAX);
+const _: () = assert!(storage::CHUNK_BYTES_MAX < raft::RECEIVE_BYTES_MAX);
+const _: () = assert!(ids::NAME_BYTES_MAX + ids::CUSTOMER_BYTES_MAX < archive::CUSTOMER_BYTES_MAX);
+const _: () = assert!(ids::NAME_BYTES_MAX <= archive::NAME_BYTES_MAX);
+const _: () = assert!(service_kit::PEER_PAYLOAD_BYTES_MAX < forward::link::FRAME_BYTES_MAX);
+
+// A request ID is remembered for longer than the SDK retries.
+const _: () = {
+    let retry_ms = client::RETRY_FOR_MAX.as_millis() as u64;
+    assert!(retry_ms < acd::idempotency::IDEMPOTENCY_TTL_MS);
+    assert!(retry_ms < topology::idempotency::REQUEST_RETENTION_MS);
+    assert!(retry_ms < records::limits::RECEIPT_MS);
+};
