@@ -110,6 +110,22 @@ pub struct FollowerStatus {
     /// Milliseconds since the follower last responded while its disk was keeping up with writes, or
     /// `None` if it has never responded.
     pub last_ack_ms: Option<u64>,
+    /// Present while the follower is too far behind for the log, and needs a snapshot.
+    pub transfer: Option<TransferStatus>,
+}
+
+/// The progress of a snapshot and its records on their way to a follower. The leader reports it,
+/// because only the leader sees every failure.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TransferStatus {
+    /// The bytes that the follower has stored, including those that it kept from earlier attempts.
+    pub received_bytes: u64,
+    /// The bytes that the follower needs, or 0 until the leader has measured them.
+    pub total_bytes: u64,
+    /// The number of attempts that have failed.
+    pub failures: u64,
+    /// Why the last attempt failed. `None` once the transfer makes progress again.
+    pub last_error: Option<String>,
 }
 
 /// The status of a Raft group, as seen by one replica.

@@ -27,7 +27,7 @@ pub use forward::{
 };
 pub use group::{
     Committed, FollowerStatus, Group, GroupStatus, Leadership, ProposeError, ReadError,
-    TransferLeadershipError,
+    TransferLeadershipError, TransferStatus,
 };
 pub use hook::IntakeHook;
 pub use problems::{ProblemSource, Problems, Quota};

@@ -655,6 +655,7 @@ fn followers(
             node: *node,
             matched: matched.as_ref().map_or(0, |id| id.index),
             last_ack_ms: ack_ms(node),
+            transfer: None,
         })
         .collect()
 }
