@@ -91,10 +91,9 @@ pub async fn drain(
             if progress.is_complete() {
                 eprintln!("{name} is drained{}", progress.shutdown_advice(scope));
                 eprintln!("to return it to service: {}", scope.resume_command(name));
-                return Ok(match progress.quorum_critical[..] {
-                    [] => Exit::Ok,
-                    _ => Exit::Degraded,
-                });
+                let is_safe =
+                    progress.quorum_critical.is_empty() && progress.cannot_restart.is_empty();
+                return Ok(if is_safe { Exit::Ok } else { Exit::Degraded });
             }
             let now = progress.summary();
             if now != summary {
@@ -138,6 +137,23 @@ fn resume_summary(scope: DrainScope, name: &str, nodes: &[api::NodeView]) -> Str
     format!("{} {name} {outlook}", scope.as_str())
 }
 
+fn can_vote(node: &api::NodeView) -> bool {
+    use api::IdentityConflict::{Diverged, RolledBack};
+    node.reachable && !matches!(node.identity_conflict(), RolledBack | Diverged)
+}
+
+/// Returns true if the members that `remains` selects are a majority of each of the group's voter sets.
+fn has_quorum(group: &api::GroupView, remains: impl Fn(&api::MemberView) -> bool) -> bool {
+    let is_majority = |votes: &dyn Fn(&api::MemberView) -> bool| {
+        let voters = Vec::from_iter(group.members.iter().filter(|member| votes(member)));
+        voters.iter().filter(|member| remains(member)).count() > voters.len() / 2
+    };
+    if group.joint_voters.is_empty() {
+        return is_majority(&|member| member.voter);
+    }
+    group.joint_voters.iter().all(|set| is_majority(&|member| set.nodes.contains(&member.node)))
+}
+
 /// The work that remains on a node or site that is draining.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct DrainProgress {
@@ -151,6 +167,8 @@ struct DrainProgress {
     votes_in: Vec<String>,
     /// Raft groups that would lose their quorum without the node or site being drained.
     quorum_critical: Vec<String>,
+    /// The nodes being drained that could not start again.
+    cannot_restart: Vec<String>,
 }
 
 impl DrainProgress {
@@ -176,8 +194,14 @@ impl DrainProgress {
         let is_all_off = nodes.iter().all(|node| is_off(node));
         let leaderless =
             groups().filter(|group| group.leader.is_empty() && votes(group) && !is_all_off);
-        let needed = groups().filter(|group| group.tolerated_node_failures == 0 && votes(group));
+        let remains = |member: &api::MemberView| {
+            let is_up = status.nodes.iter().any(|node| node.node == member.node && can_vote(node));
+            is_up && !member.unavailable && member.problem.is_empty() && !is_selected(&member.node)
+        };
+        let needed = groups().filter(|group| votes(group) && !has_quorum(group, remains));
+        let cannot_restart = nodes.iter().filter(|node| node.cannot_restart);
         Self {
+            cannot_restart: cannot_restart.map(|node| node.node.clone()).collect(),
             quorum_critical: needed.map(group_name).collect(),
             leads: leads.map(group_name).collect(),
             leaderless: leaderless.map(group_name).collect(),
@@ -217,6 +241,10 @@ impl DrainProgress {
                  unavailable (see `antiphon status`)",
                 needed.join(", ")
             ),
+            ([], _) if !self.cannot_restart.is_empty() => format!(
+                "; do not shut it down: {} could not start again (see `antiphon status`)",
+                self.cannot_restart.join(", ")
+            ),
             ([], _) if votes.is_empty() => "; it is safe to shut down".to_owned(),
             ([], DrainScope::Node) => {
                 format!("; it is safe to shut down, leaving {votes} with one voter fewer")
@@ -245,12 +273,11 @@ mod tests {
         let member =
             |name: &str| api::MemberView { node: name.into(), voter: true, ..Default::default() };
         let mut status = api::GetStatusResponse {
-            nodes: vec![node("fra-n1", 2), node("sha-n1", 7)],
+            nodes: vec![node("fra-n1", 2), node("sha-n1", 7), node("iad-n1", 0)],
             groups: vec![api::GroupView {
                 group: "fra-c1".into(),
                 leader: "fra-n1".into(),
-                members: vec![member("fra-n1"), member("sha-n1")],
-                tolerated_node_failures: 1,
+                members: vec![member("fra-n1"), member("sha-n1"), member("iad-n1")],
                 ..Default::default()
             }],
             ..Default::default()
@@ -267,7 +294,15 @@ mod tests {
         assert!(summary.ends_with("leaving fra-c1 with one voter fewer"), "{summary}");
         let summary = progress.shutdown_advice(DrainScope::Site);
         assert!(summary.contains("it still votes in fra-c1"), "{summary}");
-        status.groups[0].tolerated_node_failures = 0;
+        status.groups[0].members[0].problem = "has not caught up".into();
+        assert!(
+            site_progress(&status).quorum_critical.is_empty(),
+            "only the drained node is behind"
+        );
+        status.nodes[0].cannot_restart = true;
+        let summary = site_progress(&status).shutdown_advice(DrainScope::Site);
+        assert!(summary.contains("fra-n1 could not start again"), "{summary}");
+        status.groups[0].members[2].problem = "has not caught up".into();
         let summary = site_progress(&status).shutdown_advice(DrainScope::Site);
         assert!(summary.starts_with("; do not shut it down: fra-c1"), "{summary}");
     }

@@ -29,6 +29,7 @@ mod purge;
 mod reference_test;
 #[cfg(test)]
 mod resident_kinds_test;
+mod restart_check;
 mod services;
 mod start;
 

@@ -8,14 +8,12 @@ use cells::{CellHost, LocalCell};
 use control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
 use platform::Env;
 use raft::GroupHandle;
+use retention::PurgeSpace;
+use service_kit::{spare_disk_bytes, table_disk_bytes};
 use spool::Spool;
 use storage::{SnapshotStore, Wal};
 use topology::placement::should_host_replica;
 use types::ids::CellId;
-
-/// The free space that a copy of a cell's records needs, in multiples of their size in the quota.
-/// It covers their indexes, and leaves room for the log.
-const COPY_SPACE_FACTOR: u64 = 2;
 
 pub(crate) struct LocalStorage {
     pub(crate) env: Env,
@@ -45,6 +43,14 @@ impl LocalStorage {
         self.cells.get(cell).ok_or_else(|| format!("the replica of c{} has not started", cell.0))
     }
 
+    /// Returns the space for a copy of `needed_bytes`. It includes that of the audit journal, which
+    /// every purge deletes.
+    async fn space_for(&self, needed_bytes: u64) -> io::Result<PurgeSpace> {
+        let mut space = self.env.disk.space(&self.dir).await?;
+        space.free_bytes += self.wal.journal().map_or(0, |journal| journal.status().bytes);
+        Ok(PurgeSpace { needed_bytes, available_bytes: spare_disk_bytes(space) })
+    }
+
     async fn erase_logs(&self) -> io::Result<()> {
         self.cells.delete_former_replicas().await?;
         bootstrap::replace::delete_former_data(&self.env, &self.dir).await?;
@@ -56,6 +62,11 @@ impl LocalStorage {
         self.wal.erase_before(&self.env, first_kept).await?;
         self.snapshots.remove_unused().await
     }
+}
+
+/// Returns the disk space that a copy of a cell's records takes.
+fn copy_bytes(cell: &LocalCell) -> u64 {
+    table_disk_bytes(cell.view.records().usage().bytes)
 }
 
 #[async_trait::async_trait]
@@ -70,6 +81,14 @@ impl retention::NodeStorage for LocalStorage {
             CONTROL_GROUP => self.state.records().revision(),
             cell => self.cells.get(CellId(cell)).map_or(0, |cell| cell.view.records().revision()),
         }
+    }
+
+    async fn space(&self) -> io::Result<PurgeSpace> {
+        // Each copy replaces its original before the next one begins.
+        let index_bytes = self.cells.node_archive().store.compaction_bytes().await;
+        let largest =
+            self.cells.all().iter().map(|cell| copy_bytes(cell)).fold(index_bytes, u64::max);
+        self.space_for(largest).await
     }
 
     async fn purge_conversations(&self) -> Result<(), String> {
@@ -89,11 +108,12 @@ impl retention::NodeStorage for LocalStorage {
         let cell = self.replica(CellId(cell))?;
         let failed =
             |error: io::Error| format!("cannot copy the records of {}: {error}", cell.name);
-        let needed_bytes = cell.view.records().usage().bytes * COPY_SPACE_FACTOR;
-        if self.env.disk.free_space(&self.dir).await.map_err(failed)? < needed_bytes {
-            let needed_gib = needed_bytes.div_ceil(1 << 30);
-            let problem = format!("the disk needs {needed_gib} GiB of free space; enlarge it");
-            return Err(failed(io::Error::other(problem)));
+        let space = self.space_for(copy_bytes(&cell)).await.map_err(failed)?;
+        if let Some(shortage) = space.shortage() {
+            return Err(failed(io::Error::other(shortage)));
+        }
+        if let Some(journal) = self.wal.journal() {
+            journal.free_space(u64::MAX).await;
         }
         cell.group.rewrite_table(revision).await.map_err(failed)
     }

@@ -350,8 +350,10 @@ async fn start(
     let env = &Env { network: storage.keys.secure(&env.network), ..env.clone() };
     deps.isolation.wrap_bypass(|network| storage.keys.secure(network));
     let cluster_key = storage.keys.keyring().clone();
+    let snapshots = storage.snapshots.clone();
     let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
     spawn_config_watcher(env, &running);
+    crate::restart_check::spawn(env, &running, snapshots);
     let follow = data_format::follow(env.clone(), dir.clone(), running.cluster.watch_control());
     let follow = running.stop.token().clone().run_until_cancelled_owned(follow);
     env.edge.spawn("data format", follow).detach();

@@ -67,20 +67,32 @@ impl LiveConfig {
         self.loader.is_some()
     }
 
+    /// Returns the configuration that a restart would use, without applying it, or `None` if there
+    /// are no sources to read. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Returns every error in that configuration.
+    pub fn read_sources(&self) -> Result<Option<LayeredConfig>, Vec<ConfigError>> {
+        let Some(loader) = &self.loader else {
+            return Ok(None);
+        };
+        let layered = loader.read()?;
+        let problems = layered.config.problems();
+        if !problems.is_empty() {
+            return Err(problems.into_iter().map(ConfigError::from).collect());
+        }
+        Ok(Some(layered))
+    }
+
     /// Re-reads the sources and applies the keys that can change at runtime.
     ///
     /// # Errors
     /// Returns every error in the new configuration. The old one remains in effect.
     pub fn reload(&self) -> Result<ReloadResult, Vec<ConfigError>> {
-        let Some(loader) = &self.loader else {
+        let _one_at_a_time = self.reload_lock.lock();
+        let Some(later) = self.read_sources()? else {
             return Ok(ReloadResult::default());
         };
-        let _one_at_a_time = self.reload_lock.lock();
-        let later = loader.read()?;
-        let problems = later.config.problems();
-        if !problems.is_empty() {
-            return Err(problems.into_iter().map(ConfigError::from).collect());
-        }
         let mut effective = self.effective.lock();
         let changes = effective.changes(&later.config);
         let (applied, requires_restart): (Vec<_>, Vec<_>) =

@@ -330,6 +330,9 @@ mutants! {
     /// The outbox continues with the next message after a failed attempt, as if it had succeeded.
     OutboxSkipsAfterFailure = "outbox-skips-after-failure"
         breaks "every reply is delivered, or shown as held or failed";
+    /// The status counts every voter whose node responds, even if its replica cannot catch up.
+    StuckVoterCounts = "stuck-voter-counts"
+        breaks "a site can be lost whenever the status says so";
     /// A node uses its machine's clock instead of the time that a majority agrees on.
     TrustOwnClock = "trust-own-clock"
         breaks "no record is deleted before its expiry";

@@ -137,6 +137,11 @@ pub struct GroupStatus {
     pub leader: Option<u64>,
     /// The highest index known to be committed.
     pub committed: u64,
+    /// The highest index that the group had committed five seconds ago, according to its leader.
+    ///
+    /// A replica that lacks this entry is behind. A number of entries could not tell that: a sound
+    /// replica of a busy group lacks thousands, and a stuck replica of a quiet one only a few.
+    pub committed_earlier: u64,
     /// The highest index that this replica has applied.
     pub applied: u64,
     /// The highest index in this replica's log.
@@ -156,6 +161,13 @@ pub struct GroupStatus {
     pub followers: Vec<FollowerStatus>,
     /// Whether this replica is the leader and a quorum responded within the leader lease.
     pub quorum_ok: bool,
+}
+
+impl GroupStatus {
+    /// Returns true if a follower receives the log in time to help commit new entries.
+    pub fn is_keeping_up(&self, follower: &FollowerStatus) -> bool {
+        follower.transfer.is_none() && follower.matched >= self.committed_earlier
+    }
 }
 
 /// A Raft group whose state machine replies with `R`.

@@ -90,6 +90,11 @@ impl Problems {
         }
     }
 
+    /// Returns the topics that have a problem, in order.
+    pub fn topics(&self) -> Vec<String> {
+        self.topics.lock().keys().cloned().collect()
+    }
+
     /// Adds a source. The reference is weak, so the caller keeps the source alive.
     pub fn add_source<S: ProblemSource>(&self, source: &Arc<S>) {
         let source: Weak<S> = Arc::downgrade(source);

@@ -389,6 +389,12 @@ impl RunningGroup {
         self.has_quorum_contact(within) && *self.shared.applied.borrow() >= committed
     }
 
+    /// Returns true if the replica has not received entries that were committed several seconds ago.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.shared.committed_earlier.load(Ordering::Relaxed) > self.progress().committed
+    }
+
     /// Starts a leadership transfer to the voter `to`.
     ///
     /// # Errors
@@ -595,6 +601,7 @@ impl Group<AnyReply> for RunningGroup {
             term: metrics.current_term,
             leader: metrics.current_leader,
             committed: metrics.local_committed.map_or(0, |id| id.index),
+            committed_earlier: self.shared.committed_earlier.load(Ordering::Relaxed),
             applied: *self.shared.applied.borrow(),
             last_log: metrics.last_log_index.unwrap_or(0),
             snapshot: metrics.snapshot.map_or(0, |id| id.index),

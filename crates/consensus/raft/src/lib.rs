@@ -13,6 +13,7 @@
 mod checkpoint;
 #[cfg(test)]
 mod cluster_test;
+mod commit_history;
 mod directory;
 mod election_priority;
 mod erased;
@@ -46,6 +47,7 @@ mod transport;
 mod types;
 pub mod wire;
 
+pub use commit_history::CATCH_UP_TIME;
 pub use directory::{Directory, Members};
 pub use error::{MembershipError, StartError};
 pub use export::{ExportedState, import_state};

@@ -19,6 +19,7 @@ use storage::{Wal, WalHealth};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
+use crate::commit_history::CommitHistory;
 use crate::group::GroupOptions;
 use crate::host::Host;
 use crate::replica::{ReplicaContext, ReplicaShared};
@@ -256,6 +257,7 @@ impl GroupMaintenance {
 
     /// Runs the maintenance checks until the group stops.
     pub(crate) async fn run(self) {
+        let mut commits = CommitHistory::default();
         let mut stall = StallDetector::default();
         let mut snapshots = SnapshotTask::default();
         let mut abandoned_at = None;
@@ -270,6 +272,9 @@ impl GroupMaintenance {
             if metrics.running_state.is_err() {
                 return;
             }
+            let committed = metrics.cluster_committed.as_ref().map_or(0, |id| id.index);
+            let earlier = commits.advance(Instant::now(), committed);
+            self.shared.committed_earlier.fetch_max(earlier, Ordering::Relaxed);
             self.check_for_stall(&metrics, &mut stall).await;
             self.transfer_if_halted(&metrics, &mut abandoned_at).await;
             self.snapshot_if_due(&mut snapshots);

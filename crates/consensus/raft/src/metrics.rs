@@ -38,8 +38,8 @@ pub const VOTERS: MetricDesc =
 /// Gauge of the number of voters that respond to the leader.
 pub const VOTERS_REACHABLE: MetricDesc = gauge(
     "antiphon_raft_voters_reachable",
-    "Number of voters that responded to the leader within 2 s, including the leader itself. \
-     Reported only by the leader.",
+    "Number of voters that responded to the leader within 2 s and are less than 5 s behind, \
+     including the leader itself. Reported only by the leader.",
 );
 /// Gauge of each follower's replication lag, in entries.
 pub const FOLLOWER_LAG: MetricDesc = MetricDesc {

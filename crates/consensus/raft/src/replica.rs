@@ -77,6 +77,8 @@ pub(crate) struct ReplicaShared {
     pub(crate) halted: watch::Sender<Option<Arc<Halt>>>,
     /// The total [`entry_weight`] of the entries applied since the last snapshot, in bytes.
     pub(crate) bytes_since_snapshot: AtomicU64,
+    /// See [`ports::GroupStatus::committed_earlier`].
+    pub(crate) committed_earlier: AtomicU64,
     /// The size of the last snapshot in bytes, without the writes that its checkpoint merged.
     pub(crate) snapshot_bytes: AtomicU64,
     /// The approximate memory of the writes that the table lacks, in bytes.
@@ -135,6 +137,7 @@ impl ReplicaShared {
             applied_leader: watch::Sender::new(None),
             halted: watch::Sender::new(None),
             bytes_since_snapshot: AtomicU64::new(0),
+            committed_earlier: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
             unmerged_bytes: AtomicU64::new(0),
             rows: Mutex::new(None),

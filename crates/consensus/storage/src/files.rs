@@ -45,3 +45,18 @@ pub async fn remove(env: &Env, dir: &Path, name: &str) -> io::Result<()> {
         Err(error) => Err(error),
     }
 }
+
+/// How thoroughly the files of a running node are checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CheckDepth {
+    /// Each file can be opened.
+    Presence,
+    /// Each file that a start reads also matches its checksums.
+    Content,
+}
+
+/// Pauses a check after it has read `bytes`, so that it leaves the disk to the node's work.
+pub(crate) async fn pace_check(bytes: usize) {
+    const BYTES_PER_MS: u64 = 16 << 10;
+    tokio::time::sleep(std::time::Duration::from_millis(bytes as u64 / BYTES_PER_MS)).await;
+}

@@ -13,6 +13,8 @@
 //! chunk are stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
 //! sequence number, so reordered parts are detected. All numbers are little-endian.
 
+mod check;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};

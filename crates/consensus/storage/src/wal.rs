@@ -5,6 +5,7 @@
 //! reported when the log is opened and is never served. The `raft` crate decides when to snapshot
 //! and purge.
 
+mod check;
 mod core;
 mod erase;
 mod frame;
@@ -89,6 +90,7 @@ impl Wal {
             health: watch::Sender::new(WalHealth::Healthy),
             is_rolling: false.into(),
             active_free_bytes: 0.into(),
+            synced_end: Default::default(),
             relocated_into: 0.into(),
             position: SyncPosition::default(),
             metrics: WalMetrics::default(),

@@ -189,6 +189,16 @@ pub async fn secure(
     Ok(tls.wrap(listener))
 }
 
+/// Checks that the operator's certificate and key can be used, if the configuration names them.
+pub(crate) async fn check_files(config: &Config, env: &Env) -> io::Result<()> {
+    if config.tls.api_mode() != ApiTlsMode::Files {
+        return Ok(());
+    }
+    let chain = env.disk.read(config.tls.cert_file.as_ref(), FILE_BYTES_MAX).await?;
+    let key = env.disk.read(config.tls.key_file.as_ref(), FILE_BYTES_MAX).await?;
+    ApiTls::new(&chain, &key).map(drop)
+}
+
 struct OperatorFiles {
     env: Env,
     expiry: Arc<CertificateExpiry>,

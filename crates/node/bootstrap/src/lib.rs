@@ -158,6 +158,28 @@ pub fn check_identity(config: &Config, identity: &NodeIdentity) -> Result<(), No
     Ok(())
 }
 
+/// Checks that a start with `config` would find the running node `identity`, with its keys and
+/// certificates. Does not lock or change the data directory.
+///
+/// # Errors
+/// Returns the reason for which that start would fail.
+pub async fn check_member_files(
+    config: &Config,
+    env: &Env,
+    identity: &NodeIdentity,
+) -> Result<(), NodeError> {
+    let dir = Path::new(&config.node.data_dir);
+    if storage::read_identity_from(&*env.disk, dir).await?.as_ref() != Some(identity) {
+        let problem = format!("{} does not have this node's identity file", dir.display());
+        return Err(std::io::Error::other(problem).into());
+    }
+    check_identity(config, identity)?;
+    data_format::check(env, dir).await?;
+    check_recorded_conflict(config, env).await?;
+    certificates::Credentials::load(env, dir, identity).await?;
+    api_tls::check_files(config, env).await.map_err(NodeError::Certificate)
+}
+
 /// Checks that no earlier run found the data directory to be rolled back or diverged. Does not lock
 /// or change the directory, which need not exist.
 ///

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use ports::{GroupStatus, Halt, HaltRemedy, StateMachine};
-use proto_api::v1::{GroupView, HaltView, MemberView, SkippedEntry, VoterSet};
+use ports::{GroupStatus, Halt, HaltRemedy, StateMachine, TransferStatus};
+use proto_api::v1::{GroupView, HaltView, MemberView, SkippedEntry, SnapshotTransfer, VoterSet};
+use proto_internal::raft::v1::NodeStatusResponse;
 use raft::GroupHandle;
 use tokio::sync::watch;
 use topology::ControlState;
@@ -72,8 +73,8 @@ pub fn group_view(
             voter,
             lag,
             reachable: id == local_node || acked,
-            halted: None,
-            unavailable: false,
+            transfer: follower.and_then(|one| one.transfer.as_ref()).map(transfer_view),
+            ..MemberView::default()
         }
     };
     let voters = status.voters.iter().map(|id| (*id, true));
@@ -83,6 +84,7 @@ pub fn group_view(
         term: status.term,
         leader: status.leader.map(node_name).unwrap_or_default(),
         committed: status.committed,
+        committed_earlier: status.committed_earlier,
         applied: status.applied,
         last_log: status.last_log,
         snapshot: status.snapshot,
@@ -92,5 +94,65 @@ pub fn group_view(
             false => Vec::new(),
         },
         ..GroupView::default()
+    }
+}
+
+fn transfer_view(transfer: &TransferStatus) -> SnapshotTransfer {
+    SnapshotTransfer {
+        received_bytes: transfer.received_bytes,
+        total_bytes: transfer.total_bytes,
+        failures: transfer.failures,
+        last_error: transfer.last_error.clone().unwrap_or_default(),
+    }
+}
+
+/// Returns why a node's replica of a group cannot store or apply entries, according to that node.
+///
+/// Such a replica is not made a leader or a voter, and does not count toward fault tolerance.
+pub fn replica_fault(report: &NodeStatusResponse, group: &str) -> Option<&'static str> {
+    let Some(replica) = report.groups.iter().find(|replica| replica.group == group) else {
+        return Some("is not running");
+    };
+    if report.log_failed {
+        Some("cannot write its log")
+    } else if report.disk_full {
+        Some("is on a full disk")
+    } else if report.stalled.iter().any(|stalled| stalled == group) {
+        Some("cannot use its files")
+    } else {
+        // A node reports only its own replica as halted.
+        replica.members.iter().any(|member| member.halted.is_some()).then_some("is halted")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn halted_stalled_or_full_replica_has_a_fault() {
+        let halted = MemberView { halted: Some(HaltView::default()), ..MemberView::default() };
+        let group = |group: &str, members: Vec<MemberView>| GroupView {
+            group: group.to_owned(),
+            members,
+            ..GroupView::default()
+        };
+        let node_status = NodeStatusResponse {
+            groups: vec![
+                group("fra-c1", vec![MemberView::default()]),
+                group("sha-c1", vec![halted]),
+                group("iad-c1", Vec::new()),
+            ],
+            stalled: vec!["iad-c1".to_owned()],
+            ..NodeStatusResponse::default()
+        };
+        let found =
+            ["fra-c1", "sha-c1", "iad-c1"].map(|name| replica_fault(&node_status, name).is_none());
+        assert_eq!(found, [true, false, false]);
+        let full = NodeStatusResponse { disk_full: true, ..node_status };
+        assert!(
+            replica_fault(&full, "fra-c1").is_some(),
+            "a leader with a full disk could not write its first entry"
+        );
     }
 }

@@ -11,7 +11,6 @@ use control_state::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWat
 use forward::{Forwarder, millis};
 use futures::future::join_all;
 use ports::{Group as _, TransferLeadershipError};
-use proto_internal::raft::v1::NodeStatusResponse;
 use raft::{GroupHandle, RunningGroup};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +19,7 @@ use topology::leadership::{FailbackDamper, next_leader, recommended_transfer};
 use types::ids::{NodeId, SiteId};
 
 use crate::CellHost;
+use crate::group_view::replica_fault;
 
 /// Polling interval while the control state does not change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -142,52 +142,7 @@ pub(crate) async fn eligible_voters(
 ) -> Vec<NodeId> {
     let requests = group.transfer_targets().await.into_iter().map(|node| async move {
         let node_status = forwarder.node_status(node, STATUS_TIMEOUT).await?;
-        can_lead(&node_status, name).then_some(NodeId(node))
+        replica_fault(&node_status, name).is_none().then_some(NodeId(node))
     });
     join_all(requests).await.into_iter().flatten().collect()
-}
-
-/// Returns true if a node reports that its replica of the group can store and apply entries: the
-/// replica is not halted or stalled on disk I/O, and the disk is not full.
-fn can_lead(node_status: &NodeStatusResponse, name: &str) -> bool {
-    if node_status.disk_full {
-        return false;
-    }
-    // A node reports only its own replica as halted.
-    let mut groups = node_status.groups.iter().filter(|group| group.group == name);
-    let is_halted = groups.any(|group| group.members.iter().any(|one| one.halted.is_some()));
-    !is_halted && node_status.stalled.iter().all(|stalled| stalled != name)
-}
-
-#[cfg(test)]
-mod tests {
-    use proto_api::v1::{GroupView, HaltView, MemberView};
-
-    use super::*;
-
-    #[test]
-    fn halted_stalled_or_full_replica_is_not_a_transfer_target() {
-        let halted = MemberView { halted: Some(HaltView::default()), ..MemberView::default() };
-        let group = |group: &str, members: Vec<MemberView>| GroupView {
-            group: group.to_owned(),
-            members,
-            ..GroupView::default()
-        };
-        let node_status = NodeStatusResponse {
-            groups: vec![
-                group("fra-c1", vec![MemberView::default()]),
-                group("sha-c1", vec![halted]),
-                group("iad-c1", Vec::new()),
-            ],
-            stalled: vec!["iad-c1".to_owned()],
-            ..NodeStatusResponse::default()
-        };
-        let found = ["fra-c1", "sha-c1", "iad-c1"].map(|name| can_lead(&node_status, name));
-        assert_eq!(found, [true, false, false]);
-        let full = NodeStatusResponse { disk_full: true, ..node_status };
-        assert!(
-            !can_lead(&full, "fra-c1"),
-            "a leader with a full disk could not write its first entry"
-        );
-    }
 }

@@ -26,6 +26,7 @@ use topology::placement::desired_voters;
 use types::ids::{CellId, NodeId};
 
 use self::step::{MembershipAction, MembershipObservation};
+use crate::group_view::replica_fault;
 use crate::leader_balancer::eligible_voters;
 
 /// Interval between membership checks.
@@ -111,7 +112,8 @@ impl MembershipReconciler {
         if observed.wanted == observed.voters && !observed.is_joint {
             return (!observed.learners.is_empty()).then_some(observed);
         }
-        let least = status.committed.saturating_sub(MAX_LAG);
+        // In a short log, even a replica that has received nothing is within the maximum lag.
+        let least = status.committed.saturating_sub(MAX_LAG).max(status.committed_earlier).max(1);
         let checks = observed.wanted.iter().map(|node| self.check_caught_up(*node, least));
         let caught_up = join_all(checks).await.into_iter().flatten().collect();
         Some(MembershipObservation { caught_up, ..observed })
@@ -187,12 +189,13 @@ impl MembershipReconciler {
     }
 }
 
-/// Returns true if a node reports that it has applied the cell's log up to index `least` and that
-/// its archive is complete.
+/// Returns true if a node reports that its replica works and has applied the cell's log up to index
+/// `least`, and that its archive is complete.
 fn is_caught_up(node_status: &NodeStatusResponse, cell: &str, least: u64) -> bool {
     let archive = node_status.node.as_ref().and_then(|node| node.archive.as_ref());
     let mut groups = node_status.groups.iter();
     let replica = groups.find(|group| group.group == cell);
     replica.is_some_and(|group| group.applied >= least)
+        && replica_fault(node_status, cell).is_none()
         && archive.is_some_and(|status| status.complete)
 }

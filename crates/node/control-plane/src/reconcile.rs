@@ -17,7 +17,7 @@ use control_state::{ControlMachine, DerivedCache};
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use platform::Env;
-use ports::{Group, GroupStatus};
+use ports::{FollowerStatus, Group, GroupStatus};
 use proto_internal::raft::v1::HandOverRegionRequest;
 use raft::{Directory, GroupHandle, Member};
 use storage::NodeIdentity;
@@ -204,7 +204,7 @@ impl Reconciler {
             is_joint: status.is_joint,
             learners: status.learners.iter().copied().collect(),
             in_backoff: self.memo.backoff_until.keys().copied().collect(),
-            lagging: lagging_learners(&status).collect(),
+            lagging: lagging_members(&status).collect(),
             bootstrapping: self.bootstrap.is_some(),
             starts_alone: self.bootstrap.as_ref().is_some_and(|spec| spec.single_node),
             ready_cells: self.cells_ready_to_run().await,
@@ -418,17 +418,16 @@ impl Reconciler {
     }
 }
 
-/// Returns the learners that have not responded recently or lag too far behind.
-fn lagging_learners(status: &GroupStatus) -> impl Iterator<Item = u64> + '_ {
-    let is_caught_up = |node: u64, matched: u64, ack_ms: Option<u64>| {
-        let near = status.last_log.saturating_sub(matched) <= MAX_PROMOTION_LAG;
-        (near && ack_ms.is_none_or(|ack_ms| ack_ms <= RESPONSIVE_WITHIN_MS) && matched > 0)
-            || status.voters.contains(&node)
+/// Returns the members that have not responded recently or lag too far behind.
+fn lagging_members(status: &GroupStatus) -> impl Iterator<Item = u64> + '_ {
+    let is_caught_up = |follower: &FollowerStatus| {
+        follower.matched > 0
+            && status.is_keeping_up(follower)
+            && status.last_log.saturating_sub(follower.matched) <= MAX_PROMOTION_LAG
+            && follower.last_ack_ms.is_none_or(|ack_ms| ack_ms <= RESPONSIVE_WITHIN_MS)
     };
-    let followers = status.followers.iter();
-    followers
-        .filter(move |one| !is_caught_up(one.node, one.matched, one.last_ack_ms))
-        .map(|one| one.node)
+    let lagging = status.followers.iter().filter(move |follower| !is_caught_up(follower));
+    lagging.map(|follower| follower.node)
 }
 
 /// Builds the command that creates a cell. The request ID uses the cell ID, because a site name may

@@ -27,7 +27,7 @@ pub(crate) struct ControlObservation {
     pub(crate) learners: BTreeSet<u64>,
     /// Nodes that are in backoff after a failed action. Other nodes are handled first.
     pub(crate) in_backoff: BTreeSet<u64>,
-    /// Learners that are unresponsive or lag too far behind to be promoted.
+    /// Members that are unresponsive or lag too far behind to help commit entries.
     pub(crate) lagging: BTreeSet<u64>,
     /// True if this node bootstrapped the cluster and has not yet applied the initial routing
     /// configuration.
@@ -140,9 +140,12 @@ fn voters(state: &ControlState, observed: &ControlObservation) -> Option<Reconci
         return None;
     }
     let ready = |id: &u64| observed.voters.contains(id) || observed.learners.contains(id);
-    let is_unavailable =
-        |id: &u64| observed.in_backoff.contains(id) || observed.lagging.contains(id);
-    (!wanted.iter().any(is_unavailable) && wanted.iter().all(ready))
+    let is_unavailable = |id: &u64| {
+        observed.in_backoff.contains(id)
+            || (observed.lagging.contains(id) && !observed.voters.contains(id))
+    };
+    let has_quorum = wanted.difference(&observed.lagging).count() > wanted.len() / 2;
+    (has_quorum && !wanted.iter().any(is_unavailable) && wanted.iter().all(ready))
         .then_some(ReconcileAction::SetVoters(wanted))
 }
 

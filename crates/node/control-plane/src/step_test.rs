@@ -95,6 +95,12 @@ fn unresponsive_node_is_not_promoted_to_voter() {
     let in_backoff =
         ControlObservation { in_backoff: BTreeSet::from([3]), ..observation(&[1], &[2, 3]) };
     assert_eq!(cluster.next(&in_backoff), None);
+    let stuck = ControlObservation {
+        lagging: BTreeSet::from([2, 3]),
+        ..observation(&[1, 2, 3, 4, 5], &[])
+    };
+    let is_shrinking = matches!(cluster.next(&stuck), Some(ReconcileAction::SetVoters(_)));
+    assert!(!is_shrinking, "the remaining voters would have no quorum");
     let silent = ControlObservation { lagging: BTreeSet::from([3]), ..observation(&[1], &[2, 3]) };
     assert_eq!(cluster.next(&silent), None);
 }

@@ -109,9 +109,12 @@ impl ClusterAdmin for StatusAggregator {
             ..GetStatusResponse::default()
         };
         let peers = reports.values().map(|report| &report.node_status);
-        for report in peers.chain([&own]) {
+        let responses = Vec::from_iter(peers.chain([&own]));
+        for report in &responses {
             super::identity_conflicts::merge(&mut status.nodes, report);
-            super::replica_reports::merge(&mut status.groups, report);
+        }
+        for group in &mut status.groups {
+            super::replica_reports::merge(group, &responses);
         }
         diagnose(&mut status);
         status

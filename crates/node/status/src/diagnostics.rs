@@ -53,6 +53,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     for (group, survived) in status.groups.iter().zip(&survived) {
         problems.extend(group_problem(group, *survived, expects_redundancy));
         problems.extend(super::replica_reports::problems(group, &status.nodes));
+        status.notes.extend(super::replica_reports::notes(group));
         problems.extend(archive_backlog_problem(group));
         problems.extend(archive_copies_problem(group, &status.nodes));
     }
@@ -82,37 +83,45 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     // Abandoning a cell requires a working control group and another cell to take over its
     // customers and agents.
     if control && serving.len() > 1 {
-        let lost = lost.into_iter().map(|(group, _)| abandon_command(&group.group));
+        // A cell whose replicas only have to catch up is not lost.
+        let lost = lost.into_iter().map(|(group, _)| group);
+        let lost = lost.filter(|group| !tolerance_of(group, &status.nodes, |_| true).has_quorum);
+        let lost = lost.map(|group| abandon_command(&group.group));
         status.next_steps.extend(lost.collect::<Vec<_>>());
     }
     status.problems = problems;
     status.health = health.into();
 }
 
-/// Returns a group's fault tolerance. During joint consensus, this is the lower of the values for
-/// the old and new voter sets.
+/// Returns a group's fault tolerance. A member with a problem can be part of the present quorum, as a
+/// halted one is, but is not relied on after a further failure.
 fn tolerance(group: &GroupView, nodes: &[NodeView]) -> FaultTolerance {
-    let sets = group.joint_voters.iter().map(|set| {
-        let votes = |member: &MemberView| set.nodes.contains(&member.node);
-        fault_tolerance(&voters(group, nodes, votes))
-    });
-    let both = sets.reduce(FaultTolerance::joint);
-    both.unwrap_or_else(|| fault_tolerance(&voters(group, nodes, |member| member.voter)))
+    FaultTolerance {
+        has_quorum: tolerance_of(group, nodes, |member| !member.unavailable).has_quorum,
+        ..tolerance_of(group, nodes, |member| !member.unavailable && member.problem.is_empty())
+    }
 }
 
-fn voters(
+/// Returns a group's fault tolerance with only the reachable members that `counts` selects. During
+/// joint consensus, this is the lower of the values for the old and new voter sets.
+fn tolerance_of(
     group: &GroupView,
     nodes: &[NodeView],
-    votes: impl Fn(&MemberView) -> bool,
-) -> Vec<Voter> {
+    counts: fn(&MemberView) -> bool,
+) -> FaultTolerance {
     let voter = |member: &MemberView| {
         let node = nodes.iter().find(|node| node.node == member.node);
         let site = node.map(|node| node.site.clone()).unwrap_or_default();
         let is_up = |node: &NodeView| node.reachable && !has_refused_data(node);
-        Voter { site, alive: node.map_or(member.reachable, is_up) && !member.unavailable }
+        Voter { site, alive: node.map_or(member.reachable, is_up) && counts(member) }
     };
-    let members = group.members.iter().filter(|member| votes(member));
-    members.map(voter).collect()
+    let of_set = |votes: &dyn Fn(&MemberView) -> bool| {
+        let members = group.members.iter().filter(|member| votes(member));
+        fault_tolerance(&Vec::from_iter(members.map(voter)))
+    };
+    let sets = group.joint_voters.iter();
+    let sets = sets.map(|set| of_set(&|member| set.nodes.contains(&member.node)));
+    sets.reduce(FaultTolerance::joint).unwrap_or_else(|| of_set(&|member| member.voter))
 }
 
 fn node_problems(node: &NodeView) -> Vec<String> {

@@ -61,6 +61,9 @@ pub use aggregator::StatusAggregator;
 pub use rtt::timing_profiles;
 pub use stalls::Stalls;
 
+/// The topic of the problem that the node could not start again.
+pub const RESTART_TOPIC: &str = "restart";
+
 /// Builds this node's own status from its components.
 pub struct NodeStatus {
     /// The node's clock, disk, network and executors.
@@ -119,6 +122,7 @@ impl NodeStatusSource for NodeStatus {
             journal: self.wal.journal().map(|journal| journal::view(journal, &control)),
             drill: self.drills.last(),
             unconfirmed_wall_ms: self.clock.unconfirmed_ms().unwrap_or(0),
+            cannot_restart: self.problems.topics().iter().any(|topic| topic == RESTART_TOPIC),
             ..base
         };
         let status = self.group.status();
@@ -190,11 +194,16 @@ impl NodeStatusSource for NodeStatus {
 }
 
 impl NodeStatus {
-    /// Returns the names of the groups whose local replica is stalled on disk I/O.
+    /// Returns the names of the groups whose local replica cannot use its files.
     fn stalled(&self) -> Vec<String> {
-        let control = self.group.is_blocked_on_disk().then(|| CONTROL_NAME.to_owned());
+        let is_stalled = |group: &raft::RunningGroup| {
+            group.is_blocked_on_disk()
+                || group.table_damage().is_some()
+                || group.fatal_error().is_some()
+        };
+        let control = is_stalled(&self.group).then(|| CONTROL_NAME.to_owned());
         let mut cells = self.cells.all();
-        cells.retain(|cell| cell.group.is_blocked_on_disk());
+        cells.retain(|cell| is_stalled(&cell.group));
         let cells = cells.iter().map(|cell| cell.name.clone());
         control.into_iter().chain(cells).collect()
     }

@@ -116,6 +116,13 @@ const SPOOL_MESSAGES: MetricDesc = MetricDesc {
     help: "Customer messages that were spooled while the node had no quorum and have not been delivered yet.",
     labels: &[],
 };
+const PROBLEM: MetricDesc = MetricDesc {
+    name: "antiphon_problem",
+    kind: MetricKind::Gauge,
+    help: "1 while one of the node's background checks reports a problem to the status, otherwise \
+     absent. The topics include restart, next backup, purge space and purge progress.",
+    labels: &["topic"],
+};
 const QUOTA_USED: MetricDesc = MetricDesc {
     name: "antiphon_quota_fill_ratio",
     kind: MetricKind::Gauge,
@@ -199,6 +206,7 @@ pub fn table() -> Vec<MetricDesc> {
         LOG_FAILED,
         IDENTITY_CONFLICT,
         SPOOL_MESSAGES,
+        PROBLEM,
         QUOTA_USED,
     ];
     let store = [
@@ -348,6 +356,10 @@ impl MetricsCollector {
         let failed = matches!(&*wal.health().borrow(), storage::WalHealth::Failed { .. });
         page.single(&LOG_FAILED, u8::from(failed));
         page.single(&SPOOL_MESSAGES, self.status.spool.pending_count());
+        let mut problems = page.metric(&PROBLEM);
+        for topic in self.status.problems.topics() {
+            problems.sample(&[&topic], 1);
+        }
         let mut used = page.metric(&QUOTA_USED);
         for quota in self.status.problems.quotas() {
             used.sample(&[quota.name, &quota.scope], quota.used_ratio());
@@ -565,10 +577,11 @@ impl ReplicaMetrics {
         }
     }
 
-    /// Returns the number of voters that responded recently, including the leader.
+    /// Returns the number of voters that responded recently and keep up, including the leader.
     fn reachable_voters(&self) -> u64 {
         let answered = self.status.followers.iter().filter(|follower| {
             self.status.voters.contains(&follower.node)
+                && self.status.is_keeping_up(follower)
                 && follower.last_ack_ms.is_some_and(|ms| ms <= REACHABLE_MS)
         });
         1 + answered.count() as u64

@@ -1,10 +1,11 @@
 //! Readiness: whether the node should receive client traffic, and if not, why.
 //!
 //! Readiness is published on every change, from the first leader election until shutdown. A
-//! starting node is not ready until its control replica has caught up and knows all cells. A ready
-//! node stays ready through an election, through the failure of one cell while others work, and
-//! through the loss of the control group while cells work. The admin HTTP port and
-//! `Health` expose the result, and the `server` crate handles shutdown.
+//! starting node is not ready until its replicas have caught up, because a rolling restart stops the
+//! next node as soon as this one is ready. A ready node stays ready through an election, through the
+//! failure of one cell while others work, and through the loss of the control group while cells
+//! work. The admin HTTP port and `Health` expose the result, and the `server` crate handles
+//! shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,8 +131,11 @@ impl ReadinessMonitor {
         wait_until_caught_up(&self.control_sync, &self.cells).await;
         let mut published: Option<ReadinessCheck> = None;
         let mut warn_at = None;
+        let mut has_been_ready = false;
         while !self.cluster.is_shutting_down() {
-            let check = self.check();
+            let mut check = self.check();
+            check.is_ready &= has_been_ready || !self.is_catching_up();
+            has_been_ready |= check.is_ready;
             if published.as_ref() != Some(&check) {
                 self.publish(&check).await;
                 // Problems are normal for a moment while the node starts or a cell is created.
@@ -225,6 +229,13 @@ impl ReadinessMonitor {
         control.cells.values().any(|cell| !cell.is_voter(local_id))
     }
 
+    /// Returns true if a local voter is behind a cell that works without it.
+    fn is_catching_up(&self) -> bool {
+        let quorum_timeout = self.quorum_probe.quorum_timeout();
+        let cells = self.cells.voting_replicas();
+        cells.iter().any(|cell| is_left_behind(&cell.group, quorum_timeout))
+    }
+
     /// Determines whether the node can serve clients, and lists its problems.
     fn check(&self) -> ReadinessCheck {
         if let Some(node_problem) = self.node_problem() {
@@ -255,6 +266,10 @@ impl ReadinessMonitor {
         }
         if self.control_sync.pending_group().is_some() {
             return Some(CONTROL_NOT_SYNCED.to_owned());
+        }
+        // Such a node's shard map and its list of revoked credentials are out of date.
+        if is_left_behind(&self.group, self.quorum_probe.quorum_timeout()) {
+            return Some(behind(CONTROL_NAME));
         }
         let local_id = NodeId(self.identity.node_id);
         if self.control.latest().drained(local_id).is_some() {
@@ -330,16 +345,26 @@ fn group_problem<M: StateMachine>(
     if group.halted().borrow().is_some() {
         return Some(format!("the local replica of {name} is halted"));
     }
-    match group.has_quorum_contact(quorum_timeout) {
-        true => None,
-        false => Some(format!("this node cannot reach a quorum of {name}")),
+    if !group.has_quorum_contact(quorum_timeout) {
+        return Some(format!("this node cannot reach a quorum of {name}"));
     }
+    group.is_behind().then(|| behind(name))
 }
 
-/// How long a restarted node waits for log replay before it becomes ready anyway. Applies once to
+fn is_left_behind<M: StateMachine>(group: &GroupHandle<M>, quorum_timeout: Duration) -> bool {
+    group.is_behind() && group.has_quorum_contact(quorum_timeout)
+}
+
+fn behind(name: &str) -> String {
+    format!("the local replica of {name} has not caught up")
+}
+
+/// How long a restarted node waits for log replay before it checks its readiness. Applies once to
 /// the control replica and once to the cells. Replaying 256 MiB of log on top of a snapshot takes a
 /// few seconds.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+// By the first check, a replica must be able to tell that it is behind.
+const _: () = assert!(CATCH_UP_TIMEOUT.as_secs() > raft::CATCH_UP_TIME.as_secs());
 
 /// Waits until the local replicas have applied everything that was committed when they started, so
 /// that a restarted node does not serve older state than before.

@@ -71,12 +71,10 @@ fn node(name: &str, reachable: bool) -> NodeView {
 
 fn group(name: &str, leader: &str, members: &[&str]) -> GroupView {
     let member = |name: &&str| MemberView {
-        halted: None,
         node: (*name).to_owned(),
         voter: true,
-        lag: None,
         reachable: true,
-        unavailable: false,
+        ..MemberView::default()
     };
     GroupView {
         group: name.to_owned(),
@@ -289,4 +287,25 @@ fn archive_that_is_complete_at_only_one_site_is_not_healthy() {
         assert_eq!(status.health(), health);
     }
     assert!(status.problems[0].contains("too few copies"));
+}
+
+#[test]
+fn halted_followers_keep_the_quorum_but_leave_no_fault_tolerance() {
+    let mut status = three_node_status([true; 3]);
+    for member in &mut status.groups[1].members[1..] {
+        member.problem = "is halted".to_owned();
+    }
+    diagnose(&mut status);
+    assert_eq!(status.health(), Health::Degraded);
+    assert_eq!(status.groups[1].tolerated_node_failures, 0);
+}
+
+#[test]
+fn cell_that_waits_for_a_replica_to_catch_up_is_not_to_be_abandoned() {
+    let mut status = three_node_status([true, false, true]);
+    status.groups.push(group("c2", "sha-n1", &THREE));
+    status.groups[2].members[2].unavailable = true;
+    diagnose(&mut status);
+    assert_eq!(status.health(), Health::Down);
+    assert!(!status.next_steps.concat().contains("abandon"), "{:?}", status.next_steps);
 }

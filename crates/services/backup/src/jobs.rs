@@ -151,7 +151,7 @@ impl Service {
         };
         let root = self.open(&target.destination).await?;
         let job = request.job.ok_or_else(message_malformed)?;
-        if matches!(job, Job::Inspect(_)) {
+        if matches!(job, Job::Inspect(_) | Job::Probe(_)) {
             return self.execute_in(&root, target.group, job).await;
         }
         mark::check(&root, &target).await?;
@@ -186,6 +186,7 @@ impl Service {
                 let changed_files = Box::pin(self.write_tables(root, group, &job)).await?;
                 return Ok(Part { changed_files, ..Part::default() });
             }
+            Job::Probe(job) => self.probe(root, job.needed_bytes).await?,
             Job::ListErasures(_) => self.list_erasures(root, group).await?,
             Job::Publish(manifest) => self.publish(&cluster, manifest).await?,
             Job::Verify(part) => {

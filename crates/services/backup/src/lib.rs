@@ -10,7 +10,7 @@
 //! | `coordinator` | The timers that schedule, run and verify backups. |
 //! | `jobs`, `writer` | The work on the node that writes to a destination. |
 //! | `storage`, `format`, `key` | Directories and buckets, the files in them, and the recovery key. |
-//! | `mark`, `watch` | Recognizing a destination, and the checks between backups. |
+//! | `mark`, `watch`, `rehearsal` | Recognizing a destination, and the checks between backups. |
 //! | `erasures` | The list of erased customers, which a restore applies. |
 //! | `data_export` | The scheduled export of CSV files, which uses the same destinations and jobs. |
 //! | `reader` | Listing, verifying and extracting backups without a cluster. |
@@ -38,6 +38,7 @@ mod mark;
 mod metrics;
 mod model;
 mod reader;
+mod rehearsal;
 #[cfg(test)]
 mod service_test;
 mod storage;

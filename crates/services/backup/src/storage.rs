@@ -104,6 +104,14 @@ impl Storage {
         }
     }
 
+    /// Returns the free space in bytes, which is unlimited in a bucket.
+    pub(crate) async fn free_bytes(&self) -> io::Result<u64> {
+        match self.bucket {
+            Some(_) => Ok(u64::MAX),
+            None => self.env.disk.free_space(&self.path).await,
+        }
+    }
+
     /// Makes the names in the directory durable.
     pub(crate) async fn sync(&self) -> io::Result<()> {
         match self.bucket {

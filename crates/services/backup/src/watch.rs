@@ -26,13 +26,17 @@ pub(crate) fn start(service: &Arc<Service>) {
     let service = service.clone();
     let task = async move {
         // A destination that hangs must not hold up the schedule.
-        let both = futures::future::join(service.watch_marks(), service.watch_schedule());
-        service.context.stop.run_until_cancelled(both).await;
+        let checks = futures::future::join3(
+            service.watch_marks(),
+            service.watch_schedule(),
+            service.watch_next_backup(),
+        );
+        service.context.stop.run_until_cancelled(checks).await;
     };
     context.env.edge.spawn("backup watch", task).detach();
 }
 
-fn settings_in(records: &Snapshot) -> BackupSettings {
+pub(crate) fn settings_in(records: &Snapshot) -> BackupSettings {
     let stored = records.get::<Settings>(SETTINGS_ID).ok().flatten();
     stored.and_then(|stored| stored.value.settings).unwrap_or_default()
 }
@@ -133,7 +137,7 @@ impl Service {
         let checked = async { mark::check(&self.open(&target.destination).await?, target).await };
         match checked.await.err()? {
             unmarked @ BackupError::Unmarked(_) => Some(unmarked.to_string()),
-            // Not every site has to reach a bucket. If none does, the next backup fails.
+            // Not every site has to reach a bucket. If none does, the rehearsal fails.
             _ if is_bucket(&target.destination) => None,
             error => Some(format!(
                 "cannot read the backup destination {}: {error}",

@@ -2,13 +2,14 @@
 //!
 //! `service-kit` enforces the periods for records, and `archive` for transcripts. `model` has the
 //! records and rules of a purge, `schedule` starts and completes one for the cluster, and `node`
-//! carries it out on this node.
+//! carries it out on this node. `space` warns before the disk is too full for that.
 
 mod model;
 mod node;
 #[cfg(test)]
 mod purge_test;
 mod schedule;
+mod space;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use service_kit::{DataClass, Registry, Retention, ServiceContext, Store, Stored,
 pub use model::is_purging;
 pub use node::NodeStorage;
 pub use schedule::METRICS;
+pub use space::PurgeSpace;
 
 service_kit::include_messages!("antiphon.retention");
 

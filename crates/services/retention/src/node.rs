@@ -17,10 +17,11 @@ use service_kit::{
     Entity as _, LocalCopies, Purges, RetryPolicy, Stored, Transaction, contended, group_name,
     truncate,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::Service;
 use crate::model::{MARK_ID, Mark, Report, Turn};
+use crate::space::{CHECK_INTERVAL, PurgeSpace};
 
 /// The delays between attempts until the conversations are gone, because each attempt advances that.
 const POLL: RetryPolicy = RetryPolicy::growing(100, 1_000);
@@ -29,6 +30,11 @@ const RETRY: RetryPolicy = RetryPolicy::growing(200, 30_000);
 /// How long a replica may take to apply a mark.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long attempts may fail without any progress before that is a problem.
+const STUCK_AFTER: Duration = Duration::from_secs(300);
+const STUCK_TOPIC: &str = "purge progress";
+/// How the reason begins while a node waits for its turn, which can rightly take hours.
+const AWAITING_TURN: &str = "another node is copying the records of";
 /// Maximum length of what a report says that the node is waiting for.
 const REASON_BYTES_MAX: usize = 256;
 
@@ -42,6 +48,9 @@ pub trait NodeStorage: Send + Sync {
 
     /// Returns the revision of this node's records of a group, or 0 if it has no replica.
     fn revision(&self, group: u32) -> u64;
+
+    /// Returns the disk space for a purge that would begin now.
+    async fn space(&self) -> std::io::Result<PurgeSpace>;
 
     /// Removes erased customers from the cells' states, the archive and the spool.
     async fn purge_conversations(&self) -> Result<(), String>;
@@ -75,12 +84,18 @@ struct Run {
 pub(crate) fn spawn(service: Service) {
     let context = service.context.clone();
     let purging = async move {
+        let mut check_at = Instant::now() + CHECK_INTERVAL;
         loop {
+            if Instant::now() >= check_at {
+                service.check_space().await;
+                check_at = Instant::now() + CHECK_INTERVAL;
+            }
             let revision = service.context.store.local_control().0.revision();
             match service.next_run() {
                 Some(run) => service.finish(run).await,
-                None => service.wait_for_change(revision).await,
+                None => timeout_at(check_at, service.wait_for_change(revision)).await.unwrap_or(()),
             }
+            service.context.problems.set(STUCK_TOPIC, None);
         }
     };
     let task = context.stop.clone().run_until_cancelled_owned(purging);
@@ -113,6 +128,7 @@ impl Service {
     /// Attempts a purge until it is complete and reported, or until the node's cells change.
     async fn finish(&self, mut run: Run) {
         let mut failures = 0;
+        let mut progress_at = Instant::now();
         while run.cells == self.own_cells() {
             let steps_before = run.done.len();
             let result = self.attempt(&mut run).await;
@@ -126,6 +142,14 @@ impl Service {
             {
                 return;
             }
+            let obstacle = result.err().filter(|reason| !reason.starts_with(AWAITING_TURN));
+            if run.done.len() > steps_before || obstacle.is_none() {
+                progress_at = Instant::now();
+            }
+            let obstacle = obstacle.filter(|_| progress_at.elapsed() >= STUCK_AFTER);
+            let problem = obstacle.map(|reason| format!("the purge makes no progress: {reason}"));
+            self.context.problems.set(STUCK_TOPIC, problem);
+            self.check_space().await;
             failures = if run.done.len() > steps_before { 1 } else { failures + 1 };
             let policy = if run.done.is_empty() { POLL } else { RETRY };
             sleep(policy.delay(failures)).await;
@@ -210,7 +234,7 @@ impl Service {
     async fn rewrite_in_turn(&self, cell: u32, revision: u64) -> Result<(), String> {
         let taken = self.take_turn(cell).await;
         let Some(turn) = taken.map_err(|refused| unavailable(CONTROL_GROUP, &refused))? else {
-            return Err(format!("another node is copying the records of {}", group_name(cell)));
+            return Err(format!("{AWAITING_TURN} {}", group_name(cell)));
         };
         let rewritten = self.storage.rewrite_records(cell, revision).await;
         let mut writes = Transaction::default();

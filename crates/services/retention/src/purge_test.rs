@@ -8,7 +8,7 @@ use service_kit::{HOUR_MS, Purges, Registry, Retention, Store, testing};
 use tokio::time::sleep;
 
 use crate::model::{self, Report};
-use crate::{NodeStorage, Service, v1};
+use crate::{NodeStorage, PurgeSpace, Service, v1};
 
 struct RecordedStorage {
     store: Store,
@@ -25,6 +25,10 @@ impl NodeStorage for RecordedStorage {
 
     fn revision(&self, group: u32) -> u64 {
         self.store.replica(group).unwrap().records().revision()
+    }
+
+    async fn space(&self) -> std::io::Result<PurgeSpace> {
+        Ok(PurgeSpace { needed_bytes: 0, available_bytes: 1 << 30 })
     }
 
     async fn purge_conversations(&self) -> Result<(), String> {
@@ -118,6 +122,19 @@ async fn archive_that_waits_for_an_operator_holds_up_neither_later_purges_nor_ba
     assert_eq!(storage.steps.lock().iter().filter(|step| *step == "logs").count(), 2);
     *storage.archive_error.lock() = None;
     assert_eq!(settled(&service).await.completed, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn purge_that_keeps_failing_is_a_problem_long_before_its_deadline() {
+    let (service, storage) = start();
+    *storage.log_error.lock() = Some("permission denied".to_owned());
+    service.context.store.request_purge(service.context.now_ms() - 13 * HOUR_MS).await.unwrap();
+    sleep(Duration::from_secs(300)).await;
+    assert!(!settled(&service).await.is_overdue);
+    assert!(service.context.problems.list().concat().contains("permission denied"));
+    *storage.log_error.lock() = None;
+    settled(&service).await;
+    assert!(service.context.problems.list().is_empty());
 }
 
 #[test]

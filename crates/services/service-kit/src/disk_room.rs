@@ -32,6 +32,16 @@ fn reserved_bytes(space: DiskSpace) -> u64 {
     (space.total_bytes / 20).min(1 << 30)
 }
 
+/// Returns the free space that records may take.
+pub fn spare_disk_bytes(space: DiskSpace) -> u64 {
+    space.free_bytes.saturating_sub(reserved_bytes(space))
+}
+
+/// Returns the disk space of a table whose records count as `quota_bytes`.
+pub fn table_disk_bytes(quota_bytes: u64) -> u64 {
+    quota_bytes.saturating_mul(DISK_USE_PERCENT) / 100
+}
+
 /// Returns the least space that staff can still fill once anonymous visitors are refused. On a disk
 /// of ordinary size, it exceeds what the log and the snapshots take and release again.
 fn staff_bytes(space: DiskSpace) -> u64 {
@@ -69,7 +79,7 @@ async fn report(context: &ServiceContext, space: DiskSpace) -> Result<(), Refusa
     let store = &context.store;
     let used = |cell| Some((cell, store.replica(cell)?.records().usage().bytes));
     let cells = Vec::from_iter(store.cells().into_iter().filter_map(used));
-    let spare_bytes = space.free_bytes.saturating_sub(reserved_bytes(space));
+    let spare_bytes = spare_disk_bytes(space);
     let share_of = |disk_bytes: u64| disk_bytes / cells.len() as u64 / DISK_USE_PERCENT * 100;
     let control = store.local_control();
     let mut writes = Transaction::default();

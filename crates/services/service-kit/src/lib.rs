@@ -98,7 +98,7 @@ pub use directory::{
     ClusterNode, ClusterView, People, StaffDirectory, StaffUser, is_built_in, named_hours,
     queue_hours, staffs,
 };
-pub use disk_room::report_disk_room;
+pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use identity_doubt::IdentityDoubt;
 pub use links::{

@@ -61,7 +61,7 @@ fn node_has_problem(node: &api::NodeView, status: &api::GetStatusResponse) -> bo
 fn group_has_problem(group: &api::GroupView) -> bool {
     let is_failing = |member: &api::MemberView| {
         let is_behind = !member.reachable || member.lag() > LAG_SHOWN;
-        member.halted.is_some() || (member.voter && is_behind)
+        !member.problem.is_empty() || (member.voter && is_behind)
     };
     group.leader.is_empty()
         || group.tolerated_site_failures == 0
@@ -295,6 +295,7 @@ fn format_lag(group: &api::GroupView) -> String {
         .map(|member| {
             let lag = match (member.reachable, member.lag) {
                 (false, _) => "unreachable".to_owned(),
+                (true, _) if member.transfer.is_some() => "needs a snapshot".to_owned(),
                 (true, Some(entries)) => format_number(entries),
                 (true, None) => "?".to_owned(),
             };
@@ -345,16 +346,14 @@ mod tests {
                         voter: true,
                         lag: Some(0),
                         reachable: true,
-                        halted: None,
-                        unavailable: false,
+                        ..Default::default()
                     },
                     api::MemberView {
                         node: "fra-n1".into(),
                         voter: true,
                         lag: None,
                         reachable: false,
-                        halted: None,
-                        unavailable: false,
+                        ..Default::default()
                     },
                 ],
                 ..Default::default()

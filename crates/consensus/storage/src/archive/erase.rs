@@ -57,13 +57,17 @@ impl Archive {
         Ok(())
     }
 
+    /// Returns the free space that [`Self::compact_index`] needs.
+    pub async fn compaction_bytes(&self) -> u64 {
+        self.status().await.index_bytes.saturating_add(self.core.opener.min_free_bytes())
+    }
+
     /// Copies the index into new files, and deletes the old ones with everything that was ever
     /// removed from them. Lookups and appends continue meanwhile. Calls must not overlap.
     pub async fn compact_index(&self) -> Result<(), ArchiveError> {
         let index = self.core.ready_index().await?;
-        let bytes = index.run(|index| Ok(index.bytes())).await.map_err(io::Error::from)?;
         let free_bytes = self.core.disk.free_space(&self.core.dir).await?;
-        if free_bytes < bytes.saturating_add(self.core.opener.min_free_bytes()) {
+        if free_bytes < self.compaction_bytes().await {
             return Err(ArchiveError::NoSpace { reason: "the index cannot be copied".into() });
         }
         // A file that was deleted while the disk was full has left its entries behind.

@@ -31,6 +31,8 @@ pub struct WalCore {
     pub is_rolling: AtomicBool,
     /// The bytes that are left in the segment being written.
     pub active_free_bytes: AtomicU64,
+    /// The number of the segment being written, and the offset up to which it is synced.
+    pub synced_end: Mutex<(u32, u64)>,
     /// The newest segment that has received copies of older entries since the log was opened, or 0.
     pub relocated_into: AtomicU32,
     pub position: SyncPosition,

@@ -277,9 +277,9 @@ impl Journal {
         Ok(true)
     }
 
-    /// Deletes the oldest segments to free `bytes` bytes for the log on a full disk, and returns
+    /// Deletes the oldest segments to free `bytes` bytes for the log or for a purge, and returns
     /// what was deleted.
-    pub(super) async fn free_space_for_log(&self, bytes: u64) -> JournalPruned {
+    pub async fn free_space(&self, bytes: u64) -> JournalPruned {
         let mut pruned = JournalPruned::default();
         let Ok(_dir_guard) = self.lock_dir().await else {
             return pruned;

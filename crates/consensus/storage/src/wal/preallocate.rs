@@ -93,7 +93,7 @@ impl Preallocator {
     /// loop forever.
     async fn free_journal_space(&self, bytes: u64) -> bool {
         match &self.core.journal {
-            Some(journal) => journal.free_space_for_log(bytes).await.segments > 0,
+            Some(journal) => journal.free_space(bytes).await.segments > 0,
             None => false,
         }
     }

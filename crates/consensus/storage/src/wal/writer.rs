@@ -151,7 +151,7 @@ pub struct WalWriter {
 impl WalWriter {
     /// Writes batches until the log is closed or fails, or every handle is dropped.
     pub async fn run(mut self) {
-        self.publish_free_bytes();
+        self.publish_end();
         while let Some(operations) = self.collect_batch().await {
             if let Err(failure) = self.write(operations).await {
                 self.fail(failure);
@@ -257,7 +257,7 @@ impl WalWriter {
         }
         self.core.metrics.fsync.observe(started.elapsed().as_secs_f64());
         self.offset += bytes + MARKER_BYTES as u64;
-        self.publish_free_bytes();
+        self.publish_end();
         self.core.position.set(self.batch);
         self.batch += 1;
         for (group, first, locations) in std::mem::take(&mut self.relocated) {
@@ -270,9 +270,10 @@ impl WalWriter {
         Ok(())
     }
 
-    fn publish_free_bytes(&self) {
+    fn publish_end(&self) {
         let free_bytes = self.active.bytes.saturating_sub(self.offset);
         (self.core.active_free_bytes).store(free_bytes, Ordering::Relaxed);
+        *self.core.synced_end.lock() = (self.active.number, self.offset);
     }
 
     /// Marks `operations` as durable and acknowledges them.

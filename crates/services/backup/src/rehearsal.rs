@@ -1,0 +1,136 @@
+//! Reports a problem while the next backup would fail.
+//!
+//! The control group's leader takes a backup's first steps: it loads the key, checks each group's
+//! residency and chooses the node that would write. That node then writes a small file.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use service_kit::{CONTROL_GROUP, Stored};
+
+use crate::coordinator::describe;
+use crate::jobs::Target;
+use crate::storage::{Storage, is_bucket};
+use crate::stored::job_request::Job;
+use crate::stored::{CatalogEntry, LocatedPart, Probe};
+use crate::v1::BackupSettings;
+use crate::watch::settings_in;
+use crate::{BackupError, Result, Service, mark, model};
+
+const INTERVAL: Duration = Duration::from_secs(30);
+/// Writes to a bucket cost money and can leave versions behind. A bucket that works is therefore
+/// written only once in this many rounds, and is read in the others.
+const BUCKET_WRITE_ROUNDS: u64 = 20;
+const TOPIC: &str = "next backup";
+
+impl Service {
+    pub(crate) async fn watch_next_backup(&self) {
+        let store = &self.context.store;
+        // The settings of the last rehearsal, if it succeeded.
+        let mut proven = None;
+        for round in 0_u64.. {
+            tokio::time::sleep(INTERVAL).await;
+            let settings = settings_in(&store.local_control());
+            let is_leader = store.replica(CONTROL_GROUP).is_some_and(|replica| replica.is_leader());
+            if !is_leader || settings.destination.is_none() || store.is_outbound_paused() {
+                self.context.problems.set(TOPIC, None);
+                continue;
+            }
+            let writes_buckets =
+                round.is_multiple_of(BUCKET_WRITE_ROUNDS) || proven.as_ref() != Some(&settings);
+            let result = self.rehearse(&settings, writes_buckets).await;
+            proven = result.is_ok().then_some(settings);
+            let problem = match result {
+                // Each node reports a missing mark by itself.
+                Ok(()) | Err(BackupError::Unmarked(_)) => None,
+                Err(error) => Some(format!("the next backup would fail: {}", describe(&error))),
+            };
+            self.context.problems.set(TOPIC, problem);
+        }
+    }
+
+    async fn rehearse(&self, settings: &BackupSettings, writes_buckets: bool) -> Result<()> {
+        let catalog = self.catalog().await?;
+        // A running backup has taken some of the space already, and will report its own result.
+        if catalog.iter().any(|entry| entry.value.is_running()) {
+            return Ok(());
+        }
+        self.key(&self.current_key_id().await?).await?;
+        let mut needed_by_destination: BTreeMap<String, u64> = BTreeMap::new();
+        for group in self.context.store.groups() {
+            let target = self.target(group, settings).await?;
+            let destination = &target.destination;
+            let residency = self.replicas.residency(group);
+            if let Some(problem) = model::residency_problem(group, &residency, destination) {
+                return Err(BackupError::Cluster(problem));
+            }
+            let parts = last_two_parts(&catalog, &target);
+            let needed =
+                needed_by_destination.entry(mark::destination_id(destination)).or_default();
+            // The smaller upload is the better estimate, because the other may have been a full one.
+            *needed += parts.iter().copied().map(uploaded_bytes).min().unwrap_or(0);
+            let writers = if target.mark.is_empty() {
+                self.candidates(&target, "")?
+            } else {
+                let previous = parts.first().map_or("", |part| part.node());
+                vec![self.choose_node(&target, previous).await?]
+            };
+            if writes_buckets || !is_bucket(destination) {
+                self.probe_from_any(&writers, &target, *needed).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn probe_from_any(
+        &self,
+        nodes: &[String],
+        target: &Target,
+        needed_bytes: u64,
+    ) -> Result<()> {
+        let mut result = Ok(());
+        for node in nodes {
+            result = self.run_job(node, target, Job::Probe(Probe { needed_bytes })).await.map(drop);
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    /// Checks that this node can write to a destination, and that `needed_bytes` are free there.
+    pub(crate) async fn probe(&self, root: &Storage, needed_bytes: u64) -> io::Result<()> {
+        let name = format!("{}.probe", self.context.cluster_id);
+        root.create().await?;
+        root.put(&name, Bytes::from_static(b"probe\n")).await?;
+        if let Err(error) = root.delete(&name).await {
+            // A backup succeeds without the permission to delete.
+            tracing::debug!(%error, "cannot delete the probe from the backup destination");
+        }
+        let free_bytes = root.free_bytes().await?;
+        if free_bytes < needed_bytes {
+            return Err(io::Error::other(format!(
+                "the destination has {} MiB free, but recent backups took {} MiB or more",
+                free_bytes >> 20,
+                needed_bytes.div_ceil(1 << 20)
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the target's parts of the last two complete backups, newest first.
+fn last_two_parts<'a>(
+    catalog: &'a [Stored<CatalogEntry>],
+    target: &Target,
+) -> Vec<&'a LocatedPart> {
+    let complete = catalog.iter().filter(|entry| entry.value.is_complete()).take(2);
+    complete.filter_map(|entry| entry.value.part_in(target.group, &target.destination)).collect()
+}
+
+fn uploaded_bytes(located: &LocatedPart) -> u64 {
+    let summary = located.part.as_ref().and_then(|part| part.summary.as_ref());
+    summary.map_or(0, |summary| summary.uploaded_bytes)
+}
