@@ -27,7 +27,7 @@ groups:
           summary: "Raft group {{ $labels.group }} has lost its quorum and cannot commit writes"
           runbook: "runbook.md#quorum-lost"
 
-      # Fires when 2 of 3 or 3 of 5 voters are reachable.
+      # Fires when 2 of 3 or 3 of 5 voters are reachable and keep up.
       - alert: QuorumAtRisk
         expr: |
           antiphon_raft_voters_reachable - 1 <= antiphon_raft_voters / 2
@@ -182,6 +182,41 @@ groups:
         annotations:
           summary: "Follower {{ $labels.peer }} is {{ $value }} entries behind in Raft group {{ $labels.group }}"
           runbook: "runbook.md#follower-lagging"
+
+      - alert: TransferFailing
+        expr: sum by (group) (increase(antiphon_raft_transfer_failures_total[10m])) > 3
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A replica of Raft group {{ $labels.group }} keeps failing to receive its snapshot"
+          runbook: "runbook.md#transfer-failing"
+
+      - alert: NodeCannotRestart
+        expr: antiphon_problem{topic="restart"} == 1
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} is running, but could not start again"
+          runbook: "runbook.md#node-cannot-restart"
+
+      - alert: BackupAtRisk
+        expr: max(antiphon_problem{topic="next backup"}) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The next backup would fail"
+          runbook: "runbook.md#backup-at-risk"
+
+      - alert: PurgeAtRisk
+        expr: max by (instance) (antiphon_problem{topic=~"purge space|purge progress"}) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A purge on {{ $labels.instance }} is short of disk space or makes no progress"
+          runbook: "runbook.md#purge-at-risk"
 
       - alert: ReplicaHalted
         expr: antiphon_replica_halted == 1

@@ -229,6 +229,66 @@ tests:
               summary: "fra stalled more than three times in 15 minutes"
               runbook: "runbook.md#node-stalling"
 
+  - name: TransferFailing fires once its cause has lasted
+    interval: 1m
+    input_series:
+      - series: 'antiphon_raft_transfer_failures_total{group="c1", instance="fra"}'
+        values: "0+1x20"
+    alert_rule_test:
+      - { alertname: TransferFailing, eval_time: 2m, exp_alerts: [] }
+      - alertname: TransferFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: ticket, group: c1 }
+            exp_annotations:
+              summary: "A replica of Raft group c1 keeps failing to receive its snapshot"
+              runbook: "runbook.md#transfer-failing"
+
+  - name: NodeCannotRestart fires once its cause has lasted
+    interval: 1m
+    input_series:
+      - series: 'antiphon_problem{topic="restart", instance="fra"}'
+        values: "1x20"
+    alert_rule_test:
+      - { alertname: NodeCannotRestart, eval_time: 2m, exp_alerts: [] }
+      - alertname: NodeCannotRestart
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: page, instance: fra, topic: restart }
+            exp_annotations:
+              summary: "fra is running, but could not start again"
+              runbook: "runbook.md#node-cannot-restart"
+
+  - name: BackupAtRisk fires once its cause has lasted
+    interval: 1m
+    input_series:
+      - series: 'antiphon_problem{topic="next backup", instance="fra"}'
+        values: "1x20"
+    alert_rule_test:
+      - { alertname: BackupAtRisk, eval_time: 2m, exp_alerts: [] }
+      - alertname: BackupAtRisk
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "The next backup would fail"
+              runbook: "runbook.md#backup-at-risk"
+
+  - name: PurgeAtRisk fires once its cause has lasted
+    interval: 1m
+    input_series:
+      - series: 'antiphon_problem{topic="purge space", instance="fra"}'
+        values: "1x20"
+    alert_rule_test:
+      - { alertname: PurgeAtRisk, eval_time: 2m, exp_alerts: [] }
+      - alertname: PurgeAtRisk
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: fra }
+            exp_annotations:
+              summary: "A purge on fra is short of disk space or makes no progress"
+              runbook: "runbook.md#purge-at-risk"
+
   - name: SiteDown fires while the site is declared down, even if it can be scraped
     interval: 1m
     input_series:

@@ -42,6 +42,13 @@ test("three sites survive one failure, and then no other", () => {
   assert.deepEqual(fatal(statusWith("fra")), ["node", "iad", "sin", "twoSites"]);
 });
 
+test("a replica with a problem is not relied on after a further failure", () => {
+  const status = statusWith();
+  status.groups[1].members[0].problem = "is on a full disk";
+  assert.deepEqual(groupsWithoutQuorum(status, [status.nodes[0]]), []);
+  assert.deepEqual(groupsWithoutQuorum(status, [status.nodes[1]]), ["control", "c1"]);
+});
+
 test("a group that is changing its voters needs a majority of both sets", () => {
   const status = statusWith("fra");
   status.groups[1].jointVoters = [{ nodes: ["fra-1", "iad-1", "sin-1"] }, { nodes: ["fra-1", "iad-1"] }];

@@ -45,6 +45,7 @@ function Consequences({ lines }) {
 function DrainDialog({ status, target, requestId }) {
   const [name, nodes] = [targetName(target), nodesOf(status, target)];
   const [led, stopped] = [groupsLedBy(status, nodes), groupsWithoutQuorum(status, nodes)];
+  const cannotRestart = nodes.some((node) => node.cannotRestart);
   /** @param {Record<string, string>} values */
   async function drain({ reason, spreadMs }) {
     await connection.call("ClusterService/Drain", { requestId, target, reason, spreadMs: Number(spreadMs) });
@@ -56,9 +57,9 @@ function DrainDialog({ status, target, requestId }) {
     <${Consequences} lines=${[
       t("drainClients", { count: nodes.reduce((sum, node) => sum + node.streams, 0) }),
       led.length > 0 && t("drainLeaders", { groups: list(led.map(groupName)) }),
-      stopped.length > 0
-        ? t("drainKeepRunning", { name, groups: list(stopped.map(groupName)) })
-        : t("drainMaySwitchOff", { name }),
+      stopped.length > 0 && t("drainKeepRunning", { name, groups: list(stopped.map(groupName)) }),
+      cannotRestart && t("drainCannotRestart", { name }),
+      stopped.length === 0 && !cannotRestart && t("drainMaySwitchOff", { name }),
     ]} />
     <${ReasonField} />
     <${Field} as="select" label=${t("drainSpread")} name="spreadMs">

@@ -2,12 +2,21 @@
 
 import { ExportButton } from "../components/export.js";
 import { icon } from "../components/icon.js";
-import { number } from "../lib/format.js";
+import { number, percent } from "../lib/format.js";
 import { siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
 import { findNode, isCaughtUp, isLed } from "./health.js";
 import { t } from "./messages.js";
 import { groupTitle } from "./names.js";
+
+/** @param {{transfer: api.SnapshotTransfer}} props */
+function Transfer({ transfer }) {
+  const total = Number(transfer.totalBytes);
+  const progress = percent(total > 0 ? Math.min(Number(transfer.receivedBytes) / total, 1) : 0);
+  return transfer.lastError
+    ? html`<span class="vote bad">${icon("circle-x", "s")}${t("copyFailing", { progress })}</span>`
+    : html`<span class="vote warn">${icon("refresh-cw", "s")}${t("copying", { progress })}</span>`;
+}
 
 /** @param {{group: api.GroupView, node: api.NodeView}} props */
 function Vote({ group, node }) {
@@ -16,6 +25,7 @@ function Vote({ group, node }) {
   if (!node.reachable) return html`<span class="vote bad">${icon("unplug", "s")}${t("unreachable")}</span>`;
   if (member.halted) return html`<span class="vote bad">${icon("circle-x", "s")}${t("halted")}</span>`;
   if (member.node === group.leader) return html`<span class="vote leader">${icon("crown", "s")}${t("leader")}</span>`;
+  if (member.transfer) return html`<${Transfer} transfer=${member.transfer} />`;
   const lag = t("lag", { entries: number(member.reachable ? member.lag : undefined) });
   if (!member.voter) return html`<span class="vote none">${t("noVote")} · ${lag}</span>`;
   if (!isCaughtUp(member)) return html`<span class="vote warn">${icon("refresh-cw", "s")}${lag}</span>`;

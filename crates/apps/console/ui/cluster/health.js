@@ -22,6 +22,7 @@ export function isCaughtUp(member) {
     member.reachable &&
     !member.unavailable &&
     !member.halted &&
+    !member.problem &&
     member.lag !== undefined &&
     Number(member.lag) <= LAG_MAX
   );
@@ -83,6 +84,8 @@ export function sitesOf(status) {
 export function groupsWithoutQuorum(status, failed) {
   /** @param {api.MemberView} member */
   function canVote(member) {
+    // A member with a problem can be part of the present quorum, but is not relied on after a further failure.
+    if (member.problem && failed.length > 0) return false;
     const node = findNode(status, member.node);
     const isRefused =
       node?.identityConflict === "IDENTITY_CONFLICT_ROLLED_BACK" ||
