@@ -10,8 +10,8 @@ use std::path::Path;
 use anyhow::ensure;
 use testkit::cluster::free_port;
 
-use crate::support::TestCluster;
 use crate::support::machine::Machine;
+use crate::support::{TestCluster, with_timeout};
 
 #[tokio::test]
 async fn failed_init_does_not_prevent_the_corrected_command() -> anyhow::Result<()> {
@@ -126,27 +126,45 @@ async fn nodes_that_run_the_same_command_form_a_cluster() -> anyhow::Result<()> 
     let secret = machines[0].run(generate).await?;
     secret.ensure_stderr("recovery key: antr_")?;
     let peers = machines.each_ref().map(|it| it.peer.as_str()).join(",");
-    let shared = format!(
-        "--set cluster.bootstrap_file=bootstrap.toml --set cluster.bootstrap_node=fra-n1 \
-         --set cluster.join={peers}"
-    );
+    let shared = format!("--set cluster.bootstrap_file=bootstrap.toml --set cluster.join={peers}");
     let mut nodes = Vec::new();
     for (machine, site) in machines.iter().zip(["fra", "sha", "iad"]) {
         fs::write(machine.path("bootstrap.toml"), &secret.stdout)?;
         nodes.push(machine.spawn(&format!("{shared} {}", machine.flags(site)))?);
     }
+    let flags = format!("{shared} {}", machines[0].flags("fra"));
+    machines[0].succeed(&format!("init {flags}")).await?;
     for node in &mut nodes {
         node.wait_until_serving().await?;
     }
     let members = ["fra-n1", "sha-n1", "iad-n1"];
     nodes[2].ensure_prints("node list", &members).await?;
 
-    // The bootstrap node loses its volume. It must not create a second cluster.
+    // The first node loses its volume. It must not create a second cluster.
     nodes.remove(0).kill().await?;
     fs::remove_dir_all(machines[0].path("data"))?;
-    let flags = format!("{shared} {}", machines[0].flags("fra"));
+    machines[0].run(&format!("init {flags}")).await?.ensure_stderr("a cluster already exists")?;
     let _replacement = machines[0].serve(&flags).await?;
     nodes[0].ensure_prints("node list", &["fra-n1-r1"]).await
+}
+
+#[tokio::test]
+async fn service_without_its_volume_creates_no_cluster() -> anyhow::Result<()> {
+    let machine = Machine::new()?;
+    for line in ["start --data data", "serve --config data/antiphon.toml --data data"] {
+        let mut service = machine.command(line);
+        let ended = with_timeout(line, service.env("INVOCATION_ID", "1").output()).await??;
+        ensure!(!ended.status.success(), "{ended:?}");
+        ensure!(String::from_utf8(ended.stderr)?.contains("volume"), "{line}");
+        ensure!(machine.files()?.is_empty(), "{line}");
+    }
+    let secret = machine.succeed("bootstrap-secret --site fra --format file").await?;
+    fs::write(machine.path("bootstrap.toml"), secret)?;
+    let serve =
+        format!("serve {} --set cluster.bootstrap_file=bootstrap.toml", machine.flags("fra"));
+    let _waiting = machine.start_until(&serve, "mount its volume").await?;
+    ensure!(!machine.path("data/identity").exists());
+    Ok(())
 }
 
 #[tokio::test]

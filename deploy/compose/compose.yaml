@@ -2,6 +2,7 @@
 #
 #   ./init.sh
 #   docker compose up --detach
+#   docker compose exec fra antiphon init
 #
 # The API and the dashboards have no TLS here, so their ports are published only on the loopback address.
 name: antiphon
@@ -19,7 +20,6 @@ x-node: &node
 
 x-environment: &environment
   ANTIPHON_CLUSTER_BOOTSTRAP_FILE: /run/secrets/bootstrap
-  ANTIPHON_CLUSTER_BOOTSTRAP_NODE: fra-n1
   ANTIPHON_CLUSTER_JOIN: fra:7401,sha:7401,iad:7401
   ANTIPHON_CLUSTER_PROFILE: lan
   ANTIPHON_TLS_API: proxy

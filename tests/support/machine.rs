@@ -68,7 +68,7 @@ impl Machine {
     }
 
     /// Builds a command that inherits a umask with which every file would be public.
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
         isolate(&mut command);
         command.env("XDG_CONFIG_HOME", self.dir.path());

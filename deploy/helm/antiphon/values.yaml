@@ -22,9 +22,6 @@ cluster:
   profile: global
   # The Secret from `antiphon bootstrap-secret`.
   secretName: antiphon-bootstrap
-  # The site whose first node creates the cluster if it has no data and no member answers. Set it
-  # for the first installation, and clear it afterward.
-  bootstrapSite: ""
   # The sites whose releases share this namespace, in the same order in each release. They find each
   # other through DNS, and share one disruption budget. Defaults to this site alone.
   localSites: []

@@ -54,6 +54,7 @@ for service in services.values():
         check(volume["type"] != "bind" or Path(volume["source"]).exists(), f"{volume['source']} does not exist")
 
 nodes = [start(name) for name in ("fra", "sha", "iad")]
+nodes[0].exec("antiphon", "init")
 for node in nodes:
     wait_for(f"{node.name} to be ready", lambda: node.answers(7402, "/readyz"))
 token = nodes[0].exec("antiphon", "token", "admin").strip()

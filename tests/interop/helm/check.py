@@ -26,9 +26,11 @@ def release(verb, site, *values):
     run("helm", verb, f"antiphon-{site}", CHART, f"--set=site={site}", *COMMON, *values)
 
 
-def start(*nodes):
+def start(*nodes, init=None):
     for node in nodes:
         pods[node] = Pod(sandbox, f"antiphon-{node}")
+    if init:
+        pods[init].exec("antiphon", "init")
     for node in nodes:
         pods[node].wait_until_ready()
 
@@ -119,10 +121,10 @@ def install():
     kube.use_new_namespace("antiphon")
     secret = subprocess.run([antiphon, "bootstrap-secret", *SITE_FLAGS], capture_output=True, text=True, check=True)
     run("kubectl", "create", "--filename", "-", input=secret.stdout)
-    release("install", "fra", "--set=cluster.bootstrapSite=fra", BACKUPS)
+    release("install", "fra", BACKUPS)
     release("install", "sha")
     release("install", "iad", "--set=replicas=2")
-    start("iad-1", "iad-0", "sha-0", "fra-0")
+    start("iad-1", "iad-0", "sha-0", "fra-0", init="fra-0")
     cli("user", "add", "ada", "--role", "admin")
     return re.search(r"antr_\S+", secret.stderr)[0]
 
@@ -149,7 +151,6 @@ def lose_bootstrap_volume():
     pods["fra-0"].process.wait()
     shutil.rmtree(pods["fra-0"].volumes["data"])
     start("fra-0")
-    check(pods["fra-0"].env["ANTIPHON_CLUSTER_BOOTSTRAP_NODE"] == "fra-0", "this is not the bootstrap pod")
     cli("node", "replace", "fra-0", "--with", "fra-0-r1", "--yes")
     # The pod must also restart under its new node name.
     pods["fra-0"].terminate()

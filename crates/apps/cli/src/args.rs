@@ -73,6 +73,7 @@ pub enum Command {
     ///
     /// The first run creates the data directory, with the configuration file `antiphon.toml` in it.
     /// Later runs restart the same node. The flags are saved, so they are needed only once.
+    /// Under a service manager, it never creates a node, because a volume may be missing.
     Start(StartArgs),
     /// Run a three-site development cluster in one process.
     ///
@@ -82,7 +83,8 @@ pub enum Command {
     /// Create a new cluster with this node as its first member.
     ///
     /// Initializes an empty data directory. If the configuration file does not exist, it is written
-    /// from the flags. Then start the node with `antiphon serve`.
+    /// from the flags. Then start the node with `antiphon serve`. With `cluster.bootstrap_file`,
+    /// no file is written, and the node may already be running and waiting for this command.
     Init(InitArgs),
     /// Run this node.
     Serve(ServeArgs),

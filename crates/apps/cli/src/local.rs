@@ -51,7 +51,9 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     let layered = settings::load_new(&args.node, &[])?;
     let routing_config = args.routing.as_deref().map(read).transpose()?;
     let routing_note = routing_note(routing_config.as_deref());
-    let pending = PendingFile::prepare(&file, &layered)?;
+    // Such a node is configured already, and its operator has the recovery key.
+    let has_secret = !layered.config.cluster.bootstrap_file.is_empty();
+    let pending = if has_secret { None } else { PendingFile::prepare(&file, &layered)? };
     let options = InitOptions {
         profile: args.profile.and_then(|profile| TimingProfile::from_name(profile.as_str())),
         routing_config,
@@ -71,6 +73,10 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
         "  profile {}, first node {} at site {}",
         identity.profile, identity.node_name, identity.site
     );
+    if has_secret {
+        eprintln!("the nodes that run with this bootstrap secret now form the cluster");
+        return Ok(Exit::Ok);
+    }
     eprintln!("next, start this node: antiphon serve --config {}", file.display());
     if args.single_node {
         eprintln!(
@@ -266,6 +272,9 @@ fn node_failure(error: impl Borrow<NodeError>) -> CliError {
         NodeError::AlreadyInitialized { .. } => failure
             .with_exit(Exit::Refused)
             .with_hint("antiphon serve, or antiphon init --data DIR with an empty directory"),
+        NodeError::ClusterExists { .. } => {
+            failure.with_exit(Exit::Refused).with_hint("antiphon status")
+        }
         NodeError::NoCluster { .. } => failure
             .with_exit(Exit::Refused)
             .with_hint("antiphon init, or antiphon join HOST:PORT --token TOKEN"),

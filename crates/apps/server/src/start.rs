@@ -434,8 +434,7 @@ async fn open(
     archive_options: ArchiveOptions,
 ) -> Result<NodeStorage, NodeError> {
     let dir = PathBuf::from(&config.node.data_dir);
-    secret::init_if_first(config, env).await?;
-    let mut data = DataDir::open(env, &dir).await?;
+    let mut data = secret::open_when_cluster_exists(config, env).await?;
     data_format::check(env, &dir).await?;
     let mut seeds = Vec::new();
     let mut identity = match data.identity().cloned() {

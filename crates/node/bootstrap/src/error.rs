@@ -67,10 +67,19 @@ pub enum NodeError {
         /// The ID of that node's cluster.
         cluster: String,
     },
+    /// `init` was run although a member of a cluster answers.
+    #[error(
+        "a cluster already exists at {seed}, which is in cluster.join; this node joins it by itself"
+    )]
+    ClusterExists {
+        /// The member's peer address.
+        seed: String,
+    },
     /// The data directory is not initialized, and no seed nodes are configured.
     #[error(
-        "data directory {dir} does not belong to a cluster yet; create a cluster with `antiphon \
-         init`, or join one by setting cluster.join = [\"host:7401\"] and cluster.join_token"
+        "data directory {dir} does not belong to a cluster yet; if it had data, mount its volume; \
+         otherwise create a cluster with `antiphon init`, or join one by setting \
+         cluster.join = [\"host:7401\"] and cluster.join_token"
     )]
     NoCluster {
         /// The path of the data directory.
@@ -230,7 +239,7 @@ impl NodeError {
             Self::DataDir(DataDirError::InUse { .. }) => "DATA_IN_USE",
             Self::DataDir(DataDirError::NotWritable { .. }) => "FILE_UNWRITABLE",
             Self::DataDir(DataDirError::Io { .. }) => "DATA_UNUSABLE",
-            Self::AlreadyInitialized { .. } => "DATA_EXISTS",
+            Self::AlreadyInitialized { .. } | Self::ClusterExists { .. } => "DATA_EXISTS",
             Self::NoCluster { .. } => "NOT_INITIALIZED",
             Self::IdentityMismatch { .. }
             | Self::DataDir(

@@ -3,8 +3,8 @@
 //! [`init`] bootstraps a new cluster, [`join`] adds a node to an existing one, and [`replace`]
 //! rejoins under a new ID after the node's data was corrupted. [`recover`] works offline, and
 //! rebuilds a cluster that has permanently lost its quorum. [`NodeError`] describes why a node
-//! cannot start. [`restore`] builds a new cluster from a backup, and [`secret`] lets nodes form a
-//! cluster without an operator.
+//! cannot start. [`restore`] builds a new cluster from a backup, and [`secret`] lets nodes join
+//! without a token of their own.
 //! [`certificates`], [`token`] and [`NodeKeys`] manage the keys that make a node a member.
 //!
 //! A cluster is bootstrapped exactly once. The bootstrap node applies the initial routing
@@ -58,7 +58,7 @@ pub struct InitOptions {
 }
 
 /// Bootstraps a new cluster in an empty data directory. Call `run` afterward to start its first
-/// node.
+/// node. The keys come from `cluster.bootstrap_file` if that is set, and are generated otherwise.
 ///
 /// # Errors
 /// See [`NodeError`]. Nothing is written if the node configuration or the routing configuration is
@@ -67,16 +67,6 @@ pub async fn init(
     config: &Config,
     env: &Env,
     options: InitOptions,
-) -> Result<NodeIdentity, NodeError> {
-    init_with_keys(config, env, options, None).await
-}
-
-/// Like [`init`], but takes the cluster key and the CA from `keys` instead of generating them.
-async fn init_with_keys(
-    config: &Config,
-    env: &Env,
-    options: InitOptions,
-    keys: Option<(Keyring, tls::Authority)>,
 ) -> Result<NodeIdentity, NodeError> {
     let mut problems = config.problems();
     let configured = TimingProfile::from_name(&config.cluster.profile);
@@ -94,6 +84,7 @@ async fn init_with_keys(
     let routing_config = options.routing_config.unwrap_or_default();
     control_plane::handler::validate_routing_config(&routing_config)
         .map_err(NodeError::RoutingConfig)?;
+    let keys = secret::keys_for_new_cluster(config, env).await?;
     let dir = config.node.data_dir.clone();
     let mut data = DataDir::open(env, Path::new(&dir)).await?;
     if let Some(identity) = data.identity() {

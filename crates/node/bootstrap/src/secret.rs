@@ -1,8 +1,9 @@
 //! The bootstrap secret, with which every node of a new cluster can run the same command.
 //!
-//! The secret holds the cluster key, the CA and a reusable join token for each site. It holds no
-//! cluster ID. If the bootstrap node loses its data while it is cut off from the others, it
-//! therefore creates a different cluster, which has one site and never serves.
+//! The secret holds the cluster key, the CA and a reusable join token for each site.
+//!
+//! Invariant: a node that starts never creates a cluster, because it cannot tell a first start from
+//! a missing volume. It waits until a member answers, or until an operator runs `antiphon init` on it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,23 +15,27 @@ use base64::engine::general_purpose::STANDARD;
 use config::Config;
 use control_plane::watcher::AdvertisedAddresses;
 use keyring::Keyring;
-use platform::Env;
+use platform::{Env, Throttle};
 use proto_api::v1::NodeView;
 use proto_internal::raft::v1::JoinRequest;
 use serde::{Deserialize, Serialize};
-use storage::NodeIdentity;
+use storage::{DataDir, DataDirError, NodeIdentity};
 use tls::Authority;
 use tokio::time::{Instant, sleep, timeout};
 use tonic_types::StatusExt as _;
 
 use crate::replace::REPLACEMENT_SEPARATOR;
 use crate::token::JoinTokens;
-use crate::{InitOptions, NodeError, certificates, join};
+use crate::{NodeError, certificates, join};
 
-/// How long the bootstrap node looks for an existing cluster before it creates one.
+/// How long `init` looks for an existing cluster before it creates one.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
 /// Timeout for one request during that search.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause between two rounds of such requests.
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
+/// How often a waiting node logs what it is waiting for.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of names that a node tries if its own is taken.
 const REPLACEMENT_NAMES: u32 = 9;
 const FILE_BYTES_MAX: usize = 256 * 1024;
@@ -105,45 +110,76 @@ fn malformed() -> io::Error {
     io::Error::other("cluster.bootstrap_file is not the output of `antiphon bootstrap-secret`")
 }
 
-/// Creates the cluster if this is the bootstrap node, its data directory is empty, and no member
-/// answers. Otherwise, does nothing.
+/// Returns the keys for a new cluster from `cluster.bootstrap_file`, or `None` if that is not set.
 ///
 /// # Errors
-/// Fails if the secret cannot be read, or as [`crate::init`] does.
-pub async fn init_if_first(config: &Config, env: &Env) -> Result<(), NodeError> {
-    let (cluster, dir) = (&config.cluster, Path::new(&config.node.data_dir));
-    if cluster.bootstrap_file.is_empty()
-        || cluster.bootstrap_node != config.node_name()
-        || storage::DataDir::open(env, dir).await?.identity().is_some()
-    {
-        return Ok(());
+/// Fails if the secret cannot be read, or if a member answers at an address in `cluster.join`.
+pub(crate) async fn keys_for_new_cluster(
+    config: &Config,
+    env: &Env,
+) -> Result<Option<(Keyring, Authority)>, NodeError> {
+    if config.cluster.bootstrap_file.is_empty() {
+        return Ok(None);
     }
     let (secret, _) = BootstrapSecret::load(config, env).await?;
-    if !finds_member(config, env).await? {
-        tracing::warn!("no address in cluster.join answers, so this node creates a new cluster");
-        let keys = (secret.keyring()?, secret.authority()?);
-        crate::init_with_keys(config, env, InitOptions::default(), Some(keys)).await?;
+    let end = Instant::now() + SEARCH_TIME;
+    while Instant::now() < end && !config.cluster.join.is_empty() {
+        if let Some(seed) = find_member(config, env).await? {
+            return Err(NodeError::ClusterExists { seed });
+        }
+        sleep(PROBE_PAUSE).await;
     }
-    Ok(())
+    Ok(Some((secret.keyring()?, secret.authority()?)))
 }
 
-/// Returns true if a node of any cluster answers at a seed, even if it has no quorum.
-async fn finds_member(config: &Config, env: &Env) -> io::Result<bool> {
-    let (network, end) = (join::anonymous(&env.network)?, Instant::now() + SEARCH_TIME);
-    let request = JoinRequest { cluster_id: env.random.uuid(), ..JoinRequest::default() };
-    while Instant::now() < end && !config.cluster.join.is_empty() {
-        let probe = async |seed: &String| {
-            let answer = timeout(PROBE_TIMEOUT, join::send_join(&network, seed, request.clone()));
-            // Only a node attaches a reason code.
-            matches!(answer.await, Ok(Err(status)) if status.get_details_error_info().is_some())
-        };
-        let answers = futures::future::join_all(config.cluster.join.iter().map(probe));
-        if answers.await.contains(&true) {
-            return Ok(true);
-        }
-        sleep(PROBE_TIMEOUT / 6).await;
+/// Opens the data directory. If it is empty and `cluster.bootstrap_file` is set, first waits until a
+/// member answers, or until `antiphon init` has created a cluster in it.
+///
+/// # Errors
+/// Fails if the directory cannot be opened, or if the secret cannot be read.
+pub async fn open_when_cluster_exists(config: &Config, env: &Env) -> Result<DataDir, NodeError> {
+    let dir = Path::new(&config.node.data_dir);
+    let data = DataDir::open(env, dir).await?;
+    if config.cluster.bootstrap_file.is_empty() || data.identity().is_some() {
+        return Ok(data);
     }
-    Ok(false)
+    // `init` needs the directory's lock.
+    drop(data);
+    BootstrapSecret::load(config, env).await?;
+    let reminder = Throttle::default();
+    loop {
+        let is_initialized = storage::read_identity_from(&*env.disk, dir).await?.is_some();
+        if is_initialized || find_member(config, env).await?.is_some() {
+            match DataDir::open(env, dir).await {
+                Err(DataDirError::InUse { .. }) => {
+                    tracing::info!("waiting for `antiphon init` to end")
+                }
+                opened => return Ok(opened?),
+            }
+        } else if reminder.is_due(REMINDER_INTERVAL) {
+            tracing::warn!(
+                dir = config.node.data_dir,
+                "the data directory is empty, and no address in cluster.join answers; if this node \
+                 had data, mount its volume; for a new cluster, run `antiphon init` on one node"
+            );
+        }
+        sleep(PROBE_PAUSE).await;
+    }
+}
+
+/// Returns a seed at which a node of any cluster answers, even if it has no quorum.
+async fn find_member(config: &Config, env: &Env) -> io::Result<Option<String>> {
+    let network = join::anonymous(&env.network)?;
+    let request = JoinRequest { cluster_id: env.random.uuid(), ..JoinRequest::default() };
+    let probe = async |seed: &String| {
+        let answer = timeout(PROBE_TIMEOUT, join::send_join(&network, seed, request.clone()));
+        // Only a node attaches a reason code.
+        let is_node =
+            matches!(answer.await, Ok(Err(status)) if status.get_details_error_info().is_some());
+        is_node.then(|| seed.clone())
+    };
+    let answers = futures::future::join_all(config.cluster.join.iter().map(probe)).await;
+    Ok(answers.into_iter().flatten().next())
 }
 
 /// Joins like [`join::join`], with the token in `cluster.bootstrap_file` if that is set. A node

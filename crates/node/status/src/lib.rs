@@ -197,9 +197,7 @@ impl NodeStatus {
     /// Returns the names of the groups whose local replica cannot use its files.
     fn stalled(&self) -> Vec<String> {
         let is_stalled = |group: &raft::RunningGroup| {
-            group.is_blocked_on_disk()
-                || group.table_damage().is_some()
-                || group.fatal_error().is_some()
+            group.is_blocked_on_disk() || group.fatal_error().is_some()
         };
         let control = is_stalled(&self.group).then(|| CONTROL_NAME.to_owned());
         let mut cells = self.cells.all();

@@ -59,14 +59,12 @@ antiphon-{{ $site }}-{{ index . 2 }}.antiphon-{{ $site }}-peers.{{ $root.Release
 {{- $ingress := ternary (printf "https://%s" $values.ingress.host) "" $values.ingress.enabled }}
 {{- $files := eq $values.api.tls.mode "files" }}
 {{- $restoring := not (empty $values.restore.from) }}
-{{- $creates := and (eq $values.cluster.bootstrapSite $values.site) (not $restoring) }}
 {{- /* The data directory is below the volume's root, which the node does not own and cannot make private. */}}
 {{- $keys := dict
   "cluster.name" $values.cluster.name
   "cluster.profile" $values.cluster.profile
   "cluster.join" (ternary "" (concat $seeds $values.cluster.seeds | join ",") $restoring)
   "cluster.bootstrap_file" (ternary "" "/etc/antiphon/bootstrap/bootstrap.toml" $restoring)
-  "cluster.bootstrap_node" (ternary (printf "%s-0" $values.site) "" $creates)
   "site.name" $values.site
   "node.name" (printf "%s-$(POD_INDEX)" $values.site)
   "node.data_dir" "/var/lib/antiphon/data"

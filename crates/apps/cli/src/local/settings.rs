@@ -111,8 +111,9 @@ fn require_file(args: &NodeConfigArgs) -> Result<(), CliError> {
     let path = std::path::absolute(config_path(args))?;
     let message = format!("the configuration file {} does not exist", path.display());
     Err(CliError::new(message).with_reason("FILE_UNREADABLE").with_hint(
-        "--config FILE for an existing node; for a new one, antiphon init --site SITE or antiphon \
-         join HOST:PORT --site SITE; antiphon start for a single node; or antiphon dev for a local demo",
+        "for an existing node, mount its volume or pass --config FILE; for a new one, antiphon init \
+         --site SITE or antiphon join HOST:PORT --site SITE; antiphon start for a single node; \
+         or antiphon dev for a local demo",
     ))
 }
 

@@ -2,8 +2,10 @@
 //!
 //! It is `init --single-node` and `serve` with defaults, so the node can later grow into a cluster.
 //! The configuration file is in the data directory, and the flags are saved in it.
+//!
+//! Invariant: a service never creates a node. Its empty directory is usually a missing volume.
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -27,10 +29,20 @@ const HTTPS_PORT: u16 = 443;
 const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 /// Interval between attempts to read whether there is an admin, while the node elects its leaders.
 const LEADER_POLL: Duration = Duration::from_millis(200);
+/// Variables that systemd, supervisord and OpenRC set for the processes that they run.
+const SERVICE_VARIABLES: [&str; 4] =
+    ["INVOCATION_ID", "NOTIFY_SOCKET", "SUPERVISOR_ENABLED", "RC_SVCNAME"];
 
 /// Runs a single node until it receives a termination signal or fails.
 pub fn start(args: &StartArgs) -> Result<Exit, CliError> {
     let dir = std::path::absolute(&args.data)?;
+    if !is_member(&dir) && is_service() {
+        let message = format!("{} has no node, and a service never creates one", dir.display());
+        return Err(CliError::new(message).with_reason("NOT_INITIALIZED").with_exit(Exit::Refused).with_hint(
+            "mount the node's volume; for a new node, run this command once in a terminal, or use \
+             antiphon init --single-node and antiphon serve",
+        ));
+    }
     let file = dir.join(CONFIG_FILE);
     let is_new = !file.exists();
     if is_new && is_member(&dir) {
@@ -71,6 +83,14 @@ pub fn start(args: &StartArgs) -> Result<Exit, CliError> {
         ),
         false => failure,
     })
+}
+
+/// Returns true if a service manager runs this process, or if it is a container's main process. A
+/// terminal shows that a person is present, whose shell may have inherited the variables.
+#[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
+fn is_service() -> bool {
+    let is_managed = SERVICE_VARIABLES.iter().any(|name| std::env::var_os(name).is_some());
+    (is_managed || std::process::id() == 1) && !io::stdin().is_terminal()
 }
 
 /// Returns the keys that the flags set, as `KEY=VALUE`. `saved` is the file with `--set` applied.
