@@ -62,6 +62,23 @@ test("an admin drains and resumes a site and a node", async ({ page, ownCluster:
   await expect(summary(page)).toContainText("Everything is fine");
 });
 
+test("a replica that is being copied shows its progress, and is not relied on", async ({ page, cluster }) => {
+  const json = await cluster.api("ClusterService/GetStatus");
+  const group = json.groups[1];
+  const member = group.members.find(({ node }) => node !== group.leader);
+  const transfer = { receivedBytes: "250", totalBytes: "1000", failures: "0", lastError: "" };
+  Object.assign(member, { unavailable: true, problem: "is receiving a snapshot", transfer });
+  json.health = "HEALTH_DEGRADED";
+  json.problems = [`the replica of ${group.group} on node ${member.node} ${member.problem}`];
+  await page.route(/ClusterService\/GetStatus$/, (route) => route.fulfill({ json }));
+  await signIn(page, cluster.url, "admin", "/cluster");
+  await expect(region(page, "Raft groups")).toContainText("Copying · 25%");
+  await expect(failure(page, "node")).toContainText("Stops");
+  transfer.lastError = "the disk is full";
+  await expect(region(page, "Raft groups")).toContainText("Copy stuck at 25%");
+  await expectAccessible(page, "cluster-transfer");
+});
+
 test("an admin changes the timing profile", async ({ page, ownCluster: { url, api } }) => {
   await signIn(page, url, "admin", "/cluster");
   await page.getByRole("button", { name: "Change timing profile" }).click();
