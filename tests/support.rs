@@ -56,8 +56,6 @@ pub fn isolate(command: &mut Command) {
     for name in ["ADDR", "TOKEN", "CONTEXT", "CA_FILE"] {
         command.env_remove(format!("ANTIPHON_{name}"));
     }
-    // The tests themselves may run as a service.
-    command.env_remove("INVOCATION_ID");
     command.env_remove("HOME").env_remove("XDG_CONFIG_HOME");
 }
 

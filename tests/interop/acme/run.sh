@@ -6,8 +6,6 @@
 #
 # Installs Pebble from Debian if it is not on the PATH. Uses the ports 32600 to 32609.
 set -euo pipefail
-# `antiphon start` creates no node if it seems to be a service.
-unset INVOCATION_ID
 
 antiphon=$(realpath "${1:?usage: run.sh ANTIPHON_BINARY}")
 cd "$(dirname "$0")/../../.."

@@ -6,8 +6,6 @@
 # Needs root, Python 3, OpenSSL 3, the Debian packages postfix, dovecot-imapd, dovecot-lmtpd and chromium,
 # and `npm ci` in tests/console.
 set -euo pipefail
-# `antiphon start` creates no node if it seems to be a service.
-unset INVOCATION_ID
 
 antiphon=$(realpath "${1:?usage: run.sh ANTIPHON_BINARY}")
 here=$(dirname "$(realpath "$0")")

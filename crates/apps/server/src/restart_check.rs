@@ -53,8 +53,8 @@ impl RestartCheck {
             let obstacle = self.obstacle(CheckDepth::Presence).await;
             let problem = obstacle.or_else(|| self.damage.borrow().clone()).map(|obstacle| {
                 format!(
-                    "do not stop this node, because it could not start again (see \"Node cannot \
-                     restart\" in the runbook): {obstacle}"
+                    "do not stop this node, because it could not start again from its own files \
+                     (see \"Node cannot restart\" in the runbook): {obstacle}"
                 )
             });
             self.node.services.problems.set(status::RESTART_TOPIC, problem);
@@ -99,7 +99,10 @@ impl RestartCheck {
         }
         node.wal.check_files(&self.env, depth).await?;
         let mut groups = vec![(CONTROL_GROUP, node.control.status())];
-        groups.extend(node.cells.all().iter().map(|cell| (cell.id.0, cell.group.status())));
+        let mut cells = node.cells.all();
+        // A halted replica reports its own damage.
+        cells.retain(|cell| cell.group.halted().borrow().is_none());
+        groups.extend(cells.iter().map(|cell| (cell.id.0, cell.group.status())));
         for (group, status) in groups {
             if status.snapshot > 0 {
                 self.snapshots.check_files(GroupId(group), depth).await?;

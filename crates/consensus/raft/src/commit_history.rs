@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// How long after its commit a replica may still lack an entry. It covers a reconnection between
 /// continents.
-pub const CATCH_UP_TIME: Duration = Duration::from_secs(5);
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// The samples of a group's commit index during the last [`CATCH_UP_TIME`].
 #[derive(Debug, Default)]

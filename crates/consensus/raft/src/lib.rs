@@ -47,7 +47,6 @@ mod transport;
 mod types;
 pub mod wire;
 
-pub use commit_history::CATCH_UP_TIME;
 pub use directory::{Directory, Members};
 pub use error::{MembershipError, StartError};
 pub use export::{ExportedState, import_state};

@@ -35,7 +35,6 @@ use std::path::Path;
 
 use config::{Config, ConfigProblem};
 use control_plane::BootstrapSpec;
-use keyring::Keyring;
 use platform::Env;
 use storage::{DataDir, JournalOptions, NodeIdentity, WalOptions};
 use topology::command::{FIRST_NODE, TimingProfile};

@@ -121,6 +121,12 @@ pub(crate) async fn keys_for_new_cluster(
     if config.cluster.bootstrap_file.is_empty() {
         return Ok(None);
     }
+    let dir = config.node.data_dir.clone();
+    // A running member holds the directory's lock.
+    if let Some(identity) = storage::read_identity_from(&*env.disk, Path::new(&dir)).await? {
+        let NodeIdentity { node_name: node, cluster_id: cluster, .. } = identity;
+        return Err(NodeError::AlreadyInitialized { dir, node, cluster });
+    }
     let (secret, _) = BootstrapSecret::load(config, env).await?;
     let end = Instant::now() + SEARCH_TIME;
     while Instant::now() < end && !config.cluster.join.is_empty() {

@@ -134,7 +134,12 @@ impl ReadinessMonitor {
         let mut has_been_ready = false;
         while !self.cluster.is_shutting_down() {
             let mut check = self.check();
-            check.is_ready &= has_been_ready || !self.is_catching_up();
+            if check.is_ready
+                && !has_been_ready
+                && let Some(cell) = self.cell_catching_up()
+            {
+                check = ReadinessCheck { is_ready: false, problems: vec![behind(&cell.name)] };
+            }
             has_been_ready |= check.is_ready;
             if published.as_ref() != Some(&check) {
                 self.publish(&check).await;
@@ -229,11 +234,20 @@ impl ReadinessMonitor {
         control.cells.values().any(|cell| !cell.is_voter(local_id))
     }
 
-    /// Returns true if a local voter is behind a cell that works without it.
-    fn is_catching_up(&self) -> bool {
+    /// Returns a local voter that has yet to apply the log of a cell that works without it. A halted
+    /// one is left out, because waiting may not help it.
+    fn cell_catching_up(&self) -> Option<Arc<cells::LocalCell>> {
         let quorum_timeout = self.quorum_probe.quorum_timeout();
-        let cells = self.cells.voting_replicas();
-        cells.iter().any(|cell| is_left_behind(&cell.group, quorum_timeout))
+        self.cells.voting_replicas().into_iter().find(|cell| {
+            let status = cell.group.status();
+            let is_caught_up = match status.committed_earlier {
+                // The replica has only just heard from its leader.
+                0 => cell.group.is_up_to_date(quorum_timeout),
+                index => status.applied >= index,
+            };
+            let is_halted = cell.group.halted().borrow().is_some();
+            !is_caught_up && !is_halted && cell.group.has_quorum_contact(quorum_timeout)
+        })
     }
 
     /// Determines whether the node can serve clients, and lists its problems.
@@ -268,7 +282,9 @@ impl ReadinessMonitor {
             return Some(CONTROL_NOT_SYNCED.to_owned());
         }
         // Such a node's shard map and its list of revoked credentials are out of date.
-        if is_left_behind(&self.group, self.quorum_probe.quorum_timeout()) {
+        if self.group.is_behind()
+            && self.group.has_quorum_contact(self.quorum_probe.quorum_timeout())
+        {
             return Some(behind(CONTROL_NAME));
         }
         let local_id = NodeId(self.identity.node_id);
@@ -351,10 +367,6 @@ fn group_problem<M: StateMachine>(
     group.is_behind().then(|| behind(name))
 }
 
-fn is_left_behind<M: StateMachine>(group: &GroupHandle<M>, quorum_timeout: Duration) -> bool {
-    group.is_behind() && group.has_quorum_contact(quorum_timeout)
-}
-
 fn behind(name: &str) -> String {
     format!("the local replica of {name} has not caught up")
 }
@@ -363,8 +375,6 @@ fn behind(name: &str) -> String {
 /// the control replica and once to the cells. Replaying 256 MiB of log on top of a snapshot takes a
 /// few seconds.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-// By the first check, a replica must be able to tell that it is behind.
-const _: () = assert!(CATCH_UP_TIMEOUT.as_secs() > raft::CATCH_UP_TIME.as_secs());
 
 /// Waits until the local replicas have applied everything that was committed when they started, so
 /// that a restarted node does not serve older state than before.

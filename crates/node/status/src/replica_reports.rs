@@ -4,6 +4,8 @@
 //! Invariant: a member counts only if it could help to commit a write now, and could lead after a
 //! failure. A node that responds proves neither.
 
+use std::cmp::Reverse;
+
 use cells::group_view::replica_fault;
 use mutants::mutant;
 use proto_api::v1::{GroupView, MemberView, NodeView, SnapshotTransfer};
@@ -25,18 +27,23 @@ pub(crate) fn merge(group: &mut GroupView, reports: &[&NodeStatusResponse]) {
     // Only a leader's view has any lag, because it has at least the leader's own.
     let is_leaders_view = group.members.iter().any(|member| member.lag.is_some());
     let mut members = std::mem::take(&mut group.members);
-    let mut followers: Vec<Reporter<'_>> = Vec::new();
+    let mut followers = Vec::new();
     for member in &mut members {
         let Some(reporter) = report_of(&member.node) else { continue };
         let is_silent = is_leaders_view && !member.reachable;
         assess(member, group, reporter.report, is_silent);
-        if !member.voter || !member.problem.is_empty() || member.node == group.leader {
-            continue;
+        if member.voter && member.problem.is_empty() && member.node != group.leader {
+            followers.push((member, reporter));
         }
-        // Without the leader, the followers need each other. Of two that have no link, one counts.
-        match followers.iter().find(|other| !other.has_link_to(&reporter)) {
+    }
+    // Without the leader, the followers need each other. Of two that have no link, only the better
+    // connected one counts.
+    followers.sort_by_key(|(_, reporter)| Reverse(reporter.report.connected_nodes.len()));
+    let mut linked: Vec<Reporter<'_>> = Vec::new();
+    for (member, reporter) in followers {
+        match linked.iter().find(|other| !other.has_link_to(&reporter)) {
             Some(other) => member.problem = format!("has no link to node {}", other.node.node),
-            None => followers.push(reporter),
+            None => linked.push(reporter),
         }
     }
     group.members = members;
@@ -73,7 +80,7 @@ fn assess(
         || (member.lag.is_some() && acknowledged < group.committed_earlier);
     // An unknown lag stays unknown, because it shows that the leader has not reached the member.
     member.lag = member.lag.map(|lag| lag.max(group.committed.saturating_sub(replica.last_log)));
-    member.unavailable = report.log_failed || member.transfer.is_some() || is_silent || is_behind;
+    member.unavailable = report.log_failed || is_silent || is_behind;
     member.problem = if let Some(transfer) = &member.transfer {
         describe_transfer(transfer)
     } else if let Some(fault) = fault {
@@ -185,7 +192,6 @@ mod tests {
             merged(|_, report| report.groups[0].last_log = 99),
             merged(|member, _| member.lag = Some(49_901)),
             merged(|member, _| member.reachable = false),
-            merged(|member, _| member.transfer = Some(SnapshotTransfer::default())),
         ] {
             assert!(group.members[2].unavailable, "{group:?}");
             assert_eq!(problems(&group, &[]).count(), 1, "{group:?}");
@@ -195,6 +201,7 @@ mod tests {
     #[test]
     fn replica_that_could_not_take_over_is_available_but_does_not_count() {
         for group in [
+            merged(|member, _| member.transfer = Some(SnapshotTransfer::default())),
             merged(|_, report| report.disk_full = true),
             merged(|_, report| report.stalled = vec!["c1".to_owned()]),
             merged(|_, report| report.groups[0].applied = 99),

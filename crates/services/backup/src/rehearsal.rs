@@ -23,6 +23,12 @@ const INTERVAL: Duration = Duration::from_secs(30);
 /// Writes to a bucket cost money and can leave versions behind. A bucket that works is therefore
 /// written only once in this many rounds, and is read in the others.
 const BUCKET_WRITE_ROUNDS: u64 = 20;
+/// How long a rehearsal may take. A destination that hangs would also hold up a backup.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay before a failed rehearsal is repeated, so that an election is not reported.
+const CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
+/// The least free space that a directory must have for each part.
+const PART_BYTES_MIN: u64 = 1 << 20;
 const TOPIC: &str = "next backup";
 
 impl Service {
@@ -40,7 +46,11 @@ impl Service {
             }
             let writes_buckets =
                 round.is_multiple_of(BUCKET_WRITE_ROUNDS) || proven.as_ref() != Some(&settings);
-            let result = self.rehearse(&settings, writes_buckets).await;
+            let mut result = self.rehearse_in_time(&settings, writes_buckets).await;
+            if result.is_err() {
+                tokio::time::sleep(CONFIRMATION_DELAY).await;
+                result = self.rehearse_in_time(&settings, true).await;
+            }
             proven = result.is_ok().then_some(settings);
             let problem = match result {
                 // Each node reports a missing mark by itself.
@@ -49,6 +59,16 @@ impl Service {
             };
             self.context.problems.set(TOPIC, problem);
         }
+    }
+
+    async fn rehearse_in_time(
+        &self,
+        settings: &BackupSettings,
+        writes_buckets: bool,
+    ) -> Result<()> {
+        let rehearsed =
+            tokio::time::timeout(TIMEOUT, self.rehearse(settings, writes_buckets)).await;
+        rehearsed.map_err(|_| BackupError::Cluster("a destination does not respond".to_owned()))?
     }
 
     async fn rehearse(&self, settings: &BackupSettings, writes_buckets: bool) -> Result<()> {
@@ -69,8 +89,7 @@ impl Service {
             let parts = last_two_parts(&catalog, &target);
             let needed =
                 needed_by_destination.entry(mark::destination_id(destination)).or_default();
-            // The smaller upload is the better estimate, because the other may have been a full one.
-            *needed += parts.iter().copied().map(uploaded_bytes).min().unwrap_or(0);
+            *needed += expected_bytes(&parts);
             let writers = if target.mark.is_empty() {
                 self.candidates(&target, "")?
             } else {
@@ -112,7 +131,7 @@ impl Service {
         let free_bytes = root.free_bytes().await?;
         if free_bytes < needed_bytes {
             return Err(io::Error::other(format!(
-                "the destination has {} MiB free, but recent backups took {} MiB or more",
+                "the destination has {} MiB free, but needs at least {} MiB",
                 free_bytes >> 20,
                 needed_bytes.div_ceil(1 << 20)
             )));
@@ -128,6 +147,15 @@ fn last_two_parts<'a>(
 ) -> Vec<&'a LocatedPart> {
     let complete = catalog.iter().filter(|entry| entry.value.is_complete()).take(2);
     complete.filter_map(|entry| entry.value.part_in(target.group, &target.destination)).collect()
+}
+
+/// Estimates the least that the next part uploads. One earlier upload may have been a full one, so
+/// only the smaller of two is a guide.
+fn expected_bytes(parts: &[&LocatedPart]) -> u64 {
+    match parts {
+        [last, before] => uploaded_bytes(last).min(uploaded_bytes(before)).max(PART_BYTES_MIN),
+        _ => PART_BYTES_MIN,
+    }
 }
 
 fn uploaded_bytes(located: &LocatedPart) -> u64 {

@@ -30,11 +30,9 @@ const RETRY: RetryPolicy = RetryPolicy::growing(200, 30_000);
 /// How long a replica may take to apply a mark.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long attempts may fail without any progress before that is a problem.
+/// How long a step may keep failing before that is a problem.
 const STUCK_AFTER: Duration = Duration::from_secs(300);
 const STUCK_TOPIC: &str = "purge progress";
-/// How the reason begins while a node waits for its turn, which can rightly take hours.
-const AWAITING_TURN: &str = "another node is copying the records of";
 /// Maximum length of what a report says that the node is waiting for.
 const REASON_BYTES_MAX: usize = 256;
 
@@ -72,6 +70,32 @@ enum Step {
     Copies(usize),
     Records(u32),
     Logs,
+}
+
+/// Why an attempt has not completed the purge. A failure is the greater obstacle.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    /// Another node is copying this cell's records, which can rightly take hours.
+    Turn(u32),
+    /// A step has failed for this reason.
+    Failed(String),
+}
+
+impl From<String> for Obstacle {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
+
+impl Obstacle {
+    fn describe(&self) -> String {
+        match self {
+            Self::Turn(cell) => {
+                format!("another node is copying the records of {}", group_name(*cell))
+            }
+            Self::Failed(reason) => reason.clone(),
+        }
+    }
 }
 
 /// This node's progress in one purge.
@@ -128,7 +152,7 @@ impl Service {
     /// Attempts a purge until it is complete and reported, or until the node's cells change.
     async fn finish(&self, mut run: Run) {
         let mut failures = 0;
-        let mut progress_at = Instant::now();
+        let mut failing_since = None;
         while run.cells == self.own_cells() {
             let steps_before = run.done.len();
             let result = self.attempt(&mut run).await;
@@ -142,13 +166,16 @@ impl Service {
             {
                 return;
             }
-            let obstacle = result.err().filter(|reason| !reason.starts_with(AWAITING_TURN));
-            if run.done.len() > steps_before || obstacle.is_none() {
-                progress_at = Instant::now();
+            if run.done.len() > steps_before {
+                failing_since = None;
+                self.context.problems.set(STUCK_TOPIC, None);
             }
-            let obstacle = obstacle.filter(|_| progress_at.elapsed() >= STUCK_AFTER);
-            let problem = obstacle.map(|reason| format!("the purge makes no progress: {reason}"));
-            self.context.problems.set(STUCK_TOPIC, problem);
+            if let Err(Obstacle::Failed(reason)) = result
+                && failing_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_AFTER
+            {
+                let problem = format!("the purge has been waiting for minutes: {reason}");
+                self.context.problems.set(STUCK_TOPIC, Some(problem));
+            }
             self.check_space().await;
             failures = if run.done.len() > steps_before { 1 } else { failures + 1 };
             let policy = if run.done.is_empty() { POLL } else { RETRY };
@@ -156,7 +183,7 @@ impl Service {
         }
     }
 
-    async fn attempt(&self, run: &mut Run) -> Result<(), String> {
+    async fn attempt(&self, run: &mut Run) -> Result<(), Obstacle> {
         self.mark(CONTROL_GROUP, run.purge).await?;
         let mut marks = Vec::new();
         for cell in &run.cells {
@@ -174,21 +201,21 @@ impl Service {
             }
         }
         // If another node is copying a cell's records, continue with the next cell.
-        let mut waiting = Ok(());
+        let mut obstacle = None;
         for (cell, revision) in marks {
             if !run.done.contains(&Step::Records(cell)) {
                 let rewritten = self.rewrite_in_turn(cell, revision).await;
                 run.done.extend(rewritten.is_ok().then_some(Step::Records(cell)));
-                waiting = waiting.and(rewritten);
+                obstacle = obstacle.max(rewritten.err());
             }
         }
-        waiting?;
+        obstacle.map_or(Ok(()), Err)?;
         if !run.done.contains(&Step::Logs) {
             self.storage.purge_logs().await?;
             run.done.insert(Step::Logs);
         }
         // This comes last, because it can wait for an operator.
-        self.storage.purge_archive_files().await
+        Ok(self.storage.purge_archive_files().await?)
     }
 
     fn local_copies(&self) -> Vec<Arc<dyn LocalCopies>> {
@@ -231,17 +258,17 @@ impl Service {
     }
 
     /// Copies a cell's records unless another of its replicas is doing so.
-    async fn rewrite_in_turn(&self, cell: u32, revision: u64) -> Result<(), String> {
+    async fn rewrite_in_turn(&self, cell: u32, revision: u64) -> Result<(), Obstacle> {
         let taken = self.take_turn(cell).await;
         let Some(turn) = taken.map_err(|refused| unavailable(CONTROL_GROUP, &refused))? else {
-            return Err(format!("{AWAITING_TURN} {}", group_name(cell)));
+            return Err(Obstacle::Turn(cell));
         };
         let rewritten = self.storage.rewrite_records(cell, revision).await;
         let mut writes = Transaction::default();
         writes.require_unchanged(&turn).delete::<Turn>(&turn.value.id());
         // If this fails, the turn ends with this node's next attempt or with its report.
         drop(self.context.store.commit(CONTROL_GROUP, writes).await);
-        rewritten
+        Ok(rewritten?)
     }
 
     async fn take_turn(&self, cell: u32) -> Result<Option<Stored<Turn>>, Refusal> {
@@ -270,7 +297,7 @@ impl Service {
 
     /// Stores the result of an attempt if it differs from the previous one, and waits until the
     /// local replica has it.
-    async fn report(&self, run: &Run, result: &Result<(), String>) -> Result<(), String> {
+    async fn report(&self, run: &Run, result: &Result<(), Obstacle>) -> Result<(), String> {
         let store = &self.context.store;
         let node = self.context.node_name.clone();
         let before = store.local_control().get::<Report>(&node).ok().flatten();
@@ -284,8 +311,8 @@ impl Service {
                 waiting_for: String::new(),
                 replicas_completed,
             },
-            Err(reason) => {
-                let waiting_for = truncate(reason, REASON_BYTES_MAX).to_owned();
+            Err(obstacle) => {
+                let waiting_for = truncate(&obstacle.describe(), REASON_BYTES_MAX).to_owned();
                 Report { node, waiting_for, replicas_completed, ..before.clone() }
             }
         };

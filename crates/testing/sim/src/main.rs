@@ -355,6 +355,9 @@ fn print_report(params: &RunParams, report: &RunReport, took_s: f64) {
         .map(|(kind, count)| format!("{count} {kind} ({:.1}/h)", per_hour(*count)))
         .collect();
     println!("faults: {}", faults.join(", "));
+    if report.has_lost_site {
+        println!("a site was lost because the status allowed it");
+    }
     for (reason, count) in &report.exits {
         println!("{count} processes exited: {reason}");
     }

@@ -94,6 +94,8 @@ pub struct RunReport {
     pub table_sizes: Vec<u64>,
     /// Number of faults injected, by kind.
     pub faults: BTreeMap<FaultKind, u64>,
+    /// Whether the status claimed that a site could be lost, so that one was.
+    pub has_lost_site: bool,
     /// Number of processes that exited by themselves, by reason.
     pub exits: BTreeMap<String, u64>,
     /// Number of conversations that clients observed.
@@ -121,6 +123,7 @@ pub struct Simulation {
     exits: BTreeMap<String, u64>,
     down_since: BTreeMap<usize, u64>,
     swept_ms: u64,
+    has_lost_site: bool,
 }
 
 /// Signals that a phase ended early because of a violation.
@@ -163,6 +166,7 @@ impl Simulation {
             exits: BTreeMap::new(),
             down_since: BTreeMap::new(),
             swept_ms: 0,
+            has_lost_site: false,
         }
     }
 
@@ -642,6 +646,7 @@ impl Simulation {
             batches: checker.groups(|groups| groups.batches),
             table_sizes: self.cluster.table_sizes(),
             faults: self.faults.counts.clone(),
+            has_lost_site: self.has_lost_site,
             exits: self.exits.clone(),
             conversations: checker.guarantees(|guarantees| guarantees.conversations().len()),
             messages: checker.guarantees(|guarantees| guarantees.messages()),

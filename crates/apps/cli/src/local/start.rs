@@ -86,10 +86,11 @@ pub fn start(args: &StartArgs) -> Result<Exit, CliError> {
 }
 
 /// Returns true if a service manager runs this process, or if it is a container's main process. A
-/// terminal shows that a person is present, whose shell may have inherited the variables.
+/// person's terminal and a CI job do not count, because they may have inherited the variables.
 #[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
 fn is_service() -> bool {
-    let is_managed = SERVICE_VARIABLES.iter().any(|name| std::env::var_os(name).is_some());
+    let is_set = |name: &str| std::env::var_os(name).is_some();
+    let is_managed = !is_set("CI") && SERVICE_VARIABLES.into_iter().any(is_set);
     (is_managed || std::process::id() == 1) && !io::stdin().is_terminal()
 }
 

@@ -82,6 +82,7 @@ impl Simulation {
                 self.cluster.terminate(world, index, Termination::PowerCut, &Unsynced::Lost);
             }
         }
+        self.has_lost_site = true;
         let lost_ms = self.world.now_ms();
         while let Err((rule, detail)) = self.checker.site_loss(|facts| facts.check(lost_ms)) {
             if self.world.now_ms() - lost_ms > SURVIVAL_TIMEOUT_MS {
