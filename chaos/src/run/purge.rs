@@ -14,8 +14,8 @@ impl ScenarioRun<'_> {
         let account = format!("web-{}", self.scenario.sites[0]);
         let identity = json!({"account": account, "address": admin.env.random.uuid()});
         let customer = json!({"details": {"name": "Ann Berg"}, "identities": [identity]});
-        admin.change("customers.v1.CustomerService/CreateCustomer", customer).await?;
-        let erasure = json!({"identity": identity, "reason": "chaos test"});
+        let created = admin.change("customers.v1.CustomerService/CreateCustomer", customer).await?;
+        let erasure = json!({"customerId": created["customerId"], "reason": "chaos test"});
         admin.change("customers.v1.CustomerService/EraseCustomer", erasure).await?;
 
         // A purge starts only once the erasure's job has ended.
