@@ -11,7 +11,7 @@ use requests::validate;
 use service_kit::{Entity, Order, Scan, Stored, Transaction, principal};
 
 use crate::model::{SHARED_ROOMS, direct_rooms_of, post_id};
-use crate::rooms::Room;
+use crate::rooms::{Room, supervised_team};
 use crate::stored::{Post, ReadPositions, RoomHead};
 use crate::{TeamChat, v1};
 
@@ -40,7 +40,7 @@ fn positions_of(caller: &Principal, found: Option<&Stored<ReadPositions>>) -> Re
 }
 
 impl TeamChat {
-    fn cell(&self) -> Result<u32, Refusal> {
+    pub(crate) fn cell(&self) -> Result<u32, Refusal> {
         self.context.cluster.first_cell().ok_or_else(no_routing_config)
     }
 
@@ -63,7 +63,12 @@ impl TeamChat {
         let positions = positions_of(caller, positions.as_ref());
         let now_ms = self.context.now_ms();
         let mut members = vec![Room::All];
-        members.extend(self.teams_of(caller)?.into_iter().map(Room::Team));
+        let current_teams = self.teams_of(caller)?;
+        let mut teams = current_teams.clone();
+        teams.extend(
+            shared.items.iter().filter_map(|head| supervised_team(caller, &head.value.room)),
+        );
+        members.extend(teams.into_iter().map(Room::Team));
         let others = direct.items.iter().flat_map(|head| &head.value.users);
         members.extend(others.filter(|user| **user != caller.name).cloned().map(Room::Direct));
         let heads = shared.items.into_iter().chain(direct.items);
@@ -73,8 +78,10 @@ impl TeamChat {
             let head = heads.remove(&room.key(caller)).unwrap_or_default();
             let unread = head.unread(positions.get(&head.room, now_ms), now_ms);
             let last_message = head.last.and_then(|last| last.into_api(now_ms));
+            let is_former = matches!(&room, Room::Team(team) if !current_teams.contains(team));
             let display_name = match &room {
                 Room::All => String::new(),
+                Room::Team(_) if is_former && last_message.is_none() => continue,
                 Room::Team(team) => team.clone(),
                 Room::Direct(_) if last_message.is_none() => continue,
                 Room::Direct(user) => self.staff.display_name(user)?,
@@ -84,7 +91,7 @@ impl TeamChat {
                 display_name,
                 unread,
                 last_message,
-                can_post: self.check_can_post(caller, &room).is_ok(),
+                can_post: !is_former && self.check_can_post(caller, &room).is_ok(),
             });
         }
         Ok(v1::ListRoomsResponse { rooms })
@@ -96,7 +103,7 @@ impl TeamChat {
         call: &ForwardCall,
     ) -> Result<v1::ListTeamMessagesResponse, Refusal> {
         let caller = principal(call)?;
-        let key = self.room(caller, &request.room)?.key(caller);
+        let key = self.readable_room(caller, &request.room).await?.key(caller);
         let end = match (request.after_number, request.before_number) {
             (_, 0) => u64::MAX,
             (0, before) => before,
@@ -200,7 +207,7 @@ impl TeamChat {
         let caller = principal(call)?;
         let cell = self.cell()?;
         let store = &self.context.store;
-        let key = self.room(caller, &request.room)?.key(caller);
+        let key = self.readable_room(caller, &request.room).await?.key(caller);
         let rule = || async {
             let (head, found) = try_join(
                 store.get::<RoomHead>(cell, &key),

@@ -8,6 +8,7 @@ use requests::validate;
 use service_kit::agent_profile;
 
 use crate::TeamChat;
+use crate::stored::RoomHead;
 
 const ALL: &str = "all";
 const TEAM_PREFIX: &str = "team:";
@@ -56,6 +57,11 @@ fn supervises(caller: &Principal) -> bool {
     matches!(caller.role(), Role::Supervisor | Role::Admin)
 }
 
+/// Returns the team of a team room's ID, if the caller may read the rooms of all teams.
+pub(crate) fn supervised_team(caller: &Principal, id: &str) -> Option<String> {
+    id.strip_prefix(TEAM_PREFIX).filter(|_| supervises(caller)).map(str::to_owned)
+}
+
 impl TeamChat {
     /// Returns the names of the teams whose rooms the caller is in.
     pub(crate) fn teams_of(&self, caller: &Principal) -> Result<BTreeSet<String>, Refusal> {
@@ -66,6 +72,22 @@ impl TeamChat {
         };
         let teams: BTreeSet<_> = agents.iter().map(|agent| &agent.team).collect();
         Ok(teams.into_iter().filter(|team| !team.is_empty()).cloned().collect())
+    }
+
+    /// Like [`Self::room`], but supervisors also read the room of a team that no longer exists.
+    pub(crate) async fn readable_room(
+        &self,
+        caller: &Principal,
+        id: &str,
+    ) -> Result<Room, Refusal> {
+        let current = self.room(caller, id);
+        if current.is_err()
+            && let Some(team) = supervised_team(caller, id)
+            && self.context.store.get::<RoomHead>(self.cell()?, id).await?.is_some()
+        {
+            return Ok(Room::Team(team));
+        }
+        current
     }
 
     /// Parses a room's ID. A team room that the caller is not in is `NOT_FOUND`.

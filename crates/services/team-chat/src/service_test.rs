@@ -178,3 +178,18 @@ fn numbers_that_a_restore_skipped_are_not_unread() {
     let unread = [0, 1, 2, 9, era.number() + 1].map(|read| head.unread(read, 0));
     assert_eq!(unread, [4, 3, 2, 2, 1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn supervisors_still_read_the_room_of_a_renamed_team() {
+    let mut chat = Fixture::start();
+    chat.post(LI, "team:asia", "hi").await.unwrap();
+    let renamed = codec::routing_toml::SAMPLE.replace("\"asia\"", "\"pacific\"");
+    let routing = codec::routing_toml::parse(&renamed).unwrap();
+    chat.context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+    chat.registry = Registry::default();
+    crate::register(&chat.context, &mut chat.registry, Arc::new(STAFF));
+    assert!(chat.unread("sue").await.contains("team:asia=1"));
+    assert_eq!(chat.page("sue", "team:asia", (0, 0)).await, Ok((vec![1], false)));
+    assert_eq!(chat.post("sue", "team:asia", "hi").await, Err(ErrorReason::NotFound));
+    assert_eq!(chat.page(FELIX, "team:asia", (0, 0)).await, Err(ErrorReason::NotFound));
+}

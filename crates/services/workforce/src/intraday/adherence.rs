@@ -36,10 +36,11 @@ pub(super) struct Presence {
 
 impl Presence {
     /// Finds an agent in sorted history. Returns `None` if a missing site may have their statuses.
+    /// For an agent without a profile, that is any site.
     pub(super) fn find(
         history: &HistoryRows<StatusPeriod>,
         agent: &str,
-        profile: &AgentProfile,
+        profile: Option<&AgentProfile>,
     ) -> Option<Self> {
         let first = history.rows.partition_point(|row| row.agent.as_str() < agent);
         let own = history.rows[first..].iter().take_while(|row| row.agent == agent);
@@ -47,7 +48,8 @@ impl Presence {
             signed_in: own.clone().map(|row| row.wall_ms.clone()).collect(),
             ready: own.filter(|row| row.is_ready).map(|row| row.wall_ms.clone()).collect(),
         };
-        let is_missing = (history.missing_sites.iter()).any(|site| site == profile.site.as_str());
+        let is_missing = (history.missing_sites.iter())
+            .any(|site| profile.is_none_or(|profile| site == profile.site.as_str()));
         (!is_missing).then_some(presence)
     }
 
@@ -89,7 +91,7 @@ impl Schedules for Workforce {
         let history = history.statuses(None, wall_ms.clone()).await?;
         let published = self.published(wall_ms.clone(), None).await?;
         let rows = published.into_iter().filter_map(|(agent, shifts)| {
-            let presence = Presence::find(&history, &agent, setup.profile(&agent).ok()?)?;
+            let presence = Presence::find(&history, &agent, setup.profile(&agent).ok())?;
             Some((agent, presence.adherence(&shifts, wall_ms.clone()).0?))
         });
         Ok(rows.collect())
@@ -131,7 +133,7 @@ async fn live(
             activity: activity_at(shifts, now_ms).into(),
             ..Default::default()
         };
-        if let Some(presence) = Presence::find(&history, agent, profile) {
+        if let Some(presence) = Presence::find(&history, agent, Some(profile)) {
             let (_, deviations) = presence.adherence(shifts, from_ms..end_ms);
             let current = deviations.iter().find(|deviation| deviation.end == end_ms);
             row.deviating_since_wall_ms = current.map_or(0, |deviation| deviation.start);

@@ -3,6 +3,7 @@
 //! Paid time is a shift without its unpaid breaks. Each minute counts on its own local date, so a night
 //! shift can span two pay periods.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::civil::{Date, DateTime};
@@ -113,7 +114,8 @@ async fn export(
 ) -> Result<v1::ExportPayrollResponse, Refusal> {
     let period = PayPeriod::parse(request)?;
     let setup = service.setup().await?;
-    let visible = setup.visible(principal(call)?, &request.site)?;
+    let caller = principal(call)?;
+    let visible = setup.visible(caller, &request.site)?;
     // A day on either side covers every time zone.
     let start_ms = period.at(0, 0, &TimeZone::UTC);
     let wall_ms = start_ms - DAY_MS..period.at(period.days + 1, 0, &TimeZone::UTC);
@@ -121,8 +123,16 @@ async fn export(
     let history = service.context.links.history.get()?;
     let history = history.statuses(None, wall_ms).await?;
     let rules = setup.rules();
-    let rows = visible.into_iter().filter_map(|(agent, profile)| {
-        let zone = setup.zone(&profile.site);
+    let mut agents = BTreeSet::from_iter(visible.into_iter().map(|(agent, _)| agent));
+    if request.site.is_empty() {
+        // An agent who has since left the routing configuration must still be paid.
+        let recorded = published.keys().chain(history.rows.iter().map(|row| &row.agent));
+        let recorded = BTreeSet::from_iter(recorded.map(String::as_str));
+        agents.extend(recorded.into_iter().filter(|agent| setup.supervises(caller, agent)));
+    }
+    let rows = agents.into_iter().filter_map(|agent| {
+        let profile = setup.profile(agent).ok();
+        let zone = profile.map_or(TimeZone::UTC, |profile| setup.zone(&profile.site));
         let counted = Periods::from(period.at(0, 0, &zone)..period.at(period.days, 0, &zone));
         let nights = period.nights((rules.night_start_hour * 60, rules.night_end_hour * 60), &zone);
         let shifts = published.get(agent).map_or(&[][..], Vec::as_slice);

@@ -627,3 +627,18 @@ async fn a_feed_stops_when_it_is_replaced_or_revoked_or_its_user_is_disabled() {
     assert_eq!(fixture.set_feed(false).await, "");
     assert_eq!(download(service, &url).await, Err(404));
 }
+
+#[tokio::test]
+async fn payroll_has_an_agent_who_has_left_the_routing_configuration() {
+    let fixture = Fixture::start(&[]).await;
+    let mut writes = Transaction::default();
+    writes.put(&AgentWeek {
+        week: "2027-01-18".to_owned(),
+        agent: "zoe".to_owned(),
+        published: Some(ShiftList { shifts: vec![shift(0, 8)] }),
+        ..Default::default()
+    });
+    fixture.service.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+    let csv = fixture.payroll("2027-01-18", "2027-01-18").await.unwrap().csv;
+    assert!(csv.contains("zoe,zoe,,2027-01-18,2027-01-18,7.00,"), "{csv}");
+}
