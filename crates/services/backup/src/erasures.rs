@@ -18,9 +18,12 @@ use service_kit::{
     Transaction, group_name,
 };
 
+use crate::jobs::Target;
+use crate::mark::destination_id;
+use crate::model::residency_problem;
 use crate::storage::Storage;
-use crate::stored::ListErasures;
 use crate::stored::job_request::Job;
+use crate::stored::{ListErasures, Mark};
 use crate::{BackupError, RecoveryKey, Result, Service};
 
 const RETRY: RetryPolicy = RetryPolicy::fixed(MINUTE_MS);
@@ -125,15 +128,45 @@ impl Timer for Lister {
 }
 
 impl Service {
-    /// Has a node that reaches a cell's destination write the list.
+    /// Writes a cell's list to every destination that was ever used and may store it, because the
+    /// backups in a former one can still be restored.
+    ///
+    /// A destination that is neither configured nor in the catalog may be gone for good. Its failure
+    /// is only logged, and the next erasure tries it again.
     async fn send_erasures(&self, cell: u32) -> Result<()> {
-        let target = self.target(cell, &self.settings().await?).await?;
-        // A destination that was never used has no older backup.
-        if target.mark.is_empty() {
-            return Ok(());
+        let settings = self.settings().await?;
+        let catalog = self.catalog().await?;
+        let parts = catalog.iter().flat_map(|entry| &entry.value.parts);
+        let listed = parts.filter(|part| part.group() == cell).flat_map(|part| &part.destination);
+        let required = Vec::from_iter(settings.destination_of(cell).into_iter().chain(listed));
+        let residency = self.replicas.residency(cell);
+        let scan = Scan::prefix(Mark::KIND, Order::Id, "");
+        let mut result = Ok(());
+        for mark in self.context.store.scan_values::<Mark>(CONTROL_GROUP, scan).await? {
+            // The settings and the catalog have newer credentials than the mark.
+            let known = required.iter().find(|known| destination_id(known) == mark.destination_id);
+            let former = mark.destination.as_ref();
+            let former =
+                former.filter(|former| residency_problem(cell, &residency, former).is_none());
+            let Some(destination) = known.copied().or(former).cloned() else {
+                continue;
+            };
+            let target = Target { group: cell, destination, mark: mark.mark };
+            match self.send_erasures_to(&target).await {
+                Ok(()) => {}
+                Err(error) if known.is_some() => result = Err(error),
+                Err(error) => {
+                    tracing::warn!(cell, %error, "cannot list erasures at a former destination");
+                }
+            }
         }
-        let node = self.choose_node(&target, "").await?;
-        self.run_job(&node, &target, Job::ListErasures(ListErasures {})).await.map(drop)
+        result
+    }
+
+    /// Has a node that reaches a destination write the list.
+    async fn send_erasures_to(&self, target: &Target) -> Result<()> {
+        let node = self.choose_node(target, "").await?;
+        self.run_job(&node, target, Job::ListErasures(ListErasures {})).await.map(drop)
     }
 
     /// Replaces a cell's list in the opened destination `root`.

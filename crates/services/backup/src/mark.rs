@@ -105,6 +105,7 @@ impl Service {
         writes.put(&Mark {
             destination_id: destination_id(&target.destination),
             mark: target.mark.clone(),
+            destination: Some(target.destination.clone()),
         });
         self.context.store.commit(CONTROL_GROUP, writes).await?;
         Ok(target)
