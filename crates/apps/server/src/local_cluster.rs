@@ -18,8 +18,8 @@ use requests::limits::RETRY_BUSY_MS;
 use service_kit::{
     ClusterNode, ClusterView, Link, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers,
 };
-use types::ids::{AccountId, CellId, NodeId};
-use types::routing_config::RoutingConfig;
+use types::ids::{AccountId, NodeId};
+use types::routing_config::{Residency, RoutingConfig};
 use web_console::Console;
 
 /// Distinguishes a service's peer method from the paths of RPCs, which start with a slash.
@@ -76,18 +76,23 @@ impl ClusterView for LocalCluster {
         Ok(cell.0)
     }
 
-    fn previous_cells(&self, account: &str) -> Vec<u32> {
-        let site = AccountId::new(account).ok().and_then(|account| {
-            let config = self.routing_config()?;
-            Some(config.channel_accounts.get(&account)?.site.clone())
-        });
-        let (Some(site), Ok(current)) = (site, self.cell_for_customer(account, account)) else {
-            return Vec::new();
-        };
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
         let state = self.control.latest();
-        let previous = state.previous_owners(&site, CellId(current));
-        let existing = previous.iter().filter(|cell| state.cells.contains_key(cell));
-        existing.rev().map(|cell| cell.0).collect()
+        let known = AccountId::new(account).map(|account| state.account_cells(&account));
+        let mut cells = Vec::from_iter(known.unwrap_or_default().iter().map(|cell| cell.0));
+        if cells.is_empty() {
+            // This replica may not have learned of the account yet.
+            cells.extend(state.cells.iter().filter(|(_, cell)| cell.running).map(|(id, _)| id.0));
+        }
+        if cells.is_empty() {
+            return Err(requests::errors::forming("the first cell"));
+        }
+        Ok(cells)
+    }
+
+    fn account_residency(&self, account: &str) -> Option<Residency> {
+        let state = self.control.latest();
+        Some(state.accounts.get(&AccountId::new(account).ok()?)?.residency.clone())
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {

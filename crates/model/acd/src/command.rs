@@ -647,6 +647,9 @@ pub struct Open {
     /// The cell that served the customer before a migration, if it has confirmed that the customer
     /// has no open conversation there.
     pub cleared_by_cell: Option<CellId>,
+    /// The earliest time at which a new conversation counts as opened, in Unix milliseconds. It
+    /// follows the customer's last erasure, whose cutoff can be ahead of this leader's clock.
+    pub earliest_wall_ms: u64,
     /// Set if the target queue is outside its opening hours according to the leader's clock.
     pub closed: Option<Box<OutOfHours>>,
     /// The intake (queue selection) rules that the first message matches, as classified by the
@@ -698,6 +701,7 @@ impl Open {
             instance: None,
             previous: None,
             cleared_by_cell: None,
+            earliest_wall_ms: 0,
             closed: None,
             intake_matches: None,
             hook_result: None,

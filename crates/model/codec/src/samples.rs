@@ -607,6 +607,7 @@ fn opens() -> impl Strategy<Value = Open> {
         instance: message.3,
         previous: None,
         cleared_by_cell: message.4.map(CellId),
+        earliest_wall_ms: message.4.map_or(0, u64::from),
         last_agent: message.5.2,
         staffed_elsewhere: message.0,
         joins_only: !message.0,

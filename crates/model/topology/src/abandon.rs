@@ -116,6 +116,5 @@ impl ControlState {
         }
         self.assign_successors();
         self.update_agent_placements(&before);
-        self.update_residual_accounts(&before);
     }
 }

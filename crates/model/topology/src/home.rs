@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::state::{CellRecord, ControlState};
 use types::buckets::Bucket;
 use types::ids::{AccountId, AgentId, CellId, CustomerKey, LogIndex, SiteId};
+use types::routing_config::RoutingConfig;
 
 /// Maximum number of agents per cell in one batch of moves.
 const AGENT_MOVE_BATCH_MAX: usize = 1_024;
@@ -59,11 +60,22 @@ impl ControlState {
         customer: &CustomerKey,
     ) -> Result<CellId, HomeCellError> {
         let config = &self.routing_configs.last().ok_or(HomeCellError::Forming)?.config;
+        self.home_of_bucket(
+            config,
+            account,
+            Bucket::for_customer(&config.tenant, account, customer),
+        )
+    }
+
+    /// Like [`Self::home_cell`], for the customers in one hash bucket.
+    pub(super) fn home_of_bucket(
+        &self,
+        config: &RoutingConfig,
+        account: &AccountId,
+        bucket: Bucket,
+    ) -> Result<CellId, HomeCellError> {
         let cell = match config.channel_accounts.get(account) {
-            Some(found) => {
-                let bucket = Bucket::for_customer(&config.tenant, account, customer);
-                self.buckets.cell_of(&found.site, bucket)
-            }
+            Some(found) => self.buckets.cell_of(&found.site, bucket),
             None => self.buckets.default_cell,
         };
         let region = config.channel_accounts.get(account).map(|found| &found.site);

@@ -9,6 +9,7 @@
 
 pub mod abandon;
 pub mod absence;
+pub mod accounts;
 pub mod buckets;
 pub mod command;
 mod decide;

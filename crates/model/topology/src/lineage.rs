@@ -67,7 +67,6 @@ impl ControlState {
         self.buckets.assign_region(region, cell);
         self.record_lineage(region, (from, cell));
         self.update_agent_placements(&before);
-        self.update_residual_accounts(&before);
     }
 
     /// Records in the history of a region (one site's customers) that it moved from one cell to

@@ -36,15 +36,9 @@ impl ControlState {
             found.site == cell.home || self.cells_of(account, &stored.config).contains(&id)
         });
         // The cell still stores the data of accounts that were removed from the configuration.
-        let residual = self.residual_accounts.get(&id).into_iter().flatten();
-        let removed =
-            residual.filter(|account| !stored.config.channel_accounts.contains_key(*account));
-        let removed = removed.filter_map(|account| {
-            let mut configs = self.routing_configs.iter().rev();
-            configs.find_map(|stored| stored.config.channel_accounts.get(account))
-        });
-        let restrictions = here.map(|(_, found)| found).chain(removed);
-        let restrictions = restrictions.map(|found| &found.residency);
+        let served = self.accounts.values().filter(|history| history.cells.contains(&id));
+        let restrictions = here.map(|(_, found)| &found.residency);
+        let restrictions = restrictions.chain(served.map(|history| &history.residency));
         let restrictions = restrictions.filter(|residency| cell.is_within(residency));
         restrictions.fold(Residency::default(), |all, one| all.intersect(one))
     }
@@ -58,13 +52,19 @@ impl ControlState {
     }
 
     /// Returns the cell in which an account's conversations start under `config`, and the cells in
-    /// which they started before.
+    /// which they started before and to which its residency has applied.
     fn cells_of(&self, account: &AccountId, config: &RoutingConfig) -> BTreeSet<CellId> {
         let found = config.channel_accounts.get(account);
         let now = found.and_then(|found| self.cell_for(&found.site));
-        let before = self.residual_accounts.iter();
-        let before = before.filter(|(_, accounts)| accounts.contains(account));
-        before.map(|(cell, _)| *cell).chain(now).collect()
+        let mut cells = BTreeSet::from_iter(now);
+        if let Some(history) = self.accounts.get(account)
+            && !history.residency.is_anywhere()
+        {
+            cells.extend(history.cells.iter().filter(|id| {
+                self.cells.get(id).is_some_and(|cell| cell.is_within(&history.residency))
+            }));
+        }
+        cells
     }
 
     /// Returns the residency restrictions in `config` that the current placement violates, each
@@ -134,40 +134,6 @@ impl ControlState {
                 format!("{lacks}: run `antiphon status` to see what is missing")
             }
         }
-    }
-
-    /// Records the cells that channel accounts with a data residency restriction have moved away
-    /// from, because those cells still store the accounts' data.
-    pub(super) fn update_residual_accounts(&mut self, before: &Self) {
-        if let Some(stored) = before.routing_configs.last() {
-            let accounts = stored.config.channel_accounts.iter();
-            for (account, found) in accounts.filter(|(_, found)| !found.residency.is_anywhere()) {
-                let from = before.buckets.cell_of_region(&found.site);
-                let Some(from) = from.filter(|from| !self.is_routed_to(account, *from)) else {
-                    continue;
-                };
-                let cell = before.cells.get(&from);
-                if cell.is_some_and(|cell| cell.running && cell.is_within(&found.residency)) {
-                    let residual = self.residual_accounts.entry(from).or_default();
-                    residual.insert(account.clone());
-                }
-            }
-        }
-        let (cells, configs) = (&self.cells, &self.routing_configs);
-        self.residual_accounts.retain(|cell, accounts| {
-            accounts.retain(|account| {
-                let mut stored_configs = configs.iter();
-                stored_configs.any(|stored| stored.config.channel_accounts.contains_key(account))
-            });
-            cells.contains_key(cell) && !accounts.is_empty()
-        });
-    }
-
-    /// Returns true if the account's conversations currently start in `cell`.
-    fn is_routed_to(&self, account: &AccountId, cell: CellId) -> bool {
-        let stored = self.routing_configs.last();
-        let found = stored.and_then(|stored| stored.config.channel_accounts.get(account));
-        found.is_some_and(|found| self.buckets.cell_of_region(&found.site) == Some(cell))
     }
 
     /// Returns the channel accounts whose customers cannot start conversations because their cell

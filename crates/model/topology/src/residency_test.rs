@@ -1,6 +1,6 @@
 //! Tests that voter placement never violates data residency.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
@@ -10,6 +10,7 @@ use super::command::{
 };
 use super::home::HomeCellError;
 use super::placement::{desired_members, desired_placement, new_cell_members};
+use super::state::CONFIG_VERSIONS_RETAINED;
 use super::state_test::{ControlFixture, apply, operator, request, site};
 use super::validate_test::small_config;
 use super::{ControlCommand, ControlRefusal, ControlState, SiteState};
@@ -198,7 +199,7 @@ fn residual_data_keeps_restricting_its_cell() {
     bench.submit(ControlCommand::MoveRegion { region, cell }).expect("the move is recorded");
     let topology = bench.control.state();
     assert_eq!(home(topology), Ok(cell));
-    assert_eq!(topology.residual_accounts, BTreeMap::from([(FIRST_CELL, BTreeSet::from([web()]))]));
+    assert_eq!(topology.account_cells(&web()), [cell, FIRST_CELL]);
     assert_eq!(topology.residency_of(FIRST_CELL), restriction());
 }
 
@@ -207,7 +208,12 @@ fn removed_account_keeps_restricting_its_cell() {
     let mut bench = with_restricted_cell();
     let mut without = restricted_config();
     without.channel_accounts.remove(&web());
-    bench.submit(apply("p2", 1, without)).expect("the configuration is accepted");
+    for version in 1..=2 * CONFIG_VERSIONS_RETAINED as u64 {
+        without.tenant = format!("t{version}").parse().expect("well formed");
+        let command = apply(&format!("edit-{version}"), version, without.clone());
+        bench.submit(command).expect("the configuration is accepted");
+    }
+    assert_eq!(bench.control.state().account_cells(&web()), [FIRST_CELL]);
     assert_eq!(bench.control.state().residency_of(FIRST_CELL), restriction());
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use records::{Era, Records, Time, Txn};
 
 use super::abandon::AbandonedCell;
+use super::accounts::AccountHistory;
 use super::buckets::BucketMap;
 use super::command::ControlCommand;
 use super::command::{
@@ -223,9 +224,8 @@ pub struct ControlState {
     /// For each region (one site's customers) that has any, the cells that served it before and the
     /// cell chosen to take it over.
     pub lineages: BTreeMap<SiteId, RegionLineage>,
-    /// For each cell, the channel accounts with a data residency restriction that have moved to
-    /// another cell but whose data it still stores.
-    pub residual_accounts: BTreeMap<CellId, BTreeSet<AccountId>>,
+    /// The history of every channel account that a routing configuration has had.
+    pub accounts: BTreeMap<AccountId, AccountHistory>,
     /// The explicit cell assignments of agents who belong, or once belonged, to a cell other than
     /// their site's.
     pub agent_placements: BTreeMap<AgentId, AgentPlacement>,
@@ -295,7 +295,7 @@ impl Default for ControlState {
             layouts: LayoutHistory::default(),
             buckets: BucketMap::default(),
             lineages: BTreeMap::new(),
-            residual_accounts: BTreeMap::new(),
+            accounts: BTreeMap::new(),
             agent_placements: BTreeMap::new(),
             routing_configs: Vec::new(),
             requests: BTreeMap::new(),
@@ -371,8 +371,12 @@ impl ControlStateMachine {
         }
         match decided {
             Ok((outcome, events)) => {
+                let earlier_version = self.state.routing_config_version();
                 for event in &events {
                     self.evolve(event);
+                }
+                if !events.is_empty() {
+                    self.state.record_account_cells(earlier_version);
                 }
                 ControlApplied { reply: Ok(outcome), events }
             }
@@ -410,6 +414,7 @@ impl ControlStateMachine {
             node: id,
             surviving_cells: restored_cells,
         });
+        self.state.record_account_cells(self.state.routing_config_version());
         id
     }
 
@@ -534,7 +539,6 @@ impl ControlStateMachine {
             bytes -= configs.remove(0).source.len();
         }
         state.update_agent_placements(&before);
-        state.update_residual_accounts(&before);
     }
 
     /// For disaster recovery, removes all nodes except the survivor, and clears all drains,

@@ -17,6 +17,7 @@ use requests::methods::{Handlers, Target};
 use requests::validate;
 use types::ids::{AgentId, NodeId, Sequence};
 
+use super::customer_records::erased_wall_ms_in;
 use super::direct_transfer::ActionFailure;
 use super::reclassify::QueueConfirmed;
 use super::{LeaderHandler, agent_session};
@@ -234,7 +235,12 @@ impl LeaderHandler {
             ControlFlow::Continue(cleared_by_cell) => cleared_by_cell,
         };
         let (time_zone, skip_bot) = (request.time_zone.clone(), request.skip_bot);
-        let mut open = Open { cleared_by_cell, ..convert::open(request, &call.site)? };
+        let mut open = Open { cleared_by_cell, ..convert::open(request.clone(), &call.site)? };
+        if let Some(opened) = self.try_former_cells(&open, &request, call).await? {
+            return Ok(opened);
+        }
+        let erased_ms = erased_wall_ms_in(&self.handle, (&open.account, &open.customer));
+        open.earliest_wall_ms = erased_ms.and_then(|wall_ms| wall_ms.checked_add(1)).unwrap_or(0);
         let admitted = self.handle.shed_open(&open);
         admitted.map_err(|error| engine_requests::action_error(&error))?;
         self.handle.view().with(|cell, _| {

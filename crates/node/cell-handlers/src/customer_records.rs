@@ -5,6 +5,7 @@
 
 use acd::command::Open;
 use acd::conversation::Conversation;
+use actors::CellHandle;
 use prost::Message as _;
 use proto_api::v1::{Principal, Refusal};
 use records::{Key, Records};
@@ -39,12 +40,21 @@ pub(crate) fn is_erased(records: &Records, found: &Conversation) -> bool {
             .is_some_and(|erased_ms| found.created_wall_ms <= erased_ms)
 }
 
-impl LeaderHandler {
-    /// Returns when a customer was last erased, in Unix milliseconds.
-    pub(crate) fn erased_wall_ms(&self, identity: Identity<'_>) -> Option<u64> {
-        self.handle.view().with(|cell, _| erased_wall_ms(cell.state().records(), identity))
-    }
+/// Returns when a customer was last erased in a cell, in Unix milliseconds.
+pub(crate) fn erased_wall_ms_in(replica: &CellHandle, identity: Identity<'_>) -> Option<u64> {
+    replica.view().with(|cell, _| erased_wall_ms(cell.state().records(), identity))
+}
 
+/// Returns the routing facts that a cell has for an identity, if they can be read.
+async fn routing_facts(replica: &CellHandle, identity: Identity<'_>) -> Option<RoutingFacts> {
+    let records = replica.view().records();
+    let key = key(&records, IDENTITY, identity)?;
+    let pool = &replica.env().disk_reads;
+    let found = ports::read_records(pool, records, move |records| records.get(&key)).await;
+    RoutingFacts::decode(&*found.ok()??.value).ok()
+}
+
+impl LeaderHandler {
     /// Returns true if a conversation has ended and was opened before its customer was erased.
     pub(crate) fn is_erased(&self, found: &Conversation) -> bool {
         found.phase.is_over()
@@ -68,14 +78,16 @@ impl LeaderHandler {
     /// Adds the level and tags of the customer's profile to `open`, unless the caller is an
     /// anonymous visitor. If the profile cannot be read, the customer is served without them.
     pub(crate) async fn add_profile_attributes(&self, open: &mut Open, caller: Option<&Principal>) {
-        let records = self.handle.view().records();
-        let key = key(&records, IDENTITY, (&open.account, &open.customer));
-        let Some(key) = key.filter(|_| !is_anonymous(caller)) else {
+        if is_anonymous(caller) {
             return;
-        };
-        let pool = &self.handle.env().disk_reads;
-        let found = ports::read_records(pool, records, move |records| records.get(&key)).await;
-        let facts = found.ok().flatten().and_then(|found| RoutingFacts::decode(&*found.value).ok());
+        }
+        let mut facts = None;
+        for replica in self.replicas_of(&open.account) {
+            facts = routing_facts(&replica, (&open.account, &open.customer)).await;
+            if facts.is_some() {
+                break;
+            }
+        }
         self.handle.view().with(|cell, _| {
             if let Some((facts, config)) = facts.zip(cell.state().routing_config()) {
                 append_facts(open, &facts, config);

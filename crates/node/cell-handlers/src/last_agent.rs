@@ -4,11 +4,15 @@
 //! hints and never delay a customer for long. The ACD decides whether and how long the customer
 //! waits for that agent.
 
+use std::sync::Arc;
+
 use acd::command::{Open, RoutingHookResult};
+use acd::conversation::Conversation;
 use router::intake_rules::EarlierConversation;
 use types::ids::{AgentId, CellId};
 
 use super::LeaderHandler;
+use super::customer_records::{erased_wall_ms_in, is_erased};
 
 impl LeaderHandler {
     /// Returns the agent who last served the customer, if the queue uses last-agent routing. The
@@ -21,10 +25,16 @@ impl LeaderHandler {
             Some(rules.sticky.as_ref()?.within_ms)
         })?;
         let from_ms = self.handle.env().clock.now_ms().saturating_sub(within_ms);
-        let customer = (&open.account, &open.customer);
-        let erased_ms = self.erased_wall_ms(customer);
-        let from_ms = erased_ms.map_or(from_ms, |erased_ms| from_ms.max(erased_ms));
-        let agent = self.handle.last_agent(open, from_ms).await?;
+        let mut agent = None;
+        for replica in self.replicas_of(&open.account) {
+            let erased_ms = erased_wall_ms_in(&replica, (&open.account, &open.customer));
+            agent = replica.last_agent(open, from_ms.max(erased_ms.unwrap_or(0))).await;
+            let joins = replica.view().with(|cell, _| cell.state().joined_by(open).is_some());
+            if agent.is_some() || joins {
+                break;
+            }
+        }
+        let agent = agent?;
         let is_logged_in = self.handle.view().with(|cell, _| {
             let found = cell.state().agent(&agent);
             found.is_some_and(|agent| agent.session.is_some())
@@ -48,9 +58,7 @@ impl LeaderHandler {
         let Some((priority, boost_ms)) = rank else {
             return;
         };
-        let customer = (&open.account, &open.customer);
-        let from_ms = self.erased_wall_ms(customer).unwrap_or(0);
-        let recent = self.handle.recent_conversations(customer, from_ms).await;
+        let recent = self.earlier_conversations(open, 0).await;
         // The first conversation of a chat's or a messenger's ticket has no thread.
         let earlier = recent.iter().find(|past| past.thread == open.thread);
         let earlier = earlier.or_else(|| recent.iter().find(|past| past.thread.is_none()));
@@ -75,17 +83,30 @@ impl LeaderHandler {
         within_ms: u64,
     ) -> Vec<EarlierConversation> {
         let now_ms = self.handle.env().clock.now_ms();
-        let customer = (&open.account, &open.customer);
-        let from_ms = now_ms.saturating_sub(within_ms);
-        let found = self.handle.recent_conversations(customer, from_ms).await.into_iter();
+        let found = self.earlier_conversations(open, now_ms.saturating_sub(within_ms)).await;
         // Exclude the customer's current conversation.
-        let found = found.filter(|past| past.phase.is_over() && !self.is_erased(past));
+        let found = found.iter().filter(|past| past.phase.is_over());
         found
             .map(|past| EarlierConversation {
                 topics: past.topics.iter().map(ToString::to_string).collect(),
                 ended_ago_ms: now_ms.saturating_sub(past.last_wall_ms()),
             })
             .collect()
+    }
+
+    /// Returns the customer's latest conversations since `from_ms`, in Unix milliseconds, apart from
+    /// erased ones. Those of this cell come first.
+    async fn earlier_conversations(&self, open: &Open, from_ms: u64) -> Vec<Arc<Conversation>> {
+        let mut all = Vec::new();
+        for replica in self.replicas_of(&open.account) {
+            let found =
+                replica.recent_conversations((&open.account, &open.customer), from_ms).await;
+            replica.view().with(|cell, _| {
+                let records = cell.state().records();
+                all.extend(found.into_iter().filter(|past| !is_erased(records, past)));
+            });
+        }
+        all
     }
 
     /// Returns the cell that an agent logs in to.

@@ -19,6 +19,7 @@ mod customer;
 mod customer_access;
 mod customer_records;
 mod direct_transfer;
+mod former_cells;
 mod interventions;
 mod last_agent;
 mod lists;
@@ -107,6 +108,7 @@ pub struct LeaderHandler {
     hook: Option<Arc<dyn IntakeHook>>,
     audit: Option<AuditLogSlot>,
     control_records: Option<bots::ControlRecords>,
+    local_replicas: Option<former_cells::LocalReplicas>,
     /// The transaction of the call that is being handled.
     attachment: Attachment,
 }
@@ -121,6 +123,7 @@ impl LeaderHandler {
             peers: None,
             audit: None,
             control_records: None,
+            local_replicas: None,
             positions: Arc::default(),
             admissions: Arc::new(Admissions::new(AnonymousLimits::default())),
             hours: Arc::default(),

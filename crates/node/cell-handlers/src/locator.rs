@@ -3,8 +3,9 @@
 use futures::future::{BoxFuture, ready};
 use proto_api::v1::Refusal;
 use topology::RoutingValidationError;
+use topology::accounts::AccountHistory;
 use topology::home::AgentPlacement;
-use types::ids::{AgentId, CellId, LogIndex};
+use types::ids::{AccountId, AgentId, CellId, LogIndex};
 use types::routing_config::RoutingConfig;
 
 /// Maps customers and agents to cells, so that requests can be routed.
@@ -16,6 +17,10 @@ pub trait CellLocator: Send + Sync + 'static {
     ///
     /// Returns a refusal with a retry hint while no cell can be determined.
     fn cell_for_customer(&self, account: &str, customer: &str) -> Result<CellId, Refusal>;
+    /// Returns the cells that have served a channel account, if it is known.
+    fn account_history(&self, _account: &AccountId) -> Option<AccountHistory> {
+        None
+    }
     /// Returns the agent's home cell, which manages the agent's capacity. This is the cell of the
     /// agent's site, or the previous cell until that one has released the agent.
     fn cell_for_agent(&self, agent: &str) -> CellId;

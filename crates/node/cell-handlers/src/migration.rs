@@ -206,27 +206,39 @@ impl LeaderHandler {
         let thread = CustomerThread { account, customer, thread: request.thread.parse().ok() };
         let view = self.handle.view();
         let previous = view.with(|cell, _| cell.state().previous_cell_of(&thread));
-        let Some(previous) = previous else {
+        let Some(previous) = previous.filter(|_| !call.is_for_former_cell) else {
             return Ok(ControlFlow::Continue(None));
         };
+        let opened = self.open_in(PeerCall::cell(previous), request, call).await?;
+        Ok(opened.map_or(ControlFlow::Continue(Some(previous)), ControlFlow::Break))
+    }
+
+    /// Sends an `Open` request to a cell that served its customer before. Returns `None` if that cell
+    /// has no conversation for it.
+    pub(super) async fn open_in(
+        &self,
+        target: PeerCall<'_>,
+        request: &OpenRequest,
+        call: &ForwardCall,
+    ) -> Result<Option<OpenResponse>, Refusal> {
         let cell = PeerCall {
             site: &call.site,
             principal: call.principal.as_deref(),
             timeout_ms: PREVIOUS_CELL_TIMEOUT_MS,
             attached_txn: &call.attached_txn,
-            ..PeerCall::cell(previous)
+            ..target
         };
         match self.call_peer(cell, request.clone()).await {
-            Ok(opened) => Ok(ControlFlow::Break(opened)),
+            Ok(opened) => Ok(Some(opened)),
             // The previous cell has no open conversation, or it was abandoned along with its data.
             Err(refusal) => match refusal.reason() {
-                ErrorReason::MigrationInProgress | ErrorReason::ConversationLost => {
-                    Ok(ControlFlow::Continue(Some(previous)))
-                }
+                ErrorReason::MigrationInProgress
+                | ErrorReason::ConversationLost
+                | ErrorReason::AccountNotFound => Ok(None),
                 // The edge would attribute these reasons to this cell and keep looking for its
                 // leader until the deadline.
                 ErrorReason::NotLeader | ErrorReason::ClusterForming => {
-                    Err(self.previous_cell_unreachable(previous))
+                    Err(self.previous_cell_unreachable(target.cell))
                 }
                 _ => Err(refusal),
             },

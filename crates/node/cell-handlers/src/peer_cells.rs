@@ -36,12 +36,21 @@ pub(super) struct PeerCall<'a> {
     pub(super) timeout_ms: u64,
     /// The encoded transaction that commits together with the call's command, or empty.
     pub(super) attached_txn: &'a [u8],
+    /// True for an `Open` that the cell must not pass on.
+    pub(super) is_for_former_cell: bool,
 }
 
 impl PeerCall<'_> {
     /// Targets `cell` with the default timeout and no client.
     pub(super) fn cell(cell: CellId) -> Self {
-        Self { cell, site: "", principal: None, timeout_ms: 0, attached_txn: &[] }
+        Self {
+            cell,
+            site: "",
+            principal: None,
+            timeout_ms: 0,
+            attached_txn: &[],
+            is_for_former_cell: false,
+        }
     }
 }
 
@@ -58,6 +67,7 @@ impl PeerCells {
             principal: target.principal.cloned().map(Box::new),
             deadline_ms: target.timeout_ms,
             attached_txn: target.attached_txn.to_vec().into(),
+            is_for_former_cell: target.is_for_former_cell,
             ..ForwardCall::new(&request)
         };
         decode_response(self.leader_client.call(call).await)

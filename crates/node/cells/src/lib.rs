@@ -127,6 +127,8 @@ pub struct LocalCell {
     pub archive: CellArchive,
     /// The source of this replica's real-time statistics for supervisor streams.
     pub realtime_stats: cell_handlers::LocalStats,
+    /// Lets the leaders of other cells on this node read the replica and its archive.
+    handle: CellHandle,
     /// Cancels the tasks that belong to this cell.
     stop: DropGuard,
     _leader_tasks: Task<()>,
@@ -353,8 +355,11 @@ impl CellHost {
             self.serve((id, stop.token().clone()), &handle, (&view, &archive));
         let handler = self.leader_handler(id, cell_handle.clone());
         let realtime_stats = handler.local_stats(&cell.name);
-        let router =
-            self.start_router((id, stop.token().clone()), cell_handle, handler.wait_estimator());
+        let router = self.start_router(
+            (id, stop.token().clone()),
+            cell_handle.clone(),
+            handler.wait_estimator(),
+        );
         deps.forwarder.register_group(id.0, Arc::new(handler), handle.leadership());
         self.initialize(cell, &handle).await?;
         let members = MembershipReconciler {
@@ -374,6 +379,7 @@ impl CellHost {
             view,
             archive,
             realtime_stats,
+            handle: cell_handle,
             stop,
             _leader_tasks: duties,
             _router: router,
@@ -395,7 +401,17 @@ impl CellHost {
             open_conversations: deps.anonymous.open_conversations,
             total_factor: deps.anonymous.total_factor,
         };
+        // The reference is weak because the host's forwarder owns the handler.
+        let host = Arc::downgrade(&*self.shared);
+        let local_replica = move |id: CellId| {
+            let host = host.upgrade()?;
+            let is_voter =
+                host.deps.control.latest().cells.get(&id)?.is_voter(NodeId(host.deps.node));
+            let cells = host.cells.read();
+            cells.get(&id).filter(|_| is_voter).map(|cell| cell.handle.clone())
+        };
         cell_handlers::LeaderHandler::new(id, cell)
+            .with_local_replicas(Arc::new(local_replica))
             .with_anonymous_limits(limits)
             .with_control_records(Arc::new(move || control.records()))
             .with_peers(shard_map, Arc::new(deps.forwarder.clone()))

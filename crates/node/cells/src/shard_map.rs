@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use topology::RoutingValidationError;
+use topology::accounts::AccountHistory;
 use topology::command::FIRST_CELL;
 use topology::home::{AgentPlacement, HomeCellError};
 use topology::sites::SiteState;
@@ -123,6 +124,10 @@ impl cell_handlers::CellLocator for ControlShardMap {
                 refusal(ErrorReason::MigrationInProgress, no_home.to_string()).retry(RETRY_CELL_MS)
             }
         })
+    }
+
+    fn account_history(&self, account: &AccountId) -> Option<AccountHistory> {
+        self.control.latest().accounts.get(account).cloned()
     }
 
     fn placement_errors(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {

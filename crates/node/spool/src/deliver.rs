@@ -85,7 +85,7 @@ impl Spool {
         self.0.quorum_probe.reaches_cell_quorum(cell) || self.0.forwarder.is_relayed(cell.0)
     }
 
-    pub(super) fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {
+    fn cell_of(&self, spooled: &SpoolRecord) -> Option<CellId> {
         match (&spooled.message, &spooled.open) {
             (Some(message), _) => {
                 let id = requests::validate::conversation(&message.conversation_id);
@@ -194,7 +194,7 @@ impl Spool {
         self.call_leader(home.0, opening, sender).await
     }
 
-    pub(super) fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
+    fn home_cell(&self, opening: &OpenRequest) -> Result<CellId, Refusal> {
         let shard_map = ControlShardMap::new(self.0.control.clone());
         cell_handlers::CellLocator::cell_for_customer(
             &shard_map,

@@ -43,14 +43,20 @@ impl Spool {
         Ok(())
     }
 
+    /// Returns the latest tombstone of a message's customer in the cells of their account.
     async fn tombstone(&self, spooled: &SpoolRecord) -> Result<Option<Tombstone>, Refusal> {
         let (account, customer) = store::customer_of(spooled);
         let id = identity_id(account, customer);
-        // If the conversation's cell was abandoned, the message goes to the customer's new cell.
-        let home = spooled.open.as_ref().and_then(|opening| self.home_cell(opening).ok());
-        for cell in self.cell_of(spooled).into_iter().chain(home) {
+        let Ok(account) = account.parse() else {
+            return Ok(None);
+        };
+        let cells = self.0.control.latest().account_cells(&account).to_vec();
+        let mut tombstones = Vec::new();
+        for cell in cells {
             match self.0.cells.read_record(cell, TOMBSTONE, &id).await {
-                Ok(found) => return Ok(found.and_then(|value| Tombstone::decode(&*value).ok())),
+                Ok(found) => {
+                    tombstones.extend(found.and_then(|value| Tombstone::decode(&*value).ok()))
+                }
                 Err(refused) if refused.retry_after_ms > 0 => return Err(refused),
                 Err(refused) if refused.reason() == ErrorReason::OutcomeUnknown => {
                     return Err(refused);
@@ -58,6 +64,6 @@ impl Spool {
                 Err(_) => {}
             }
         }
-        Ok(None)
+        Ok(tombstones.into_iter().max_by_key(|tombstone| tombstone.erased_wall_ms))
     }
 }

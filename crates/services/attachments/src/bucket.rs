@@ -1,6 +1,13 @@
-//! The optional S3 bucket.
+//! The optional S3 bucket, and the buckets that were configured before it.
+//!
+//! Invariant: no upload to a bucket succeeds before the control group has the bucket's address and a
+//! copy of its secret. Reads and deletions try all such buckets, so they depend on no node's
+//! configuration, and also reach objects that an operator has copied from one to another. Deleting
+//! the copy of the secret gives a former bucket up.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +20,12 @@ use outbound::address_guard::AddressPolicy;
 use outbound::s3;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
-use service_kit::ServiceContext;
+use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, ServiceContext, Transaction};
 use types::routing_config::Residency;
 
 use crate::copies::{allows, unavailable};
+use crate::model::sha256;
+use crate::stored::UsedBucket;
 
 /// The name of the secret that holds the secret access key.
 const SECRET_NAME: &str = "s3-secret-access-key";
@@ -24,11 +33,39 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time after which a failed request is not repeated.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
+service_kit::entity!(|bucket| UsedBucket {
+    kind: "attachment_bucket",
+    reserved: true,
+    id: {
+        let (name, prefix) = s3::split_url(&bucket.url);
+        let place = [bucket.endpoint.trim_end_matches('/'), name, prefix.trim_matches('/')];
+        format!("{name:.63}-{:.8}", sha256(place.join("\0").as_bytes()))
+    },
+});
+
+impl UsedBucket {
+    /// Returns the name under which the vault has the copy of the bucket's secret.
+    fn secret_name(&self) -> String {
+        format!("secret/{SECRET_NAME}-{}", self.id())
+    }
+
+    fn path(&self, blob: &str) -> Path {
+        Path::from(format!("{}/{blob}", s3::split_url(&self.url).1))
+    }
+}
+
+/// A bucket, with a secret that may open it.
+#[derive(Clone, PartialEq)]
+struct Access {
+    bucket: UsedBucket,
+    secret: Vec<u8>,
+}
+
 pub(crate) struct Bucket {
     context: ServiceContext,
     config: AttachmentsConfig,
-    /// The client, and the secret that it was built with.
-    client: Mutex<Option<(Vec<u8>, Arc<AmazonS3>)>>,
+    /// The last client of each bucket by the bucket's ID, and what it was built with.
+    clients: Mutex<BTreeMap<String, (Access, Arc<AmazonS3>)>>,
 }
 
 /// Logs the cause, which clients must not see.
@@ -42,7 +79,7 @@ impl Bucket {
         Self {
             context: context.clone(),
             config: context.config.borrow().attachments.clone(),
-            client: Mutex::default(),
+            clients: Mutex::default(),
         }
     }
 
@@ -53,62 +90,152 @@ impl Bucket {
         !self.config.bucket.is_empty() && (residency.is_anywhere() || is_local)
     }
 
+    /// Stores an object in the configured bucket.
     pub(crate) async fn put(&self, blob: &str, bytes: Bytes) -> Result<(), Refusal> {
-        let client = self.client().await?;
-        let path = self.path(blob);
-        let stored = client.put(&path, bytes.into()).await;
-        stored.map(drop).map_err(failed)
+        let missing =
+            || failed(format!("attachments.bucket or the secret {SECRET_NAME} is not set"));
+        let access = self.configured()?.ok_or_else(missing)?;
+        let client = self.client(&access).await.map_err(failed)?;
+        client.put(&access.bucket.path(blob), bytes.into()).await.map_err(failed)?;
+        self.remember(&access).await
     }
 
+    /// Reads an object from the first bucket that has it, starting with the configured one.
     pub(crate) async fn get(&self, blob: &str, size_bytes: u64) -> Result<Bytes, Refusal> {
-        let client = self.client().await?;
-        let path = self.path(blob);
-        let found = client.get(&path).await.map_err(failed)?;
+        let mut errors = Vec::new();
+        for access in self.accesses()? {
+            match self.get_from(&access, blob, size_bytes).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        Err(failed(errors.join("; ")))
+    }
+
+    async fn get_from(&self, access: &Access, blob: &str, size_bytes: u64) -> io::Result<Bytes> {
+        let path = access.bucket.path(blob);
+        let found = self.client(access).await?.get(&path).await?;
         if found.meta.size != size_bytes {
-            return Err(failed(format!("{path} has the wrong size")));
+            return Err(io::Error::other(format!("{path} has the wrong size")));
         }
-        found.bytes().await.map_err(failed)
+        Ok(found.bytes().await?)
     }
 
+    /// Deletes an object from every bucket. One that fails does not stop the others.
     pub(crate) async fn remove(&self, blob: &str) -> Result<(), Refusal> {
-        let client = self.client().await?;
-        let path = self.path(blob);
-        match client.delete(&path).await {
+        self.check_knows_all_buckets().await?;
+        let mut results = BTreeMap::<String, io::Result<()>>::new();
+        for access in self.accesses()? {
+            let id = access.bucket.id();
+            if !results.get(&id).is_some_and(Result::is_ok) {
+                results.insert(id, self.remove_from(&access, blob).await);
+            }
+        }
+        for (id, result) in results {
+            let advice = format!("if it is gone, run `antiphon secret delete {SECRET_NAME}-{id}`");
+            result.map_err(|error| failed(format!("{error}; {advice}")))?;
+        }
+        Ok(())
+    }
+
+    async fn remove_from(&self, access: &Access, blob: &str) -> io::Result<()> {
+        match self.client(access).await?.delete(&access.bucket.path(blob)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(failed(error)),
+            Err(error) => Err(error.into()),
         }
     }
 
-    fn path(&self, blob: &str) -> Path {
-        Path::from(format!("{}/{blob}", s3::split_url(&self.config.bucket).1))
+    /// Fails if the local replica lacks a bucket, in which a deletion would leave its object.
+    async fn check_knows_all_buckets(&self) -> Result<(), Refusal> {
+        let store = &self.context.store;
+        let scan = Scan::prefix(UsedBucket::KIND, Order::Id, "");
+        let used = store.scan_values::<UsedBucket>(CONTROL_GROUP, scan).await?;
+        if store.local_control().all::<UsedBucket>()?.len() < used.len() {
+            return Err(failed("this node has yet to learn of a new bucket"));
+        }
+        Ok(())
     }
 
-    /// Returns the client. It is built on first use and after the secret has changed.
-    async fn client(&self) -> Result<Arc<AmazonS3>, Refusal> {
+    /// Returns the bucket in this node's configuration, if it and its secret are set.
+    fn configured(&self) -> Result<Option<Access>, Refusal> {
         let config = &self.config;
-        let name = SECRET_NAME;
         if config.bucket.is_empty() {
-            return Err(failed("attachments.bucket is not set on this node"));
+            return Ok(None);
         }
-        let secret = self.context.vault.get(&format!("secret/{name}"))?;
-        let secret = secret.ok_or_else(|| failed(format!("the secret {name} is not set")))?;
-        let cached = self.client.lock().clone();
-        if let Some((_, client)) = cached.filter(|(used, _)| *used == secret) {
+        let bucket = UsedBucket {
+            url: config.bucket.clone(),
+            endpoint: config.endpoint.clone(),
+            region: config.region.clone(),
+            access_key_id: config.access_key_id.clone(),
+            ca_file: config.ca_file.clone(),
+        };
+        let secret = self.context.vault.get(&format!("secret/{SECRET_NAME}"))?;
+        Ok(secret.map(|secret| Access { bucket, secret }))
+    }
+
+    /// Returns the ways to reach every bucket that may have files, starting with the configured one.
+    fn accesses(&self) -> Result<Vec<Access>, Refusal> {
+        let configured = self.configured()?;
+        let used = self.context.store.local_control().all::<UsedBucket>()?;
+        if configured.is_none() && used.is_empty() {
+            return Err(failed("no bucket is known"));
+        }
+        let mut accesses = Vec::from_iter(configured.clone());
+        for bucket in used.into_iter().map(|stored| stored.value) {
+            let Some(secret) = self.context.vault.get(&bucket.secret_name())? else {
+                continue;
+            };
+            // The configured key may have replaced the remembered one at the same service.
+            let mut rotated =
+                configured.clone().filter(|own| own.bucket.endpoint == bucket.endpoint);
+            if let Some(rotated) = &mut rotated {
+                rotated.bucket.url.clone_from(&bucket.url);
+                rotated.bucket.region.clone_from(&bucket.region);
+            }
+            for access in std::iter::once(Access { bucket, secret }).chain(rotated) {
+                if !accesses.contains(&access) {
+                    accesses.push(access);
+                }
+            }
+        }
+        Ok(accesses)
+    }
+
+    /// Records a bucket with a key that has just worked, unless the local replica has both.
+    async fn remember(&self, access: &Access) -> Result<(), Refusal> {
+        let vault = &self.context.vault;
+        let store = &self.context.store;
+        let name = access.bucket.secret_name();
+        let known = store.local_control().get::<UsedBucket>(&access.bucket.id())?;
+        if known.is_some_and(|known| known.value.access_key_id == access.bucket.access_key_id)
+            && vault.get(&name)?.as_ref() == Some(&access.secret)
+        {
+            return Ok(());
+        }
+        let mut writes = Transaction::default();
+        writes.put(&access.bucket).put(&vault.seal(&name, &access.secret)).use_reserve();
+        store.commit(CONTROL_GROUP, writes).await.map(drop)
+    }
+
+    /// Returns a client. It is built on first use and after the bucket's key has changed.
+    async fn client(&self, access: &Access) -> io::Result<Arc<AmazonS3>> {
+        let Access { bucket, secret } = access;
+        let cached = self.clients.lock().get(&bucket.id()).cloned();
+        if let Some((_, client)) = cached.filter(|(used, _)| used == access) {
             return Ok(client);
         }
         let options = s3::BucketOptions {
-            bucket: s3::split_url(&config.bucket).0,
-            endpoint: &config.endpoint,
+            bucket: s3::split_url(&bucket.url).0,
+            endpoint: &bucket.endpoint,
             policy: AddressPolicy::Any,
-            region: &config.region,
-            credentials: (&config.access_key_id, &String::from_utf8_lossy(&secret)),
-            ca_file: ("attachments.ca_file", &config.ca_file),
+            region: &bucket.region,
+            credentials: (&bucket.access_key_id, &String::from_utf8_lossy(secret)),
+            ca_file: ("attachments.ca_file", &bucket.ca_file),
             request_timeout: REQUEST_TIMEOUT,
             retries: (2, RETRY_TIMEOUT),
         };
-        let client = s3::client(&self.context.env, options).await;
-        let client = Arc::new(client.map_err(failed)?);
-        *self.client.lock() = Some((secret, client.clone()));
+        let client = Arc::new(s3::client(&self.context.env, options).await?);
+        self.clients.lock().insert(bucket.id(), (access.clone(), client.clone()));
         Ok(client)
     }
 }

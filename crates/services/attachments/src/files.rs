@@ -9,7 +9,7 @@ use requests::errors::{exhausted, field_invalid, no_routing_config, not_found, r
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan,
-    Stored, Transaction, account_config, contended, not_allowed,
+    Stored, Transaction, contended, not_allowed,
 };
 use types::routing_config::Residency;
 
@@ -70,34 +70,27 @@ pub(crate) fn record_id(owner: &Owner, attachment_id: &str) -> Result<String, Re
 }
 
 impl Attachments {
-    /// Locates an owner's records. Those of an account that no longer exists can be in any cell.
+    /// Locates an owner's records.
     pub(crate) fn owner(&self, address: &Address) -> Result<Owner, Refusal> {
-        match self.uploading_owner(address) {
-            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => Ok(Owner {
-                account: address.account.clone(),
-                hash: model::owner_hash(address),
-                cells: self.context.store.cells(),
-            }),
-            located => located,
-        }
-    }
-
-    /// Like [`Self::owner`], but requires that the account exists.
-    pub(crate) fn uploading_owner(&self, address: &Address) -> Result<Owner, Refusal> {
-        let cluster = &self.context.cluster;
-        let mut cells = vec![cluster.cell_for_customer(&address.account, &address.customer)?];
-        cells.extend(cluster.previous_cells(&address.account));
+        let cells = self.context.cluster.account_cells(&address.account)?;
         Ok(Owner { account: address.account.clone(), hash: model::owner_hash(address), cells })
     }
 
-    /// Returns the sites that may store an account's files, or `None` if it does not exist.
+    /// Returns an owner with only the cell for new files. The account must exist.
+    pub(crate) fn uploading_owner(&self, address: &Address) -> Result<Owner, Refusal> {
+        let cell = self.context.cluster.cell_for_customer(&address.account, &address.customer)?;
+        Ok(Owner { cells: vec![cell], ..self.owner(address)? })
+    }
+
+    /// Returns the sites that may store an account's files, or `None` if the account is unknown.
     /// Images have no account, and may be stored at every site.
     pub(crate) fn residency(&self, account: &str) -> Result<Option<Residency>, Refusal> {
         if account.is_empty() {
             return Ok(Some(Residency::ANYWHERE.clone()));
         }
-        let config = self.context.routing_config()?;
-        Ok(account_config(&config, account).map(|account| account.residency.clone()))
+        // A node without a configuration knows no account yet, so the caller must try again.
+        self.context.routing_config()?;
+        Ok(self.context.cluster.account_residency(account))
     }
 
     /// Checks and stores the file that an upload grant describes.
@@ -485,10 +478,10 @@ impl Files for Attachments {
 #[async_trait::async_trait]
 impl PersonalData for Attachments {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let owner = self.owner(&subject.identity)?;
+        let owner = model::owner_hash(&subject.identity);
         let mut exported = Vec::new();
-        for &cell in &owner.cells {
-            let owned = self.owned(cell, &owner.hash).await?.into_iter();
+        for cell in self.context.store.cells() {
+            let owned = self.owned(cell, &owner).await?.into_iter();
             for file in owned.filter(|file| self.is_available(&file.value)) {
                 let mut value = crate::routes::to_json(&file.value.to_attachment());
                 let url = self.url(&subject.identity, &file.value.sha256, EXPORT_URL_MS)?;
@@ -500,13 +493,13 @@ impl PersonalData for Attachments {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let owner = self.owner(&subject.identity)?;
+        let owner = model::owner_hash(&subject.identity);
         let now_ms = self.context.now_ms();
-        for &cell in &owner.cells {
+        for cell in self.context.store.cells() {
             let delete = |writes: &mut Transaction, file: &Stored<File>| {
                 model::delete(writes, file, now_ms);
             };
-            self.change_owned(cell, &owner.hash, delete).await?;
+            self.change_owned(cell, &owner, delete).await?;
         }
         Ok(())
     }

@@ -17,6 +17,8 @@
 
 mod backup;
 mod bucket;
+#[cfg(test)]
+mod bucket_test;
 mod content;
 mod copies;
 mod files;

@@ -62,8 +62,8 @@ impl ClusterView for World {
         Ok(1)
     }
 
-    fn previous_cells(&self, _: &str) -> Vec<u32> {
-        Vec::new()
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
+        Ok(vec![self.cell_for_customer(account, "")?])
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {

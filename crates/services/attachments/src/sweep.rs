@@ -298,7 +298,7 @@ impl Attachments {
         let mut repairs = Vec::new();
         for found in files {
             let file = &found.value;
-            // The residency of a removed account is unknown, so its files stay where they are.
+            // The files of an account that this node does not know yet stay where they are.
             let residency = self.residency(&file.account)?.filter(|_| file.is_complete);
             let Some(residency) = residency else {
                 unneeded.remove(&file.blob);

@@ -1,6 +1,7 @@
 //! Tests of the service on one node, with replicas whose state is a few bytes.
 
 mod data_export_test;
+mod erasures_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -123,8 +124,8 @@ impl ClusterView for Network {
         Ok(1)
     }
 
-    fn previous_cells(&self, _: &str) -> Vec<u32> {
-        Vec::new()
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
+        Ok(vec![self.cell_for_customer(account, "")?])
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {

@@ -21,9 +21,9 @@ use crate::settings::offer;
 use crate::stored::Callback;
 use crate::v1;
 
-/// Maximum number of open callbacks from an account's anonymous visitors, in one cell.
+/// Maximum number of open callbacks from an account's anonymous visitors.
 pub(crate) const ANONYMOUS_PER_ACCOUNT_MAX: usize = 500;
-/// Maximum number of open callbacks from anonymous visitors to one number, in one cell.
+/// Maximum number of open callbacks from anonymous visitors to one number, in an account's cells.
 pub(crate) const ANONYMOUS_PER_NUMBER_MAX: usize = 3;
 /// The delay before the first check that the conversation is still open.
 const FIRST_CHECK_MS: u64 = 60_000;
@@ -94,7 +94,7 @@ async fn request_callback(
     };
     let (cell, found) = owned(context, &id, call).await?;
     let rule = || async {
-        attempt.keep_waiting(cell, &found).await?;
+        attempt.keep_waiting(&found).await?;
         let response =
             v1::RequestCallbackResponse { conversation_id: found.conversation_id.clone() };
         Ok((attempt.writes(cell, &found).await?, response))
@@ -173,7 +173,7 @@ impl Attempt<'_> {
         if self.is_anonymous() {
             context.store.check_room_for_anonymous(cell)?;
         }
-        self.admit(cell, &open.account, &open.customer, account.queue.as_str()).await?;
+        self.admit(&open.account, &open.customer, account.queue.as_str()).await?;
         let opened = match self.is_anonymous() {
             true => context.api.call_as_caller(&open, self.call).await?,
             false => context.api.call_as_system(&open).await?,
@@ -183,13 +183,7 @@ impl Attempt<'_> {
 
     /// Checks that the account offers calls, and that an anonymous visitor is within the limits.
     /// Concurrent requests can exceed a limit by their own number.
-    async fn admit(
-        &self,
-        cell: u32,
-        account: &str,
-        customer: &str,
-        queue: &str,
-    ) -> Result<(), Refusal> {
+    async fn admit(&self, account: &str, customer: &str, queue: &str) -> Result<(), Refusal> {
         if !offer(self.context, account, queue)?.phone {
             let message = format!("the channel account {account} does not offer phone callbacks");
             return Err(not_allowed(message));
@@ -205,7 +199,7 @@ impl Attempt<'_> {
             (account_key(account), ANONYMOUS_PER_ACCOUNT_MAX),
         ] {
             let scan = Scan::index_key(Callback::KIND, &key);
-            let open = self.context.store.scan::<Callback>(cell, scan).await?.items;
+            let open = self.context.scan_account::<Callback>(account, scan).await?;
             let others = open.iter().filter(|callback| callback.value.customer != customer);
             if others.count() >= limit {
                 return Err(exhausted("open callbacks", limit));
@@ -215,7 +209,7 @@ impl Attempt<'_> {
     }
 
     /// Keeps the conversation in its queue, with the customer's message.
-    async fn keep_waiting(&self, cell: u32, found: &ConversationSummary) -> Result<(), Refusal> {
+    async fn keep_waiting(&self, found: &ConversationSummary) -> Result<(), Refusal> {
         let context = self.context;
         let request = &self.request;
         let id = &found.conversation_id;
@@ -226,7 +220,7 @@ impl Attempt<'_> {
         // A request that has opened a conversation was admitted then, and has delivered its text.
         let has_opened = request.conversation_id.is_empty();
         if !has_opened {
-            self.admit(cell, &found.account, &found.customer, &found.queue).await?;
+            self.admit(&found.account, &found.customer, &found.queue).await?;
         }
         if !found.asynchronous {
             let keep = KeepWaitingRequest {

@@ -100,6 +100,8 @@ pub(crate) struct World {
     /// The answer to every request to store a file.
     pub(crate) file_refusal: Mutex<Option<Refusal>>,
     pub(crate) skipped_ms: Mutex<u64>,
+    /// The cells of the accounts that have moved, starting with the latest.
+    pub(crate) moved: Mutex<BTreeMap<&'static str, Vec<u32>>>,
     config: Arc<RoutingConfig>,
     peers: [PeerHandlers; 2],
     start: Instant,
@@ -121,11 +123,12 @@ impl service_kit::ClusterView for World {
     }
 
     fn cell_for_customer(&self, account: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(if account == MAIL { 2 } else { 1 })
+        Ok(self.account_cells(account)?[0])
     }
 
-    fn previous_cells(&self, _: &str) -> Vec<u32> {
-        Vec::new()
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
+        let first = if account == MAIL { 2 } else { 1 };
+        Ok(self.moved.lock().get(account).cloned().unwrap_or(vec![first]))
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {
@@ -576,6 +579,7 @@ impl Fixture {
             send_refusals: Mutex::default(),
             file_refusal: Mutex::default(),
             skipped_ms: Mutex::default(),
+            moved: Mutex::default(),
             config: Arc::new(routing_config()),
             peers: Default::default(),
             start: Instant::now(),

@@ -113,16 +113,13 @@ impl Service {
     /// Returns the oldest held message of a message's line. If the cell does not answer, it finds
     /// none, because a message out of order is better than a delayed one.
     pub(crate) async fn first_held(&self, incoming: &Incoming) -> Option<Held> {
-        let cell = self.account_cell(&incoming.account).ok()?;
         let key = line_key(&line_of(incoming));
-        let found = timeout(2 * LEADER_WAIT, self.find_available(cell, &key)).await;
-        found.ok()?.ok()?
+        let found = timeout(2 * LEADER_WAIT, self.find_near(&incoming.account, &key)).await;
+        found.ok()?.ok()?.pop().map(|(_, held)| held)
     }
 
     pub(crate) async fn is_held(&self, id: &str, account: &str) -> Result<bool, Refusal> {
-        let cell = self.account_cell(account)?;
-        let key = message_key(id);
-        Ok(self.find_available::<Held>(cell, &key).await?.is_some())
+        Ok(!self.find_near::<Held>(account, &message_key(id)).await?.is_empty())
     }
 
     /// Returns a sender's held messages and files.
@@ -188,8 +185,12 @@ impl Service {
         incoming: &Incoming,
         reason: &str,
     ) -> Result<(), Refusal> {
-        let cell = self.account_cell(&incoming.account)?;
         let line = line_of(incoming);
+        // A line stays in its cell until it is empty, even if the account moves.
+        let cell = match self.find_near::<Held>(&incoming.account, &line_key(&line)).await?.pop() {
+            Some((cell, _)) => cell,
+            None => self.account_cell(&incoming.account)?,
+        };
         let prefix = format!("{}/message/{line}/", identity_id(&incoming.identity()));
         let newest =
             Scan { reverse: true, limit: 1, ..Scan::prefix(Held::KIND, Order::Id, &prefix) };

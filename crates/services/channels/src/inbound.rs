@@ -249,7 +249,11 @@ impl Service {
     }
 
     /// Returns true if a message has been delivered before.
+    ///
+    /// # Errors
+    /// Returns `ACCOUNT_NOT_FOUND` while the account is removed, so that the message waits.
     pub(crate) async fn is_seen(&self, incoming: &Incoming) -> Result<bool, Refusal> {
+        self.context.channel_account(&incoming.account)?;
         Ok(self.get_near::<Seen>(&incoming.identity(), &incoming.id).await?.is_some())
     }
 

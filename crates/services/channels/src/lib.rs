@@ -53,6 +53,9 @@ mod mailboxes_test;
 mod masking;
 mod metrics;
 mod model;
+#[cfg(test)]
+mod moved_test;
+mod opt_outs;
 mod outbox;
 #[cfg(test)]
 mod outbox_test;

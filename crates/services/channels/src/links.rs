@@ -118,7 +118,7 @@ impl Channels for Service {
             part.key =
                 hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
             let sent = Seen { id: part.key.clone(), wall_ms: self.context.now_ms() };
-            if self.context.store.get::<Seen>(cell, &sent.id).await?.is_some() {
+            if !self.context.get_in_account::<Seen>(&to.account, &sent.id).await?.is_empty() {
                 continue;
             }
             allowance.check(purpose, 1, sent.wall_ms).map_err(from_obstacle)?;

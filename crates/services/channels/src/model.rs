@@ -205,6 +205,24 @@ impl SuspendedBody {
     }
 }
 
+/// A record of which each of an account's cells can have a version.
+pub(crate) trait Dated: service_kit::Entity {
+    /// Returns the time of this version, in Unix milliseconds.
+    fn wall_ms(&self) -> u64;
+}
+
+macro_rules! dated {
+    ($($record:ty),*) => {$(
+        impl Dated for $record {
+            fn wall_ms(&self) -> u64 {
+                self.wall_ms
+            }
+        }
+    )*};
+}
+
+dated!(Alias, Contact, MailThread, Seen, Synonym);
+
 // These kinds are bounded by the number of accounts and sites.
 service_kit::entity!(|account| Account { kind: "channel", id: account.name.clone() });
 service_kit::entity!(|health| Health {

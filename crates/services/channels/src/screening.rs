@@ -47,9 +47,15 @@ impl Service {
     /// Returns true if an earlier delivery of a message was screened out. The local replica decides
     /// if there is one, so that the check costs no round trip. A failure counts as false.
     pub(crate) async fn was_screened_out(&self, incoming: &Incoming) -> bool {
-        let Ok(cell) = self.account_cell(&incoming.account) else {
-            return false;
-        };
+        for cell in self.context.cluster.account_cells(&incoming.account).unwrap_or_default() {
+            if self.was_screened_out_in(cell, incoming).await {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn was_screened_out_in(&self, cell: u32, incoming: &Incoming) -> bool {
         let store = &self.context.store;
         let id = screened_id(incoming);
         if store.replica(cell).is_none() {

@@ -134,12 +134,10 @@ impl Service {
             return self.commit(self.cell_of(&sender)?, writes).await.map(drop);
         }
         let is_given = consent == Some(Consent::Given);
-        for cell in self.cells_of(&sender)? {
-            if let Some(opt_out) = self.get_available::<OptOut>(cell, &id).await?
-                && (is_given || (opt_out.is_block && !incoming.is_automatic))
-            {
+        for (cell, opt_out) in self.opt_outs(&sender).await? {
+            if is_given || (opt_out.is_block && !incoming.is_automatic) {
                 let mut writes = Transaction::default();
-                writes.delete::<OptOut>(&id);
+                writes.delete::<OptOut>(&opt_out.id);
                 self.commit(cell, writes).await?;
             }
         }
@@ -149,15 +147,14 @@ impl Service {
     /// Sends replies to the new address in a provider's notice, which opens no reply window.
     pub(crate) async fn record_new_address(&self, notice: &Incoming) -> Result<(), Refusal> {
         let sender = notice.identity();
-        let cell = self.cell_of(&sender)?;
-        let Some(stored) = self.context.store.get::<Contact>(cell, &identity_id(&sender)).await?
-        else {
-            return Ok(());
-        };
-        let reply_address = notice.reply_address.clone();
-        let mut writes = Transaction::default();
-        writes.update(&stored, &Contact { reply_address, ..stored.value.clone() });
-        self.commit(cell, writes).await.map(drop)
+        let id = identity_id(&sender);
+        for (cell, stored) in self.context.get_in_account::<Contact>(&sender.account, &id).await? {
+            let reply_address = notice.reply_address.clone();
+            let mut writes = Transaction::default();
+            writes.update(&stored, &Contact { reply_address, ..stored.value.clone() });
+            self.commit(cell, writes).await?;
+        }
+        Ok(())
     }
 
     /// Returns when a message's sender last wrote. A delayed message can arrive after a later one,

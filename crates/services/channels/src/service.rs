@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use channel_adapter::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
 use requests::errors::internal;
@@ -19,9 +20,9 @@ use crate::grants::StoredTokens;
 use crate::health::Monitor;
 use crate::inbound_health::Waiting;
 use crate::metrics::Metrics;
-use crate::model::{identity_id, secret_name};
+use crate::model::{Dated, identity_id, secret_name};
 use crate::rules::{self, Allowance};
-use crate::stored::{Account, Contact, OptOut, Usage};
+use crate::stored::{Account, Contact, Usage};
 use crate::v1::{ChannelSettings, Route};
 
 /// The authentic webhook requests of one account that a node handles at the same time.
@@ -236,18 +237,12 @@ impl Service {
         urls
     }
 
+    /// Returns the cell for an identity's new records. [`Self::get_near`] finds the stored ones.
     pub(crate) fn cell_of(&self, identity: &Address) -> Result<u32, Refusal> {
         self.context.cluster.cell_for_customer(&identity.account, &identity.customer)
     }
 
-    /// Returns the cells that can hold an identity's records, with the current one first.
-    pub(crate) fn cells_of(&self, identity: &Address) -> Result<Vec<u32>, Refusal> {
-        let mut cells = vec![self.cell_of(identity)?];
-        cells.extend(self.context.cluster.previous_cells(&identity.account));
-        Ok(cells)
-    }
-
-    /// Returns a cell that may hold an account's data that belongs to no customer.
+    /// Returns the cell for an account's new data that belongs to no customer.
     pub(crate) fn account_cell(&self, account: &str) -> Result<u32, Refusal> {
         self.context.cluster.cell_for_customer(account, account)
     }
@@ -287,28 +282,42 @@ impl Service {
         self.read_available(cell, remote, move |records| records.get(&id)).await
     }
 
-    pub(crate) async fn find_available<E: Entity>(
+    /// Returns the first record with an index key in each of an account's cells, with that cell.
+    pub(crate) async fn find_near<E: Entity>(
         &self,
-        cell: u32,
+        account: &str,
         key: &str,
-    ) -> Result<Option<E>, Refusal> {
-        let remote = self.context.store.find(cell, key);
-        let key = key.to_owned();
-        self.read_available(cell, remote, move |records| records.find(&key)).await
+    ) -> Result<Vec<(u32, E)>, Refusal> {
+        let cells = self.context.cluster.account_cells(account)?;
+        let mut reads = Vec::new();
+        for &cell in &cells {
+            let remote = self.context.store.find::<E>(cell, key);
+            let key = key.to_owned();
+            reads.push(self.read_available(cell, remote, move |records| records.find(&key)));
+        }
+        Ok(with_cells(cells, try_join_all(reads).await?))
     }
 
-    /// Returns a record from the first of an identity's cells that has it.
-    pub(crate) async fn get_near<E: Entity>(
+    /// Returns the record with an ID in each of `cells`, with that cell.
+    pub(crate) async fn get_in<E: Entity>(
+        &self,
+        cells: Vec<u32>,
+        id: &str,
+    ) -> Result<Vec<(u32, E)>, Refusal> {
+        let reads = Vec::from_iter(cells.iter().map(|cell| self.get_available::<E>(*cell, id)));
+        Ok(with_cells(cells, try_join_all(reads).await?))
+    }
+
+    /// Returns the newest version of a record in the cells of an identity's account. That need not
+    /// be the one in the current cell, because an account can move back.
+    pub(crate) async fn get_near<E: Dated>(
         &self,
         identity: &Address,
         id: &str,
     ) -> Result<Option<E>, Refusal> {
-        for cell in self.cells_of(identity)? {
-            if let Some(found) = self.get_available(cell, id).await? {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
+        let cells = self.context.cluster.account_cells(&identity.account)?;
+        let found = self.get_in::<E>(cells, id).await?;
+        Ok(found.into_iter().rev().map(|(_, record)| record).max_by_key(Dated::wall_ms))
     }
 
     /// Commits a transaction, and returns the new revision or `CONFLICT`.
@@ -321,24 +330,23 @@ impl Service {
         let limits = self.connect(&to.account).await?.limits;
         let store = &self.context.store;
         let id = identity_id(to);
-        let opt_out = async {
-            match limits.sender_is_forgeable {
-                true => Ok(None),
-                false => self.get_near::<OptOut>(to, &id).await,
-            }
+        let opt_outs = async {
+            if limits.sender_is_forgeable { Ok(Vec::new()) } else { self.opt_outs(to).await }
         };
-        let (contact, stored_usage, opt_out) = futures::try_join!(
+        // Nothing is sent through an account that was removed.
+        self.context.channel_account(&to.account)?;
+        let mut others = self.context.cluster.account_cells(&to.account)?;
+        others.retain(|other| *other != cell && !limits.sender_is_forgeable);
+        let (contact, stored_usage, opt_outs, elsewhere) = futures::try_join!(
             store.get::<Contact>(cell, &id),
             store.get::<Usage>(cell, &id),
-            opt_out
+            opt_outs,
+            self.get_in::<Contact>(others, &id),
         )?;
         let mut contact = value_or_default(contact.as_ref());
         let mut usage = value_or_default(stored_usage.as_ref());
-        let home = self.cell_of(to)?;
         // The identity may have written more recently in a ticket of its own.
-        if home != cell
-            && !limits.sender_is_forgeable
-            && let Some(own) = self.get_available::<Contact>(home, &id).await?
+        if let Some((home, own)) = elsewhere.into_iter().max_by_key(|(_, own)| own.wall_ms)
             && own.wall_ms > contact.wall_ms
         {
             contact = own;
@@ -347,8 +355,13 @@ impl Service {
             }
         }
         usage.id = id;
-        Ok(Allowance { limits, contact, usage, stored_usage, is_opted_out: opt_out.is_some() })
+        Ok(Allowance { limits, contact, usage, stored_usage, is_opted_out: !opt_outs.is_empty() })
     }
+}
+
+/// Pairs the records that were found with their cells.
+fn with_cells<E>(cells: Vec<u32>, found: Vec<Option<E>>) -> Vec<(u32, E)> {
+    cells.into_iter().zip(found).filter_map(|(cell, found)| Some((cell, found?))).collect()
 }
 
 /// Returns a stored value, or the default if there is none.

@@ -24,7 +24,7 @@ use crate::model::{account_key, hash, identity, secret_name};
 use crate::rules::millis;
 use crate::service::{Service, no_adapter, value_or_default};
 use crate::stored::peer_request::Action;
-use crate::stored::{Account, Health, InboundBacklog, Outgoing, SiteState};
+use crate::stored::{Account, Health, InboundBacklog, Origin, Outgoing, SiteState};
 use crate::v1::{self, ChannelHealth, ChannelSettings};
 
 /// How the names end of the options that decide who receives an account's secrets.
@@ -372,6 +372,7 @@ pub(crate) async fn change(
         Some(ChannelSettings { options: public.into_iter().collect(), ..settings.clone() });
     let json = serde_json::json!(secrets).to_string();
     writes.put(&service.context.vault.seal(&secret_name(name), json.as_bytes()));
+    writes.put(&Origin::of(&account, spec));
     Ok((account, writes))
 }
 

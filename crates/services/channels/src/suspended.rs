@@ -336,6 +336,28 @@ impl Service {
         Ok(())
     }
 
+    /// Returns true if another of the account's cells has received the message of an entry.
+    async fn was_suspended_elsewhere(
+        &self,
+        cell: u32,
+        entry: &SuspendedMessage,
+    ) -> Result<bool, Refusal> {
+        let (_, key) = entry.id.split_once('-').unwrap_or_default();
+        let mut others = self.context.cluster.account_cells(&entry.account)?;
+        others.retain(|other| *other != cell);
+        for other in others {
+            let id = format!("{other}-{key}");
+            let (seen, listed) = futures::try_join!(
+                self.get_available::<Seen>(other, key),
+                self.get_available::<SuspendedMessage>(other, &id),
+            )?;
+            if seen.is_some() || listed.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Stores an entry, unless a precondition in `writes` shows that it is a redelivery.
     async fn store_suspended(
         &self,
@@ -345,6 +367,10 @@ impl Service {
     ) -> Result<(), Refusal> {
         let account = entry.account.clone();
         let cell = self.account_cell(&account)?;
+        if self.was_suspended_elsewhere(cell, &entry).await? {
+            self.metrics.count_inbound(&account, "duplicate");
+            return Ok(());
+        }
         self.check_room_to_suspend(cell)?;
         writes.put(&entry);
         body.entry = Some(entry);

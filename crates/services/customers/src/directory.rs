@@ -58,7 +58,7 @@ pub(crate) async fn within_lease<T>(
     done.unwrap_or_else(|_| Err(outcome_unknown()))
 }
 
-/// An identity's pointer with its cell, and the profile that has the identity.
+/// An identity's pointer in the latest cell that has one, with that cell, and the profile that has the identity.
 pub(crate) struct Lookup {
     pub(crate) pointer: Option<(u32, Stored<Pointer>)>,
     pub(crate) profile: Option<Stored<Profile>>,
@@ -97,35 +97,23 @@ impl Service {
         cluster.cell_for_customer(&identity.account, &identity.customer)
     }
 
-    /// Returns the cells that may have an identity's records, starting with the current one. For an
-    /// account that was removed, these are all cells.
-    pub(crate) fn cells(&self, identity: &Address) -> Result<Vec<u32>, Refusal> {
-        match self.home_cell(identity) {
-            Ok(home) => {
-                let previous = self.context.cluster.previous_cells(&identity.account);
-                let previous = previous.into_iter().filter(|cell| *cell != home);
-                Ok(std::iter::once(home).chain(previous).collect())
-            }
-            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => {
-                Ok(self.context.store.cells())
-            }
-            Err(refused) => Err(refused),
-        }
-    }
-
-    /// Looks up an identity. This normally takes two reads.
+    /// Looks up an identity. This normally takes two reads. An obsolete pointer in one of the
+    /// account's cells does not hide a valid one in another.
     pub(crate) async fn lookup(&self, identity: &Address) -> Result<Lookup, Refusal> {
         let id = hash_of(identity);
-        for cell in self.cells(identity)? {
-            if let Some(pointer) = self.context.store.get::<Pointer>(cell, &id).await? {
-                let profile = self.resolve(&pointer.value.profile_id).await?;
-                return Ok(Lookup {
-                    profile: profile.filter(|profile| profile.value.member(identity).is_some()),
-                    pointer: Some((cell, pointer)),
-                });
+        let mut found = Lookup { pointer: None, profile: None };
+        for cell in self.context.cluster.account_cells(&identity.account)? {
+            let Some(pointer) = self.context.store.get::<Pointer>(cell, &id).await? else {
+                continue;
+            };
+            let profile = self.resolve(&pointer.value.profile_id).await?;
+            found.profile = profile.filter(|profile| profile.value.member(identity).is_some());
+            found.pointer.get_or_insert((cell, pointer));
+            if found.profile.is_some() {
+                break;
             }
         }
-        Ok(Lookup { pointer: None, profile: None })
+        Ok(found)
     }
 
     /// Returns the writes to `cell` that point a free identity to a new profile.

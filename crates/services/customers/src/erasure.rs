@@ -7,6 +7,10 @@
 //! open.
 //!
 //! Invariant: every step can be repeated, and a job drops its identities before it asks for the purge.
+//!
+//! Invariant: an erasure never reaches data that was written after it reported success. A deposed
+//! leader can still run a pass, so the job closes its [`Fence`] before it completes. The engine dates
+//! a later conversation after the tombstone, whatever its own clock shows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,11 +22,14 @@ use records::Record;
 use requests::errors::internal;
 use requests::validate;
 use service_kit::erasures::{Tombstone, Unlisted};
-use service_kit::{Address, DAY_MS, DataSubject, Entity as _, Event, Stored, Timer, Transaction};
+use service_kit::{
+    Address, DAY_MS, DataSubject, Entity as _, Event, Fence, ServiceContext, Stored, Timer,
+    Transaction,
+};
 use tokio::time::sleep;
 
 use crate::Service;
-use crate::directory::{Lookup, busy};
+use crate::directory::busy;
 use crate::model::{cell_of, hash_of};
 use crate::stored::{ErasedIdentity, ErasureJob, Pointer, Profile};
 
@@ -50,23 +57,33 @@ impl ErasedIdentity {
 }
 
 impl ErasureJob {
-    pub(crate) fn of_identity(identity: &Address, principal: String, now_ms: u64) -> Self {
+    pub(crate) fn of_identity(
+        identity: &Address,
+        principal: String,
+        context: &ServiceContext,
+    ) -> Self {
         Self {
             id: hash_of(identity),
             profile_id: String::new(),
             identities: vec![ErasedIdentity::new(identity.clone())],
             principal,
-            created_wall_ms: now_ms,
+            created_wall_ms: context.now_ms(),
+            fence_id: context.env.random.uuid(),
         }
     }
 
-    pub(crate) fn of_profile(profile: &Profile, principal: String, now_ms: u64) -> Self {
+    pub(crate) fn of_profile(
+        profile: &Profile,
+        principal: String,
+        context: &ServiceContext,
+    ) -> Self {
         Self {
             id: profile.id.clone(),
             profile_id: profile.id.clone(),
             identities: profile.identities().into_iter().map(ErasedIdentity::new).collect(),
             principal,
-            created_wall_ms: now_ms,
+            created_wall_ms: context.now_ms(),
+            fence_id: context.env.random.uuid(),
         }
     }
 }
@@ -94,16 +111,15 @@ impl Timer for Eraser {
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let service = &*self.0;
         let mut job = Stored::<ErasureJob>::decode(due)?;
+        let fence = Fence::new(&service.context, &job.value.fence_id);
         if !job.value.identities.is_empty() {
-            Box::pin(service.erase_identities(cell, &mut job)).await?;
-            for erased in &job.value.identities {
-                if !service.unended(&erased.identity()).await?.is_empty() {
-                    // The timer fires again.
-                    return Ok(());
-                }
-            }
-            Box::pin(service.erase_profiles(cell, &mut job)).await?;
+            fence.guard(Box::pin(service.run_pass(cell, &mut job))).await?;
         }
+        if !job.value.identities.is_empty() {
+            // The timer fires again.
+            return Ok(());
+        }
+        fence.close().await?;
         service.context.store.request_purge(service.context.now_ms()).await?;
         let mut writes = Transaction::default();
         writes.require_unchanged(&job).delete::<ErasureJob>(&job.value.id);
@@ -114,7 +130,7 @@ impl Timer for Eraser {
 impl Service {
     /// Returns the cell for the job of an identity that has no profile.
     pub(crate) fn erasure_cell(&self, identity: &Address) -> Result<u32, Refusal> {
-        let cell = self.cells(identity)?.first().copied();
+        let cell = self.context.cluster.account_cells(&identity.account)?.first().copied();
         cell.ok_or_else(|| internal("the cluster has no cell"))
     }
 
@@ -137,6 +153,17 @@ impl Service {
         Ok(())
     }
 
+    /// Erases a job's identities, and drops them from the job unless one has an open conversation again.
+    async fn run_pass(&self, cell: u32, job: &mut Stored<ErasureJob>) -> Result<(), Refusal> {
+        Box::pin(self.erase_identities(cell, job)).await?;
+        for erased in &job.value.identities {
+            if !self.unended(&erased.identity()).await?.is_empty() {
+                return Ok(());
+            }
+        }
+        Box::pin(self.erase_profiles(cell, job)).await
+    }
+
     async fn erase_identities(
         &self,
         cell: u32,
@@ -144,7 +171,7 @@ impl Service {
     ) -> Result<(), Refusal> {
         let mut clearing = Vec::new();
         for erased in &job.value.identities {
-            clearing.push(self.clear(erased));
+            clearing.push(self.clear(cell, job, erased));
         }
         let all_cleared = try_join_all(clearing).await?;
         let before = job.value.clone();
@@ -163,9 +190,20 @@ impl Service {
     }
 
     /// Ends an identity's conversations, and deletes what the other services store about it.
-    async fn clear(&self, erased: &ErasedIdentity) -> Result<Cleared, Refusal> {
+    async fn clear(
+        &self,
+        cell: u32,
+        job: &Stored<ErasureJob>,
+        erased: &ErasedIdentity,
+    ) -> Result<Cleared, Refusal> {
         let mut latest_ms = self.context.now_ms();
         let open = self.unended(&erased.identity()).await?;
+        // The fence does not stop commands for the engine. If the job is unchanged after the listing,
+        // these conversations are older than its success.
+        let current = self.context.store.get::<ErasureJob>(cell, &job.value.id).await?;
+        if current.is_none_or(|current| current.revision != job.revision) {
+            return Err(busy());
+        }
         for batch in open.chunks(CONCURRENT_ENDS) {
             let mut ends = Vec::new();
             for conversation in batch {
@@ -208,7 +246,8 @@ impl Service {
     /// Writes an identity's tombstones, and deletes what was stored about it in the meantime.
     async fn hide(&self, cleared: &Cleared) -> Result<(), Refusal> {
         let subject = &cleared.subject;
-        let mut cells = BTreeSet::from_iter(self.cells(&subject.identity)?);
+        let mut cells =
+            BTreeSet::from_iter(self.context.cluster.account_cells(&subject.identity.account)?);
         for id in &subject.conversation_ids {
             cells.insert(validate::conversation(id)?.cell.0);
         }
@@ -287,11 +326,10 @@ impl Service {
         self.commit(cell_of(id)?, writes).await
     }
 
-    /// Deletes an identity's pointer. A profile can still have the identity if it was created during
+    /// Deletes an identity's pointers. A profile can still have the identity if it was created during
     /// the erasure, or comes from a backup. It is deleted if it was created for that identity.
     async fn unlink(&self, identity: &Address) -> Result<(), Refusal> {
-        let Lookup { pointer, profile } = self.lookup(identity).await?;
-        if let Some(found) = profile {
+        if let Some(found) = self.lookup(identity).await?.profile {
             let mut profile = found.value.clone();
             if profile.members.first().is_some_and(|first| first.is(identity)) {
                 self.delete_profile(&profile).await?;
@@ -302,11 +340,14 @@ impl Service {
                 self.commit(cell_of(&profile.id)?, writes).await?;
             }
         }
-        let Some((cell, pointer)) = pointer else {
-            return Ok(());
-        };
-        let mut writes = Transaction::default();
-        writes.require_unchanged(&pointer).delete::<Pointer>(&pointer.value.id);
-        self.commit(cell, writes).await
+        let store = &self.context.store;
+        for cell in store.cells() {
+            if let Some(pointer) = store.get::<Pointer>(cell, &hash_of(identity)).await? {
+                let mut writes = Transaction::default();
+                writes.require_unchanged(&pointer).delete::<Pointer>(&pointer.value.id);
+                self.commit(cell, writes).await?;
+            }
+        }
+        Ok(())
     }
 }

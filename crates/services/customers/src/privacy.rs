@@ -290,8 +290,9 @@ async fn erase_without_profile(
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {
     let store = &service.context.store;
-    let cell = service.erasure_cell(identity)?;
-    let job = ErasureJob::of_identity(identity, principal(call)?.label(), service.context.now_ms());
+    let home = service.erasure_cell(identity)?;
+    let cell = service.context.cell_for_request(call, request_id, &identity.account, home).await?;
+    let job = ErasureJob::of_identity(identity, principal(call)?.label(), &service.context);
     let rule = || async {
         let mut writes = Transaction::default();
         writes.use_reserve();
@@ -330,7 +331,7 @@ async fn erase_profile(
             };
             let requested_by = principal(call)?.label();
             writes.update(&found, &locked);
-            writes.create(&ErasureJob::of_profile(profile, requested_by, service.context.now_ms()));
+            writes.create(&ErasureJob::of_profile(profile, requested_by, &service.context));
         }
         writes.use_reserve();
         let identities = profile.members.len() as u32;

@@ -89,7 +89,9 @@ async fn create(
     let details = Details::parse(request.details.as_ref())?;
     let first = request.identities.first().cloned().unwrap_or_default();
     let first = parse_identity(&first, call)?;
-    let cell = service.home_cell(&first)?;
+    let home = service.home_cell(&first)?;
+    let cell =
+        service.context.cell_for_request(call, &request.request_id, &first.account, home).await?;
     // A retry gets the same ID, so it can use the claims of the first attempt.
     let seed = format!("{}\0{}", caller.label(), request.request_id);
     let id = profile_id(cell, &seed);

@@ -183,7 +183,7 @@ impl Customers for Service {
 
     async fn find_standing(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
         let store = &self.context.store;
-        for cell in self.cells(identity)? {
+        for cell in self.context.cluster.account_cells(&identity.account)? {
             let id = hash_of(identity);
             let found = if store.replica(cell).is_some() {
                 store.read_local(cell, move |records| records.get::<Pointer>(&id)).await?

@@ -14,7 +14,7 @@ use proto_api::v1::{ListConversationsRequest, Refusal};
 use records::Record;
 use requests::errors::internal;
 use service_kit::erasures::{IdentitySearch, RestoredErasures, Tombstone};
-use service_kit::{Address, Entity as _, Order, Scan, Stored, Timer, Transaction};
+use service_kit::{Address, Entity as _, Fence, Order, Scan, Stored, Timer, Transaction};
 
 use crate::Service;
 use crate::history::ended_request;
@@ -36,7 +36,8 @@ impl Timer for RestoredEraser {
         let first_cell = service.context.store.cells().first().copied();
         let first_cell = first_cell.ok_or_else(|| internal("the cluster has no cell"))?;
         let lacking = service.lacking(restored.tombstones).await?;
-        let unknown = Box::pin(service.erase_again(&lacking)).await?;
+        let fence = Fence::new(&service.context, &restored.id);
+        let unknown = fence.guard(Box::pin(service.erase_again(&lacking))).await?;
         for tombstone in &lacking {
             if unknown.contains(&tombstone.id) {
                 // With the tombstone, later backups count as having this erasure.
@@ -48,7 +49,9 @@ impl Timer for RestoredEraser {
         tracing::info!(identities, "applied the erasures that followed the backup");
         let mut writes = Transaction::default();
         writes.delete::<RestoredErasures>(&restored.id);
-        service.commit(group, writes).await
+        service.commit(group, writes).await?;
+        // Until the record is deleted, a repeat must be able to create jobs.
+        fence.close().await
     }
 }
 
@@ -87,8 +90,7 @@ impl Service {
         let mut jobs = Vec::new();
         for identity in std::mem::take(&mut search.found).into_values() {
             let cell = self.erasure_cell(&identity)?;
-            let job =
-                ErasureJob::of_identity(&identity, "system".to_owned(), self.context.now_ms());
+            let job = ErasureJob::of_identity(&identity, "system".to_owned(), &self.context);
             let mut writes = Transaction::default();
             writes.create(&job).use_reserve();
             // A conflict means that an earlier attempt has created the job.

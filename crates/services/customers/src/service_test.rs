@@ -45,8 +45,8 @@ impl ClusterView for TwoCells {
     fn cell_for_customer(&self, account: &str, _: &str) -> Result<u32, Refusal> {
         Ok(1 + u32::from(account.ends_with("-de")))
     }
-    fn previous_cells(&self, _: &str) -> Vec<u32> {
-        Vec::new()
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
+        Ok(vec![self.cell_for_customer(account, "")?])
     }
     fn nodes(&self) -> Vec<ClusterNode> {
         self.0.nodes()

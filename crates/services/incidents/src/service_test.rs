@@ -72,8 +72,8 @@ impl ClusterView for Fake {
         Ok(1)
     }
 
-    fn previous_cells(&self, _account: &str) -> Vec<u32> {
-        Vec::new()
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
+        Ok(vec![self.cell_for_customer(account, "")?])
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {

@@ -84,10 +84,11 @@ async fn start(
     if account.is_empty() && has_tickets && source.kind() != SourceKind::Export {
         account = Box::pin(service.default_mailbox(request.dry_run)).await?;
     }
-    let cell = match account.as_str() {
+    let home = match account.as_str() {
         "" => context.cluster.first_cell().ok_or_else(no_routing_config)?,
         account => context.cluster.cell_for_customer(account, "import")?,
     };
+    let cell = context.cell_for_request(call, &request.request_id, &account, home).await?;
     let seed = format!("{}/{}", caller.name, request.request_id);
     let hash = digest::digest(&digest::SHA256, seed.as_bytes());
     let import_id = format!("imp_{cell}_{}", hex(&hash.as_ref()[..8]));

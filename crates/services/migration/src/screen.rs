@@ -90,8 +90,7 @@ impl Service {
         accounts.insert(identity.account.clone());
         for account in accounts {
             let id = identity_id(&account, &identity.customer);
-            let mut own = cluster.previous_cells(&account);
-            own.push(cluster.cell_for_customer(&account, &identity.customer)?);
+            let mut own = cluster.account_cells(&account)?;
             own.retain(|cell| cells.contains(cell));
             for cell in own {
                 if self.context.store.get::<Tombstone>(cell, &id).await?.is_some() {

@@ -156,12 +156,20 @@ impl Reporting {
         let url = format!("{}/reports", here.unwrap_or_default().public_url);
         let text = export::text(&due.name, &plan, &report, &url);
         let subject = format!("{}: {}", due.name, plan.calendar.describe(&plan.period));
-        let mut writes = Transaction::default();
-        writes.create(&QueuedReport {
+        let queued = QueuedReport {
             name: due.name.clone(),
             period_end_wall_ms: due.period_end_wall_ms,
             wall_ms: context.now_ms(),
-        });
+        };
+        if !context
+            .get_in_account::<QueuedReport>(&settings.account, &queued.id())
+            .await?
+            .is_empty()
+        {
+            return Ok(());
+        }
+        let mut writes = Transaction::default();
+        writes.create(&queued);
         let channels = context.links.channels.get()?;
         for recipient in &settings.recipients {
             let to =

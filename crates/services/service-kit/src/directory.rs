@@ -9,7 +9,7 @@ use opening_hours::Hours;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use requests::visibility::{account_config, belongs_to, queue_config};
-use types::routing_config::{AgentProfile, ChannelAccountConfig, RoutingConfig};
+use types::routing_config::{AgentProfile, ChannelAccountConfig, Residency, RoutingConfig};
 
 use crate::{Channels, ServiceContext};
 
@@ -91,16 +91,25 @@ pub trait ClusterView: Send + Sync {
     /// only if that cell is abandoned.
     fn first_cell(&self) -> Option<u32>;
 
-    /// Returns the cell in which a customer's next conversation opens. It changes if the account's
-    /// region gets a cell of its own, while records stay where they were written.
+    /// Returns the cell for a customer's new conversations and records. Never use it to find stored
+    /// data: it changes with the configuration, while records stay in [`Self::account_cells`].
     ///
     /// # Errors
     /// Returns `ACCOUNT_NOT_FOUND`, or a refusal with a retry hint while the cluster is forming.
     fn cell_for_customer(&self, account: &str, customer: &str) -> Result<u32, Refusal>;
 
-    /// Returns the cells that served an account's customers before their region moved, newest first.
-    /// This is normally empty.
-    fn previous_cells(&self, account: &str) -> Vec<u32>;
+    /// Returns every cell that may store an account's data, starting with the latest. This is
+    /// normally one cell. It also works for an account that was removed from the configuration.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint while the cluster is forming.
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal>;
+
+    /// Returns the residency of an account's stored data, or `None` if the account is unknown. An
+    /// account that was removed keeps its last one.
+    fn account_residency(&self, account: &str) -> Option<Residency> {
+        Some(account_config(&*self.routing_config()?, account)?.residency.clone())
+    }
 
     /// Returns the cluster's nodes, sorted by name.
     fn nodes(&self) -> Vec<ClusterNode>;

@@ -9,6 +9,7 @@
 //! `docs/contributing/add-a-service.md` has a complete example.
 
 mod access;
+mod account_records;
 pub mod agent_plans;
 mod api;
 pub mod block_list;
@@ -26,6 +27,7 @@ mod directory;
 mod disk_room;
 mod entity;
 pub mod erasures;
+mod fence;
 mod identity_doubt;
 mod idle;
 pub mod kinds;
@@ -100,6 +102,7 @@ pub use directory::{
 };
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};
+pub use fence::Fence;
 pub use identity_doubt::IdentityDoubt;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,

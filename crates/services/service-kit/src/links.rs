@@ -486,6 +486,9 @@ pub struct DataSubject {
 }
 
 /// Exports and erases what one service stores about a customer.
+///
+/// Both ask every cell. An erasure runs within a [`Fence`](crate::Fence), so it must delete through
+/// the record store, and must not spawn a task for that.
 #[async_trait::async_trait]
 pub trait PersonalData: Send + Sync {
     /// Returns the stored data as pairs of a kind and a JSON value.

@@ -24,6 +24,7 @@ use ring::{digest, hmac};
 use tokio::sync::watch;
 
 use crate::entity::{Entity, Page, Snapshot, Stored};
+use crate::fence;
 use crate::transaction::Transaction;
 
 /// How often a rule runs before a write fails with `CONFLICT`.
@@ -250,6 +251,22 @@ impl Store {
         }
     }
 
+    /// Returns true if a [`Self::write`] of this request has committed in a cell. A local replica
+    /// decides if there is one, so this is for cells that no longer receive such requests.
+    pub(crate) async fn has_receipt(
+        &self,
+        cell: u32,
+        call: &ForwardCall,
+        request_id: &str,
+    ) -> Result<bool, Refusal> {
+        validate::request_id(request_id)?;
+        let id = scoped_request_id(call, request_id);
+        match self.replica(cell) {
+            Some(replica) => Ok(replica.records().receipt(&id).is_some()),
+            None => Ok(self.query(cell, Query::Receipt(id), None).await?.response.is_some()),
+        }
+    }
+
     /// Commits a transaction that no client requested, and returns the new revision. Returns `None`
     /// if a precondition does not hold. Only its preconditions make a repeat harmless.
     ///
@@ -277,13 +294,19 @@ impl Store {
         }
     }
 
-    async fn send(&self, group: u32, txn: Txn) -> Result<Option<TxnCommitted>, Refusal> {
+    async fn send(&self, group: u32, mut txn: Txn) -> Result<Option<TxnCommitted>, Refusal> {
+        let fence = fence::precondition();
+        let is_fenced = fence.is_some();
+        if let Some(precondition) = fence {
+            txn.preconditions.insert(0, precondition);
+        }
         let result = match txn.validate() {
             Ok(()) => self.records.commit(group, txn).await?,
             Err(invalid) => Err(invalid),
         };
         match result {
             Ok(committed) => Ok(Some(committed)),
+            Err(TxnError::PreconditionFailed { index: 0 }) if is_fenced => Err(fence::closed()),
             Err(TxnError::PreconditionFailed { .. }) => Ok(None),
             Err(TxnError::QuotaExceeded { .. }) => {
                 let limit = self.quota_bytes(group);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{Address, CELL_WAIT, DAY_MS, Stored, not_allowed, principal, require};
@@ -173,12 +173,7 @@ async fn read_payouts(
     let own_key = customer_key(identity);
     let mut places = BTreeSet::new();
     for address in profile.identities.iter().chain([identity]) {
-        let current = match cluster.cell_for_customer(&address.account, &address.customer) {
-            // A profile keeps its identities on accounts that were removed.
-            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => continue,
-            found => found?,
-        };
-        let cells = [current].into_iter().chain(cluster.previous_cells(&address.account));
+        let cells = cluster.account_cells(&address.account)?.into_iter();
         places.extend(cells.map(|cell| (cell, customer_key(address))));
     }
     places.remove(&(cell, own_key.clone()));

@@ -297,8 +297,10 @@ async fn send_new(
     // The author is involved, so they need not serve the queue.
     ticket.queue = service.context.channel_account(&recipient.account)?.queue.to_string();
     service.personalize(ticket, "", "").await;
+    let context = &service.context;
+    let home = context.cluster.cell_for_customer(&recipient.account, &recipient.customer)?;
     let cell =
-        service.context.cluster.cell_for_customer(&recipient.account, &recipient.customer)?;
+        context.cell_for_request(call, &request.request_id, &recipient.account, home).await?;
     let given = NewComment {
         text: request.text.clone(),
         public: true,

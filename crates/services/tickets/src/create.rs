@@ -141,7 +141,9 @@ async fn create(
     let policy = service.policy()?;
     let changes = request.changes.clone().unwrap_or_default();
     let mut changes = update::checked(service, changes, call).await?;
-    let (cell, mut ticket) = origin(service, &policy, request, call).await?;
+    let (home, mut ticket) = origin(service, &policy, request, call).await?;
+    let cell =
+        service.context.cell_for_request(call, &request.request_id, &ticket.account, home).await?;
     // A sub-task stays in its parent's private department, unless the caller names another.
     if (policy.department(&ticket.department)).is_some_and(|department| department.private) {
         changes.department.get_or_insert(ticket.department.clone());

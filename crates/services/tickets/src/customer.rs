@@ -170,9 +170,6 @@ impl Service {
         };
         let selection = Selection::new(self, &policy, &caller, filter);
         let cells = Vec::from_iter(self.cells_of(identity)?);
-        if cells.is_empty() {
-            return Ok(Vec::new());
-        }
         let answers = ask_groups(&cells, |cell| selection.scan(cell, "", LISTED_MAX)).await;
         answers.require_all()?;
         Ok(merge(answers.found, LISTED_MAX).0)

@@ -119,8 +119,10 @@ impl Service {
         batch: &Batch<'_>,
         thread: &Thread,
     ) -> Result<Option<Located>, Refusal> {
-        let mut cells = self.context.cluster.previous_cells(&thread.customer.account);
-        cells.insert(0, self.cell_of_thread(thread)?);
+        let cells = match thread.customer.address.as_str() {
+            "" => vec![self.cell_of_thread(thread)?],
+            _ => self.context.cluster.account_cells(&thread.customer.account)?,
+        };
         let key = import_key(thread);
         for cell in cells {
             if let Some(found) = self.context.store.find::<TicketRecord>(cell, &key).await? {

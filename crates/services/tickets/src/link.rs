@@ -136,15 +136,7 @@ impl Service {
 
     /// Returns the cells that can have a customer's tickets.
     pub(crate) fn cells_of(&self, customer: &Address) -> Result<BTreeSet<u32>, Refusal> {
-        let cluster = &self.context.cluster;
-        let mut cells = BTreeSet::from_iter(cluster.previous_cells(&customer.account));
-        match cluster.cell_for_customer(&customer.account, &customer.customer) {
-            Ok(cell) => cells.extend([cell]),
-            // Conversations outlast their account.
-            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => {}
-            Err(refused) => return Err(refused),
-        }
-        Ok(cells)
+        Ok(BTreeSet::from_iter(self.context.cluster.account_cells(&customer.account)?))
     }
 
     /// Returns a ticket's entry.

@@ -31,16 +31,9 @@ impl Calls for CallRecords {
         customer: &Address,
         conversation_id: &str,
     ) -> Result<CallFacts, Refusal> {
-        let (home, id) = locate_conversation(conversation_id)?;
-        let current = self.0.cluster.cell_for_customer(&customer.account, &customer.customer);
-        // The cells differ after a region has moved.
-        let moved = current.ok().filter(|cell| *cell != home);
-        let key = conversation_key(&id);
-        let mut calls = Vec::new();
-        for cell in std::iter::once(home).chain(moved) {
-            let scan = Scan::index_key(Call::KIND, &key);
-            calls.extend(self.0.store.scan_all::<Call>(cell, scan).await?);
-        }
+        let (_, id) = locate_conversation(conversation_id)?;
+        let scan = Scan::index_key(Call::KIND, &conversation_key(&id));
+        let calls = self.0.scan_account::<Call>(&customer.account, scan).await?;
         let latest = calls.iter().map(|found| &found.value).max_by_key(|call| call.started_wall_ms);
         Ok(latest.map(facts_of).unwrap_or_default())
     }

@@ -48,7 +48,8 @@ async fn start(
         Some(callback) => (Address::of(callback), cell_of_calls(callback)?),
         None => {
             let account = choose_line(context, user, &request.account)?;
-            let cell = context.cluster.cell_for_customer(&account, &number)?;
+            let home = context.cluster.cell_for_customer(&account, &number)?;
+            let cell = context.cell_for_request(rpc, &request.request_id, &account, home).await?;
             (Address { account, customer: number.clone() }, cell)
         }
     };

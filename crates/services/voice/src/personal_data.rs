@@ -3,8 +3,6 @@
 //! A `Recording` names no customer, and outlives an erased call so that its timer deletes the files
 //! on Asterisk.
 
-use std::collections::BTreeSet;
-
 use proto_api::v1::Refusal;
 use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
@@ -46,14 +44,9 @@ impl CallRecords {
     /// Returns a customer's calls with their cells.
     async fn of_customer(&self, identity: &Address) -> Result<Vec<(u32, Stored<Call>)>, Refusal> {
         let context = &self.0;
-        let cells = match context.cluster.cell_for_customer(&identity.account, &identity.customer) {
-            Ok(cell) => [vec![cell], context.cluster.previous_cells(&identity.account)].concat(),
-            // Calls outlast their account.
-            Err(_) => context.store.cells(),
-        };
         let key = identity.index_key();
         let mut calls = Vec::new();
-        for cell in BTreeSet::from_iter(cells) {
+        for cell in context.store.cells() {
             let found = context.store.scan_all(cell, Scan::index_key(Call::KIND, &key)).await?;
             calls.extend(found.into_iter().map(|call| (cell, call)));
         }

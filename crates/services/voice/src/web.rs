@@ -60,10 +60,14 @@ impl Chat {
         };
         let conversation = context.api.conversation_as_system(&own.conversation_id).await?;
         let customer = format!("chat:{}", short_hash(&[&own.account, &own.customer]));
-        let cell = context.cluster.cell_for_customer(&account, &customer)?;
         let scan = Scan::index_key(Call::KIND, &chat_key(&own.conversation_id));
-        let mut calls = context.store.scan_all::<Call>(cell, scan).await?;
+        let mut calls = context.scan_account::<Call>(&account, scan).await?;
         calls.sort_by_key(|read| read.value.started_wall_ms);
+        // All calls of a chat stay in one cell, even if the line has moved since the first.
+        let cell = match calls.last() {
+            Some(latest) => crate::call::cell_of(&latest.value.id)?,
+            None => context.cluster.cell_for_customer(&account, &customer)?,
+        };
         Ok(Some(Self { conversation, caller: Address { account, customer }, cell, calls }))
     }
 

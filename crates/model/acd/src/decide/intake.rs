@@ -529,7 +529,7 @@ fn new_conversation(
         verified: open.verified,
         previous: batch.state.previous_for(open),
         created_at: meta.now,
-        created_wall_ms: meta.wall_ms,
+        created_wall_ms: meta.wall_ms.max(open.earliest_wall_ms),
         first_queued_at: meta.now,
         entered_at: meta.now,
         queue: names.queue,

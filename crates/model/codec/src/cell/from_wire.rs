@@ -216,6 +216,7 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         instance: instance(stored.instance.as_ref())?,
         previous: optional_conversation(stored.previous.as_ref()),
         cleared_by_cell: optional_cell(stored.cleared_by_cell),
+        earliest_wall_ms: stored.earliest_wall_ms,
         closed: stored.closed.as_ref().map(out_of_hours).transpose()?,
         last_agent: optional_name(stored.last_agent.as_ref(), "open.last_agent")?,
         staffed_elsewhere: stored.staffed_elsewhere,

@@ -189,6 +189,7 @@ fn open(open: &Open) -> pb::Open {
         sent_ms: open.sent_ms,
         instance: open.instance.as_ref().map(instance_to_wire),
         previous: open.previous.map(conversation_to_wire),
+        earliest_wall_ms: open.earliest_wall_ms,
         cleared_by_cell: open.cleared_by_cell.map_or(0, |cell| cell.0),
         last_agent: open.last_agent.as_ref().map(ToString::to_string),
         staffed_elsewhere: open.staffed_elsewhere,

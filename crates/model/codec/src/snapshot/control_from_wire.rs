@@ -9,6 +9,7 @@ use std::sync::Arc;
 use proto_internal::store::v1::{self as pb, control_record::Record as Body};
 use records::Records;
 use topology::abandon::AbandonedCell;
+use topology::accounts::AccountHistory;
 use topology::home::AgentPlacement;
 use topology::idempotency::ControlRequestRecord;
 use topology::lineage::RegionLineage;
@@ -23,6 +24,7 @@ use types::buckets::BUCKETS;
 use types::ids::{
     CellId, CellTime, LogIndex, MachineVersion, NodeId, RoutingConfigVersion, SiteId,
 };
+use types::routing_config::Residency;
 
 use super::CONTROL_FORMAT;
 use super::chunks::{ChunkReader, corrupt_snapshot};
@@ -109,15 +111,9 @@ fn load(state: &mut ControlState, store: &mut Records, record: Body) -> DecodeRe
             state.sites.insert(name(&site.site, "site")?, found);
         }
         Body::Node(stored) => drop(state.nodes.insert(NodeId(stored.id), node(&stored)?)),
-        Body::Cell(stored) => {
-            let id = CellId(stored.id);
-            state.cells.insert(id, cell(&stored)?);
-            let stranded = stored.former_accounts.iter();
-            let stranded = stranded.map(|account| name(account, "cell.former_accounts"));
-            let stranded = stranded.collect::<DecodeResult<BTreeSet<_>>>()?;
-            if !stranded.is_empty() {
-                state.residual_accounts.insert(id, stranded);
-            }
+        Body::Cell(stored) => drop(state.cells.insert(CellId(stored.id), cell(&stored)?)),
+        Body::Account(stored) => {
+            state.accounts.insert(name(&stored.account, "account")?, account_history(&stored)?);
         }
         Body::AbandonedCell(stored) => {
             let abandoned = abandoned_cell(&stored)?;
@@ -151,6 +147,15 @@ fn load(state: &mut ControlState, store: &mut Records, record: Body) -> DecodeRe
         }
     }
     Ok(())
+}
+
+fn account_history(stored: &pb::ControlAccount) -> DecodeResult<AccountHistory> {
+    let sites = stored.residency.iter().map(|site| name(site, "account.residency"));
+    Ok(AccountHistory {
+        cells: stored.cells.iter().copied().map(CellId).collect(),
+        residency: Residency::restricted_to(sites.collect::<DecodeResult<BTreeSet<_>>>()?),
+        reassigned_in: stored.reassigned_in.map(RoutingConfigVersion),
+    })
 }
 
 fn node(stored: &pb::ControlNode) -> DecodeResult<NodeRecord> {

@@ -40,11 +40,13 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
     });
     let nodes = state.nodes.iter();
     let nodes = nodes.map(|(id, value)| Body::Node(node(*id, value)));
-    let cells = state.cells.iter().map(|(id, value)| {
-        let stranded = state.residual_accounts.get(id).into_iter().flatten();
-        Body::Cell(pb::ControlCell {
-            former_accounts: stranded.map(ToString::to_string).collect(),
-            ..cell(*id, value)
+    let cells = state.cells.iter().map(|(id, value)| Body::Cell(cell(*id, value)));
+    let accounts = state.accounts.iter().map(|(account, history)| {
+        Body::Account(pb::ControlAccount {
+            account: account.to_string(),
+            cells: history.cells.iter().map(|cell| cell.0).collect(),
+            residency: history.residency.sites().map(ToString::to_string).collect(),
+            reassigned_in: history.reassigned_in.map(|version| version.0),
         })
     });
     let abandoned = state.abandoned_cells.iter();
@@ -76,6 +78,7 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
         .chain(cells)
         .chain(abandoned)
         .chain(buckets)
+        .chain(accounts)
         .chain(placements)
         .chain(configs)
         .chain(layouts)
@@ -181,7 +184,6 @@ fn cell(id: CellId, cell: &CellRecord) -> pb::ControlCell {
         home: cell.home.to_string(),
         members: members(&cell.members),
         running: cell.running,
-        former_accounts: Vec::new(),
         secondary_voters: members(&cell.secondary_voters),
     }
 }

@@ -389,8 +389,13 @@ fn control() -> ControlStateMachine {
     let mut state = control.state().clone();
     let placement = AgentPlacement { cell: CellId(1), since: LogIndex(7) };
     state.agent_placements.insert("ana".parse().expect("well formed"), placement);
-    let left = ["web-cn", "app-cn"].map(|account| account.parse().expect("well formed"));
-    state.residual_accounts.insert(CellId(1), left.into());
+    let sites = ["fra", "sha"].map(|site| site.parse().expect("well formed"));
+    let history = topology::accounts::AccountHistory {
+        cells: vec![CellId(1)],
+        residency: types::routing_config::Residency::restricted_to(sites.into()),
+        reassigned_in: Some(types::ids::RoutingConfigVersion(2)),
+    };
+    state.accounts.insert("removed".parse().expect("well formed"), history);
     for (id, by) in [(2, None), (3, Some(operator()))] {
         let abandoned = AbandonedCell {
             name: format!("fra-c{id}"),

@@ -134,6 +134,7 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         outgoing_call: request.outgoing_call,
         verified: request.verified,
         cleared_by_cell: None,
+        earliest_wall_ms: 0,
         closed: None,
         intake_matches: None,
         hook_result: None,

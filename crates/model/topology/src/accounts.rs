@@ -1,0 +1,57 @@
+//! The history of each channel account: the cells that may store its data.
+//!
+//! The routing configuration decides only where new data goes. Stored data never moves, so readers
+//! use this history.
+//!
+//! Invariant: a cell enters an account's history in the log entry that lets it serve the account,
+//! whatever that entry's command is. It leaves only when it is abandoned. The history outlives the
+//! account's removal from the configuration.
+
+use super::state::ControlState;
+use types::buckets::Bucket;
+use types::ids::{AccountId, CellId, RoutingConfigVersion};
+use types::routing_config::Residency;
+
+/// What the cluster remembers about a channel account that it has served.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AccountHistory {
+    /// The cells that have served the account, starting with the latest.
+    pub cells: Vec<CellId>,
+    /// The residency in the last configuration that had the account.
+    pub residency: Residency,
+    /// The last configuration that gave the account another cell, if any has. Unlike the move of a
+    /// region, such an edit hands over no list of open conversations.
+    pub reassigned_in: Option<RoutingConfigVersion>,
+}
+
+impl ControlState {
+    /// Returns the cells that have served an account, starting with the latest.
+    pub fn account_cells(&self, account: &AccountId) -> &[CellId] {
+        self.accounts.get(account).map_or(&[], |history| &history.cells)
+    }
+
+    /// Brings the histories up to date after a change to the state. `earlier_version` is the version
+    /// of the routing configuration before that change.
+    pub(super) fn record_account_cells(&mut self, earlier_version: RoutingConfigVersion) {
+        for history in self.accounts.values_mut() {
+            history.cells.retain(|cell| self.cells.contains_key(cell));
+        }
+        let Some(active) = self.routing_configs.last().cloned() else {
+            return;
+        };
+        for (account, config) in &active.config.channel_accounts {
+            // All buckets of a region move together.
+            let home = self.home_of_bucket(&active.config, account, Bucket::FIRST);
+            let history = self.accounts.entry(account.clone()).or_default();
+            history.residency = config.residency.clone();
+            let Some(home) = home.ok().filter(|home| history.cells.first() != Some(home)) else {
+                continue;
+            };
+            if active.version != earlier_version && !history.cells.is_empty() {
+                history.reassigned_in = Some(active.version);
+            }
+            history.cells.retain(|cell| *cell != home);
+            history.cells.insert(0, home);
+        }
+    }
+}

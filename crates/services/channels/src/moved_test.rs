@@ -1,0 +1,77 @@
+//! Tests of accounts that have moved to another cell.
+
+use channel_adapter::{Consent, Event, InboundMessage, Suspended};
+use proto_api::v1::ErrorReason;
+use requests::errors::{RefusalExt as _, refusal};
+use service_kit::{CONTROL_GROUP, Transaction};
+
+use crate::fixture_test::{CHAT, Fixture, wait, written};
+use crate::model::{identity, identity_id};
+use crate::stored::{OptOut, Origin};
+use crate::v1::ListSuspendedMessagesRequest;
+
+fn move_chat(node: &Fixture) {
+    node.world.moved.lock().insert(CHAT, vec![2, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn opt_outs_reply_windows_and_sent_messages_are_remembered() {
+    let node = Fixture::start().await;
+    let channels = node.context.links.channels.get().unwrap();
+    let send = async |name, text| channels.send(&identity(CHAT, name), text, text).await;
+    let stop = InboundMessage { consent: Some(Consent::Withdrawn), ..written("ann", "STOP") };
+    node.receive(CHAT, stop).await;
+    node.write(CHAT, "bob", "hello").await;
+    send("bob", "one").await.unwrap();
+    move_chat(&node);
+    assert!(send("ann", "unwanted").await.unwrap_err().message.contains("no more"));
+    send("bob", "one").await.unwrap();
+    send("bob", "two").await.unwrap();
+    assert_eq!(node.sent(CHAT), ["one", "two"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn redeliveries_are_stored_once() {
+    let node = Fixture::start().await;
+    let unreadable = || Event::Suspended(Suspended { raw: "?".into(), ..Suspended::default() });
+    node.write(CHAT, "ann", "hello").await;
+    node.deliver(CHAT, unreadable()).await;
+    node.world.close("c1-1");
+    move_chat(&node);
+    node.write(CHAT, "ann", "hello").await;
+    node.deliver(CHAT, unreadable()).await;
+    assert_eq!(node.world.conversations.lock().len(), 1);
+    let suspended = node.call(ListSuspendedMessagesRequest::default()).await.unwrap();
+    assert_eq!(suspended.messages.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_message_waits_behind_one_that_is_held_in_the_former_cell() {
+    let node = Fixture::start().await;
+    let full = refusal(ErrorReason::QueueFull, "the queue is full").retry(5_000);
+    *node.world.queue_refusal.lock() = Some(full);
+    node.write(CHAT, "ann", "one").await;
+    move_chat(&node);
+    *node.world.queue_refusal.lock() = None;
+    node.write(CHAT, "ann", "two").await;
+    wait(60).await;
+    assert_eq!(node.texts("c2-1"), ["one", "two"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn opt_out_under_a_former_name_of_the_account_lasts_until_start() {
+    let node = Fixture::start().await;
+    let store = &node.context.store;
+    let origin = store.existing::<Origin>(CONTROL_GROUP, CHAT).await.unwrap().value;
+    let mut writes = Transaction::default();
+    writes.put(&Origin { account: "former".to_owned(), ..origin });
+    store.commit(CONTROL_GROUP, writes).await.unwrap();
+    let mut writes = Transaction::default();
+    writes.put(&OptOut { id: identity_id(&identity("former", "ann")), ..OptOut::default() });
+    store.commit(1, writes).await.unwrap();
+    node.write(CHAT, "ann", "hello").await;
+    assert!(node.delivery("T1-1").await.opted_out);
+    let start = InboundMessage { consent: Some(Consent::Given), ..written("ann", "START") };
+    node.receive(CHAT, start).await;
+    assert!(!node.delivery("T1-1").await.opted_out);
+}
