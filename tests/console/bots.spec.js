@@ -288,6 +288,8 @@ test("an agent reviews and runs a procedure, which shows in the timeline and the
     secretName: name,
     allowPrivateHost: true,
     replies: { en: "You get {response.amount} back." },
+    vouchedBy: "STAFF_GROUP_AGENTS",
+    dailyLimit: 2,
   };
   await cluster.api("ProcedureService/SetProcedure", { requestId: newId(), procedure });
   await signIn(page, cluster.url, team.agent, "/inbox");
@@ -331,6 +333,12 @@ test("an agent reviews and runs a procedure, which shows in the timeline and the
   await button(dialog, "Close").click();
   await expect(message(page, "C33333")).toContainText("It failed");
 
+  await start();
+  await review("D44444");
+  await run();
+  await expect(dialog.getByRole("alert")).toContainText("your daily limit");
+  await button(dialog, "Cancel").click();
+
   const filter = { action: "RunProcedure", principal: `user:${team.agent}` };
   await expect.poll(async () => (await cluster.api("AuditService/ListAuditEntries", filter)).entries).toHaveLength(2);
   const admin = await newPerson();
@@ -338,6 +346,20 @@ test("an agent reviews and runs a procedure, which shows in the timeline and the
   const entries = admin.getByRole("row").filter({ hasText: title });
   await expect(entries).toHaveText([/Run a procedure.*Failed/, /Succeeded.*Identity checked by staff/]);
   await expect(admin.getByRole("table")).not.toContainText("B22222");
+
+  await test.step("the admin takes vouching away from agents", async () => {
+    await admin.goto(`${cluster.url}/settings/procedures/${name}`);
+    await expect(input(admin, "Runs per person in a day")).toHaveValue("2");
+    await input(admin, "Staff who may vouch for a customer").selectOption("Supervisors and admins");
+    await button(admin, "Save").click();
+    await expect(admin.getByText("No unsaved changes")).toBeVisible();
+    await input(admin, "Runs per person in a day").focus();
+    await expectAccessible(admin, "settings-procedure-staff");
+    await button(thread(page).locator(".bar"), "More actions").click();
+    await page.getByRole("menuitem", { name: "Run a procedure" }).click();
+    await expect(dialog.getByRole("button", { name: title })).toBeDisabled();
+    await expectAccessible(page, "inbox-procedure-barred");
+  });
 });
 
 test("an admin connects an MCP server, and allows one of its tools", async ({ page, cluster, team }) => {

@@ -16,6 +16,7 @@ import {
   test,
   totp,
 } from "./support/fixtures.js";
+import { connectChannels } from "./support/simulator.js";
 
 const PIXEL = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==";
 
@@ -440,4 +441,43 @@ test("an agent has only personal settings", async ({ page, cluster, team }) => {
   await page.reload();
   await expect(page.getByRole("heading", { name: "Persönliche Einstellungen" })).toBeVisible();
   await expect(page.locator("html")).toHaveAttribute("data-theme", "dark");
+});
+
+test("an admin chooses the sender of staff mail, and an answer ends an invitation", async ({
+  page,
+  cluster,
+  team,
+  newPerson,
+}) => {
+  const { mail, phone } = await connectChannels(cluster, team);
+  await cluster.api("MailboxService/SetStaffMailbox", { requestId: newId(), account: "" });
+  await signIn(page, cluster.url, "admin", "/settings/users");
+  const warning = page.getByText("Staff get no invitations");
+  await expect(warning).toBeVisible();
+  await button(page, "Email to staff").click();
+  const dialog = page.getByRole("dialog");
+  await input(dialog, "Send from").selectOption(mail);
+  await expectAccessible(page, "settings-staff-mail");
+  await button(dialog, "Save").click();
+  await expect(warning).toBeHidden();
+
+  const email = `${mail}@example.org`;
+  await cluster.api("UserService/InviteUsers", { requestId: newId(), people: [{ email }], role: "ROLE_SUPERVISOR" });
+  const mailbox = phone(mail, email, "Kim");
+  await mailbox.expectToReceive("/welcome#");
+  const [link] = (await mailbox.received()).match(/http\S+/);
+  const invitee = await newPerson();
+  await invitee.goto(link);
+  await expect(invitee.locator("input[type=password]").first()).toBeVisible();
+
+  await mailbox.write("I did not ask for this");
+  const suspended = async () => (await cluster.api("ChannelService/ListSuspendedMessages", { account: mail })).messages;
+  await expect.poll(suspended).toHaveLength(1);
+  const [{ id }] = await suspended();
+  await page.goto(`${cluster.url}/inbox/suspended?account=${mail}&message=${id}`);
+  await expect(page.getByText("Ask the sender what they need")).toBeVisible();
+  await expectAccessible(page, "suspended-credential");
+  await expect(cluster.api("UserService/GetPasswordLink", { token: link.split("#")[1] })).rejects.toThrow("expired");
+  await button(page, "Delete").click();
+  await expect.poll(suspended).toHaveLength(0);
 });

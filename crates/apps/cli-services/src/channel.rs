@@ -25,6 +25,7 @@ pub(crate) const COMMAND: Command = group("channel")
         command("test", &standalone(test)),
         command("disable", &standalone(disable)),
         command("enable", &with_args(enable)),
+        command("staff-mail", &with_args(staff_mail)),
         command("adapters", &with_args(adapters)),
         command("suspended", &with_args(suspended::run)),
     ]);
@@ -81,6 +82,9 @@ fn print_channel(found: api::GetChannelResponse) {
     if !channel.inbound_error.is_empty() {
         row("inbound", &channel.inbound_error);
     }
+    if channel.sends_staff_mail {
+        row("staff-mail", "true");
+    }
     row("display-name", &channel.display_name);
     row("public-address", &settings.public_address);
     row("hotline", &settings.hotline);
@@ -128,6 +132,24 @@ fn print_channel(found: api::GetChannelResponse) {
         ]);
     }
     out!("{}\n{}", render_table(&table), render_table(&sites));
+}
+
+/// Choose the mailbox that sends invitations, password links and notifications to staff.
+#[derive(Args)]
+struct StaffMailArgs {
+    /// Channel account of a connected mailbox.
+    #[arg(required_unless_present = "none")]
+    account: Option<String>,
+    /// Send no mail to staff.
+    #[arg(long, conflicts_with = "account")]
+    none: bool,
+}
+
+async fn staff_mail(conn: &CliConnection, args: StaffMailArgs) -> Result<Exit, CliError> {
+    let account = args.account.unwrap_or_default();
+    let sender = if args.none { "no mailbox" } else { &account };
+    let done = format!("{sender} now sends mail to staff");
+    conn.submit(api::SetStaffMailboxRequest { request_id: String::new(), account }, &done).await
 }
 
 /// Disconnect an account from its adapter, and delete its secrets.

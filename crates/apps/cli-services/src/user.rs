@@ -184,7 +184,10 @@ async fn link(conn: &CliConnection, args: LinkArgs) -> Result<Exit, CliError> {
     let print = move |response: v1::CreatePasswordLinkResponse| {
         let link = response.link.unwrap_or_default();
         if wants_mail && !link.emailed {
-            eprintln!("no mail was sent, because the user has no address or no mailbox works");
+            eprintln!(
+                "no mail was sent, because the user has no address or no mailbox sends staff mail"
+            );
+            eprintln!("to choose a mailbox, run: antiphon channel staff-mail ACCOUNT");
         }
         outln!("{}", link.url);
     };

@@ -50,9 +50,9 @@ async fn change_password(
             reauthenticate(auth, call, "current_password", &request.current_password).await?;
         let mut user = read.value.clone();
         let password = auth.hasher.hash("new_password", &request.new_password, &user).await?;
-        user.set_password(password);
-        user.kept_session.clone_from(&caller.credential_id);
         let mut transaction = Transaction::default();
+        user.set_password(password, &mut transaction, auth.context.now_ms());
+        user.kept_session.clone_from(&caller.credential_id);
         transaction.update(&read, &user).use_reserve();
         Ok((transaction, v1::ChangePasswordResponse {}))
     };

@@ -19,6 +19,7 @@ mod first_admin;
 #[cfg(test)]
 mod fixture_test;
 mod jwt;
+mod mail;
 mod oidc;
 mod password;
 mod password_links;
@@ -130,6 +131,7 @@ pub async fn register(
         visitors::declare,
     ];
     registry.serve(&v1::SCHEMA, &handlers, auth.clone());
+    registry.timers.push(Arc::new(mail::NoticeTimer(auth.clone())));
     let watcher = authenticator::announce_changes(auth.clone());
     context.env.edge.spawn("credentials", watcher).detach();
     Ok(auth)

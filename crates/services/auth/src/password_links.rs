@@ -2,7 +2,8 @@
 //!
 //! A token is signed and not stored. It covers the user's generation and address, so setting a
 //! password, disabling the user, changing the address or rotating the cluster key revokes every link
-//! of that user. Opening a link changes nothing, because mail scanners open links too.
+//! of that user. An answer to its mail revokes one link. Opening a link changes nothing, because mail
+//! scanners open links too.
 //!
 //! Invariant: a link never yields a session, so it bypasses no second factor.
 
@@ -11,16 +12,17 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::{
-    Address, CONTROL_GROUP, DAY_MS, HOUR_MS, MINUTE_MS, OutboxMail, OutboxMessage, Purpose,
-    STAFF_THREAD_PREFIX, Stored, Transaction, locales, not_allowed, truncate,
+    Address, CONTROL_GROUP, Credential, DAY_MS, HOUR_MS, MINUTE_MS, OutboxMail, OutboxMessage,
+    Stored, Transaction, locales, not_allowed, truncate,
 };
 
 use crate::agents::{self, AgentEdit, Presence};
 use crate::stored::User;
-use crate::{Auth, jwt, people, users, v1};
+use crate::{Auth, jwt, mail, people, users, v1};
 
 /// How long an invitation works.
 pub(crate) const INVITATION_MS: u64 = 7 * DAY_MS;
+const _: () = assert!(INVITATION_MS <= Credential::LIFETIME_MS_MAX);
 /// How long an admin's link for a user with a password works.
 const ADMIN_LINK_MS: u64 = DAY_MS;
 /// How long a link for a forgotten password works.
@@ -55,6 +57,11 @@ fn sign(auth: &Auth, user: &User, expires_wall_ms: u64) -> String {
     auth.context.sign_token(&purpose(auth), payload.as_bytes())
 }
 
+fn credential(user: &User, expires_wall_ms: u64) -> Credential {
+    let link = format!("{}/{}/{expires_wall_ms}", user.name, user.generation);
+    Credential::new(CONTROL_GROUP, &["password link", &link])
+}
+
 /// Returns the expiry and the user name in a token that the cluster has signed.
 fn open(auth: &Auth, token: &str) -> Option<(u64, String)> {
     let payload = String::from_utf8(auth.context.verify_token(&purpose(auth), token)?).ok()?;
@@ -70,11 +77,15 @@ fn may_have_link(user: &User) -> bool {
 /// Returns the user of a token that still works.
 async fn user_of(auth: &Auth, token: &str) -> Result<Stored<User>, Refusal> {
     let invalid = || not_allowed("this link has expired or was already used; ask for a new one");
+    let (token, reference) = token.split_once('.').ok_or_else(invalid)?;
     let (expires_wall_ms, name) = open(auth, token).ok_or_else(invalid)?;
     let user = auth.get::<User>(&name).await?.ok_or_else(invalid)?;
+    let credential = credential(&user.value, expires_wall_ms);
     let is_valid = jwt::secrets_match(sign(auth, &user.value, expires_wall_ms), token)
         && auth.context.now_ms() < expires_wall_ms
-        && may_have_link(&user.value);
+        && may_have_link(&user.value)
+        && jwt::secrets_match(auth.context.credential_reference(&credential), reference)
+        && !auth.context.is_revoked(&credential).await?;
     if is_valid { Ok(user) } else { Err(invalid()) }
 }
 
@@ -92,14 +103,17 @@ pub(crate) async fn issue(
     expires_wall_ms: u64,
     mail_language: Option<&str>,
 ) -> v1::PasswordLink {
-    let url =
-        format!("{}/welcome#{}", auth.context.public_url(), sign(auth, user, expires_wall_ms));
+    let token = sign(auth, user, expires_wall_ms);
+    // With its reference, a link is recognized even in a mail that has nothing else of ours.
+    let reference = auth.context.credential_reference(&credential(user, expires_wall_ms));
+    let url = format!("{}/welcome#{token}.{reference}", auth.context.public_url());
     let mut link = v1::PasswordLink { url, expires_wall_ms, emailed: false };
     if let Some(language) = mail_language.filter(|_| !user.email.is_empty())
         && let Some(account) = working_mailbox(auth)
     {
         let to = Address { account, customer: user.email.clone() };
-        match enqueue(auth, &compose(auth, user, &link, (to, language))).await {
+        let kind = if user.has_joined() { "reset" } else { "invitation" };
+        match mail::enqueue(auth, to, kind, compose(auth, user, &link, language)).await {
             Ok(()) => link.emailed = true,
             Err(refused) => {
                 tracing::warn!(reason = ?refused.reason(), "failed to mail a password link");
@@ -109,14 +123,8 @@ pub(crate) async fn issue(
     link
 }
 
-fn compose(
-    auth: &Auth,
-    user: &User,
-    link: &v1::PasswordLink,
-    (to, language): (Address, &str),
-) -> OutboxMessage {
-    let company = Some(auth.context.company_name()).filter(|name| !name.is_empty());
-    let company = company.unwrap_or_else(|| "Antiphon".to_owned());
+fn compose(auth: &Auth, user: &User, link: &v1::PasswordLink, language: &str) -> OutboxMessage {
+    let company = mail::company(auth);
     let is_from_admin = link.expires_wall_ms > auth.context.now_ms() + ADMIN_LINK_MS / 2;
     let lifetime = match is_from_admin {
         true => locales::text(language, "server.people.oneDay"),
@@ -129,29 +137,14 @@ fn compose(
         false => ("server.people.inviteSubject", "server.people.inviteText"),
     };
     let subject = locales::format(language, subject, &values);
-    // The `channels` service recognizes an invitation by its thread.
-    let kind = if user.has_joined() { "reset" } else { "invitation" };
     OutboxMessage {
-        thread: format!("{STAFF_THREAD_PREFIX}{kind}/{}", auth.context.env.random.uuid()),
-        sequence: 1,
-        customer: to.clone(),
-        recipient: Some(to),
-        // The daily limit on automatic mail must not keep a person from signing in.
-        purpose: Purpose::Reply,
+        credential: Some(credential(user, link.expires_wall_ms)),
         language: language.to_owned(),
         text: locales::format(language, text, &values),
         mail: OutboxMail { subject, ..OutboxMail::default() },
         give_up_ms: link.expires_wall_ms,
         ..OutboxMessage::default()
     }
-}
-
-async fn enqueue(auth: &Auth, message: &OutboxMessage) -> Result<(), Refusal> {
-    let to = &message.customer;
-    let cell = auth.context.cluster.cell_for_customer(&to.account, &to.customer)?;
-    let mut transaction = Transaction::default();
-    auth.context.links.channels.get()?.enqueue(&mut transaction, message);
-    auth.context.store.commit(cell, transaction).await.map(drop)
 }
 
 async fn create(
@@ -166,6 +159,7 @@ async fn create(
         }
         let lifetime_ms = if user.has_joined() { ADMIN_LINK_MS } else { INVITATION_MS };
         user.link_expires_wall_ms = auth.context.now_ms() + lifetime_ms;
+        user.mail_language.clone_from(&request.language);
         Ok(())
     });
     let expires_wall_ms = updated.await?.unwrap_or_default().link_expires_wall_ms;
@@ -209,7 +203,11 @@ async fn mail_requested_link(auth: &Auth, email: &str, language: &str) -> Result
     if is_recent || !may_have_link(&read.value) {
         return Ok(());
     }
-    let user = User { link_requested_wall_ms: now_ms, ..read.value.clone() };
+    let user = User {
+        link_requested_wall_ms: now_ms,
+        mail_language: language.to_owned(),
+        ..read.value.clone()
+    };
     let mut transaction = Transaction::default();
     transaction.update(&read, &user);
     // Of several requests at once, only one commits.
@@ -243,13 +241,13 @@ async fn decide_password(
         user.display_name = people::display_name(&request.display_name, &user.email);
     }
     let password = auth.hasher.hash("password", &request.password, &user).await?;
-    user.set_password(password);
+    let mut transaction = Transaction::default();
+    user.set_password(password, &mut transaction, auth.context.now_ms());
     if user.display_name != read.value.display_name && !user.agent.is_empty() {
         let rename =
             AgentEdit { presence: Presence::Unchanged, renames: true, ..AgentEdit::add(&user) };
         agents::apply(auth, call, vec![rename]).await?;
     }
-    let mut transaction = Transaction::default();
     users::replace(auth, &read, &user, &mut transaction).await?;
     Ok((transaction, v1::UsePasswordLinkResponse { name: user.name }))
 }

@@ -222,6 +222,7 @@ async fn prepare_invitee(
     }
     user.disabled = false;
     user.imported = false;
+    user.mail_language.clone_from(&request.language);
     user.link_expires_wall_ms = auth.context.now_ms() + INVITATION_MS;
     Ok(())
 }

@@ -46,7 +46,7 @@ async fn start_with_mailbox() -> (Node, Arc<dyn Channels>) {
     .await;
     node.routing.lock().toml = ROUTING.to_owned();
     let memory = MemoryChannels::default();
-    let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
+    let mailbox = ChannelInfo { is_email: true, sends_staff_mail: true, ..ChannelInfo::default() };
     memory.accounts.lock().insert("mail".to_owned(), mailbox);
     let channels: Arc<dyn Channels> = Arc::new(memory);
     node.context.links.channels.set(&channels);

@@ -12,7 +12,7 @@ use service_kit::{
     CONTROL_GROUP, Entity as _, Scan, SealedValue, Stored, Transaction, not_allowed, require,
 };
 
-use crate::stored::{PasswordHash, SetupDone, User};
+use crate::stored::{PasswordHash, PasswordNotice, SetupDone, User};
 use crate::{Auth, DEV_TOKEN, samples, totp, v1};
 
 /// The index key of enabled admins.
@@ -78,10 +78,24 @@ impl User {
         self.ended_sessions.clear();
     }
 
-    pub(crate) fn set_password(&mut self, password: PasswordHash) {
+    /// Replaces the password, and adds its announcement to the transaction that stores the user.
+    pub(crate) fn set_password(
+        &mut self,
+        password: PasswordHash,
+        transaction: &mut Transaction,
+        now_ms: u64,
+    ) {
         self.password = Some(password);
         self.sample = false;
         self.revoke_tokens();
+        if !self.email.is_empty() {
+            transaction.put(&PasswordNotice {
+                id: format!("{}/{}", self.name, self.generation),
+                email: self.email.clone(),
+                language: self.mail_language.clone(),
+                wall_ms: now_ms,
+            });
+        }
     }
 
     /// Refuses a user whose credentials the identity provider manages.
@@ -311,9 +325,9 @@ async fn reset_password(
     let owner = auth.get::<User>(&request.name).await?;
     let owner = owner.ok_or_else(|| not_found(User::KIND, &request.name))?.value;
     let password = auth.hasher.hash("password", &request.password, &owner).await?;
-    let updated = update(auth, call, (&request.request_id, &request.name), |user, _| {
+    let updated = update(auth, call, (&request.request_id, &request.name), |user, transaction| {
         user.require_local()?;
-        user.set_password(password.clone());
+        user.set_password(password.clone(), transaction, auth.context.now_ms());
         Ok(())
     });
     Ok(v1::ResetPasswordResponse { user: updated.await? })

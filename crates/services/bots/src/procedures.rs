@@ -22,6 +22,7 @@ mod rules_test;
 mod runs;
 #[cfg(test)]
 mod service_test;
+mod staff;
 mod template;
 
 pub(crate) use gate::{Denial, ToolRules};

@@ -100,6 +100,9 @@ impl Service {
             }
             Err(denial) => return Ok(Err(denial)),
         };
+        if self.exceeds_customer_limit(cell, &run).await? {
+            return Ok(Err(Denial::Unavailable("the customer has reached the daily limit")));
+        }
         request.run_id.clone_from(&run.run_id);
         let run_id = run.run_id.clone();
         let mut writes = Transaction::default();

@@ -258,7 +258,7 @@ impl Service {
             Err(Denial::Unconfirmed(_) | Denial::Unverified) => return Handled::Proposal(call),
             // The test panel shows what would be called.
             Err(Denial::Unavailable(_)) if turn.is_trial => return Handled::Proposal(call),
-            Err(Denial::Unavailable(problem)) => {
+            Err(Denial::Unavailable(problem) | Denial::Forbidden(problem)) => {
                 log_failure(&turn.conversation.account, problem);
                 return Handled::Failure;
             }

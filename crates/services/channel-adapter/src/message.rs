@@ -241,7 +241,7 @@ pub struct OutboundMessage {
     /// The [`InboundMessage::thread`] of the customer's latest message. May be empty.
     pub thread: String,
     /// A signed token that identifies the ticket when the customer's reply repeats it. It has
-    /// at most 64 lowercase letters, digits and hyphens, and may be empty.
+    /// at most 128 lowercase letters, digits and hyphens, and may be empty.
     pub reply_token: String,
     /// The address of the account's webhook, for providers that take it with each message.
     pub webhook_url: String,

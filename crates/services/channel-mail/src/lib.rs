@@ -26,6 +26,7 @@ mod mailbox;
 mod mime;
 mod mx;
 mod quotes;
+mod searchable;
 mod sender;
 mod settings;
 mod smtp;
@@ -63,6 +64,7 @@ pub use compose::{Composed, Origin, compose_mail};
 pub use consent::{Consent, Granted, Hosting};
 pub use inbound::{STAFF_TOKEN, read_mail, release_mail};
 pub use mailbox::DOWNLOAD_BYTES_MAX;
+pub use searchable::{SearchableMail, searchable};
 pub use settings::SPEC;
 pub use suggest::{SuggestedServer, Suggestion, suggest_servers};
 

@@ -25,7 +25,7 @@ static FORWARD_SUBJECT: LazyLock<Regex> =
 static REPLY_SUBJECT: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"(?i)^(?:\[[^\]]*\] ?)*(?:re|aw|antw|sv|回复|答复|回覆) ?[:：]"));
 static OWN_ID: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"antiphon\.[0-9a-f]{32}(?:\.([a-z0-9-]{1,64}))?@([A-Za-z0-9.-]*[A-Za-z0-9])")
+    pattern(r"antiphon\.[0-9a-f]{32}(?:\.([a-z0-9-]{1,128}))?@([A-Za-z0-9.-]*[A-Za-z0-9])")
 });
 
 /// Returns the Message-ID of an outbound mail, without angle brackets, or `None` if the key or the

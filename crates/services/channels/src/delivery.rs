@@ -465,6 +465,8 @@ async fn send_link(
             text: locales::format(&language, "server.channels.link", &[("link", url.as_str())]),
             mail: OutboxMail { subject, ..OutboxMail::default() },
             give_up_ms: resume.expires_wall_ms,
+            credential: Some(resume.credential()?),
+            language,
             ..OutboxMessage::default()
         };
         let mut writes = Transaction::default();
@@ -546,6 +548,9 @@ async fn redeem(
 ) -> Result<v1::RedeemResumeLinkResponse, Refusal> {
     validate::request_id(&request.request_id)?;
     let resume = Resume::verify(&service.context, &request.token)?;
+    if service.context.is_revoked(&resume.credential()?).await? {
+        return Err(invalid_link());
+    }
     let (_, id) = locate_conversation(&resume.conversation_id)?;
     let found = service.context.api.conversation_as_system(&id).await?;
     let issuer = service.context.links.visitor_tokens.get()?;

@@ -146,20 +146,7 @@ impl Service {
     /// Stores events in order. One that can be neither stored nor held stops the later ones.
     async fn accept_lane(&self, account: &str, events: Vec<Event>) -> Result<(), Refusal> {
         for event in events {
-            let stored = match event {
-                Event::Message(message) if self.is_own_mail(&message) => {
-                    Box::pin(self.suspend_own_mail(account, &message)).await
-                }
-                Event::Message(message) if answers_staff_mail(&message) => {
-                    Box::pin(self.suspend_staff_answer(account, &message)).await
-                }
-                Event::Message(message) => {
-                    self.accept(account, &message, Screening::Required).await
-                }
-                Event::Report(report) => self.store_report(account, &report).await,
-                Event::Suspended(data) => Box::pin(self.accept_doubtful(account, data)).await,
-            };
-            let stored = match stored {
+            let stored = match Box::pin(self.accept_event(account, event)).await {
                 Err(refused) if refused == no_room() && self.is_mailbox(account) => {
                     Box::pin(self.leave_in_mailbox(account)).await
                 }
@@ -171,6 +158,23 @@ impl Service {
             }
         }
         Ok(())
+    }
+
+    async fn accept_event(&self, account: &str, event: Event) -> Result<(), Refusal> {
+        let Some(event) = Box::pin(self.without_credentials(account, event)).await? else {
+            return Ok(());
+        };
+        match event {
+            Event::Message(message) if self.is_own_mail(&message) => {
+                Box::pin(self.suspend_own_mail(account, &message)).await
+            }
+            Event::Message(message) if answers_staff_mail(&message) => {
+                Box::pin(self.suspend_staff_answer(account, &message)).await
+            }
+            Event::Message(message) => self.accept(account, &message, Screening::Required).await,
+            Event::Report(report) => self.store_report(account, &report).await,
+            Event::Suspended(data) => Box::pin(self.accept_doubtful(account, data)).await,
+        }
     }
 
     /// Stores, holds or suspends a message.
@@ -219,9 +223,11 @@ impl Service {
         let placed = self.place(&mut incoming).await;
         let is_request = !matches!(placed, Ok(Some(_)));
         if screening == Screening::Required
-            && let Some(objection) = Box::pin(self.screen(&incoming, message, is_request)).await
+            && let Some((cause, reason)) =
+                Box::pin(self.screen(&incoming, message, is_request)).await
         {
-            return Box::pin(self.suspend_screened(incoming, message, original, objection)).await;
+            return Box::pin(self.suspend_screened(incoming, message, original, cause, reason))
+                .await;
         }
         self.store_files(&mut incoming, message).await?;
         let reason = match ahead {

@@ -14,6 +14,8 @@
 //! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
 //! | `screening`, `budget` | Blocked senders, and senders who write too much. |
 //! | `suspended`, `suspended_room`, `release` | Messages that wait for a person's decision. |
+//! | `credentials`, `masking` | Links and codes that come back in answers. |
+//! | `staff_mailbox`, `staff_mail` | The sender of mail to staff, and what became of that mail. |
 //! | `outbox`, `sending`, `reports` | Sending messages in order, and reporting their states. |
 //! | `routing`, `failover`, `schedule` | Where a ticket's replies go, failover and failback. |
 //! | `health`, `tasks` | Probes, polling and the other loops of each account. |
@@ -28,6 +30,9 @@ mod acknowledgment;
 mod breaker;
 mod budget;
 mod compose;
+mod credentials;
+#[cfg(test)]
+mod credentials_test;
 mod delivery;
 mod failover;
 #[cfg(test)]
@@ -75,6 +80,7 @@ mod service;
 mod service_test;
 mod settings;
 mod staff_mail;
+mod staff_mailbox;
 mod suspended;
 mod suspended_room;
 mod tasks;

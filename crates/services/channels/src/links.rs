@@ -6,8 +6,8 @@ use requests::errors::{RefusalExt as _, refusal};
 use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
-    Address, ChannelInfo, Channels, DataSubject, Entity, OutboxMessage, PersonalData, Scan, Stored,
-    Transaction, not_allowed,
+    Address, ChannelInfo, Channels, CodeMessage, DataSubject, Entity, OutboxMessage, PersonalData,
+    Scan, Stored, Transaction, not_allowed,
 };
 
 use crate::masking::{mask_mail, mask_text};
@@ -54,6 +54,7 @@ impl Channels for Service {
             hotline: settings.hotline,
             fallback_accounts: settings.fallback_accounts,
             is_down: !self.is_usable(account),
+            sends_staff_mail: self.sends_staff_mail(account),
         })
     }
 
@@ -94,7 +95,8 @@ impl Channels for Service {
         Ok(())
     }
 
-    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
+    async fn send(&self, to: &Address, code: CodeMessage<'_>) -> Result<(), Refusal> {
+        let CodeMessage { key, text, language, credential } = code;
         let to = identity(&to.account, &to.customer);
         self.control::<Account>(&to.account).ok_or_else(|| no_adapter(&to.account))?;
         if !self.is_usable(&to.account) {
@@ -115,6 +117,9 @@ impl Channels for Service {
         let purpose = Purpose::Announcement;
         for (index, mut part) in rules::split(message, &allowance.limits).into_iter().enumerate() {
             part.mail = Some(mail.clone());
+            if self.is_mailbox(&to.account) {
+                part.add_reference(&self.context.credential_reference(credential), language);
+            }
             part.key =
                 hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
             let sent = Seen { id: part.key.clone(), wall_ms: self.context.now_ms() };
@@ -200,6 +205,9 @@ impl Service {
             data.push((SuspendedMessage::KIND, suspended_json(&body)));
         }
         for queued in store.scan_values::<Queued>(cell, of_identity::<Queued>(identity)).await? {
+            if queued.is_for_staff() || !queued.credential_reference.is_empty() {
+                continue;
+            }
             let text = mask_text(&queued.content.unwrap_or_default().text);
             data.push((Queued::KIND, json!({"queuedWallMs": queued.queued_wall_ms, "text": text})));
         }

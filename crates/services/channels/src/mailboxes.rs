@@ -40,6 +40,7 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::FindTestMailRequest => Box::pin(find_test(service, request, call)).await,
     v1::ConnectMailboxRequest => Box::pin(connect(service, request, call)).await,
     v1::ListUndeliveredStaffMailRequest => service.undelivered_staff_mail().await,
+    v1::SetStaffMailboxRequest => service.set_staff_mailbox(request, call).await,
     v1::PreviewAcknowledgmentRequest => Ok(service.preview_acknowledgment(request)),
 });
 

@@ -1,7 +1,8 @@
 //! Hides credentials from staff: the tokens of resume, survey, confirmation and password links, reply
 //! tokens and verification codes.
 //!
-//! They come back in the quoted part of an answer, in an out-of-office reply or in a bounce.
+//! This is for text that has no reference, such as a pasted link or a server's error. It cannot know
+//! every encoding, so answers to our own mails go through [`crate::credentials`] first.
 //!
 //! Invariant: masking replaces single bytes with `x`, so a mail keeps its size and its encodings.
 

@@ -154,6 +154,11 @@ impl Queued {
         Some(ticket_id)
     }
 
+    /// Returns true for a mail to a staff user.
+    pub(crate) fn is_for_staff(&self) -> bool {
+        self.thread.starts_with(service_kit::STAFF_THREAD_PREFIX)
+    }
+
     /// Returns true if the message is an entry of a ticket, which shows its state.
     pub(crate) fn is_entry(&self) -> bool {
         self.is_ticket && self.sequence > 0

@@ -95,6 +95,8 @@ impl Service {
         };
         let recipient = message.recipient.clone().unwrap_or_default();
         let not_before_wall_ms = message.not_before_ms;
+        let credential = message.credential.as_ref();
+        let reference = credential.map(|credential| self.context.credential_reference(credential));
         Queued {
             thread: message.thread.clone(),
             sequence: message.sequence,
@@ -105,6 +107,7 @@ impl Service {
             purpose: purpose.into(),
             language: message.language.clone(),
             is_external: !self.route_to(&message.customer).is_widget,
+            credential_reference: reference.unwrap_or_default(),
             queued_wall_ms: now_ms,
             not_before_wall_ms,
             give_up_wall_ms: match message.give_up_ms {
@@ -304,9 +307,12 @@ impl Run<'_> {
         }
         let Some(route) = self.destination(&sending.message).await? else {
             let message = &sending.message;
-            let delivery = match message.is_ticket && message.follows_route() {
-                true => Delivery::InWidget,
-                false => message.unsent("the customer has no address that a channel reaches"),
+            let delivery = if message.is_ticket && message.follows_route() {
+                Delivery::InWidget
+            } else if message.is_for_staff() {
+                message.unsent("no mailbox is chosen for mail to staff")
+            } else {
+                message.unsent("the customer has no address that a channel reaches")
             };
             sending.finish(&delivery, "").await?;
             return Ok(ControlFlow::Continue(()));
@@ -340,6 +346,11 @@ impl Run<'_> {
         let customer = message.customer();
         // A message waits for an account that was disconnected, as for one that is down.
         let external = |to: &Address| Route { is_widget: false, ..service.route_to(to) };
+        if message.is_for_staff() {
+            // An admin may have chosen another mailbox since the mail was enqueued.
+            let mailbox = service.context.staff_mailbox(service);
+            return Ok(mailbox.map(|account| external(&identity(&account, &customer.customer))));
+        }
         if let Some(recipient) = message.fixed_recipient() {
             return Ok(Some(external(&recipient)));
         }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::breaker::PROBE_TIMEOUT_MAX;
 use crate::health::TICK;
+use crate::masking::mask_text;
 use crate::model::{WEEK_MS, hash};
 use crate::rules::millis;
 use crate::service::{Connection, Service};
@@ -239,6 +240,10 @@ impl Service {
         connection: &Connection,
         outgoing: Outgoing,
     ) -> Result<Vec<u8>, ProviderError> {
+        // The node that chose the account may have an older replica than this one.
+        if outgoing.is_for_staff && !self.sends_staff_mail(account) {
+            return Err(unavailable("the mailbox does not send mail to staff"));
+        }
         let owner = Address { account: outgoing.owner_account, customer: outgoing.owner_customer };
         let mut files = Vec::new();
         for attached in outgoing.files {
@@ -275,7 +280,12 @@ impl Service {
         let local = self.local(account);
         let send = connection.adapter.send(&message);
         let sent = local.monitor.watch(self.observe(account, CALL_TIMEOUT, send)).await;
-        sent.map(String::into_bytes)
+        // A spam filter can name the link to which it objects.
+        sent.map(String::into_bytes).map_err(|error| match error {
+            ProviderError::Refused(reason) => ProviderError::Refused(mask_text(&reason)),
+            ProviderError::Unavailable(reason) => ProviderError::Unavailable(mask_text(&reason)),
+            error => error,
+        })
     }
 
     /// Returns the new cursor after every event is stored.

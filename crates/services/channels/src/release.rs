@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use channel_adapter::ProviderError;
+use channel_adapter::{Event, ProviderError};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use records::Record;
@@ -86,6 +86,11 @@ impl Service {
             let remark = format!("[Only the first {bytes} of {size} bytes could be read.]");
             message.text = format!("{remark}\n{}", message.text);
         }
+        // Of a large mail, only the start was searched when it arrived.
+        let searched = self.without_credentials(&entry.account, Event::Message(message));
+        let Some(Event::Message(message)) = Box::pin(searched).await? else {
+            return Ok(());
+        };
         self.accept(&entry.account, &message, Screening::Waived).await
     }
 

@@ -204,10 +204,13 @@ impl Service {
         let down = down.unwrap_or_default();
         let hotline = self.settings(&down.account).hotline;
         let mut link = String::new();
+        let mut credential = None;
         let recipient = routing.route().identity();
         if self.may_receive_link(thread, &recipient).await {
             let nonce = hash(&[&routing.ticket_id, &now_ms.to_string()]);
-            link = self.resume_url(&Resume::new(&thread.conversation_id, &nonce, now_ms));
+            let resume = Resume::new(&thread.conversation_id, &nonce, now_ms);
+            link = self.resume_url(&resume);
+            credential = resume.credential().ok().filter(|_| !link.is_empty());
         }
         let fill = |key, name: &str, value: &str| {
             (!value.is_empty()).then(|| locales::format(&language, key, &[(name, value)]))
@@ -226,6 +229,8 @@ impl Service {
             purpose: service_kit::Purpose::Announcement,
             text: Vec::from_iter(lines.into_iter().flatten()).join("\n"),
             give_up_ms: now_ms + RESUME_TTL_MS,
+            credential,
+            language,
             ..OutboxMessage::default()
         }
     }

@@ -141,7 +141,8 @@ impl Service {
         mut incoming: Incoming,
         message: &InboundMessage,
         original: Bytes,
-        (cause, reason): Objection,
+        cause: SuspensionCause,
+        reason: &str,
     ) -> Result<(), Refusal> {
         let mut writes = Transaction::default();
         writes.put(&Seen { id: screened_id(&incoming), wall_ms: self.context.now_ms() });

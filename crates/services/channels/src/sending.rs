@@ -261,14 +261,20 @@ impl<'a> Sending<'a> {
         if let Some(ticket_id) = self.message.continued_ticket() {
             whole.reply_token = tokens::reply_token(&self.service.context, ticket_id);
         }
-        if self.message.thread.starts_with(service_kit::STAFF_THREAD_PREFIX) {
+        if self.message.is_for_staff() {
             channel_mail::STAFF_TOKEN.clone_into(&mut whole.reply_token);
+            // Nothing that an inbound message has stored may redirect it.
+            whole.recipient.clone_from(&route.address);
             whole.is_automatic = true;
+            whole.is_for_staff = true;
         }
-        match self.service.is_mailbox(&route.account) {
-            true => vec![whole],
-            false => rules::split(whole, &allowance.limits),
+        if !self.service.is_mailbox(&route.account) {
+            return rules::split(whole, &allowance.limits);
         }
+        if !self.message.credential_reference.is_empty() {
+            whole.add_reference(&self.message.credential_reference, &self.message.language);
+        }
+        vec![whole]
     }
 
     /// Checks that `count` parts may be sent, and marks the message as started. Automatic mail is

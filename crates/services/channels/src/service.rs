@@ -101,7 +101,7 @@ impl Service {
         self.control::<Account>(account).and_then(|account| account.settings).unwrap_or_default()
     }
 
-    fn exchanges_mail(&self, settings: ChannelSettings) -> bool {
+    pub(crate) fn exchanges_mail(&self, settings: ChannelSettings) -> bool {
         let factory = self.factories.get(settings.adapter.as_str());
         let options = settings.options.into_iter().collect();
         factory.is_some_and(|factory| factory.is_email(&options))
@@ -114,8 +114,10 @@ impl Service {
 
     /// Returns true if an account has an adapter whose senders cannot be forged, unlike mail and SMS.
     pub(crate) fn authenticates_senders(&self, account: &str) -> bool {
-        let settings = self.settings(account);
+        let account = self.control::<Account>(account).unwrap_or_default();
+        let settings = account.settings();
         self.factories.contains_key(settings.adapter.as_str())
+            && !account.has_forgeable_webhooks
             && settings.adapter != "twilio"
             && !self.exchanges_mail(settings)
     }

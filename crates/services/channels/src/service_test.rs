@@ -120,10 +120,13 @@ async fn message_outside_a_conversation_is_sent_once_and_erasure_leaves_no_addre
     node.write(MAIL, &ann.customer, "hello").await;
     node.world.close("c2-1");
     let channels = node.context.links.channels.get().unwrap();
+    let credential = &service_kit::Credential::new(2, &["code"]);
+    let code = service_kit::CodeMessage { key: "key", text: "123456", language: "en", credential };
     for _ in 0..2 {
-        channels.send(&ann, "key", "sorry").await.unwrap();
+        channels.send(&ann, code).await.unwrap();
     }
-    assert_eq!(node.sent(MAIL), ["sorry"]);
+    assert_eq!(node.sent(MAIL).len(), 1);
+    assert_eq!(node.last_sent(MAIL).reply_token, node.context.credential_reference(credential));
     wait(1).await;
     let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: ann, conversation_ids: vec!["c2-1".into()] };

@@ -71,8 +71,17 @@ fn add_listed(senders: &mut Vec<String>, address: &str, count_max: usize) -> Res
 
 impl Service {
     /// Adds an address to an account's `allowed_senders`. This is idempotent.
-    pub(crate) async fn allow_sender(&self, name: &str, address: &str) -> Result<(), Refusal> {
-        let stored = existing(self, name).await?;
+    pub(crate) async fn allow_sender(
+        &self,
+        name: &str,
+        address: &str,
+        call: &ForwardCall,
+    ) -> Result<(), Refusal> {
+        let stored = self.context.store.existing::<Account>(CONTROL_GROUP, name).await?;
+        // Supervisors screen the mail of the staff mailbox too.
+        if principal(call)?.role() != Role::Supervisor {
+            stored.value.authorize_change(call)?;
+        }
         let mut account = stored.value.clone();
         let settings = account.settings.get_or_insert_default();
         add_listed(&mut settings.allowed_senders, address, ALLOWED_SENDERS_MAX)?;
@@ -92,7 +101,7 @@ async fn add_form_sender(
 ) -> Result<v1::AddFormSenderResponse, Refusal> {
     require(request.address.contains('@'), "address", "must be an email address")?;
     let rule = || async {
-        let stored = existing(service, &request.account).await?;
+        let stored = changeable(service, &request.account, call).await?;
         let mut account = stored.value.clone();
         let settings = account.settings.get_or_insert_default();
         add_listed(&mut settings.form_senders, &request.address, FORM_SENDERS_MAX)?;
@@ -144,6 +153,7 @@ fn describe(
     };
     channel.public_address = settings.public_address_or_own();
     channel.adapter = settings.adapter;
+    channel.sends_staff_mail = account.is_some_and(|account| account.sends_staff_mail);
     channel.email = service.is_mailbox(name);
     channel.display_name = service.display_name(name);
     // The local replica can be behind the record that the caller has read.
@@ -339,7 +349,9 @@ pub(crate) async fn change(
     settings: &ChannelSettings,
 ) -> Result<(Account, Transaction), Refusal> {
     let store = &service.context.store;
+    account.authorize_change(call)?;
     let spec = spec_of(service, settings)?;
+    service.note_connection(call, &mut account, settings).await?;
     let before = account.settings();
     let mut options = BTreeMap::new();
     if before.adapter == settings.adapter {
@@ -376,8 +388,15 @@ pub(crate) async fn change(
     Ok((account, writes))
 }
 
-async fn existing(service: &Service, name: &str) -> Result<Stored<Account>, Refusal> {
-    service.context.store.existing(CONTROL_GROUP, name).await
+/// Returns an account that the caller may change.
+async fn changeable(
+    service: &Service,
+    name: &str,
+    call: &ForwardCall,
+) -> Result<Stored<Account>, Refusal> {
+    let stored = service.context.store.existing::<Account>(CONTROL_GROUP, name).await?;
+    stored.value.authorize_change(call)?;
+    Ok(stored)
 }
 
 async fn delete(
@@ -389,7 +408,7 @@ async fn delete(
     let name = &request.account;
     let rule = || async {
         let mut writes = Transaction::default();
-        let stored = existing(service, name).await?;
+        let stored = changeable(service, name, call).await?;
         writes.require_unchanged(&stored).delete::<Account>(name);
         writes.delete::<SealedValue>(&tokens_name(&stored.value));
         writes.delete::<SealedValue>(&secret_name(name)).delete::<Health>(name);
@@ -424,7 +443,7 @@ async fn set_enabled(
     call: &ForwardCall,
 ) -> Result<v1::SetChannelEnabledResponse, Refusal> {
     let rule = || async {
-        let stored = existing(service, &request.account).await?;
+        let stored = changeable(service, &request.account, call).await?;
         let account = Account { disabled: !request.enabled, ..stored.value.clone() };
         let mut writes = Transaction::default();
         writes.update(&stored, &account).use_reserve();

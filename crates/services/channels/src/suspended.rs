@@ -54,7 +54,7 @@ pub(crate) fn remove(writes: &mut Transaction, id: &str) {
     writes.delete::<SuspendedMessage>(id).delete::<SuspendedBody>(id);
 }
 
-fn to_cause(cause: channel_adapter::SuspensionCause) -> SuspensionCause {
+pub(crate) fn to_cause(cause: channel_adapter::SuspensionCause) -> SuspensionCause {
     match cause {
         channel_adapter::SuspensionCause::Forged => SuspensionCause::Forged,
         channel_adapter::SuspensionCause::Spam => SuspensionCause::Spam,
@@ -185,6 +185,28 @@ impl Service {
             ..Suspended::default()
         };
         self.suspend_data(Transaction::default(), account, data, cause, Some(message)).await
+    }
+
+    /// Lists a mail that may quote a credential, with nothing but its sender and its size.
+    pub(crate) async fn suspend_without_content(
+        &self,
+        account: &str,
+        sender: &str,
+        raw: &[u8],
+        cause: SuspensionCause,
+    ) -> Result<(), Refusal> {
+        let start = String::from_utf8_lossy(&raw[..raw.len().min(RAW_BYTES_MAX)]);
+        let key = hash(&[account, sender, &start]);
+        let reason = "it may quote a personal link or code, so its content was not kept";
+        let entry = SuspendedMessage {
+            sender: truncate(sender, ID_BYTES_MAX).to_owned(),
+            size_bytes: raw.len() as u64,
+            cause: cause.into(),
+            ..self.new_entry(account, &key, reason)?
+        };
+        let mut writes = Transaction::default();
+        writes.create(&Seen { id: key, wall_ms: entry.received_wall_ms });
+        self.store_suspended(writes, entry, SuspendedBody::default()).await
     }
 
     /// Suspends a message that no customer can be found for.
@@ -464,10 +486,10 @@ async fn release(
         let body = visible(service, &request.id, call).await?;
         let entry = body.value.entry();
         if !entry.releasable {
-            return Err(not_allowed("the message has no usable sender, so it cannot be released"));
+            return Err(not_allowed("a message without a sender or content cannot be released"));
         }
         if request.always_allow {
-            service.allow_sender(&entry.account, &entry.sender).await?;
+            service.allow_sender(&entry.account, &entry.sender, call).await?;
         }
         let release_wall_ms = service.context.now_ms();
         let released = SuspendedBody { release_wall_ms, attempts: 0, ..body.value.clone() };

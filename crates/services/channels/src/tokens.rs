@@ -8,10 +8,12 @@ use channel_mail::STAFF_TOKEN;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
 use ring::hmac;
-use service_kit::{HOUR_MS, ServiceContext, hex};
+use service_kit::{Credential, HOUR_MS, ServiceContext, hex, locate_conversation};
 
 use crate::model::hash;
 
+/// Joins a reply token and the reference of the credential that the same mail carries.
+pub(crate) const REFERENCE_SEPARATOR: &str = "--";
 const MAC_BYTES: usize = 12;
 const REPLY: &str = "channel reply token";
 const RESUME: &str = "channel resume link";
@@ -46,6 +48,7 @@ pub(crate) fn reply_token(context: &ServiceContext, ticket_id: &str) -> String {
 /// Returns the ticket of a genuine reply token. Tokens outlive key rotations, because a customer can
 /// answer an old mail.
 pub(crate) fn replied_to(context: &ServiceContext, token: &str) -> Option<String> {
+    let token = token.split_once(REFERENCE_SEPARATOR).map_or(token, |(token, _reference)| token);
     verify(context, REPLY, token).map(|(payload, _)| payload.to_ascii_uppercase())
 }
 
@@ -69,6 +72,12 @@ impl Resume {
             nonce: nonce.chars().take(16).collect(),
             expires_wall_ms: now_ms + RESUME_TTL_MS,
         }
+    }
+
+    /// Identifies the link for its revocation. Fails if the conversation's ID is malformed.
+    pub(crate) fn credential(&self) -> Result<Credential, Refusal> {
+        let (cell, id) = locate_conversation(&self.conversation_id)?;
+        Ok(Credential::new(cell, &[RESUME, &id, &self.nonce]))
     }
 
     pub(crate) fn sign(&self, context: &ServiceContext) -> String {

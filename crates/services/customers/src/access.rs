@@ -15,7 +15,7 @@ use types::routing_config::ChannelAccountConfig;
 
 use crate::Service;
 use crate::history::{CELL_DEADLINE_MS, open_request};
-use crate::stored::Profile;
+use crate::stored::{Member, Profile};
 
 /// The scope with which the company's backend vouches for identities.
 const VERIFY_SCOPE: &str = "customers:verify";
@@ -127,6 +127,39 @@ impl Service {
             true => Ok(true),
             false => verdict,
         }
+    }
+
+    /// Returns the members of a visible profile whose orders the caller may read. Staff can create a
+    /// profile for any address, so a member must be verified, or have a request that the caller sees.
+    pub(crate) async fn members_with_orders<'a>(
+        &self,
+        caller: &Principal,
+        profile: &'a Profile,
+    ) -> Result<Vec<&'a Member>, Refusal> {
+        let mut members = Vec::new();
+        for member in &profile.members {
+            let identity =
+                Address { account: member.account.clone(), customer: member.address.clone() };
+            // An identity that an agent merely added must not reveal its owner's orders.
+            if profile.is_established(member)
+                && (member.verified
+                    || sees_everything(caller)
+                    || self.sees_request_of(caller, &identity).await?)
+            {
+                members.push(member);
+            }
+        }
+        Ok(members)
+    }
+
+    async fn sees_request_of(
+        &self,
+        caller: &Principal,
+        identity: &Address,
+    ) -> Result<bool, Refusal> {
+        let requests = self.context.links.customer_requests.get()?;
+        let standing = requests.standing(caller, identity).await?;
+        Ok(standing == Standing::Visible || self.serves_now(caller, identity).await)
     }
 
     /// Returns true if an identity has made requests, and the caller sees none of them.

@@ -10,7 +10,10 @@ use proto_api::v1::{ConversationSummary, Refusal, SupervisorServiceGetTranscript
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::validate;
-use service_kit::{Address, Stored, Transaction, VERIFICATION_CODE_PREFIX, locales, not_allowed};
+use service_kit::{
+    Address, CodeMessage, Credential, Stored, Transaction, VERIFICATION_CODE_PREFIX, locales,
+    not_allowed,
+};
 
 use crate::model::{address_of, cell_of, hash_of};
 use crate::profiles::require_member;
@@ -41,6 +44,12 @@ fn code_id(profile: &Profile, identity: &Address) -> String {
     format!("{}/{}", profile.id, hash_of(identity))
 }
 
+impl Code {
+    pub(crate) fn credential(&self, cell: u32) -> Credential {
+        Credential::new(cell, &["verification code", &self.id, &self.expires_wall_ms.to_string()])
+    }
+}
+
 async fn send(
     service: &Service,
     request: &v1::SendVerificationCodeRequest,
@@ -65,6 +74,12 @@ async fn send(
         expires_wall_ms: service.context.now_ms() + LIFETIME_MS,
         ..Code::default()
     });
+    let credential = &code.credential(cell);
+    if service.context.is_revoked(credential).await? {
+        return Err(not_allowed(
+            "an answer by email has revoked the code; try again in ten minutes",
+        ));
+    }
     if !code.request_ids.contains(&request.request_id) {
         if code.request_ids.len() >= SENDS_MAX || code.attempts >= ATTEMPTS_MAX {
             let message = "too many attempts to verify this identity; try again in ten minutes";
@@ -77,10 +92,10 @@ async fn send(
     }
     let marked = format!("{VERIFICATION_CODE_PREFIX}{}", code.digits);
     let values = [("code", marked.as_str())];
-    let text =
-        locales::format(&profile.details().language, "server.customers.verificationCode", &values);
-    let key = format!("code-{}", request.request_id);
-    channels.send(&identity, &key, &text).await?;
+    let language = &profile.details().language;
+    let text = &locales::format(language, "server.customers.verificationCode", &values);
+    let key = &format!("code-{}", request.request_id);
+    channels.send(&identity, CodeMessage { key, text, language, credential }).await?;
     Ok(v1::SendVerificationCodeResponse {})
 }
 
@@ -182,6 +197,9 @@ async fn confirm(
         let before = before.ok_or_else(wrong)?;
         let mut code = before.value.clone();
         if code.attempts >= ATTEMPTS_MAX || code.expires_wall_ms <= service.context.now_ms() {
+            return Err(wrong());
+        }
+        if service.context.is_revoked(&code.credential(cell)).await? {
             return Err(wrong());
         }
         // The attempt counts before the comparison, so that concurrent guesses are limited too.

@@ -177,9 +177,11 @@ async fn get_records(
 ) -> Result<v1::GetCrmRecordsResponse, Refusal> {
     let found = service.visible(&request.customer_id, call).await?;
     let profile = &found.value;
-    // An identity that an agent merely added must not reveal its owner's orders.
-    let established = (profile.members.iter()).filter(|member| profile.is_established(member));
-    let body = request_body(Some(profile), established);
+    let members = service.members_with_orders(service_kit::principal(call)?, profile).await?;
+    if members.is_empty() {
+        return Ok(v1::GetCrmRecordsResponse::default());
+    }
+    let body = request_body(Some(profile), members.into_iter());
     let Some(answer) = look_up(service, &profile.members, body).await? else {
         return Ok(v1::GetCrmRecordsResponse::default());
     };

@@ -1,6 +1,7 @@
 //! Tests of `CustomerService`, on in-memory stores and a fake engine.
 
 mod callers_test;
+mod escalation_test;
 mod late_pass_test;
 
 use std::sync::Arc;
@@ -62,8 +63,12 @@ impl Channels for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
         Some(ChannelInfo { is_email: account.starts_with("mail"), ..ChannelInfo::default() })
     }
-    async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
-        self.0.lock().push(text.to_owned());
+    async fn send(
+        &self,
+        _: &Address,
+        message: service_kit::CodeMessage<'_>,
+    ) -> Result<(), Refusal> {
+        self.0.lock().push(message.text.to_owned());
         Ok(())
     }
     fn mailbox_for(&self, _: &str) -> Option<String> {
@@ -93,6 +98,9 @@ impl PersonalData for Others {
 #[async_trait::async_trait]
 impl CustomerRequests for Others {
     async fn standing(&self, _: &Principal, identity: &Address) -> Result<Standing, Refusal> {
+        if identity.customer == "silent" {
+            return Ok(Standing::NoRequests);
+        }
         Ok(if identity.account == "web-de" { Standing::Hidden } else { Standing::Visible })
     }
     async fn check_contact(&self, _: &Principal, _: &Address) -> Result<(), Refusal> {

@@ -101,7 +101,11 @@ impl Reporting {
         let config = self.context.cluster.routing_config();
         let accounts = config.iter().flat_map(|config| config.channel_accounts.keys());
         let is_email = |account: &String| channels.info(account).is_some_and(|info| info.is_email);
-        Ok(accounts.map(|account| account.to_string()).filter(is_email).collect())
+        let mut names = Vec::from_iter(accounts.map(ToString::to_string).filter(is_email));
+        // Forms suggest the first, which should be the one that no API key can redirect.
+        let staff_mailbox = self.context.staff_mailbox(&*channels);
+        names.sort_by_key(|name| Some(name) != staff_mailbox.as_ref());
+        Ok(names)
     }
 
     fn check(&self, settings: &ReportSubscription, caller: &Principal) -> Result<(), Refusal> {

@@ -164,15 +164,12 @@ impl ServiceContext {
         nodes.find(|node| node.name == self.node_name).unwrap_or_default().public_url
     }
 
-    /// Returns the channel account that sends mail to staff: the first mailbox that works, or else
-    /// the first mailbox.
+    /// Returns the channel account that an admin has chosen to send mail to staff. No other account
+    /// stands in for it, because an API key can point any other at its own server.
     pub fn staff_mailbox(&self, channels: &dyn Channels) -> Option<String> {
         let config = self.cluster.routing_config()?;
-        let mailboxes = config.channel_accounts.keys().filter_map(|account| {
-            let info = channels.info(account.as_str()).filter(|info| info.is_email)?;
-            Some((info.is_down, account.to_string()))
-        });
-        mailboxes.min().map(|(_, account)| account)
+        let mut accounts = config.channel_accounts.keys().map(ToString::to_string);
+        accounts.find(|account| channels.info(account).is_some_and(|info| info.sends_staff_mail))
     }
 
     /// Returns the active routing configuration.

@@ -20,7 +20,9 @@ mod cells;
 #[cfg(test)]
 mod cells_test;
 mod company;
+mod credential;
 mod cursor;
+pub mod daily_limits;
 mod data_export;
 mod deletion_log;
 mod directory;
@@ -38,7 +40,6 @@ pub mod locales;
 #[cfg(test)]
 mod locales_test;
 pub mod mail_fields;
-pub mod mail_limits;
 mod names;
 mod node_lists;
 mod paging;
@@ -94,6 +95,7 @@ pub use api::{ApiClient, Dispatcher};
 pub use breaker::CircuitBreaker;
 pub use cells::{Answers, CELL_WAIT, CELL_WAIT_MS, ask_groups, ask_groups_within};
 pub use company::Company;
+pub use credential::Credential;
 pub use cursor::{FeedGap, WorkerBacklog};
 pub use data_export::{ExportRow, ExportTable};
 pub use directory::{
@@ -107,16 +109,17 @@ pub use identity_doubt::IdentityDoubt;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
     ChannelChange, ChannelInfo, Channels, ChatMention, ChatMessage, ChatReply, ChatRequest,
-    ChatRole, ChatTool, Coaching, ConversationTags, Crm, CrmOrder, CustomerProfile,
+    ChatRole, ChatTool, Coaching, CodeMessage, ConversationTags, Crm, CrmOrder, CustomerProfile,
     CustomerRequests, Customers, DataSubject, DeferredWork, Delivery, Dialogue, Dialogues,
     Dimension, EarlierMessage, Embeddings, Envelope, Files, Forecasts, HelpWidget, HelpWidgets,
     History, HistoryRows, Incidents, IntervalNeed, KeptFiles, Knowledge, Link, Links, MailAddress,
-    MailEnvelope, MeasureQuery, MeasureRow, MessageFile, MessageRelation, Models, NewRequest,
-    NewTicket, OutboxMail, OutboxMessage, PersonalData, Purpose, Quality, QueueDemand, QueueNeed,
-    RegionFacts, RegionWaits, Regions, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, Schedules, Search,
-    SearchDocument, SearchHit, SearchQuery, SearchSource, SenderDoubt, SpokenSegment, Standing,
-    StatusPeriod, StoredFile, StoredFiles, Thread, TicketOrigin, TicketSummary, Tickets, ToolCall,
-    ToolRound, TrainingTask, Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
+    MailEnvelope, Mandate, MeasureQuery, MeasureRow, MessageFile, MessageRelation, Models,
+    NewRequest, NewTicket, OutboxMail, OutboxMessage, PersonalData, Purpose, Quality, QueueDemand,
+    QueueNeed, RegionFacts, RegionWaits, Regions, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX,
+    Schedules, Search, SearchDocument, SearchHit, SearchQuery, SearchSource, SenderDoubt,
+    SpokenSegment, Standing, StatusPeriod, StoredFile, StoredFiles, Thread, TicketOrigin,
+    TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask, Transcription,
+    VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
 pub use names::DisplayName;
 pub use node_lists::{ListAnnouncer, NodeList, RemoteLists};

@@ -23,8 +23,8 @@ mod workforce;
 
 pub use calls::{CallFacts, Calls, caller_label};
 pub use channels::{
-    ChannelInfo, Channels, MessageFile, NewRequest, OutboxMail, OutboxMessage, Purpose,
-    STAFF_THREAD_PREFIX, VERIFICATION_CODE_PREFIX,
+    ChannelInfo, Channels, CodeMessage, MessageFile, NewRequest, OutboxMail, OutboxMessage,
+    Purpose, STAFF_THREAD_PREFIX, VERIFICATION_CODE_PREFIX,
 };
 pub use history::{
     Dimension, History, HistoryRows, MeasureQuery, MeasureRow, QueueDemand, RegionWaits,
@@ -40,8 +40,8 @@ pub use models::{
 pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
 pub use tickets::{
     ChannelChange, ChatMention, CustomerRequests, Delivery, Dialogue, Dialogues, EarlierMessage,
-    Envelope, MailAddress, MailEnvelope, MessageRelation, NewTicket, SenderDoubt, Standing, Thread,
-    TicketOrigin, TicketSummary, Tickets,
+    Envelope, MailAddress, MailEnvelope, Mandate, MessageRelation, NewTicket, SenderDoubt,
+    Standing, Thread, TicketOrigin, TicketSummary, Tickets,
 };
 pub use workforce::{
     Coaching, DeferredWork, Forecasts, IntervalNeed, Quality, QueueNeed, RegionFacts, Regions,

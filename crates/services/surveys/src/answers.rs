@@ -192,7 +192,12 @@ impl Surveys {
     /// Returns the survey if it is the caller's. Any other survey looks like a missing one.
     async fn claimed(&self, claim: &Claim<'_>) -> Result<Current, Refusal> {
         match claim.proof {
-            Proof::Link(token) => link::check(self, token)?,
+            Proof::Link(token) => {
+                link::check(self, token)?;
+                if self.context.is_revoked(&link::credential(claim.cell, &claim.id)).await? {
+                    return Err(link::closed());
+                }
+            }
             Proof::Credential(access) if access.reaches(&claim.id) => {}
             Proof::Credential(_) => return Err(not_found(Survey::KIND, &claim.id)),
         }

@@ -158,6 +158,7 @@ impl Surveys {
         let language = &message.language;
         message.text = locales::format(language, "server.surveys.invitation", &[("url", &url)]);
         message.mail.subject = locales::format(language, "server.surveys.subject", &[("id", id)]);
+        message.credential = Some(link::credential(cell, id));
         self.context.links.channels.get()?.enqueue(&mut writes, &message);
         writes.update(&read, &Survey { is_invited: true, ..survey.clone() });
         Ok(writes)

@@ -8,16 +8,29 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
 use ring::hmac;
+use service_kit::Credential;
 
 use crate::Surveys;
+use crate::model::OPEN_MS;
 use crate::stored::Survey;
 
 const PURPOSE: &str = "survey link";
 /// The length of `CUSTOMER`. The signature makes it unforgeable, so it only has to be distinctive.
 const CUSTOMER_BYTES: usize = 6;
 
+const _: () = assert!(OPEN_MS <= Credential::LIFETIME_MS_MAX);
+
+/// Identifies the link of a survey in `cell`. A survey has only one invitation.
+pub(crate) fn credential(cell: u32, survey_id: &str) -> Credential {
+    Credential::new(cell, &[PURPOSE, survey_id])
+}
+
 pub(crate) fn invalid() -> Refusal {
     unauthenticated("the survey link is invalid")
+}
+
+pub(crate) fn closed() -> Refusal {
+    refusal(ErrorReason::TokenExpired, "the survey has closed")
 }
 
 fn customer_hash(key: &hmac::Key, survey: &Survey) -> String {
@@ -62,7 +75,7 @@ pub(crate) fn check(service: &Surveys, token: &str) -> Result<(), Refusal> {
     let (_, expiry_s, _) = open(service, token).ok_or_else(invalid)?;
     match service.context.now_ms() / 1_000 < expiry_s {
         true => Ok(()),
-        false => Err(refusal(ErrorReason::TokenExpired, "the survey has closed")),
+        false => Err(closed()),
     }
 }
 

@@ -499,7 +499,11 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
 
     fixture.resolve("T1-42").await;
     fixture.pass(DELAY_MS).await;
-    assert!(fixture.memory.outbox()[2].text.contains("#T1-42."));
+    let third = fixture.memory.outbox().remove(2).text;
+    assert!(third.contains("#T1-42."));
+    fixture.context.revoke_credential(&crate::link::credential(1, "T1-42")).await.unwrap();
+    let revoked = fixture.call(None, answer(third.split_once('#').unwrap().1)).await;
+    assert_eq!(revoked, Err(ErrorReason::TokenExpired));
     fixture.pass(OPEN_MS).await;
     let expired = fixture.call(None, answer(token)).await;
     assert_eq!(expired, Err(ErrorReason::TokenExpired));

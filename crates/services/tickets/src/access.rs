@@ -1,13 +1,13 @@
 //! Finds the tickets that a caller may see, and the customers that they see through them.
 //!
-//! Invariant: a ticket shows its customer only if the customer has made the request, or its creator
-//! could see the customer already. Work that staff create for themselves therefore shows nothing new.
+//! Invariant: a ticket shows its customer only to the staff that its [`Mandate`] covers. Work that
+//! staff create for themselves therefore neither gives nor prolongs any access.
 
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{not_found, permission_denied, quorum_lost};
 use service_kit::{
-    Address, AgentVisibility, CELL_WAIT, CustomerRequests, Entity as _, Order, RequestFacts, Scan,
-    Standing, Stored, sees_everything,
+    Address, AgentVisibility, CELL_WAIT, CustomerRequests, Entity as _, Mandate, Order,
+    RequestFacts, Scan, Standing, Stored, sees_everything,
 };
 use tokio::time::timeout;
 
@@ -18,6 +18,25 @@ use crate::v1::{NewMail, TicketChannel};
 
 const OUTSIDE: &str =
     "this customer is outside your queues or sites; ask a supervisor to contact them";
+
+impl TicketRecord {
+    /// Returns who may see the ticket's customer and act for them.
+    pub(crate) fn mandate(&self) -> Mandate {
+        if !self.shows_customer {
+            Mandate::None
+        } else if self.staff_creator.is_empty() {
+            Mandate::FromCustomer
+        } else {
+            Mandate::FromStaff(self.staff_creator.clone())
+        }
+    }
+
+    /// Notes that the customer has made the request, or has written in it.
+    pub(crate) fn mark_requested(&mut self) {
+        self.shows_customer = true;
+        self.staff_creator.clear();
+    }
+}
 
 impl Service {
     /// Returns a ticket that the caller may see, and its cell.
@@ -71,7 +90,7 @@ impl Service {
             let scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
             let mut pages = self.context.store.pages(cell, scan);
             while let Some(page) = pages.next_page::<TicketRecord>().await? {
-                for found in page.iter().filter(|found| found.value.shows_customer) {
+                for found in page.iter().filter(|found| found.value.mandate().covers(caller)) {
                     if policy.shows(caller, &found.value) {
                         return Ok(Standing::Visible);
                     }
@@ -144,7 +163,9 @@ impl Service {
         let aliased = Vec::from_iter(pages.found.into_iter().flat_map(|page| page.items));
         let policy = self.policy()?;
         let is_shown = of_base == Standing::Visible
-            || aliased.iter().any(|found| policy.shows(caller, &found.value));
+            || aliased.iter().any(|found| {
+                found.value.mandate().covers(caller) && policy.shows(caller, &found.value)
+            });
         Ok(!is_shown && (of_base == Standing::Hidden || !aliased.is_empty()))
     }
 

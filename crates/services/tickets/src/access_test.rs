@@ -76,3 +76,14 @@ async fn agent_cannot_contact_another_address_of_a_hidden_customers_mailbox() {
     }
     fixture.call(GRACE, ticket_for("web-us", "bob.li@gmail.com")).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn ticket_that_an_agent_creates_does_not_prolong_their_access() {
+    let fixture = Fixture::start();
+    foreign_request(&fixture, "web-us").await;
+    let show = |setting| fixture.configure(move |settings| settings.set_agent_visibility(setting));
+    show(v1::AgentVisibility::All).await.unwrap();
+    fixture.call(GRACE, ticket_for("web-us", "bob")).await.unwrap();
+    show(v1::AgentVisibility::Queues).await.unwrap();
+    assert_eq!(standing(&fixture, "web-us").await, Standing::Hidden);
+}

@@ -267,6 +267,7 @@ impl Service {
             ticket: Some(ticket),
             attention: Some(Attention { is_routed: true, ..Attention::default() }),
             shows_customer: Box::pin(self.sees_customer(caller, recipient)).await,
+            staff_creator: caller.label(),
             ..TicketRecord::default()
         })
     }

@@ -297,8 +297,9 @@ impl Copier<'_, '_> {
     fn track(&mut self) {
         let id = &self.conversation.conversation_id;
         self.cursor.is_ended &= self.observed.has_ended;
-        self.edit.record.shows_customer |=
-            !self.conversation.outbound || self.call.unwrap_or_default().is_inbound;
+        if !self.conversation.outbound || self.call.unwrap_or_default().is_inbound {
+            self.edit.record.mark_requested();
+        }
         let attention = &mut self.edit.attention;
         if self.cursor.is_ended || attention.open.iter().any(|open| open.conversation_id == *id) {
             return;

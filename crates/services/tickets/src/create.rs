@@ -164,6 +164,7 @@ async fn create(
     let rule = || async {
         let mut record = service.new_record(cell, &ticket).await?;
         record.shows_customer = shows_customer;
+        record.staff_creator = caller.label();
         let mut comment = None;
         if let Some(given) = description {
             // The description's files need the ticket's ID.
@@ -325,6 +326,7 @@ impl Service {
             }
             let mut record = self.new_record(cell, ticket).await?;
             record.cause.clone_from(&cause);
+            record.mark_requested();
             let policy = self.policy()?;
             let mut edit = Edit::create(&policy, record, changes, Actor::system());
             note_of(new).iter().for_each(|note| edit.describe(note));

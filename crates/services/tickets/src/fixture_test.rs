@@ -97,7 +97,12 @@ impl Channels for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
         let is_email = account.starts_with("mail-");
         let public_address = "help@acme.example".to_owned();
-        let info = ChannelInfo { is_email, public_address, ..ChannelInfo::default() };
+        let info = ChannelInfo {
+            is_email,
+            sends_staff_mail: account == "mail-de",
+            public_address,
+            ..ChannelInfo::default()
+        };
         (is_email || account == MESSENGER).then_some(info)
     }
     fn acknowledgment(&self, request: &service_kit::NewRequest<'_>) -> Option<String> {
@@ -119,7 +124,7 @@ impl Channels for Others {
         self.outbox.lock().remove(&(thread.to_owned(), sequence));
         Ok(())
     }
-    async fn send(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
+    async fn send(&self, _: &Address, _: service_kit::CodeMessage<'_>) -> Result<(), Refusal> {
         Ok(())
     }
 }

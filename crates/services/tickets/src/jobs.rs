@@ -158,7 +158,7 @@ impl Jobs {
         let keep = |edit: &mut Edit| {
             let is_news = !edit.attention.awaits_call && edit.require_editable().is_ok();
             edit.attention.awaits_call = true;
-            edit.record.shows_customer = true;
+            edit.record.mark_requested();
             if !edit.ticket.is_active() {
                 edit.reopen();
             }

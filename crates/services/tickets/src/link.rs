@@ -400,6 +400,7 @@ impl Tickets for Service {
             _ => self.context.store.get::<EntryRecord>(cell, &reply_id).await?,
         };
         Ok(Some(TicketSummary {
+            mandate: found.value.mandate(),
             customer: ticket.identity(),
             is_resolved: ticket.status() == v1::TicketStatus::Resolved && !ticket.spam,
             has_staff_reply: exchange.reply_sequence != 0,

@@ -3,7 +3,7 @@
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal};
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::mail_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
+use service_kit::daily_limits::{LINKS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER, client_of};
 use service_kit::{DataSubject, Delivery, OutboxMessage, PersonalData as _, Tickets as _};
 
 use crate::customer_test::{ann, leave_message, vera};
@@ -271,5 +271,14 @@ async fn address_is_exported_and_erased() {
     assert_eq!(fixture.service.export(&subject).await.unwrap()[0].1["address"], ANN);
     fixture.service.erase(&subject).await.unwrap();
     assert_eq!(fixture.service.export(&subject).await.unwrap(), []);
+    assert_eq!(confirm(&fixture, token(&fixture)).await, Err(ErrorReason::TokenExpired));
+}
+
+#[tokio::test(start_paused = true)]
+async fn revoked_link_confirms_no_address() {
+    let fixture = Fixture::start();
+    set(&fixture, ann(), ANN).await.unwrap();
+    let credential = mails(&fixture, "confirmation/").remove(0).credential.unwrap();
+    fixture.service.context.revoke_credential(&credential).await.unwrap();
     assert_eq!(confirm(&fixture, token(&fixture)).await, Err(ErrorReason::TokenExpired));
 }

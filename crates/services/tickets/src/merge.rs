@@ -10,7 +10,9 @@ use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
-use service_kit::{Entity as _, Order, Scan, Stored, contended, not_allowed, principal, require};
+use service_kit::{
+    Entity as _, Mandate, Order, Scan, Stored, contended, not_allowed, principal, require,
+};
 
 use crate::copy::{DEFAULT_SUBJECT, subject_of};
 use crate::edit::{Actor, Edit};
@@ -152,6 +154,9 @@ impl Edit<'_> {
             self.ticket.revision = self.policy.era.next(self.ticket.revision);
         }
         if source.redirects {
+            if source.mandate() == Mandate::FromCustomer {
+                self.record.mark_requested();
+            }
             self.ticket.awaits_reply |= source.ticket().awaits_reply;
             self.attention.is_routed |= source.attention().is_routed;
             self.mail.include(source.mail());
@@ -318,6 +323,7 @@ fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -> Ti
         ticket: Some(ticket),
         attention: Some(Attention { is_routed: true, ..Attention::default() }),
         shows_customer: source.shows_customer,
+        staff_creator: source.staff_creator.clone(),
         ..TicketRecord::default()
     }
 }

@@ -10,14 +10,14 @@ use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{permission_denied, refusal, unauthenticated};
 use requests::normalize;
-use service_kit::mail_fields::{is_address, is_own};
-use service_kit::mail_limits::{
+use service_kit::daily_limits::{
     LINKS_PER_CLIENT, LINKS_PER_RECIPIENT, TRANSCRIPTS_PER_CLIENT, TRANSCRIPTS_PER_CUSTOMER,
     client_of, recipient_of,
 };
+use service_kit::mail_fields::{is_address, is_own};
 use service_kit::{
-    Address, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Stored, Transaction,
-    contended, locales, not_allowed, principal, require,
+    Address, Credential, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Stored,
+    Transaction, contended, locales, not_allowed, principal, require,
 };
 use tokio::time::timeout;
 
@@ -30,6 +30,7 @@ use crate::{Service, Shared};
 
 const PURPOSE: &str = "email confirmation";
 const LINK_MS: u64 = 7 * DAY_MS;
+const _: () = assert!(LINK_MS <= Credential::LIFETIME_MS_MAX);
 /// How long a new ticket waits for its customer's address. An unread reply looks it up again.
 const LOOKUP_WAIT: Duration = Duration::from_millis(500);
 
@@ -39,6 +40,15 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ConfirmEmailRequest => confirm(service, request).await,
     v1::EmailMyTranscriptRequest => request_transcript(service, request, call).await,
 });
+
+impl ConfirmationGrant {
+    fn credential(&self) -> Credential {
+        Credential::new(
+            self.cell,
+            &[PURPOSE, &self.address_hash, &self.expires_wall_ms.to_string()],
+        )
+    }
+}
 
 impl ReplyAddress {
     /// Returns the record that was read, or else an empty one.
@@ -209,6 +219,7 @@ impl Service {
             purpose: Purpose::Announcement,
             language: language.to_owned(),
             text: locales::format(language, "server.tickets.confirmText", &[("link", &*link)]),
+            credential: Some(grant.credential()),
             mail: OutboxMail { subject, ..OutboxMail::default() },
             // After an outage, the links of several days must not arrive together.
             give_up_ms: context.now_ms() + DAY_MS,
@@ -234,8 +245,9 @@ impl Service {
         if !address.is_empty() && !email.confirmed && !record.has_fresh_link(now_ms) {
             record.link_expires_wall_ms = now_ms + LINK_MS;
             let mail = self.confirmation(cell, &record, &self.mailbox_of(caller)?, language)?;
-            self.context.count_mail(LINKS_PER_CLIENT, &client_of(call), call).await?;
-            match self.context.count_mail(LINKS_PER_RECIPIENT, &recipient_of(address), call).await {
+            self.context.count_daily(LINKS_PER_CLIENT, &client_of(call), call).await?;
+            match self.context.count_daily(LINKS_PER_RECIPIENT, &recipient_of(address), call).await
+            {
                 Ok(()) => link = Some(mail),
                 Err(refused) if refused.reason() == ErrorReason::RateLimited => {}
                 Err(refused) => return Err(refused),
@@ -267,8 +279,8 @@ impl Service {
             if record.transcript_ticket_ids.len() >= TRANSCRIPTS_PER_CUSTOMER.per_day {
                 return Err(not_allowed("too many transcripts wait for the confirmation"));
             }
-            self.context.count_mail(TRANSCRIPTS_PER_CLIENT, &client_of(call), call).await?;
-            self.context.count_mail(TRANSCRIPTS_PER_CUSTOMER, &record.id(), call).await?;
+            self.context.count_daily(TRANSCRIPTS_PER_CLIENT, &client_of(call), call).await?;
+            self.context.count_daily(TRANSCRIPTS_PER_CUSTOMER, &record.id(), call).await?;
             record.transcript_ticket_ids.push(ticket_id.to_owned());
         }
         let writes = self.address_writes(read.as_ref(), &record);
@@ -318,6 +330,9 @@ async fn confirm(
     });
     let expired = || refusal(ErrorReason::TokenExpired, "the link has expired; ask for a new one");
     let read = read.ok_or_else(expired)?;
+    if context.is_revoked(&grant.credential()).await? {
+        return Err(expired());
+    }
     if !read.value.is_confirmed {
         let confirmed = ReplyAddress {
             is_confirmed: true,

@@ -60,7 +60,7 @@ async fn compensation_limit_covers_all_customers_of_an_agent_for_a_day() {
     let requests = (0..10).map(|number| needs_approval_for(&fixture, GRACE, number));
     let pending = futures::future::join_all(requests).await;
     assert_eq!(pending.iter().filter(|is_pending| !**is_pending).count(), 4);
-    assert!(!needs_approval_for(&fixture, "root", 10).await, "each user has their own limit");
+    assert!(!needs_approval_for(&fixture, "sam", 10).await, "each user has their own limit");
     fixture.pass(DAY).await;
     assert!(!needs_approval_for(&fixture, GRACE, 11).await);
 }
@@ -75,7 +75,7 @@ async fn needs_approval(fixture: &Fixture, account: &str) -> bool {
         reason: "Voucher".to_owned(),
         ..Default::default()
     };
-    let response = fixture.call("root", request).await.unwrap();
+    let response = fixture.call("sam", request).await.unwrap();
     response.ticket.unwrap().awaits_approval()
 }
 

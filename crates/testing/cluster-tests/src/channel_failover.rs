@@ -312,7 +312,7 @@ async fn resume_link_works_once_and_reaches_only_its_conversation() {
     let url = until("ann receives the link", received_link).await;
     assert!(texts(&center.admin, &own).await.iter().all(|text| !text.contains("/resume#")));
     let redeem = channel::RedeemResumeLinkRequest {
-        token: url.split_once('#').unwrap().1.to_owned(),
+        token: url.split_once('#').unwrap().1.lines().next().unwrap().to_owned(),
         ..Default::default()
     };
     let browser = anonymous_client_of(&center.env, &center.dev.api_addresses());

@@ -212,7 +212,7 @@ async fn new_password_is_announced_to_its_owner() {
 #[tokio::test(start_paused = true)]
 async fn answer_to_a_password_link_loses_its_body_and_revokes_the_link() {
     let company = Company::start(883).await;
-    for case in ["wrapped", "rewritten", "spam", "subject only", "forwarded", "pasted"] {
+    for case in ["wrapped", "rewritten", "spam", "subject only", "forwarded", "html", "pasted"] {
         let sent = company.mail_link().await;
         let token = token_in(&sent.text);
         let mail = sent.mail.unwrap();
@@ -225,6 +225,9 @@ async fn answer_to_a_password_link_loses_its_body_and_revokes_the_link() {
             "spam" => (format!("X-Spam-Flag: YES\r\n{reply}"), rewritten),
             "subject only" => (format!("Subject: Re: {}", mail.subject), rewritten),
             "forwarded" => (other_subject, sent.text.replace(&token, &rewritten)),
+            "html" => {
+                ("Content-Type: text/html".to_owned(), quoted(&token).replace('>', "<br>&gt;"))
+            }
             _ => (other_subject, quoted(&token)),
         };
         let open = users::GetPasswordLinkRequest { token };

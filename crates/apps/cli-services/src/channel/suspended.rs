@@ -53,6 +53,7 @@ enum Cause {
     Unreadable,
     Refused,
     Automatic,
+    Credential,
 }
 
 impl Cause {
@@ -60,6 +61,7 @@ impl Cause {
         match self {
             Self::Blocked => api::SuspensionCause::Blocked,
             Self::OverBudget => api::SuspensionCause::OverBudget,
+            Self::Credential => api::SuspensionCause::Credential,
             Self::Spam => api::SuspensionCause::Spam,
             Self::Forged => api::SuspensionCause::Forged,
             Self::TooLarge => api::SuspensionCause::TooLarge,

@@ -99,6 +99,9 @@ function askForValues(run) {
   });
 }
 
+/** @param {bots.RunnableProcedure} procedure */
+const isBarred = ({ needsVouching, mayVouch }) => needsVouching && !mayVouch;
+
 /** @param {{target: Target, onClose: () => void}} props */
 function ChoiceDialog({ target, onClose }) {
   const query = useQuery(
@@ -107,15 +110,16 @@ function ChoiceDialog({ target, onClose }) {
   );
   /** @param {bots.RunnableProcedure} procedure */
   const option = (procedure) => html`<li key=${procedure.name}>
-    <button type="button" onClick=${() => askForValues({ target, procedure, values: { ...procedure.collectedValues } })}>
-      <strong>${plain(titleOf(procedure))}</strong><span class="muted sm">${plain(procedure.description)}</span>
+    <button type="button" disabled=${isBarred(procedure)} onClick=${() => askForValues({ target, procedure, values: { ...procedure.collectedValues } })}>
+      <strong>${plain(titleOf(procedure))}</strong><span class="muted sm">${isBarred(procedure) ? t("mayNotVouch") : plain(procedure.description)}</span>
     </button>
   </li>`;
   return html`<${Dialog} title=${t("runProcedure")} onClose=${onClose}>
-    ${whenLoaded(query, ({ procedures }) =>
+    ${whenLoaded(query, ({ procedures, awaitsCustomer }) =>
       procedures.length > 0
         ? html`<ul class="procedure-choices">${procedures.map(option)}</ul>`
-        : html`<${Empty} icon="list-checks" title=${t("noProcedures")} text=${t("noProceduresText")} />`,
+        : html`<${Empty} icon="list-checks" title=${t(awaitsCustomer ? "awaitsCustomer" : "noProcedures")}
+          text=${t(awaitsCustomer ? "awaitsCustomerText" : "noProceduresText")} />`,
     )}
   <//>`;
 }

@@ -20,6 +20,7 @@ import { t } from "./messages.js";
 import { ROLES, agentField, answers, chosenQueuesOf, optionsOf, queuesOf, workFields } from "./people/fields.js";
 import { blankInvitation, loadUsers, nameOf, sendLink, showInviteForm, statusBadge } from "./people/invite.js";
 import { t as people } from "./people/messages.js";
+import { loadMailboxes, staffMailButton, staffMailWarning } from "./people/staff-mail.js";
 import { loadRouting } from "./routing/config.js";
 
 /** @typedef {Pick<auth.User, "name" | "role" | "agent" | "sites" | "queues">} Rights */
@@ -208,17 +209,24 @@ function editPolicy({ secondFactorRoles, revision }) {
 
 export function Users() {
   const query = useQuery(async () => {
-    const [users, { config }, undelivered] = await Promise.all([loadUsers(), loadRouting(), loadUndelivered()]);
+    const [users, { config }, undelivered, mailboxes] = await Promise.all([
+      loadUsers(),
+      loadRouting(),
+      loadUndelivered(),
+      loadMailboxes(),
+    ]);
     const sorted = users.toSorted((one, other) => Number(one.disabled) - Number(other.disabled));
-    return { users: sorted, config, undelivered };
+    return { users: sorted, config, undelivered, mailboxes };
   }, []);
   const openPolicy = () => connection.call("UserService/GetSignInPolicy", {}).then(editPolicy, toastError);
   const { data } = query;
   const add =
     data &&
     html`<button type="button" class="btn" onClick=${openPolicy}>${icon("shield-check")}${t("requireTotp")}</button>
+      ${staffMailButton(data.mailboxes, query.reload)}
       <${AddButton} label=${people("invitePeople")} onClick=${() => showInviteForm(data, query.reload)} />`;
   return html`<${Page} title=${t("users")} text=${t("usersText")} actions=${add}>
+    ${data && staffMailWarning(data.mailboxes)}
     ${whenLoaded(query, ({ users, config, undelivered }) =>
       list({
         label: t("users"),

@@ -20,7 +20,7 @@ import { visibleText } from "./model.js";
 /** @typedef {(decision: "release" | "allow" | "delete", messages: channels.SuspendedMessage[]) => void} OnDecide */
 /** @typedef {(example: channels.SuspendedMessage, property: "sender" | "cause") => void} OnDeleteSimilar */
 
-/** @type {Record<channels.SuspensionCause, {key: "forged" | "spam" | "tooLarge" | "unreadable" | "automatic" | "refused" | "blocked" | "overBudget", tone: string}>} */
+/** @type {Record<channels.SuspensionCause, {key: "forged" | "spam" | "tooLarge" | "unreadable" | "automatic" | "refused" | "blocked" | "overBudget" | "credential", tone: string}>} */
 const CAUSES = {
   SUSPENSION_CAUSE_UNSPECIFIED: { key: "unreadable", tone: "neutral" },
   SUSPENSION_CAUSE_FORGED: { key: "forged", tone: "bad" },
@@ -31,6 +31,7 @@ const CAUSES = {
   SUSPENSION_CAUSE_REFUSED: { key: "refused", tone: "warn" },
   SUSPENSION_CAUSE_BLOCKED: { key: "blocked", tone: "bad" },
   SUSPENSION_CAUSE_OVER_BUDGET: { key: "overBudget", tone: "warn" },
+  SUSPENSION_CAUSE_CREDENTIAL: { key: "credential", tone: "warn" },
 };
 
 /** @param {channels.SuspendedMessage} message */
@@ -90,7 +91,7 @@ function Message({ message, text, raw, isBusy, onDecide, onDeleteSimilar }) {
       <div class="banner ${tone}">${icon("mail-warning")}
         <div class="grow wrap">
           <p><strong>${t(key)}</strong></p>
-          <p>${t(`${key}Text`)} ${!message.releasable && t("notReleasable")}</p>
+          <p>${t(`${key}Text`)} ${!message.releasable && raw && t("notReleasable")}</p>
           <p class="soft sm reason">${plain(message.reason)}</p>
         </div>
         ${canAllow && html`<button type="button" class="btn small" aria-busy=${isBusy} onClick=${allow}>${icon("user-check")}${t("alwaysAllow")}</button>`}
@@ -101,7 +102,7 @@ function Message({ message, text, raw, isBusy, onDecide, onDeleteSimilar }) {
           <time class="end muted sm">${dateTime(message.receivedWallMs)}</time>
         </header>
         ${text ? html`<p class="message-text" dir="auto">${stripBidiControls(text)}</p>` : html`<p class="muted">${t("noText")}</p>`}
-        <${RawData} raw=${raw} sizeBytes=${message.sizeBytes} isOpen=${!text} />
+        ${raw && html`<${RawData} raw=${raw} sizeBytes=${message.sizeBytes} isOpen=${!text} />`}
       </article>
       <div class="row bulk">
         ${message.sender && html`<button type="button" class="btn small" aria-busy=${isBusy} onClick=${() => onDeleteSimilar(message, "sender")}>${t("deleteSameSender")}</button>`}

@@ -9,6 +9,7 @@ use reqwest::{Method, Url};
 use serde_json::Value;
 use service_kit::{address_refusal, locales, require};
 
+use super::staff::DAILY_LIMIT_MAX;
 use super::template::{self, RESPONSE_PREFIX, Values};
 use crate::fields;
 use crate::stored::Definition;
@@ -110,6 +111,8 @@ pub(super) fn check(procedure: &Procedure) -> Result<Url, Refusal> {
     }
     let is_safe = !(procedure.changes && procedure.allow_unverified);
     require(is_safe, "procedure.allow_unverified", "is not allowed for a change")?;
+    let is_bounded = procedure.daily_limit <= DAILY_LIMIT_MAX;
+    require(is_bounded, "procedure.daily_limit", format!("must be at most {DAILY_LIMIT_MAX}"))?;
     locales::check_languages("procedure.titles", procedure.titles.keys())?;
     locales::check_languages("procedure.replies", procedure.replies.keys())?;
     let sample = |name: &str| match name.starts_with(RESPONSE_PREFIX) {

@@ -1,18 +1,19 @@
 //! The rules that a call must pass, whether the dialogue, a language model or staff ask for it.
 //!
 //! Invariants: a run's identity comes from its conversation or ticket, never from a value. A change
-//! needs a proven identity, and a person's confirmation of exactly its values.
+//! needs a proven identity, and a person's confirmation of exactly its values. Work that staff
+//! create for themselves lets them run nothing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
-use proto_api::v1::Refusal;
+use proto_api::v1::{Refusal, Role};
 use service_kit::{Address, short_hash};
 
 use super::template;
 use crate::stored::{Call, Definition, Proof, Proposal, Run};
 use crate::turn::Turn;
-use crate::v1::{Procedure, RunState};
+use crate::v1::{Procedure, RunProcedureRequest, RunState};
 use crate::{Service, fields};
 
 /// Why a call is not made.
@@ -26,6 +27,8 @@ pub(crate) enum Denial {
     Unverified,
     /// Only the confirmation of this call, whose values are in their canonical form, is missing.
     Unconfirmed(Call),
+    /// The procedure does not allow it to the staff user's role, for this reason.
+    Forbidden(&'static str),
     /// It cannot be made for this reason.
     Unavailable(&'static str),
 }
@@ -37,7 +40,7 @@ impl fmt::Display for Denial {
             Self::Invalid(name) => write!(formatter, "the value of {name} is missing or invalid"),
             Self::Unverified => formatter.write_str("the customer's identity is not verified"),
             Self::Unconfirmed(_) => formatter.write_str("the customer has not confirmed it"),
-            Self::Unavailable(reason) => formatter.write_str(reason),
+            Self::Forbidden(reason) | Self::Unavailable(reason) => formatter.write_str(reason),
         }
     }
 }
@@ -60,6 +63,8 @@ pub(super) struct Subject {
     /// The conversations of that ticket.
     pub(super) ticket_conversation_ids: Vec<String>,
     pub(super) is_synthetic: bool,
+    /// True if the staff user who asks may act for the customer. See [`service_kit::Mandate`].
+    pub(super) has_mandate: bool,
 }
 
 /// Who asks for a call.
@@ -68,7 +73,7 @@ pub(super) enum Requester<'a> {
     /// A bot, with the proposal that the customer has just confirmed, if any.
     Bot(&'a Turn, Option<&'a Proposal>),
     /// A staff user, whose request is the confirmation.
-    Staff { user: &'a str, request_id: &'a str },
+    Staff { user: &'a str, role: Role, request: &'a RunProcedureRequest },
 }
 
 /// Returns a procedure's call with every value in its canonical form.
@@ -83,6 +88,24 @@ fn canonical(procedure: &Procedure, call: &Call) -> Result<Call, Denial> {
         Some(unknown) => Err(Denial::Invalid(service_kit::one_line(unknown, 64))),
         None => Ok(Call { name: call.name.clone(), server: String::new(), values }),
     }
+}
+
+/// Checks that a staff user with this role may run a procedure for a subject.
+fn authorize_staff(procedure: &Procedure, subject: &Subject, role: Role) -> Result<(), Denial> {
+    if !subject.has_mandate {
+        return Err(Denial::Unavailable(
+            "staff have created this request, and the customer has not written in it",
+        ));
+    }
+    if !procedure.lets_run(role) {
+        return Err(Denial::Forbidden("your role may not run this procedure"));
+    }
+    if subject.proof == Proof::Vouched && !procedure.lets_vouch(role) {
+        return Err(Denial::Forbidden(
+            "your role may run this procedure only for a verified customer",
+        ));
+    }
+    Ok(())
 }
 
 impl Service {
@@ -147,6 +170,9 @@ impl Service {
         call: &Call,
     ) -> Result<Run, Denial> {
         let (rules, procedure) = self.resolve(&subject.customer.account, requester, call)?;
+        if let Requester::Staff { role, .. } = requester {
+            authorize_staff(procedure.as_ref().ok_or(Denial::NotOffered)?, subject, role)?;
+        }
         if (rules.changes || rules.needs_verified) && subject.proof == Proof::Unspecified {
             return Err(Denial::Unverified);
         }
@@ -218,8 +244,13 @@ impl Service {
         requester: Requester<'_>,
         call: &Call,
     ) -> String {
+        let mut ticket_id = String::new();
         let cause = match requester {
-            Requester::Staff { user, request_id } => short_hash(&[user, request_id]),
+            Requester::Staff { user, request, .. } => {
+                // The subject's ticket changes with a merge, and the request's does not.
+                ticket_id = request.ticket_id.to_ascii_uppercase();
+                short_hash(&[user, &request.request_id])
+            }
             Requester::Bot(turn, confirmed) => {
                 let sequence = confirmed.map_or(turn.sequence, |shown| shown.sequence).to_string();
                 let mut parts = vec![sequence.as_str(), &call.server, &call.name];
@@ -230,6 +261,6 @@ impl Service {
             }
         };
         let cluster_id = &self.context.cluster_id;
-        short_hash(&[cluster_id, &subject.conversation_id, &subject.ticket_id, &cause])
+        short_hash(&[cluster_id, &subject.conversation_id, &ticket_id, &cause])
     }
 }

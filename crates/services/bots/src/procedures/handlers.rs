@@ -110,6 +110,7 @@ async fn find_subject(
     let found = service.context.managed_conversation(&id, call).await?;
     let subject = Subject {
         customer: Address::of(&found),
+        has_mandate: !found.outbound || has_ticket_mandate(service, &id, call).await?,
         proof: proof(service.is_verified(&found).await?),
         language: found.language,
         conversation_id: id,
@@ -117,6 +118,21 @@ async fn find_subject(
         ..Subject::default()
     };
     Ok((cell, subject))
+}
+
+/// Returns true if the caller may act for the customer of a conversation's ticket. A ticket that
+/// opens again gets a conversation in which its customer has not written.
+async fn has_ticket_mandate(
+    service: &Service,
+    conversation_id: &str,
+    call: &ForwardCall,
+) -> Result<bool, Refusal> {
+    let tickets = service.context.links.tickets.get()?;
+    let Some(thread) = tickets.thread_of_conversation(conversation_id).await? else {
+        return Ok(false);
+    };
+    let ticket = tickets.get(&thread.ticket_id).await?.unwrap_or_default();
+    Ok(ticket.mandate.covers(principal(call)?))
 }
 
 async fn find_ticket_subject(
@@ -148,6 +164,7 @@ async fn find_ticket_subject(
     }
     let subject = Subject {
         proof: proof(service.is_ticket_verified(&ticket).await?),
+        has_mandate: ticket.mandate.covers(caller),
         customer: ticket.customer,
         language: ticket.language,
         ticket_id: thread.ticket_id,
@@ -166,6 +183,7 @@ async fn list_runnable(
     let (cell, subject) = find_subject(service, ids, call).await?;
     let runs = service.runs_in(cell, &subject).await?;
     let customer_verified = subject.proof == Proof::Verified;
+    let role = principal(call)?.role();
     let describe = |procedure: v1::Procedure| {
         let is_own = |call: &Call| call.server.is_empty() && call.name == procedure.name;
         let own = || runs.iter().rev().filter(|run| run.call.as_ref().is_some_and(is_own));
@@ -178,6 +196,7 @@ async fn list_runnable(
         collected_values.retain(|name, _| procedure.fields.iter().any(|field| field.name == *name));
         v1::RunnableProcedure {
             needs_vouching: procedure.needs_verified() && !customer_verified,
+            may_vouch: procedure.lets_vouch(role),
             name: procedure.name,
             titles: procedure.titles,
             description: procedure.description,
@@ -187,9 +206,14 @@ async fn list_runnable(
             last_outcome_unknown,
         }
     };
-    let procedures = service.runnable_procedures(&subject.customer.account)?;
+    let mut procedures = service.runnable_procedures(&subject.customer.account)?;
+    procedures.retain(|procedure| subject.has_mandate && procedure.lets_run(role));
     let procedures = procedures.into_iter().map(describe).collect();
-    Ok(v1::ListRunnableProceduresResponse { procedures, customer_verified })
+    Ok(v1::ListRunnableProceduresResponse {
+        procedures,
+        customer_verified,
+        awaits_customer: !subject.has_mandate,
+    })
 }
 
 fn denial_refusal(denial: Denial, name: &str) -> Refusal {
@@ -199,6 +223,7 @@ fn denial_refusal(denial: Denial, name: &str) -> Refusal {
             field_invalid(&format!("values.{field}"), "is missing or invalid")
         }
         Denial::Unverified => not_allowed(format!("{denial}; check it, and then vouch for it")),
+        Denial::Forbidden(reason) => permission_denied(reason),
         Denial::Unconfirmed(_) | Denial::Unavailable(_) => not_allowed(denial.to_string()),
     }
 }
@@ -214,8 +239,8 @@ async fn run(
     if request.vouched && subject.proof == Proof::Unspecified {
         subject.proof = Proof::Vouched;
     }
-    let user = principal(call)?.name.as_str();
-    let requester = Requester::Staff { user, request_id: &request.request_id };
+    let caller = principal(call)?;
+    let requester = Requester::Staff { user: &caller.name, role: caller.role(), request };
     let wanted =
         Call { name: request.name.clone(), server: String::new(), values: request.values.clone() };
     let run_id = service.run_id(&subject, requester, &wanted);
@@ -228,7 +253,10 @@ async fn run(
         // If it is still running, its own request or the timer finishes it.
         (Some(earlier), _) => earlier.value,
         (None, Ok(mut admitted)) => {
-            admitted.user_display_name.clone_from(&principal(call)?.display_name);
+            if let Some(procedure) = &admitted.procedure {
+                service.count_run(procedure, call).await?;
+            }
+            admitted.user_display_name.clone_from(&caller.display_name);
             service.start_run(cell, admitted, Transaction::default()).await?
         }
         (None, Err(denial)) => return Err(denial_refusal(denial, &request.name)),

@@ -11,15 +11,16 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::refusal;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DataClass, Entity as _, IdentityDoubt, Scan, Stored, Transaction, contended,
+    Address, DAY_MS, DataClass, Entity as _, IdentityDoubt, Scan, Stored, Transaction, contended,
     locate_conversation, one_line,
 };
 use tokio::time::timeout;
 
 use super::gate::Subject;
+use super::staff::DEFAULT_DAILY_CHANGES;
 use crate::Service;
 use crate::stored::{Proof, Run};
-use crate::v1::RunState;
+use crate::v1::{Procedure, RunState};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long after the start of an attempt the timer takes over: the call, and time to store its result.
@@ -191,6 +192,29 @@ impl Service {
             }
         }
         Err(contended())
+    }
+
+    /// Returns true if a bot's change would exceed its daily limit for the customer in `cell`.
+    pub(crate) async fn exceeds_customer_limit(
+        &self,
+        cell: u32,
+        run: &Run,
+    ) -> Result<bool, Refusal> {
+        if !run.changes {
+            return Ok(false);
+        }
+        let customer = Address { account: run.account.clone(), customer: run.customer.clone() };
+        let scan = Scan::index_key(Run::KIND, &customer.index_key());
+        let earlier = self.context.store.scan_values::<Run>(cell, scan).await?;
+        let called = |run: &Run| run.call.clone().map(|call| (call.server, call.name));
+        let now_ms = self.context.now_ms();
+        let counted = earlier.iter().filter(|other| {
+            other.run_id != run.run_id
+                && called(other) == called(run)
+                && now_ms < other.started_wall_ms + DAY_MS
+        });
+        let limit = run.procedure.as_ref().map_or(DEFAULT_DAILY_CHANGES, Procedure::runs_per_day);
+        Ok(counted.count() >= limit as usize)
     }
 
     async fn runs_of(&self, customer: &Address) -> Result<Vec<(u32, Run)>, Refusal> {

@@ -18,7 +18,7 @@ use requests::errors::not_found;
 use requests::methods::{Dispatch, Handlers};
 use service_kit::testing::{self, FixedCluster, MemoryAuditLog, MemoryStore, MemoryTickets};
 use service_kit::{
-    Address, CONTROL_GROUP, Dialogue, Dialogues, Dispatcher, Entity as _, IdentityDoubt,
+    Address, CONTROL_GROUP, Dialogue, Dialogues, Dispatcher, Entity as _, IdentityDoubt, Mandate,
     OutboundPause, Registry, SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _,
     Transaction,
 };
@@ -28,9 +28,9 @@ use tonic::service::Routes;
 use super::rules_test::{call, cancel};
 use super::{Denial, Reporter};
 use crate::metrics::Metrics;
-use crate::stored::{Call, Proposal, Run};
+use crate::stored::{Call, Definition, Proposal, Run};
 use crate::turn::Turn;
-use crate::v1::{self, RunState};
+use crate::v1::{self, RunState, StaffGroup};
 use crate::{Service, register};
 
 const KEY: [u8; 32] = [7; 32];
@@ -108,7 +108,8 @@ impl Shop {
     }
 }
 
-/// Returns a conversation of the agent `noah`. Only the customer of `c1-1` is verified.
+/// Returns a conversation of the agent `noah`. Only the customer of `c1-1` is verified, and staff
+/// have opened `c1-4`.
 fn conversation(id: &str) -> ConversationSummary {
     let (account, customer) = match id {
         "c1-1" => ("shop", "ann"),
@@ -121,6 +122,7 @@ fn conversation(id: &str) -> ConversationSummary {
         customer: customer.to_owned(),
         agent: "noah".to_owned(),
         verified: true,
+        outbound: id == "c1-4",
         ..ConversationSummary::default()
     }
 }
@@ -174,6 +176,7 @@ impl Fixture {
         let ticket = TicketSummary {
             customer: Address::of(&conversation("c1-1")),
             conversation_ids: vec!["c1-1".to_owned()],
+            mandate: Mandate::FromCustomer,
             ..TicketSummary::default()
         };
         tickets.0.lock().tickets.insert(TICKET.to_owned(), ticket);
@@ -212,6 +215,13 @@ impl Fixture {
         let request =
             v1::SetProcedureRequest { request_id, procedure: Some(procedure), revision: 0 };
         self.call::<v1::SetProcedureRequest>(testing::admin_call(&request)).await.map(drop)
+    }
+
+    async fn edit(&self, change: impl FnOnce(&mut v1::Procedure)) {
+        let read = self.service.context.store.existing::<Definition>(CONTROL_GROUP, "cancel").await;
+        let mut definition = read.unwrap().value;
+        change(definition.procedure.as_mut().unwrap());
+        self.put(CONTROL_GROUP, &definition).await;
     }
 
     async fn run_as(
@@ -339,12 +349,57 @@ async fn agent_must_vouch_for_an_unverified_customer_and_the_call_says_so() {
     let mut request = request("c1-3", "A1");
     assert_eq!(fixture.run_as("noah", &request).await, Err(ErrorReason::NotAllowed));
     request.vouched = true;
+    assert_eq!(fixture.run_as("noah", &request).await, Err(ErrorReason::PermissionDenied));
+    fixture.edit(|procedure| procedure.set_vouched_by(StaffGroup::Agents)).await;
     assert_eq!(fixture.run_as("noah", &request).await.unwrap().state(), RunState::Succeeded);
     let sent = fixture.shop.requests.lock().remove(0);
     assert!(
         sent.contains("=ann%40example.com&proof=vouched&conversation=c1-3&user=noah"),
         "{sent}"
     );
+}
+
+#[tokio::test]
+async fn work_that_an_agent_has_created_runs_nothing() {
+    let fixture = Fixture::new().await;
+    fixture.edit(|procedure| procedure.set_vouched_by(StaffGroup::Agents)).await;
+    let own = Mandate::FromStaff("user:noah".to_owned());
+    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().mandate = own;
+    for id in ["c1-4", TICKET] {
+        let request = v1::RunProcedureRequest { vouched: true, ..request(id, "A1") };
+        assert_eq!(fixture.run_as("noah", &request).await, Err(ErrorReason::NotAllowed), "{id}");
+    }
+    assert!(fixture.shop.requests.lock().is_empty());
+}
+
+#[tokio::test]
+async fn agent_cannot_run_a_procedure_of_supervisors() {
+    let fixture = Fixture::new().await;
+    fixture.edit(|procedure| procedure.set_run_by(StaffGroup::Supervisors)).await;
+    let refused = fixture.run_as("noah", &request(TICKET, "A1")).await;
+    assert_eq!(refused, Err(ErrorReason::PermissionDenied));
+}
+
+#[tokio::test]
+async fn agent_makes_ten_changes_a_day_and_can_still_repeat_a_request() {
+    let fixture = Fixture::new().await;
+    for number in 0..10 {
+        fixture.run_as("noah", &request(TICKET, &format!("A{number}"))).await.unwrap();
+    }
+    assert_eq!(fixture.run_as("noah", &request("c1-1", "B1")).await, Err(ErrorReason::NotAllowed));
+    fixture.run_as("noah", &request(TICKET, "A1")).await.unwrap();
+    assert_eq!(fixture.shop.requests.lock().len(), 10);
+}
+
+#[tokio::test]
+async fn bot_has_the_daily_limit_for_each_customer() {
+    let fixture = Fixture::new().await;
+    fixture.edit(|procedure| procedure.daily_limit = 1).await;
+    let turn = fixture.turn("c1-1").await;
+    let [first, second] = ["A1", "A2"].map(|order| fixture.confirm(&turn, &call(order)).unwrap());
+    fixture.service.start_run(1, first.clone(), Transaction::default()).await.unwrap();
+    assert_eq!(fixture.service.exceeds_customer_limit(1, &first).await, Ok(false));
+    assert_eq!(fixture.service.exceeds_customer_limit(1, &second).await, Ok(true));
 }
 
 #[tokio::test]

@@ -3,14 +3,14 @@
 use proto_api::v1::{Attachment, Refusal};
 
 use super::Address;
-use crate::Transaction;
+use crate::{Credential, Transaction};
 
 /// What precedes the six digits of a verification code in a message. It marks a code that a mail
 /// quotes, which staff must not see.
 pub const VERIFICATION_CODE_PREFIX: &str = "VERIFY-";
 
-/// The start of the thread of a mail to staff. Such a mail is marked as automatic, and an answer to it
-/// becomes no request.
+/// The start of the thread of a mail to staff. Such a mail leaves only through the staff mailbox. It is
+/// marked as automatic, and an answer to it becomes no request.
 pub const STAFF_THREAD_PREFIX: &str = "staff/";
 
 /// A channel account that has an adapter, as customers know it.
@@ -30,6 +30,8 @@ pub struct ChannelInfo {
     pub authenticates_senders: bool,
     /// True while no site reaches the provider, or while the account is disabled.
     pub is_down: bool,
+    /// True for the mailbox that an admin has chosen to send mail to staff.
+    pub sends_staff_mail: bool,
 }
 
 /// A request that has just arrived by mail.
@@ -116,6 +118,8 @@ pub struct OutboxMessage {
     pub author_name: String,
     /// The text, at most 192 KiB.
     pub text: String,
+    /// The link or the code that the text contains, if any. An answer by mail revokes it.
+    pub credential: Option<Credential>,
     /// The files.
     pub files: Vec<MessageFile>,
     /// What it has if it goes out as a mail.
@@ -124,6 +128,19 @@ pub struct OutboxMessage {
     pub not_before_ms: u64,
     /// When to give up, in Unix milliseconds, or 0 for seven days from now.
     pub give_up_ms: u64,
+}
+
+/// A message with a one-time code, for which a person is waiting.
+#[derive(Debug, Clone, Copy)]
+pub struct CodeMessage<'a> {
+    /// Identifies the message across attempts.
+    pub key: &'a str,
+    /// The text. If it has several lines, the first is also a mail's subject.
+    pub text: &'a str,
+    /// The customer's language tag. May be empty.
+    pub language: &'a str,
+    /// The code's identity. An answer by mail revokes it.
+    pub credential: &'a Credential,
 }
 
 /// Reaches customers on external channels.
@@ -165,12 +182,10 @@ pub trait Channels: Send + Sync {
         sequence: u32,
     ) -> Result<(), Refusal>;
 
-    /// Makes one attempt to send an automatic message for which a person is waiting, such as a
-    /// verification code. `key` identifies the message across attempts. If the text has several
-    /// lines, the first is also a mail's subject.
+    /// Makes one attempt to send a code, without the outbox.
     ///
     /// # Errors
     /// Returns `NOT_ALLOWED` if the account has no adapter or the provider will never accept the
     /// message, and a refusal with a retry hint if the provider is unavailable.
-    async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal>;
+    async fn send(&self, to: &Address, message: CodeMessage<'_>) -> Result<(), Refusal>;
 }

@@ -65,6 +65,32 @@ pub struct TicketSummary {
     pub refuses_automatic_mail: bool,
     /// When the ticket was created.
     pub created_wall_ms: u64,
+    /// Who may act for the customer because of this ticket.
+    pub mandate: Mandate,
+}
+
+/// Which of the staff who see a ticket may also see its customer, and act for them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Mandate {
+    /// No one. The customer has not written, and the ticket's creator could not see them.
+    #[default]
+    None,
+    /// Everyone but the creator, who has this [`Principal::label`]. The customer has not written.
+    FromStaff(String),
+    /// Everyone. The customer has made the request.
+    FromCustomer,
+}
+
+impl Mandate {
+    /// Returns true if the mandate extends to the caller. Work that the caller has created for
+    /// themselves never does, whatever their role.
+    pub fn covers(&self, caller: &Principal) -> bool {
+        match self {
+            Self::None => false,
+            Self::FromStaff(creator) => *creator != caller.label(),
+            Self::FromCustomer => true,
+        }
+    }
 }
 
 /// What a ticket's customer has written and received, across its conversations.

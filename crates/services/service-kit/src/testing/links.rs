@@ -80,7 +80,7 @@ impl Channels for MemoryChannels {
         unsupported()
     }
 
-    async fn send(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
+    async fn send(&self, _: &Address, _: crate::CodeMessage<'_>) -> Result<(), Refusal> {
         unsupported()
     }
 }

@@ -1,7 +1,7 @@
 //! The demo's simulated channels, customer profiles, playbooks and past incident.
 
 use anyhow::Context as _;
-use channels::v1::{ChannelSettings, SetChannelRequest};
+use channels::v1::{ChannelSettings, SetChannelRequest, SetStaffMailboxRequest};
 use client::Client;
 use customers::v1::{CreateCustomerRequest, CustomerDetails, Identity};
 use futures::future::{join4, try_join_all};
@@ -108,6 +108,8 @@ async fn connect_accounts(admin: &Client) -> anyhow::Result<()> {
         connect(US_MAIL_ACCOUNT, "mailbox", mailbox),
     ])
     .await?;
+    let account = MAIL_ACCOUNT.to_owned();
+    admin.call(SetStaffMailboxRequest { account, ..Default::default() }).await?;
     offer_callbacks(admin).await
 }
 

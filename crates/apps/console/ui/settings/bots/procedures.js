@@ -24,16 +24,28 @@ import { keyField, storeKey } from "./secrets.js";
 import { BLANK_PROCEDURE, templates } from "./templates.js";
 import { titleOf } from "./words.js";
 
-/** @typedef {bots.Procedure & {apiKey?: string}} Form */
+/** @typedef {Omit<bots.Procedure, "dailyLimit"> & {dailyLimit?: number, apiKey?: string}} Form */
 /** @typedef {{settings: Form, revision: Int64}} Stored */
 
 const PATH = "/settings/procedures";
 const METHODS = /** @type {const} */ (["GET", "POST", "PUT", "PATCH", "DELETE"]);
+const STAFF_GROUPS = /** @type {const} */ ([
+  "STAFF_GROUP_AGENTS",
+  "STAFF_GROUP_SUPERVISORS",
+  "STAFF_GROUP_ADMINS",
+  "STAFF_GROUP_NO_ONE",
+]);
 
 /** @param {unknown} values */
 const isGet = (values) => /_(GET|UNSPECIFIED)$/.test(/** @type {Form} */ (values).method);
 /** @param {unknown} values */
 const isChange = (values) => !isGet(values) || /** @type {Form} */ (values).changes;
+
+/** Shows the defaults as the form's controls need them. @param {bots.Procedure} procedure @returns {Form} */
+function toForm(procedure) {
+  const runBy = procedure.runBy === "STAFF_GROUP_UNSPECIFIED" ? "STAFF_GROUP_AGENTS" : procedure.runBy;
+  return { ...procedure, runBy, dailyLimit: procedure.dailyLimit || undefined };
+}
 
 /** @returns {Promise<Stored[]>} */
 async function loadProcedures() {
@@ -42,11 +54,11 @@ async function loadProcedures() {
     if (!procedure) return [];
     // The form's flag is only about GET, so it must not stay set when the method changes to that.
     const reading = isGet(procedure) ? { method: /** @type {const} */ ("HTTP_METHOD_GET") } : { changes: false };
-    return [{ settings: { ...procedure, ...reading }, revision }];
+    return [{ settings: { ...toForm(procedure), ...reading }, revision }];
   });
 }
 
-/** @param {bots.Procedure} procedure @param {Int64} revision */
+/** @param {Form} procedure @param {Int64} revision */
 const store = (procedure, revision) =>
   connection.call("ProcedureService/SetProcedure", { requestId: newId(), procedure, revision });
 
@@ -84,6 +96,23 @@ function translated(name, label, shown, rest) {
     const attributes = { lang: tag, dir: "auto", ...rest.attributes };
     return field([name, tag], label, { ...rest, attributes, when: () => tag === shown });
   });
+}
+
+function staffFields() {
+  /** @type {import("../../components/draft.js").Option[]} */
+  const groups = STAFF_GROUPS.map((group) => [group, t(group)]);
+  return [
+    field("runBy", t("runBy"), { options: groups }),
+    field("vouchedBy", t("vouchedBy"), {
+      hint: t("vouchedByHint"),
+      options: [["STAFF_GROUP_UNSPECIFIED", t("vouchedByDefault")], ...groups],
+    }),
+    field("dailyLimit", t("runsPerDay"), {
+      kind: "number",
+      hint: t("runsPerDayHint"),
+      attributes: { min: 1, max: 1000 },
+    }),
+  ];
 }
 
 /** @param {string} shown @param {string[]} accounts @returns {import("../../components/page.js").FieldGroup[]} */
@@ -140,6 +169,7 @@ function procedureGroups(shown, accounts) {
           hint: t("offeredByHint"),
           options: optionsFor(accounts, accountName),
         }),
+        ...staffFields(),
       ],
     },
   ];
@@ -176,7 +206,7 @@ function ProcedureForm({ initial, accounts, taken, onSaved }) {
 function ProcedurePage({ name, start }) {
   const query = useQuery(() => Promise.all([loadProcedures(), loadRouting()]), []);
   const stored = query.data?.[0].find(({ settings }) => settings.name === name);
-  const initial = start ? { settings: start, revision: /** @type {Int64} */ ("0") } : stored;
+  const initial = start ? { settings: toForm(start), revision: /** @type {Int64} */ ("0") } : stored;
   const title = start ? t("addProcedure") : stored ? titleOf(stored.settings) : "";
   return html`<${Page} title=${title || t("procedures")} parent=${{ href: PATH, title: t("procedures") }}>
     ${whenLoaded(query, ([all, { config }]) =>

@@ -25,6 +25,9 @@ export const BLANK_PROCEDURE = {
   replies: {},
   changes: false,
   allowUnverified: false,
+  runBy: "STAFF_GROUP_AGENTS",
+  vouchedBy: "STAFF_GROUP_UNSPECIFIED",
+  dailyLimit: 0,
 };
 
 /** @param {string} text */

@@ -1,4 +1,5 @@
-//! Limits the mails that visitors can cause, so that the widget is no spam relay.
+//! Limits how often something happens in 24 hours: the mails that visitors cause, so that the widget
+//! is no spam relay, and the procedures that staff run.
 //!
 //! The counts are in the first cell, so they hold across the cluster. They have only keyed hashes,
 //! and expire after a day. An erasure leaves them, because it must not reset a limit.
@@ -12,16 +13,17 @@ use ring::hmac;
 
 use crate::{DAY_MS, MINUTE_MS, ServiceContext, Transaction, contended, hex, principal};
 
-const PURPOSE: &str = "mail limits";
+const PURPOSE: &str = "daily limits";
 const ATTEMPTS_MAX: usize = 8;
 /// For how long the repetition of a call is a retry, which does not count again.
 const RETRY_WINDOW_MS: u64 = 10 * MINUTE_MS;
 
-/// The number of mails that one subject may cause or receive in 24 hours.
+/// The number of uses that one subject has in 24 hours.
 #[derive(Debug, Clone, Copy)]
 pub struct Limit {
-    name: &'static str,
-    /// The number of mails.
+    /// What is counted, in the plural.
+    pub name: &'static str,
+    /// The number of uses.
     pub per_day: usize,
 }
 
@@ -35,26 +37,26 @@ pub const TRANSCRIPTS_PER_CUSTOMER: Limit = Limit { name: "transcripts", per_day
 pub const TRANSCRIPTS_PER_CLIENT: Limit =
     Limit { name: "transcripts for one network", per_day: 50 };
 
-/// The mails of the last day that count toward one limit.
+/// The uses of the last day that count toward one limit.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-struct MailQuota {
-    /// A keyed hash of the limit, and of the address or the customer that it applies to.
+struct DailyQuota {
+    /// A keyed hash of the limit, and of the subject that it applies to.
     #[prost(string, tag = "1")]
     id: String,
-    /// The mails, oldest first.
+    /// The uses, oldest first.
     #[prost(message, repeated, tag = "2")]
-    mails: Vec<CountedMail>,
+    uses: Vec<CountedUse>,
 }
 
-crate::entity!(|quota| MailQuota {
-    kind: "mail_quota",
+crate::entity!(|quota| DailyQuota {
+    kind: "daily_quota",
     id: quota.id.clone(),
-    expires_at_ms: quota.mails.last().map_or(0, |mail| mail.wall_ms) + DAY_MS,
+    expires_at_ms: quota.uses.last().map_or(0, |counted| counted.wall_ms) + DAY_MS,
 });
 
-/// A mail that counts toward a limit.
+/// A use that counts toward a limit.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-struct CountedMail {
+struct CountedUse {
     /// A keyed hash of the call that asked for it.
     #[prost(string, tag = "1")]
     call_hash: String,
@@ -87,11 +89,11 @@ impl ServiceContext {
         hex(&tag.as_ref()[..12])
     }
 
-    /// Counts a call's mail toward a subject's limit.
+    /// Counts a call toward a subject's limit.
     ///
     /// # Errors
     /// Returns `RATE_LIMITED` with the time until the limit has room, or a failure to reach the cell.
-    pub async fn count_mail(
+    pub async fn count_daily(
         &self,
         limit: Limit,
         subject: &str,
@@ -107,25 +109,25 @@ impl ServiceContext {
             &call.payload[..],
         ]);
         for _ in 0..ATTEMPTS_MAX {
-            let read = store.get::<MailQuota>(cell, &id).await?;
+            let read = store.get::<DailyQuota>(cell, &id).await?;
             let now_ms = self.now_ms();
-            let mut mails = read.as_ref().map(|read| read.value.mails.clone()).unwrap_or_default();
-            mails.retain(|mail| now_ms < mail.wall_ms + DAY_MS);
-            let is_retry = mails
-                .iter()
-                .any(|mail| mail.call_hash == call_hash && now_ms < mail.wall_ms + RETRY_WINDOW_MS);
+            let mut uses = read.as_ref().map(|read| read.value.uses.clone()).unwrap_or_default();
+            uses.retain(|counted| now_ms < counted.wall_ms + DAY_MS);
+            let is_retry = uses.iter().any(|counted| {
+                counted.call_hash == call_hash && now_ms < counted.wall_ms + RETRY_WINDOW_MS
+            });
             if is_retry {
                 return Ok(());
             }
-            if let Some(oldest) = mails.first().filter(|_| mails.len() >= limit.per_day) {
+            if let Some(oldest) = uses.first().filter(|_| uses.len() >= limit.per_day) {
                 let Limit { name, per_day } = limit;
                 let message = format!("too many {name} (limit {per_day} a day); try again later");
                 let wait_ms = oldest.wall_ms + DAY_MS - now_ms;
                 return Err(refusal(ErrorReason::RateLimited, message).retry(wait_ms));
             }
-            mails.push(CountedMail { call_hash: call_hash.clone(), wall_ms: now_ms });
+            uses.push(CountedUse { call_hash: call_hash.clone(), wall_ms: now_ms });
             let mut writes = Transaction::default();
-            writes.create_or_update(read.as_ref(), &MailQuota { id: id.clone(), mails });
+            writes.create_or_update(read.as_ref(), &DailyQuota { id: id.clone(), uses });
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }

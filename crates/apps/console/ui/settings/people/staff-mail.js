@@ -1,0 +1,46 @@
+// The choice of the mailbox that sends invitations, password links and notifications.
+
+import { field } from "../../components/draft.js";
+import { showForm } from "../../components/form-dialogs.js";
+import { icon } from "../../components/icon.js";
+import { t as common } from "../../components/messages.js";
+import { toast } from "../../components/toast.js";
+import { connection, newId } from "../../lib/connection.js";
+import { accountName } from "../../lib/names.js";
+import { html } from "../../lib/preact.js";
+import { t } from "./messages.js";
+
+export async function loadMailboxes() {
+  const { channels } = await connection.call("ChannelService/ListChannels", {});
+  return channels.filter((channel) => channel.email);
+}
+
+/** @param {channels.Channel} mailbox @returns {import("../../components/draft.js").Option} */
+function optionOf({ account, publicAddress }) {
+  const name = accountName(account);
+  return [account, publicAddress && publicAddress !== name ? `${name} (${publicAddress})` : name];
+}
+
+/** @param {channels.Channel[]} mailboxes @param {() => void} done */
+export function staffMailButton(mailboxes, done) {
+  if (mailboxes.length === 0) return null;
+  const choose = () =>
+    showForm({
+      title: t("staffMail"),
+      description: t("staffMailText"),
+      initial: { account: mailboxes.find((mailbox) => mailbox.sendsStaffMail)?.account ?? "" },
+      fields: [field("account", t("staffMailbox"), { options: [["", t("staffMailOff")], ...mailboxes.map(optionOf)] })],
+      async submit({ account }) {
+        await connection.call("MailboxService/SetStaffMailbox", { requestId: newId(), account });
+        toast(common("saved"));
+        done();
+      },
+    });
+  return html`<button type="button" class="btn" onClick=${choose}>${icon("mail")}${t("staffMail")}</button>`;
+}
+
+/** Warns if there are mailboxes, and none is chosen. @param {channels.Channel[]} mailboxes */
+export function staffMailWarning(mailboxes) {
+  if (mailboxes.length === 0 || mailboxes.some((mailbox) => mailbox.sendsStaffMail)) return null;
+  return html`<div class="banner warn">${icon("triangle-alert")}<p>${t("staffMailMissing")}</p></div>`;
+}

@@ -1,0 +1,90 @@
+//! Mail to staff users, and the announcement of each new password.
+//!
+//! Invariant: a password commits together with its [`PasswordNotice`], so no crash loses the
+//! announcement.
+
+use std::sync::Arc;
+
+use proto_api::v1::Refusal;
+use service_kit::{
+    Address, Entity as _, OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, Stored, Timer,
+    Transaction, locales,
+};
+
+use crate::Auth;
+use crate::stored::PasswordNotice;
+
+service_kit::entity!(|notice| PasswordNotice {
+    kind: "password_notice",
+    reserved: true,
+    id: notice.id.clone(),
+    due_at_ms: notice.wall_ms.max(1),
+});
+
+/// Returns what mails call the company.
+pub(crate) fn company(auth: &Auth) -> String {
+    let name = auth.context.company_name();
+    if name.is_empty() { "Antiphon".to_owned() } else { name }
+}
+
+/// Adds a mail to the outbox. The `channels` service recognizes the `kind` `invitation`.
+pub(crate) async fn enqueue(
+    auth: &Auth,
+    to: Address,
+    kind: &str,
+    content: OutboxMessage,
+) -> Result<(), Refusal> {
+    let cell = auth.context.cluster.cell_for_customer(&to.account, &to.customer)?;
+    let message = OutboxMessage {
+        thread: format!("{STAFF_THREAD_PREFIX}{kind}/{}", auth.context.env.random.uuid()),
+        sequence: 1,
+        customer: to.clone(),
+        recipient: Some(to),
+        // The daily limit on automatic mail must not keep a person from signing in.
+        purpose: Purpose::Reply,
+        ..content
+    };
+    let mut transaction = Transaction::default();
+    auth.context.links.channels.get()?.enqueue(&mut transaction, &message);
+    auth.context.store.commit(cell, transaction).await.map(drop)
+}
+
+async fn announce(auth: &Auth, notice: &PasswordNotice) -> Result<(), Refusal> {
+    let context = &auth.context;
+    let Some(account) = context.staff_mailbox(&*context.links.channels.get()?) else {
+        tracing::info!("a new password is not announced, because no mailbox sends mail to staff");
+        return Ok(());
+    };
+    let company = company(auth);
+    let url = context.public_url();
+    let values = [("company", company.as_str()), ("url", url.as_str())];
+    let subject = locales::format(&notice.language, "server.people.changedSubject", &values);
+    let content = OutboxMessage {
+        text: locales::format(&notice.language, "server.people.changedText", &values),
+        mail: OutboxMail { subject, ..OutboxMail::default() },
+        ..OutboxMessage::default()
+    };
+    enqueue(auth, Address { account, customer: notice.email.clone() }, "password", content).await
+}
+
+/// Moves each [`PasswordNotice`] to the outbox, at least once.
+pub(crate) struct NoticeTimer(pub(crate) Arc<Auth>);
+
+#[async_trait::async_trait]
+impl Timer for NoticeTimer {
+    fn kind(&self) -> &'static str {
+        PasswordNotice::KIND
+    }
+
+    fn horizon_ms(&self) -> Option<u64> {
+        Some(0)
+    }
+
+    async fn fire(&self, group: u32, due: &records::Record) -> Result<(), Refusal> {
+        let notice = Stored::<PasswordNotice>::decode(due)?.value;
+        announce(&self.0, &notice).await?;
+        let mut transaction = Transaction::default();
+        transaction.delete::<PasswordNotice>(&notice.id);
+        self.0.context.store.commit(group, transaction).await.map(drop)
+    }
+}

@@ -1,0 +1,50 @@
+//! Tests that staff gain nothing from a profile that they create, or from a code that has come back.
+
+use service_kit::{Entity as _, Order, Scan};
+
+use super::*;
+use crate::stored::{Code, CrmSettings, Endpoint};
+
+#[tokio::test(start_paused = true)]
+async fn profile_that_an_agent_creates_shows_no_orders() {
+    let fixture = Fixture::new();
+    let mut writes = Transaction::default();
+    writes.put(&CrmSettings {
+        endpoints: vec![Endpoint { accounts: vec!["web-cn".to_owned()], ..Endpoint::default() }],
+    });
+    fixture.context.store.commit(0, writes).await.unwrap();
+    let create = CreateCustomerRequest {
+        request_id: fixture.id(),
+        identities: vec![identity("web-cn:silent", false)],
+        details: Some(Default::default()),
+    };
+    fixture.call_as(Role::Agent, create).await.unwrap();
+    let read = GetCrmRecordsRequest { customer_id: fixture.id_of("web-cn:silent").await };
+    assert!(fixture.call(read.clone()).await.unwrap().configured);
+    assert!(!fixture.call_as(Role::Agent, read).await.unwrap().configured);
+}
+
+#[tokio::test(start_paused = true)]
+async fn revoked_code_verifies_nothing() {
+    let fixture = Fixture::new();
+    let customer_id = fixture.id_of("c1-1").await;
+    fixture.add(Role::Agent, &customer_id, identity(MAIL, false)).await.unwrap();
+    let send = SendVerificationCodeRequest {
+        request_id: fixture.id(),
+        customer_id: customer_id.clone(),
+        identity: key(MAIL),
+    };
+    fixture.call(send).await.unwrap();
+    let scan = Scan::prefix(Code::KIND, Order::Id, "");
+    let (cell, code) = fixture.context.store.scan_cells::<Code>(scan).await.unwrap().remove(0);
+    fixture.context.revoke_credential(&code.credential(cell)).await.unwrap();
+    write_as(&fixture, engine::author::Kind::Customer, &format!("{MAIL} {}", code.digits));
+    let confirm = ConfirmVerificationCodeRequest {
+        request_id: fixture.id(),
+        customer_id,
+        identity: key(MAIL),
+        code: code.digits,
+        conversation_id: "c1-1".to_owned(),
+    };
+    assert_eq!(fixture.call(confirm).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
+}
