@@ -11,6 +11,9 @@ use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
 /// Maximum size to read. Well above a 6 MiB routing configuration plus its envelope.
 const FILE_BYTES_MAX: u64 = 12 * 1024 * 1024;
 
+/// The end of the name under which a file is written until it is complete.
+pub const TEMP_SUFFIX: &str = ".new";
+
 /// Returns the content of a file, or `None` if it does not exist.
 pub async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
     let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
@@ -26,7 +29,7 @@ pub async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
 
 /// Atomically and durably creates or replaces a file.
 pub async fn write(env: &Env, dir: &Path, name: &str, content: Bytes) -> io::Result<()> {
-    let temp_path = dir.join(format!("{name}.new"));
+    let temp_path = dir.join(format!("{name}{TEMP_SUFFIX}"));
     let open = OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk };
     let file = env.disk.open(&temp_path, open).await?;
     file.truncate(0).await?;

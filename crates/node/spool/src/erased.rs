@@ -18,10 +18,11 @@ impl Spool {
     /// # Errors
     /// Fails if the disk does, or if a cell has no leader.
     pub async fn purge(&self) -> Result<(), Refusal> {
+        self.0.store.remove_unreadable().await.map_err(|error| internal(error.to_string()))?;
         for messages in self.0.store.by_customer() {
             self.drop_erased(&messages).await?;
         }
-        self.0.store.remove_unreadable().await.map_err(|error| internal(error.to_string()))
+        Ok(())
     }
 
     /// Deletes those of one customer's messages that were spooled before the customer's erasure.

@@ -142,14 +142,24 @@ impl SpoolStore {
         Ok(())
     }
 
-    /// Deletes the files of interrupted writes and of corrupt messages.
+    /// Deletes the files of interrupted writes and of corrupt messages. An intact message that could
+    /// not be read at startup joins the spool.
     pub(super) async fn remove_unreadable(&self) -> io::Result<()> {
         let _guard = self.write_lock.lock().await;
         for name in self.env.disk.list(&self.dir).await? {
-            if !parse_file_name(&name).is_some_and(|number| self.contains(number)) {
+            if name.ends_with(files::TEMP_SUFFIX) {
                 files::remove(&self.env, &self.dir, &name).await?;
+            } else if let Some(number) = parse_file_name(&name)
+                && !self.contains(number)
+                && let Some(content) = files::read(&self.env, &self.dir.join(&name)).await?
+            {
+                match decode_file(&content) {
+                    Some(message) => self.index.lock().put(number, message),
+                    None => files::remove(&self.env, &self.dir, &name).await?,
+                }
             }
         }
+        self.publish_count();
         Ok(())
     }
 

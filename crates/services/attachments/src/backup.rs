@@ -5,7 +5,7 @@ use proto_api::v1::Refusal;
 use service_kit::{Entity as _, Order, Scan, Snapshot, StoredFile, StoredFiles};
 
 use crate::Attachments;
-use crate::local::directory_of;
+use crate::local::path_of;
 use crate::stored::File;
 
 #[async_trait::async_trait]
@@ -14,10 +14,7 @@ impl StoredFiles for Attachments {
         let scan = Scan { cursor: cursor.to_owned(), ..Scan::prefix(File::KIND, Order::Id, "") };
         let page = records.scan::<File>(scan)?;
         let complete = page.items.iter().map(|found| &found.value).filter(|file| file.is_complete);
-        let files = complete.map(|file| {
-            let path = format!("{}/{}", directory_of(&file.blob), file.blob);
-            StoredFile { id: file.id(), path }
-        });
+        let files = complete.map(|file| StoredFile { id: file.id(), path: path_of(&file.blob) });
         Ok((files.collect(), page.next_cursor))
     }
 
@@ -33,6 +30,7 @@ impl StoredFiles for Attachments {
             return Ok(None);
         };
         match self.fetch(&file.value).await {
+            Err(_) if file.value.is_lost => Ok(None),
             Err(_) if store.get::<File>(cell, id).await?.is_none() => Ok(None),
             fetched => fetched.map(Some),
         }

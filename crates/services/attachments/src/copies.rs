@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
@@ -194,6 +195,9 @@ impl Attachments {
                 return Ok(bytes);
             }
         }
+        if file.is_lost {
+            return Err(refusal(ErrorReason::NotFound, "the file was lost in a failure"));
+        }
         Err(failure)
     }
 
@@ -226,6 +230,28 @@ impl Attachments {
         peers.call(node, METHOD, request, PEER_TIMEOUT).await
     }
 
+    /// Runs an operation on every reachable node. Returns true if it succeeded on all members.
+    pub(crate) async fn call_all(&self, operation: Operation) -> bool {
+        let nodes = self.context.cluster.nodes();
+        let reachable = nodes.iter().filter(|node| node.is_reachable);
+        let results =
+            join_all(reachable.map(|node| self.call(&node.name, operation.clone()))).await;
+        for refused in results.iter().filter_map(|result| result.as_ref().err()) {
+            tracing::debug!(error = refused.message, "a node has missed a change to its files");
+        }
+        results.iter().flatten().count() == nodes.len()
+    }
+
+    /// Asks a node which of these files it lacks.
+    pub(crate) async fn missing_on(
+        &self,
+        node: &str,
+        names: Vec<String>,
+    ) -> Result<BTreeSet<String>, Refusal> {
+        let response = self.call(node, Operation::Missing(Blobs { names })).await?;
+        Ok(Blobs::decode(response).map_err(|_| message_malformed())?.names.into_iter().collect())
+    }
+
     async fn execute(&self, operation: Operation) -> Result<Bytes, Refusal> {
         let result = match operation {
             Operation::Write(chunk) => self.local.write(chunk).await.map(|()| Bytes::new()),
@@ -233,6 +259,10 @@ impl Attachments {
             Operation::Remove(blob) => self.local.remove(&blob).await.map(|()| Bytes::new()),
             Operation::HasHandedOver(_) if self.has_handed_over() => Ok(Bytes::new()),
             Operation::HasHandedOver(_) => return Err(unavailable("files are still being copied")),
+            Operation::Sweep(_) => {
+                self.local.request_sweep();
+                Ok(Bytes::new())
+            }
             Operation::Missing(blobs) => {
                 let missing = self.local.missing(blobs.names).await;
                 missing.map(|names| Blobs { names }.encode_to_vec().into())

@@ -266,6 +266,7 @@ impl Attachments {
             let holders = BTreeSet::from_iter(file.holders.iter().chain(&written.holders));
             file.holders = holders.into_iter().cloned().collect();
             file.is_complete = true;
+            file.is_lost = false;
             file.is_draft |= file.is_unclaimed && written.is_draft;
             if !written.is_unclaimed {
                 file.claim();

@@ -32,8 +32,8 @@ pub(crate) struct Circumstances {
     pub(crate) cells: Vec<u32>,
     /// The accounts whose files may not be stored everywhere.
     residencies: BTreeMap<AccountId, Residency>,
-    /// The number of local files that were found damaged since the node started.
-    lost_files: u64,
+    /// Grows when a local file is found damaged, and when a loss is accepted.
+    sweep_requests: u64,
 }
 
 /// The result of a sweep.
@@ -76,7 +76,7 @@ impl Attachments {
             residencies: restricted
                 .map(|(id, account)| (id.clone(), account.residency.clone()))
                 .collect(),
-            lost_files: self.local.lost_files(),
+            sweep_requests: self.local.sweep_requests(),
         }
     }
 

@@ -10,10 +10,12 @@
 //! | `copies`, `local`, `bucket` | The bytes: on other nodes, on this node and in S3. |
 //! | `backup` | The files that a backup copies. |
 //! | `timers`, `sweep` | Retention, deletion of leftover bytes, and repair of lost copies. |
+//! | `lost` | The files that have no copy left. |
 //! | `health` | The files that have too few copies, and the quota. |
 //!
 //! Invariant: a file's record is committed before its bytes are written, and the name of the bytes
-//! is never reused. Bytes without a record can therefore be deleted at any time.
+//! is never reused. Bytes are deleted when a `Removal` names them. If their record is merely missing,
+//! as after a recovery, only a purge deletes them.
 
 mod backup;
 mod bucket;
@@ -27,6 +29,7 @@ mod handlers;
 mod health;
 mod kept;
 mod local;
+mod lost;
 mod model;
 mod routes;
 #[cfg(test)]
@@ -43,6 +46,7 @@ use service_kit::{
 
 pub use copies::has_handed_over;
 pub use health::METRICS;
+pub use lost::{ACCEPTED_FILES_MAX, missing_paths};
 
 service_kit::include_messages!("antiphon.attachments", stored);
 
@@ -87,7 +91,11 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
     let peer_handler: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(copies::METHOD, &peer_handler);
 
-    registry.serve(&v1::SCHEMA, &[handlers::declare, settings::declare], service.clone());
+    registry.serve(
+        &v1::SCHEMA,
+        &[handlers::declare, lost::declare, settings::declare],
+        service.clone(),
+    );
     registry.routes.push(routes::router(service.clone()));
     timers::register(&service, registry);
     sweep::spawn(&service);

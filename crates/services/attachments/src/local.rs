@@ -5,7 +5,7 @@
 //! name contains the size, so listing the directories is enough to enforce the quota. Only one total
 //! per directory stays in memory, and every sweep corrects it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -55,11 +55,34 @@ fn shard_directory(cell: u32, shard: &str) -> String {
 }
 
 /// Returns the directory of a finished or unfinished file, relative to the data directory.
-pub(crate) fn directory_of(name: &str) -> String {
+fn directory_of(name: &str) -> String {
     match blob_of(name) {
         Some(Blob { cell, shard: Some(shard), .. }) => shard_directory(cell, shard),
         _ => DIRECTORY.to_owned(),
     }
+}
+
+/// Returns the path of a finished file, relative to the data directory.
+pub(crate) fn path_of(blob: &str) -> String {
+    format!("{}/{blob}", directory_of(blob))
+}
+
+/// Returns the names that are not those of finished files in a data directory.
+pub(crate) async fn absent_blobs(
+    env: &Env,
+    data_dir: &Path,
+    blobs: Vec<String>,
+) -> io::Result<Vec<String>> {
+    let mut by_dir = BTreeMap::<String, Vec<String>>::new();
+    for blob in blobs {
+        by_dir.entry(directory_of(&blob)).or_default().push(blob);
+    }
+    let mut absent = Vec::new();
+    for (dir, blobs) in by_dir {
+        let names = unless_absent(env.disk.list(&data_dir.join(dir)).await)?;
+        absent.extend(blobs.into_iter().filter(|blob| names.binary_search(blob).is_err()));
+    }
+    Ok(absent)
 }
 
 /// What the finished files count against the quota, by directory.
@@ -82,8 +105,10 @@ pub(crate) struct LocalFiles {
     is_counted: AtomicBool,
     /// The names of the unfinished files, with the time at which each was first seen.
     transfers: Mutex<BTreeMap<String, Instant>>,
-    /// The number of files that were found damaged.
-    lost_files: AtomicU64,
+    /// The files that did not match their hash when they were last read. They count as missing.
+    damaged: Mutex<BTreeSet<String>>,
+    /// How often a sweep has been requested since the node started.
+    sweep_requests: AtomicU64,
 }
 
 fn size_of_blob(blob: &str) -> io::Result<u64> {
@@ -116,7 +141,8 @@ impl LocalFiles {
             finished_bytes: AtomicU64::new(0),
             is_counted: AtomicBool::new(false),
             transfers: Mutex::default(),
-            lost_files: AtomicU64::new(0),
+            damaged: Mutex::default(),
+            sweep_requests: AtomicU64::new(0),
         }
     }
 
@@ -140,8 +166,12 @@ impl LocalFiles {
         }
     }
 
-    pub(crate) fn lost_files(&self) -> u64 {
-        self.lost_files.load(Ordering::Relaxed)
+    pub(crate) fn sweep_requests(&self) -> u64 {
+        self.sweep_requests.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn request_sweep(&self) {
+        self.sweep_requests.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns true if a file of the largest size did not fit when the disk was last measured.
@@ -249,17 +279,11 @@ impl LocalFiles {
         Ok(finished)
     }
 
-    /// Returns the names that are not those of finished files.
-    pub(crate) async fn missing(&self, blobs: Vec<String>) -> io::Result<Vec<String>> {
-        let mut by_dir = BTreeMap::<PathBuf, Vec<String>>::new();
-        for blob in blobs {
-            by_dir.entry(self.dir_of(&blob)).or_default().push(blob);
-        }
-        let mut missing = Vec::new();
-        for (dir, blobs) in by_dir {
-            let names = unless_absent(self.env.disk.list(&dir).await)?;
-            missing.extend(blobs.into_iter().filter(|blob| names.binary_search(blob).is_err()));
-        }
+    /// Returns the names of the files that are absent or are known to be damaged.
+    pub(crate) async fn missing(&self, mut blobs: Vec<String>) -> io::Result<Vec<String>> {
+        let mut missing =
+            Vec::from_iter(blobs.extract_if(.., |blob| self.damaged.lock().contains(blob)));
+        missing.extend(absent_blobs(&self.env, &self.data_dir, blobs).await?);
         Ok(missing)
     }
 
@@ -301,6 +325,7 @@ impl LocalFiles {
         let mut totals = self.totals.lock().await;
         let is_new = disk.open(&finished, options(CreateMode::Never)).await.is_err();
         disk.rename(&path, &finished).await?;
+        self.damaged.lock().remove(&chunk.blob);
         if is_new {
             self.change_total(&mut totals, &dir, |total| total + cost(name));
         }
@@ -329,15 +354,18 @@ impl LocalFiles {
         Ok(())
     }
 
-    /// Returns a whole file. A damaged file is deleted, so that another holder replaces it.
+    /// Returns a whole file. A damaged file stays until a copy replaces it, as there may be none.
     pub(crate) async fn read(&self, blob: &str, sha256: &str) -> io::Result<Bytes> {
         let size = size_of_blob(blob)? as usize;
         let content = self.env.disk.read(&self.dir_of(blob).join(blob), size).await?;
         if content_hash(&self.env, &content).await == sha256 {
+            self.damaged.lock().remove(blob);
             return Ok(content);
         }
-        self.remove_name(blob).await?;
-        self.lost_files.fetch_add(1, Ordering::Relaxed);
+        if self.damaged.lock().insert(blob.to_owned()) {
+            tracing::warn!(blob, "an attachment is damaged");
+            self.request_sweep();
+        }
         Err(io::Error::new(io::ErrorKind::InvalidData, "the file is damaged"))
     }
 
@@ -355,7 +383,7 @@ impl LocalFiles {
         file.await?.read_at(chunk.offset, CHUNK_BYTES).await
     }
 
-    /// Deletes a file if it exists. If a crash undoes this, the next sweep repeats it.
+    /// Durably deletes a file if it exists.
     pub(crate) async fn remove(&self, blob: &str) -> io::Result<()> {
         size_of_blob(blob)?;
         self.remove_name(blob).await
@@ -369,6 +397,9 @@ impl LocalFiles {
             self.transfers.lock().remove(name);
         } else if existed {
             self.change_total(&mut totals, &dir, |total| total.saturating_sub(cost(name)));
+            drop(totals);
+            self.damaged.lock().remove(name);
+            self.env.disk.sync_dir(&dir).await?;
         }
         Ok(())
     }

@@ -89,7 +89,6 @@ impl File {
         Removal {
             blob: self.blob.clone(),
             in_bucket: self.in_bucket || self.was_in_bucket,
-            holders: self.holders.clone(),
             due_wall_ms: now_ms,
             expires_wall_ms: now_ms + REMOVAL_RETRY.window_ms,
         }

@@ -262,7 +262,7 @@ impl Cluster {
     async fn call_as<R: Rpc>(&self, who: Principal, request: R) -> Result<R::Response, Refusal> {
         let mut call = ForwardCall::new(&request);
         call.principal = Some(Box::new(who));
-        let handlers = Handlers::new(&[handlers::declare, settings::declare]);
+        let handlers = Handlers::new(&[handlers::declare, crate::lost::declare, settings::declare]);
         decode_response(handlers.call(&self.nodes[0], &call).await)
     }
 
@@ -436,8 +436,8 @@ async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
     let file = fra.context.env.disk.open(&path, options).await.unwrap();
     file.write_at(100, "damage".into()).await.unwrap();
     assert!(fra.get(&owner("ann"), &stored.id).await.unwrap().1 == picture());
-    assert_eq!(cluster.copies().await, [0, 1, 0]);
     iad.sweep().await.unwrap();
+    assert!(fra.context.env.disk.read(&path, picture().len()).await.unwrap() == picture());
     assert_eq!(cluster.copies().await, [1, 1, 0]);
 
     cluster.restrict(&[]);
@@ -447,7 +447,7 @@ async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sweep_in_several_batches_deletes_exactly_the_files_without_a_record() {
+async fn purge_in_several_batches_deletes_exactly_the_files_without_a_record() {
     let cluster = Cluster::start();
     cluster.set_members(&["fra"]);
     let fra = &cluster.nodes[0];
@@ -482,7 +482,7 @@ async fn sweep_in_several_batches_deletes_exactly_the_files_without_a_record() {
     for blob in ["1-0-1-1", "1-00-0-0-1", "1-80-0-0-1", "1-ff-0-0-1"] {
         write(blob).await;
     }
-    fra.sweep().await.unwrap();
+    service_kit::LocalCopies::purge(&**fra).await.unwrap();
     assert_eq!((kept.len(), paths(fra).await), (14, kept));
 }
 

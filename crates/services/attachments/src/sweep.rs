@@ -1,11 +1,12 @@
-//! Compares this node's files with the records. It deletes the files that have no record, and copies
+//! Compares this node's files with the records. It completes the deletion of files, and copies
 //! those that have too few copies.
 //!
 //! A node is responsible for the files that it has or should have. The leader of a cell is also
 //! responsible for the files whose holders have all left the cluster.
 //!
 //! A sweep lists a few shards, and then reads the records with the IDs of those shards. In that order,
-//! a listed file without a record is never a new one.
+//! a listed file without a record is never a new one. Its record may have been lost, though, so it is
+//! deleted only if a [`Removal`] names it, or by a purge, which cannot tell whose file it was.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,9 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
-use requests::errors::message_malformed;
 use service_kit::{ClusterNode, Entity, Order, RetryPolicy, Scan, Stored, Transaction};
 use tokio::time::{Instant, sleep};
 use types::routing_config::Residency;
@@ -25,7 +24,7 @@ use crate::copies::{Spread, allows};
 use crate::health::{Circumstances, Finding};
 use crate::model::parse_blob;
 use crate::stored::peer_request::Operation;
-use crate::stored::{Blobs, File, Removal};
+use crate::stored::{File, Removal};
 
 /// How often a node looks for a change that calls for a sweep.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,6 +45,9 @@ const RETRY: RetryPolicy = RetryPolicy::growing(1_000, INTERVAL.as_millis() as u
 /// The files that are copied at the same time. Each is held in memory.
 const COPIES_IN_FLIGHT: usize = 4;
 
+/// What the status says about files that have no copy left.
+const NO_COPY_LEFT: &str = "no node has a copy of some; run `antiphon attachment lost` to restore them or accept their loss";
+
 /// The copies that are known to be lost, as pairs of a node and a blob.
 type Lost = BTreeSet<(String, String)>;
 
@@ -64,6 +66,8 @@ struct Repair {
 enum Pass {
     Count,
     Repair,
+    /// Counts, and deletes every file without a record.
+    Purge,
 }
 
 /// The result of one pass.
@@ -71,6 +75,8 @@ enum Pass {
 struct Tally {
     repairs: u64,
     short_files: u64,
+    /// The local files that are kept although they have no record.
+    unknown_files: usize,
     /// Why a repair failed.
     repair_error: Option<String>,
     /// Why the files of a cell could not be checked.
@@ -134,7 +140,7 @@ impl service_kit::LocalCopies for Attachments {
         self.local.count().await.map_err(unchecked)?;
         self.local.outwait_transfers().await.map_err(unchecked)?;
         let circumstances = self.circumstances();
-        let tally = self.pass(&circumstances, Pass::Count).await;
+        let tally = self.pass(&circumstances, Pass::Purge).await;
         if let Some(error) = tally.map_err(unchecked)?.cell_error {
             return Err(unchecked(error));
         }
@@ -173,6 +179,12 @@ impl Attachments {
             tally = Tally { repair_error, ..self.pass(&circumstances, Pass::Count).await? };
         }
         self.publish(&circumstances, &tally);
+        if tally.unknown_files > 0 {
+            tracing::info!(
+                files = tally.unknown_files,
+                "keeping attachments without a record until the next purge"
+            );
+        }
         if let Some(error) = &tally.cell_error {
             tracing::debug!(error, "cannot check the attachments of a cell");
         }
@@ -237,7 +249,11 @@ impl Attachments {
             for blob in std::mem::take(&mut unneeded) {
                 // The record of an unsharded file can be in any batch.
                 if is_last || parse_blob(&blob).is_some_and(|parsed| parsed.shard.is_some()) {
-                    self.local.remove(&blob).await?;
+                    if pass == Pass::Purge {
+                        self.local.remove(&blob).await?;
+                    } else {
+                        tally.unknown_files += 1;
+                    }
                 } else {
                     unneeded.insert(blob);
                 }
@@ -252,7 +268,8 @@ impl Attachments {
         }
     }
 
-    /// Checks the records of a scan, and removes from `unneeded` the files that this node must keep.
+    /// Checks the records of a scan, and deletes the files that they show to be unneeded. Only the
+    /// files without a record remain in `unneeded`.
     async fn pass_records(
         &self,
         cell: u32,
@@ -263,7 +280,9 @@ impl Attachments {
     ) -> Result<(), Refusal> {
         let mut pages = self.context.store.pages(cell, scan);
         while let Some(files) = pages.next_page::<File>().await? {
+            let recorded = files.iter().map(|file| file.value.blob.clone()).collect();
             let repairs = self.inspect(cell, files, unneeded).await?;
+            self.remove_unneeded(recorded, unneeded).await?;
             tally.repairs += repairs.len() as u64;
             tally.short_files += repairs.iter().filter(|repair| repair.is_short).count() as u64;
             if pass == Pass::Repair {
@@ -272,6 +291,27 @@ impl Attachments {
                 if let Some(refused) = results.into_iter().find_map(Result::err) {
                     tally.repair_error = Some(refused.message);
                 }
+            }
+        }
+        let mut pages = self.context.store.pages(cell, Scan::prefix(Removal::KIND, Order::Id, ""));
+        while !unneeded.is_empty()
+            && let Some(removals) = pages.next_page::<Removal>().await?
+        {
+            let deleted = removals.into_iter().map(|removal| removal.value.blob).collect();
+            self.remove_unneeded(deleted, unneeded).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes those of `blobs` that are in `unneeded`.
+    async fn remove_unneeded(
+        &self,
+        blobs: Vec<String>,
+        unneeded: &mut BTreeSet<String>,
+    ) -> Result<(), Refusal> {
+        for blob in blobs {
+            if unneeded.remove(&blob) {
+                self.call(&self.context.node_name, Operation::Remove(blob)).await?;
             }
         }
         Ok(())
@@ -291,7 +331,7 @@ impl Attachments {
         let is_leader = replica.is_some_and(|replica| replica.is_leader());
         files.retain(|Stored { value: file, .. }| {
             let has_holder = members.iter().any(|node| file.holders.contains(&node.name));
-            let is_orphan = is_leader && !has_holder && !file.in_bucket;
+            let is_orphan = is_leader && !has_holder && !file.in_bucket && !file.is_lost;
             unneeded.contains(&file.blob) || file.holders.contains(own) || is_orphan
         });
         let lost = self.lost_copies(&files).await?;
@@ -304,6 +344,10 @@ impl Attachments {
                 unneeded.remove(&file.blob);
                 continue;
             };
+            if file.is_lost && self.local.read(&file.blob, &file.sha256).await.is_err() {
+                unneeded.remove(&file.blob);
+                continue;
+            }
             let mut kept = self.nodes_within(&residency);
             let spread = Spread::over(&kept);
             kept.retain(|node| {
@@ -332,9 +376,8 @@ impl Attachments {
             if names.is_empty() || !node.is_reachable {
                 continue;
             }
-            let asked = self.call(&node.name, Operation::Missing(Blobs { names }));
-            let missing = Blobs::decode(asked.await?).map_err(|_| message_malformed())?;
-            lost.extend((missing.names.into_iter()).map(|blob| (node.name.clone(), blob)));
+            let missing = self.missing_on(&node.name, names).await?;
+            lost.extend(missing.into_iter().map(|blob| (node.name.clone(), blob)));
         }
         Ok(lost)
     }
@@ -346,12 +389,18 @@ impl Attachments {
         let mut file = found.value.clone();
         file.holders = match repair.is_short {
             true => {
-                let bytes = self.fetch(&file).await?;
+                let bytes = match self.fetch(&file).await {
+                    Err(refused) if kept.is_empty() => {
+                        return Err(Refusal { message: NO_COPY_LEFT.to_owned(), ..refused });
+                    }
+                    fetched => fetched?,
+                };
                 let copying = self.replicate(&file, &repair.residency, (&bytes, false), kept);
                 copying.await?
             }
             false => kept.iter().map(|node| node.name.clone()).collect(),
         };
+        file.is_lost = false;
         // Only a restore puts a bucket's file on a disk. The object remains until the file is deleted.
         file.was_in_bucket |= std::mem::take(&mut file.in_bucket);
         let mut writes = Transaction::default();

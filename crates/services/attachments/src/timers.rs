@@ -106,7 +106,9 @@ impl Expiry {
             let scheduled = records.0.timers(Claim::KIND).next().map(|claim| claim.due_at_ms);
             Ok(unscheduled.into_iter().chain(scheduled).any(|since_ms| since_ms <= wall_ms))
         };
-        self.0.context.store.read_local(cell, is_pending).await
+        let store = &self.0.context.store;
+        let replica = store.replica(cell).ok_or_else(|| requests::errors::not_leader(None))?;
+        store.read(replica.records(), is_pending).await
     }
 
     /// Returns true if a message uses an unclaimed file. A draft can outlast its conversation, so the
@@ -232,18 +234,18 @@ impl Timer for Removals {
         let due = Stored::<Removal>::decode(due)?;
         let service = &self.0;
         let mut removal = due.value.clone();
-        for node in &removal.holders {
-            // A holder that misses this call deletes the file in its next sweep.
-            let remove = Operation::Remove(removal.blob.clone());
-            service.call(node, remove).await.ok();
-        }
+        // A failed upload or a restore can leave a copy on a node that is not a holder.
+        let is_gone_from_disks = service.call_all(Operation::Remove(removal.blob.clone())).await;
         let mut writes = Transaction::default();
         writes.require_unchanged(&due);
         if removal.in_bucket && service.bucket.remove(&removal.blob).await.is_err() {
             removal.due_wall_ms = REMOVAL_RETRY.due_ms(1, service.context.now_ms());
             writes.put(&removal);
-        } else {
+        } else if is_gone_from_disks {
             writes.delete::<Removal>(&removal.blob);
+        } else {
+            // The record tells the next sweep of the other nodes to delete their copies.
+            writes.put(&Removal { in_bucket: false, due_wall_ms: 0, ..removal });
         }
         service.context.store.commit(group, writes).await.map(drop)
     }

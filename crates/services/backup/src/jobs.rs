@@ -46,6 +46,24 @@ pub(crate) struct Target {
     pub(crate) mark: String,
 }
 
+/// The objects that the retained backups may refer to.
+struct Needed {
+    names: ObjectNames,
+    /// The newest retained backup whose index is not there. It may refer to any object up to its own.
+    unknown_through: String,
+}
+
+impl Needed {
+    fn contains(&self, name: &str) -> bool {
+        self.names.contains(name) || backup_id_of(name) <= self.unknown_through.as_str()
+    }
+}
+
+/// Returns the ID of the backup that wrote a file.
+fn backup_id_of(name: &str) -> &str {
+    name.split('.').next().unwrap_or_default()
+}
+
 struct RunningJob {
     asked: Instant,
     outcome: watch::Receiver<Option<Outcome>>,
@@ -250,12 +268,15 @@ impl Service {
     }
 
     /// Returns the names of the objects that the retained parts refer to.
-    async fn needed(&self, storage: &Storage, job: &Prune) -> Result<ObjectNames> {
+    async fn needed(&self, storage: &Storage, job: &Prune) -> Result<Needed> {
         let existing = storage.list().await?.files;
         let mut names = ObjectNames::default();
-        let is_here =
-            |part: &&PartReference| part.index.iter().any(|object| existing.contains(&object.name));
-        for part in job.retained.iter().filter(is_here) {
+        let mut unknown_through = "";
+        for part in &job.retained {
+            if !part.index.iter().any(|object| existing.contains(&object.name)) {
+                unknown_through = unknown_through.max(part.backup_id.as_str());
+                continue;
+            }
             let objects = self.objects_of(storage, part).await?;
             let index = objects.index(part.index.as_ref()).await?;
             index.objects().chain(&part.index).for_each(|object| names.insert(&object.name));
@@ -269,7 +290,7 @@ impl Service {
                 }
             }
         }
-        Ok(names)
+        Ok(Needed { names, unknown_through: unknown_through.to_owned() })
     }
 }
 
@@ -283,7 +304,7 @@ async fn delete_others(
     let through = job.through_backup_id.as_str();
     let listing = storage.list().await?;
     for name in listing.files {
-        let backup_id = name.split('.').next().unwrap_or_default();
+        let backup_id = backup_id_of(&name);
         if backup_id.len() == through.len() && backup_id <= through && !is_needed(&name) {
             storage.delete(&name).await?;
         }

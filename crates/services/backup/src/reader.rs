@@ -309,6 +309,59 @@ impl StoredBackup {
         Ok(())
     }
 
+    /// Returns how many of the attachments at `paths` the backup has for a cell.
+    pub async fn count_attachments(&self, cell: u32, paths: &BTreeSet<String>) -> Result<usize> {
+        Ok(self.find_attachments(cell, paths).await?.map_or(0, |(_, files)| files.len()))
+    }
+
+    /// Durably writes those of the attachments at `paths` that the backup has into a data directory,
+    /// whose node may be running. Returns their number.
+    pub async fn extract_attachments(
+        &self,
+        cell: u32,
+        paths: &BTreeSet<String>,
+        data_dir: &Path,
+    ) -> Result<usize> {
+        let Some((objects, files)) = self.find_attachments(cell, paths).await? else {
+            return Ok(0);
+        };
+        let disk = &self.sources.env.disk;
+        let mut dirs = BTreeSet::new();
+        // A file has its name only when it is complete. The node deletes any that is left unfinished.
+        let unfinished = |file: &File| File { path: format!("{}.0", file.path), ..file.clone() };
+        for batch in files.chunks(CONCURRENT_REQUESTS) {
+            let written = Vec::from_iter(batch.iter().map(unfinished));
+            self.extract_all(&objects, &written, data_dir, &mut dirs).await?;
+            for (from, to) in written.iter().zip(batch) {
+                disk.rename(&data_dir.join(&from.path), &data_dir.join(&to.path)).await?;
+            }
+        }
+        for dir in &dirs {
+            disk.sync_dir(dir).await?;
+        }
+        Ok(files.len())
+    }
+
+    /// Looks up attachments in a cell's part. Returns `None` if the cell is newer than the backup.
+    async fn find_attachments(
+        &self,
+        cell: u32,
+        paths: &BTreeSet<String>,
+    ) -> Result<Option<(Objects, Vec<File>)>> {
+        if !self.cells().contains(&cell) {
+            return Ok(None);
+        }
+        let (part, objects) = self.part(cell).await?;
+        let index = objects.index(part.index.as_ref()).await?;
+        let is_wanted = |file: &File| paths.contains(&file.path);
+        let mut found = Vec::from_iter(index.files.into_iter().filter(is_wanted));
+        for page in &index.pages {
+            let files = objects.index(page.object.as_ref()).await?.files;
+            found.extend(files.into_iter().filter(is_wanted));
+        }
+        Ok(Some((objects, found)))
+    }
+
     /// Writes files, after creating their directories that are not yet in `dirs`.
     async fn extract_all(
         &self,

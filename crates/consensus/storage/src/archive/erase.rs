@@ -25,10 +25,11 @@ use super::pages::{FileSummary, SUMMARY_PREFIX};
 use super::prune::PruneProgress;
 use super::segment::{
     BatchEncoder, MARKER_BYTES, SEGMENT_HEADER_BYTES, ScanWindow, SegmentId, WINDOW_BYTES,
-    WindowScanResult, head,
+    WindowScanResult, head, read_header,
 };
 use super::types::{ArchiveError, ArchiveRecord};
 use super::writer::ArchiveRequest;
+use crate::frame::FileHeader;
 
 /// The name of a file in its cell's directory until it replaces a segment.
 pub const REPLACEMENT_NAME: &str = "segment.new";
@@ -193,7 +194,7 @@ impl ArchiveCore {
         file: SegmentId,
         erased: Arc<BTreeSet<u64>>,
     ) -> io::Result<Option<Replacement>> {
-        let (salt, valid_bytes, discards) = {
+        let (known_salt, valid_bytes, discards) = {
             let state = self.state.lock();
             let Some(found) = state.files.get(&file) else {
                 return Ok(None);
@@ -201,6 +202,12 @@ impl ArchiveCore {
             (found.salt, found.bytes, state.discards.clone())
         };
         let handle = self.handle(file).await?;
+        // If the header could not be read at startup, every record would look damaged.
+        let header = read_with_retries(|| handle.read_at(0, SEGMENT_HEADER_BYTES as usize)).await?;
+        let salt = match read_header(&header, file) {
+            FileHeader::Valid { salt } => salt,
+            FileHeader::Newer(_) | FileHeader::Invalid => known_salt,
+        };
         let file_bytes = handle.len().await?;
         let end = file_bytes.min(valid_bytes);
         let new_salt = self.random.next_u64() as u32;
@@ -211,7 +218,7 @@ impl ArchiveCore {
             discards,
             bytes: head(file, new_salt).to_vec(),
             entries: FileEntries::default(),
-            differs: file_bytes > valid_bytes,
+            differs: file_bytes > valid_bytes || salt != known_salt,
         };
         let mut scanned =
             WindowScanResult { next: SEGMENT_HEADER_BYTES, ..WindowScanResult::default() };

@@ -30,3 +30,26 @@ async fn damaged_file_stays_if_no_copy_can_replace_it() {
     assert!(!fra.sweep().await.unwrap());
     assert_eq!(cluster.copies().await[0], 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn loss_is_accepted_only_once_every_holder_is_removed() {
+    let cluster = Cluster::start();
+    cluster.restrict(&["iad", "sha"]);
+    let stored = cluster.put(1).await.unwrap();
+    let id = model::file_id(&model::owner_hash(&owner("ann")), &stored.id);
+    let accept = async || {
+        let request = v1::AcceptFileLossRequest {
+            request_id: "1".to_owned(),
+            cell: 1,
+            file_ids: vec![id.clone(); crate::ACCEPTED_FILES_MAX],
+        };
+        cluster.call((Role::Admin, "root"), request).await.unwrap().accepted
+    };
+    assert_eq!(accept().await, 0);
+    for node in &mut cluster.world.nodes.lock()[1..] {
+        node.is_reachable = false;
+    }
+    assert_eq!(accept().await, 0);
+    cluster.set_members(&["fra"]);
+    assert_eq!(accept().await, 1);
+}
