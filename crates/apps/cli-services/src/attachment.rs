@@ -5,11 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use attachments::{SIZE_BYTES_MAX, v1 as api};
+use attachments::{ACCEPTED_FILES_MAX, SIZE_BYTES_MAX, v1 as api};
 use clap::{Args, value_parser};
 use cli_core::args::{ConnectionArgs, IdempotencyArgs};
 use cli_core::connection::{CliConnection, Target};
+use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
+use cli_core::table::{new_table, render_table};
+use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
 use reqwest::Method;
 use serde_json::Value;
@@ -26,6 +29,8 @@ pub(crate) const COMMAND: Command = group("attachment")
         command("upload", &standalone(upload)),
         command("download", &standalone(download)),
         command("settings", &with_args(settings)),
+        command("lost", &with_args(lost)),
+        command("accept-loss", &with_args(accept_loss)),
     ]);
 
 /// Store a file for use in a conversation's messages, and print its ID.
@@ -155,6 +160,87 @@ fn http_client(target: &Target, is_tls: bool) -> reqwest::Result<reqwest::Client
         None => builder.tls_certs_only([]),
     };
     builder.build()
+}
+
+/// Returns every file of which no node has a copy.
+///
+/// # Errors
+/// Fails if a call does, or if a cell does not respond.
+pub async fn lost_files(conn: &CliConnection) -> Result<Vec<api::LostFile>, CliError> {
+    let mut files = Vec::new();
+    let mut page_token = String::new();
+    loop {
+        let page = conn.client.call(api::ListLostFilesRequest { page_token }).await?;
+        if !page.missing_cells.is_empty() {
+            let message = format!("cannot check the files of {}", page.missing_cells.join(", "));
+            return Err(CliError::new(message).with_hint("antiphon status"));
+        }
+        files.extend(page.files);
+        if page.next_page_token.is_empty() {
+            return Ok(files);
+        }
+        page_token = page.next_page_token;
+    }
+}
+
+/// List the files of which no node has a copy.
+#[derive(Args)]
+struct LostArgs {}
+
+async fn lost(conn: &CliConnection, _args: LostArgs) -> Result<(), CliError> {
+    let files = lost_files(conn).await?;
+    if conn.output == OutputFormat::Json {
+        let all = api::ListLostFilesResponse { files, ..Default::default() };
+        return json::print("ListLostFilesResponse", &all);
+    }
+    let mut table = new_table(&["STORED", "BYTES>", "TICKETS", "ACCEPTED", "PATH"]);
+    for file in &files {
+        table.add_row([
+            format_timestamp(file.created_wall_ms),
+            file.size_bytes.to_string(),
+            file.ticket_ids.join(", "),
+            if file.accepted { "yes" } else { "no" }.to_owned(),
+            file.path.clone(),
+        ]);
+    }
+    out!("{}", render_table(&table));
+    if files.iter().any(|file| !file.accepted) {
+        eprintln!("to restore them: antiphon backup restore-files --from URL --data DIR");
+        eprintln!("to go on without them: antiphon attachment accept-loss");
+    }
+    Ok(())
+}
+
+/// Accept the loss of the files that have no copy, so that the status and backups stop reporting it.
+///
+/// Nothing is deleted. A file returns if it is restored later.
+#[derive(Args)]
+struct AcceptLossArgs {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+async fn accept_loss(conn: &CliConnection, args: AcceptLossArgs) -> Result<(), CliError> {
+    let mut files = lost_files(conn).await?;
+    files.retain(|file| !file.accepted);
+    let question = format!("Lost files: {}. Accept their loss?", files.len());
+    Terminal::detect().confirm(&question, args.yes || files.is_empty())?;
+    let mut accepted = 0;
+    let cells = files.chunk_by(|first, second| first.cell == second.cell);
+    for batch in cells.flat_map(|files| files.chunks(ACCEPTED_FILES_MAX)) {
+        let request = api::AcceptFileLossRequest {
+            request_id: String::new(),
+            cell: batch[0].cell,
+            file_ids: batch.iter().map(|file| file.file_id.clone()).collect(),
+        };
+        accepted += conn.client.call(request).await?.accepted;
+    }
+    if conn.output == OutputFormat::Json {
+        return json::print("AcceptFileLossResponse", &api::AcceptFileLossResponse { accepted });
+    }
+    outln!("files accepted as lost: {accepted}");
+    Ok(())
 }
 
 /// Show or change the limits for files.

@@ -9,7 +9,7 @@ extern crate cli_core;
 
 mod api_key;
 mod assist;
-mod attachment;
+pub mod attachment;
 mod audit;
 pub mod backup;
 mod block;

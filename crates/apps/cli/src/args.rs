@@ -332,6 +332,8 @@ pub struct RecoverArgs {
     /// node is lost.
     #[arg(long)]
     pub accept_data_loss: bool,
+    #[command(flatten, next_help_heading = "Backup that supplies the files that this node lacks")]
+    pub backup: StoredBackupArgs,
 }
 
 #[derive(Debug, Args)]

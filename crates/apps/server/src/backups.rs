@@ -79,7 +79,12 @@ impl backup::Replicas for LocalReplicas {
 
     fn dropped_upto(&self, group: u32) -> u64 {
         let cell = self.cells.voting_replica(CellId(group));
-        cell.map_or(0, |cell| cell.archive.dropped_upto())
+        match cell {
+            // A damaged replica can supply nothing, so a backup prefers any other.
+            Some(cell) if cell.group.needs_repair() => u64::MAX,
+            Some(cell) => cell.archive.dropped_upto(),
+            None => 0,
+        }
     }
 
     fn archive_rewrites(&self, group: u32) -> u64 {

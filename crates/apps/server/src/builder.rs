@@ -721,7 +721,7 @@ fn spawn_tasks(
     let watching = aggregator.watch_peers(observations.clone(), token.clone());
     env.edge.spawn("peer monitor", watching).detach();
     spawn_conflict_watcher((config, env), running, guard);
-    spawn_damage_watcher(env, running);
+    crate::replica_repair::spawn(env, running);
     spawn_site_monitor(env, running, &reconciler.proposer, &node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
     let watcher_deps = (running.forwarder.clone(), (control_sync, observations));
@@ -783,24 +783,6 @@ fn spawn_conflict_watcher(
         running.failure.send_replace(Some(Arc::new(error)));
     };
     env.raft.spawn("conflict watcher", watcher).detach();
-}
-
-/// Spawns the task that fails the node if the table of one of its cells is damaged.
-fn spawn_damage_watcher(env: &Env, running: &Arc<RunningNode>) {
-    const POLL_INTERVAL: Duration = Duration::from_secs(1);
-    let running = running.clone();
-    let watcher = async move {
-        let stop = running.stop.token();
-        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            let cells = running.cells.all();
-            if let Some(error) = cells.iter().find_map(|cell| cell.group.table_damage()) {
-                tracing::error!(at_node = running.identity.node_name, %error, "the node must stop");
-                running.failure.send_replace(Some(Arc::new(error.into())));
-                return;
-            }
-        }
-    };
-    env.raft.spawn("damage watcher", watcher).detach();
 }
 
 /// Spawns the site health monitor, which is active while this node leads the control group.

@@ -23,10 +23,12 @@ mod introspect;
 mod keys;
 mod local_cluster;
 mod metrics;
+mod missing_files;
 mod placement;
 mod purge;
 #[cfg(test)]
 mod reference_test;
+mod replica_repair;
 #[cfg(test)]
 mod resident_kinds_test;
 mod restart_check;
@@ -38,16 +40,18 @@ pub use backups::{Restored, read_backup_archive, read_backup_cells, restore};
 pub use bootstrap::data_format::check as check_data_format;
 pub use bootstrap::probe::{PortKind, identify_port};
 pub use bootstrap::recover::{
-    RecoverError, Recovered, RecoveryPlan, SurvivingReplica, plan_recovery, recover,
+    RecoverError, Recovered, RecoveryPlan, SurvivingReplica, Survivor, plan_recovery, recover,
 };
 pub use bootstrap::replace::PEERS_FILE;
 pub use bootstrap::secret::BootstrapSecret;
+pub use bootstrap::stored_groups::check_stored_groups;
 pub use bootstrap::token::JoinTokens;
-pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, check_snapshots, init};
+pub use bootstrap::{InitOptions, NodeError, check_recorded_conflict, init};
 pub use control_state::CONTROL_NAME;
 pub use disk_tokens::{first_recovery_key, recovery_token, setup_token};
 pub use introspect::{NodeInspector, ReplicaObservation};
 pub use metrics::{reference as metrics_reference, table as metrics_table};
+pub use missing_files::MissingFiles;
 pub use node_admin::ProcessHandles;
 pub use spool::SpoolStore;
 pub use start::{Node, archive_options, production, run, run_in_process, run_with_adapter};

@@ -1,7 +1,7 @@
 //! Node startup: validates the configuration, binds the ports, opens the storage and starts the
 //! components.
 //!
-//! The ports, the data directory and the log are all checked before any request is served. Every
+//! The ports, the data directory and the log are all checked before any file is changed. Every
 //! startup error says what to do next. A running node stops only through `shutdown` or a fatal
 //! error reported by `failure`. The `builder` module constructs the components.
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use api::StreamRegistry;
 use bootstrap::{
-    NodeError, NodeKeys, check_identity, data_format, join, replace, secret, wal_options,
+    NodeError, NodeKeys, check_identity, data_format, join, replace, secret, stored_groups,
 };
 use cells::CellHost;
 use cells::intake_hook::IntakeHookClient;
@@ -35,7 +35,7 @@ use spool::{Spool, SpoolStore};
 use status::cluster::ClusterView;
 use status::readiness::ReadinessState;
 use storage::archive::{Archive, ArchiveOptions, SledIndexes};
-use storage::{DataDir, NodeIdentity, SnapshotStore, Wal};
+use storage::{DataDir, NodeIdentity, SnapshotStore, StoredLog, Wal};
 use telemetry::traces::{Telemetry, TraceOptions};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -220,6 +220,16 @@ pub(crate) struct BoundListeners {
     pub(crate) advertised: AdvertisedAddresses,
 }
 
+/// A locked data directory from which the node can start. Unless the node has just joined its
+/// cluster, nothing in it has been changed.
+struct CheckedDirectory {
+    data: DataDir,
+    identity: NodeIdentity,
+    keys: NodeKeys,
+    seeds: Vec<NodeView>,
+    log: StoredLog,
+}
+
 /// The opened contents of the data directory.
 pub(crate) struct NodeStorage {
     pub(crate) dir: PathBuf,
@@ -343,9 +353,10 @@ async fn start(
     if deps.mode.drills_reset_clients {
         listeners.api = deps.isolation.reset_while_isolated(listeners.api);
     }
-    let storage = open(config, env, &listeners.advertised, archive).await?;
+    let checked = check_directory(config, env, &listeners.advertised).await?;
     let dates = (&deps.clock, &deps.certificate);
     listeners.api = api_tls::secure((config, env), listeners.api, dates, stop.token()).await?;
+    let storage = open(config, env, checked, archive).await?;
     let dir = storage.dir.clone();
     let env = &Env { network: storage.keys.secure(&env.network), ..env.clone() };
     deps.isolation.wrap_bypass(|network| storage.keys.secure(network));
@@ -427,12 +438,11 @@ async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {
     })
 }
 
-async fn open(
+async fn check_directory(
     config: &Config,
     env: &Env,
     advertised: &AdvertisedAddresses,
-    archive_options: ArchiveOptions,
-) -> Result<NodeStorage, NodeError> {
+) -> Result<CheckedDirectory, NodeError> {
     let dir = PathBuf::from(&config.node.data_dir);
     let mut data = secret::open_when_cluster_exists(config, env).await?;
     data_format::check(env, &dir).await?;
@@ -455,22 +465,49 @@ async fn open(
     check_identity(config, &identity)?;
     data_format::initialize(env, &dir).await?;
     replace::move_former_data_aside(env, &data).await?;
-    let opened = open_raft_storage(config, env, &data, &identity).await;
-    let (wal, snapshots, guard) = match opened {
+    let read_log = async || {
+        bootstrap::check_recorded_conflict(config, env).await?;
+        stored_groups::read_log(config, env).await
+    };
+    let log = match read_log().await {
         Err(damage) if config.node.replace_damaged && replace::is_corruption(&damage) => {
             let context = (config, env);
             let joined =
                 replace::rejoin_with_new_id(context, &mut data, identity, advertised, damage)
                     .await?;
             (identity, seeds) = joined;
-            open_raft_storage(config, env, &data, &identity).await?
+            read_log().await?
         }
-        opened => opened?,
+        read => read?,
     };
+    let keys = NodeKeys::load(config, env, &identity).await?;
+    Ok(CheckedDirectory { data, identity, keys, seeds, log })
+}
+
+/// Opens the stores for writing, which also removes what a crash has left in them.
+async fn open(
+    config: &Config,
+    env: &Env,
+    checked: CheckedDirectory,
+    archive_options: ArchiveOptions,
+) -> Result<NodeStorage, NodeError> {
+    let CheckedDirectory { data, identity, keys, seeds, log } = checked;
+    let dir = data.path().to_owned();
+    let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await?;
+    let (wal, notices) = log.open(env).await?;
+    // A truncated torn write is normal after a crash. It is logged but needs no operator action.
+    for notice in &notices {
+        tracing::warn!(
+            at_node = config.node_name(),
+            %notice,
+            "repaired the write-ahead log at startup"
+        );
+    }
+    let guard = RollbackGuard::open(env, &dir, &identity, wal.position()).await?;
     let archive = archive::open(env, &dir, archive_options).await?;
     let spool_store = Arc::new(SpoolStore::open(env, &dir).await?);
     Ok(NodeStorage {
-        keys: Arc::new(NodeKeys::load(config, env, &identity).await?),
+        keys: Arc::new(keys),
         dir,
         data,
         identity,
@@ -483,32 +520,6 @@ async fn open(
         archive_options,
         group_options: group_options(&config.raft),
     })
-}
-
-/// Opens the write-ahead log, the snapshot store and the rollback guard. If `node.replace_damaged` is
-/// set, also verifies every snapshot before any replica starts.
-async fn open_raft_storage(
-    config: &Config,
-    env: &Env,
-    data: &DataDir,
-    identity: &NodeIdentity,
-) -> Result<(Wal, SnapshotStore, RollbackGuard), NodeError> {
-    bootstrap::check_recorded_conflict(config, env).await?;
-    let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await?;
-    if config.node.replace_damaged {
-        snapshots.verify_all().await?;
-    }
-    let (wal, notices) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
-    // A truncated torn write is normal after a crash. It is logged but needs no operator action.
-    for notice in &notices {
-        tracing::warn!(
-            at_node = config.node_name(),
-            %notice,
-            "repaired the write-ahead log at startup"
-        );
-    }
-    let guard = RollbackGuard::open(env, data.path(), identity, wal.position()).await?;
-    Ok((wal, snapshots, guard))
 }
 
 fn group_options(config: &RaftConfig) -> GroupOptions {

@@ -34,6 +34,9 @@ pub enum HaltRemedy {
     Upgrade,
     /// Replace the node, because its data has diverged from the group's.
     Replace,
+    /// None, if the group has an intact replica. This one's table or snapshot is damaged, and it
+    /// fetches the leader's.
+    Repair,
 }
 
 impl HaltRemedy {

@@ -130,27 +130,23 @@ impl Replica {
     }
 
     /// Reads what the state machine needs to apply an entry, and waits for as long as that fails.
-    pub(crate) async fn prefetch(&mut self, at: LogPosition, command: &[u8]) -> io::Result<()> {
+    /// Returns false if the replica has halted, because its table is damaged.
+    pub(crate) async fn prefetch(&mut self, at: LogPosition, command: &[u8]) -> io::Result<bool> {
         loop {
             let job = self.call("prefetch", at.index, |machine| machine.prefetch(at, command));
             let Some(job) = job.flatten() else {
-                return Ok(());
+                return Ok(true);
             };
             let Err(error) = self.context.prefetch_pool.run(job).await else {
                 self.shared.clear_apply_read_failure();
-                return Ok(());
+                return Ok(true);
             };
-            let error = match self.shared.table().and_then(|table| table.damage()) {
-                Some(damage) => io::Error::other(damage),
-                None => io::Error::other(error),
-            };
-            if let Err(error) = self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await {
-                // A replica that fails to start has no upkeep.
-                if let Some(table) = self.shared.table() {
-                    record_damage(&table).await;
-                }
-                return Err(error);
+            if let Some(table) = self.shared.table()
+                && self.halt_if_damaged(&table).await
+            {
+                return Ok(false);
             }
+            self.shared.wait_for_disk(ReadConsumer::StateMachine, io::Error::other(error)).await?;
             // If this fails, so does the next read.
             drop(self.refresh_table().await);
         }
@@ -164,7 +160,7 @@ impl ReplicaShared {
 }
 
 /// Reopens the table after a failure, and reads all of it once a day to verify its checksums.
-/// Returns if it is damaged, which makes the node stop.
+/// Halts the replica if any reader has found damage.
 pub(crate) async fn run_upkeep(
     raft: RaftInstance,
     shared: Arc<ReplicaShared>,
@@ -183,11 +179,13 @@ pub(crate) async fn run_upkeep(
         };
         let table = view.table();
         if table.damage().is_some() {
-            record_damage(&table).await;
-            shared.damaged_table.get_or_init(|| table);
-            return;
-        }
-        if table.has_failed() {
+            if raft.with_state_machine(|replica| Box::pin(replica.check_table())).await.is_err() {
+                return;
+            }
+            // The table that replaces this one is on the same disk.
+            scrub_from.clear();
+            scrub_at = Instant::now();
+        } else if table.has_failed() {
             drop(refresh(&raft, &shared).await);
         } else if Instant::now() >= scrub_at {
             let start = scrub_from.clone();
@@ -201,13 +199,6 @@ pub(crate) async fn run_upkeep(
                 Err(_) => {}
             }
         }
-    }
-}
-
-/// Makes the next start refuse the table, if it is damaged.
-async fn record_damage(table: &Table) {
-    if let Err(error) = table.record_damage().await {
-        tracing::warn!(%error, "failed to record that a table is damaged");
     }
 }
 

@@ -42,7 +42,8 @@ use crate::host::Host;
 use crate::log::Log;
 use crate::maintenance::{self, GroupMaintenance, TransferTarget};
 use crate::profile::{Profile, openraft_config};
-use crate::replica::{Replica, ReplicaContext, ReplicaShared, snapshot_header};
+use crate::repair::{Repairs, check_snapshot};
+use crate::replica::{Replica, ReplicaContext, ReplicaShared};
 use crate::serve::{GroupRpcHandler, RaftInstance};
 use crate::transport::PeerClientFactory;
 use crate::types::{Command, LeaderId, Member, ProposalResponder, Types};
@@ -112,6 +113,7 @@ pub struct RunningGroup {
     proposals: Arc<Semaphore>,
     leadership: watch::Receiver<Leadership>,
     maintenance: GroupMaintenance,
+    repairs: Repairs,
     _tasks: [AbortOnDrop<()>; 5],
 }
 
@@ -183,19 +185,18 @@ async fn start(
         compute: host.transport.env.compute.clone(),
         prefetch_pool: host.prefetch_pool.clone(),
     };
-    check_purged(&context).await?;
+    check_snapshot(&context.store, spec.group, log.purged()).await.map_err(describe)?;
     let mut config = openraft_config(&identity.cluster_id, spec.options.trailing_entries);
     config.enable_elect = election_priority::may_campaign(&shared, &log);
-    let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
+    let config = Arc::new(config.validate().map_err(describe)?);
     let peers =
         PeerClientFactory::new(host.transport.clone(), spec.group.0).with_log(log.clone(), &shared);
-    let skips = skip::committed_skips(&log).await;
-    *shared.skipped.lock() = skips.map_err(|error| error.to_string())?;
+    *shared.skipped.lock() = skip::committed_skips(&log).await.map_err(describe)?;
     let replica = Replica::new(machine, context.clone(), Arc::clone(&shared));
     let log = Log::new(log, Arc::clone(&shared));
-    let starting = RaftInstance::new(identity.node_id, config, peers, log, replica);
+    let starting = openraft::Raft::new(identity.node_id, config, peers, log, replica);
     let starting = host.tick_schedule.scope(Arc::clone(&shared.tick_pause), starting);
-    let raft = starting.await.map_err(|error| error.to_string())?;
+    let raft = RaftInstance(starting.await.map_err(describe)?);
     // This cannot fail, because a replica is started only once.
     let _ = shared.raft_metrics.set(raft.metrics());
     let handler =
@@ -225,6 +226,7 @@ async fn start(
         node,
         proposals: Arc::new(Semaphore::new(spec.options.proposals_max)),
         leadership,
+        repairs: Repairs::default(),
         _tasks: tasks.map(|task| task.abort_on_drop()),
         maintenance,
         raft,
@@ -234,24 +236,8 @@ async fn start(
     }))
 }
 
-/// Verifies that a snapshot covers the purged part of the log. Without one, openraft would start
-/// from an empty state machine.
-async fn check_purged(context: &ReplicaContext) -> Result<(), String> {
-    let Some(purged) = context.log.purged() else {
-        return Ok(());
-    };
-    let current = context.store.current(context.group).await;
-    let current = current.map_err(|error| error.to_string())?;
-    let header = current.as_ref().map(snapshot_header).transpose();
-    let header = header.map_err(|error| error.to_string())?;
-    let snapshot_index = header.and_then(|header| header.last_log_id).map(|id| id.index);
-    if snapshot_index < Some(purged.index) {
-        return Err(format!(
-            "the log was purged up to index {} but no snapshot covers that index; replace this node",
-            purged.index
-        ));
-    }
-    Ok(())
+fn describe(error: impl fmt::Display) -> String {
+    error.to_string()
 }
 
 impl RunningGroup {
@@ -454,14 +440,32 @@ impl RunningGroup {
     pub async fn shutdown(&self) {
         self.host.transport.unregister_group(self.group.0);
         self.shared.begin_shutdown();
+        self.repairs.cancel();
         // A join error only means that openraft's core task had already exited.
         let _ = self.raft.shutdown().await;
     }
 
-    /// Returns the damage that has been found in the replica's table. The node must then stop.
+    /// Returns true if the replica's data is damaged. Its state must not be read until it is repaired.
     #[must_use]
-    pub fn table_damage(&self) -> Option<storage::SnapshotError> {
-        self.shared.damaged_table.get()?.damage()
+    pub fn needs_repair(&self) -> bool {
+        self.shared.needs_repair()
+    }
+
+    /// Returns the last committed index that the replica has applied, or has passed over while halted.
+    #[must_use]
+    pub fn reached(&self) -> u64 {
+        self.with_metrics(|metrics| metrics.last_applied.map_or(0, |id| id.index))
+    }
+
+    /// Handles the request of a member that [needs a repair](Self::needs_repair), which it repeats
+    /// with the index that it has [reached](Self::reached). Returns false unless this node leads it.
+    pub fn repair_member(&self, node: u64, reached: u64) -> bool {
+        let is_leader = self.leadership.borrow().is_self;
+        let Some(member) = self.members().remove(&node).filter(|_| is_leader) else {
+            return false;
+        };
+        self.repairs.request(self.maintenance.repair_source(), node, member, reached);
+        true
     }
 
     /// Returns the error that permanently stopped the replica, such as a failure to store a

@@ -32,6 +32,7 @@ mod profile;
 #[cfg(test)]
 mod quorum_test;
 mod read_retry;
+mod repair;
 mod replica;
 mod rollback_guard;
 mod serve;
@@ -59,6 +60,7 @@ pub use group::{
 pub use host::Host;
 pub use incarnation::IdentityConflict;
 pub use profile::Profile;
+pub use repair::{REPAIR_REQUEST_INTERVAL, check_snapshot};
 pub use rollback_guard::RollbackGuard;
 pub use transport::{
     Identity, Inbox, RECEIVE_BYTES_MAX, configure_server, http2_over, transfer_time,

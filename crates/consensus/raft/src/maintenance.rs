@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use crate::commit_history::CommitHistory;
 use crate::group::GroupOptions;
 use crate::host::Host;
+use crate::repair::RepairSource;
 use crate::replica::{ReplicaContext, ReplicaShared};
 use crate::serve::RaftInstance;
 use crate::stall::{CommitSample, StallDetector, StallRemedy};
@@ -252,6 +253,16 @@ impl GroupMaintenance {
             executor: host.transport.env.raft.clone(),
             snapshot_log_bytes: options.snapshot_log_bytes,
             segments_max: options.segments_max,
+        }
+    }
+
+    pub(crate) fn repair_source(&self) -> RepairSource {
+        RepairSource {
+            raft: self.raft.clone(),
+            shared: Arc::clone(&self.shared),
+            context: self.context.clone(),
+            transport: self.transport.clone(),
+            maintenance: self.clone(),
         }
     }
 

@@ -10,7 +10,7 @@
 //! counts those entries as applied, so other code must not trust openraft's applied index. While
 //! halted, `ReplicaShared::applied` does not advance, replies are dropped and snapshots are
 //! refused. The state is rebuilt from the snapshot and log after a restart, or when a skip marker
-//! for the entry commits (see `skip`).
+//! for the entry commits (see `skip`). A replica whose data is damaged halts too (see `repair`).
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -34,7 +34,9 @@ use platform::Compute;
 use ports::{Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, SnapshotView};
 use prost::Message;
 use proto_internal::raft::v1 as pb;
-use storage::{ChainHash, GroupId, GroupLog, SnapshotStore, SnapshotWriter, TableView};
+use storage::{
+    ChainHash, GroupId, GroupLog, SnapshotError, SnapshotStore, SnapshotWriter, TableView,
+};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -89,8 +91,6 @@ pub(crate) struct ReplicaShared {
     pub(crate) table_copy: crate::table_copy::TableCopy,
     /// See [`crate::GroupOptions::cleared_log_end`].
     pub(crate) cleared_log_end: OnceLock<LogId>,
-    /// The table, once it has been found damaged and that has been recorded.
-    pub(crate) damaged_table: OnceLock<storage::Table>,
     /// Each transfer of a large table holds a clone, to keep the log that its follower needs next.
     pub(crate) log_holds: Arc<()>,
     /// The last index of the most recently installed snapshot and the log's running hash at that
@@ -143,7 +143,6 @@ impl ReplicaShared {
             rows: Mutex::new(None),
             table_copy: Default::default(),
             cleared_log_end: OnceLock::new(),
-            damaged_table: OnceLock::new(),
             log_holds: Arc::new(()),
             installed: Mutex::new(None),
             pending_snapshot: Mutex::new(None),
@@ -312,11 +311,7 @@ impl ReplicaContext {
         // The leader may have sent a newer snapshot during serialization. The log is then purged up
         // to that snapshot, so it must not be replaced.
         let index = frozen.meta.last_log_id.map(|id| id.index);
-        let is_newer = |stored: &Bytes| {
-            let stored = pb::SnapshotMeta::decode(stored.clone());
-            stored.is_ok_and(|stored| stored.last_log_id.map(|id| id.index) > index)
-        };
-        let finished = writer.finish_unless(is_newer).await;
+        let finished = writer.finish_unless(|stored| snapshot_index(stored) > index).await;
         let file = finished.map_err(io::Error::other)?;
         let meta = snapshot_meta(&file)?;
         Ok(WrittenSnapshot { file, meta })
@@ -339,7 +334,7 @@ pub(crate) struct Replica {
     pub(crate) applied: Option<LogId>,
     membership: StoredMembership,
     /// The last known current snapshot.
-    current: Option<storage::Snapshot>,
+    pub(crate) current: Option<storage::Snapshot>,
     /// The weight of the entries applied since the last yield. It spans calls to `apply`, which
     /// openraft makes back to back when commits are queued.
     slice_bytes: u64,
@@ -480,7 +475,7 @@ impl Replica {
         }
     }
 
-    fn publish(&mut self) {
+    pub(crate) fn publish(&mut self) {
         let Some(applied) = self.applied else { return };
         self.call_unless_halted("flush", applied.index, |machine| machine.flush());
         if self.shared.halted.borrow().is_some() {
@@ -509,13 +504,22 @@ impl Replica {
         }
     }
 
-    /// Replaces the state machine's state with the snapshot in `file`.
-    pub(crate) async fn restore(&mut self, file: &storage::Snapshot) -> io::Result<()> {
+    /// Replaces the state machine's state with the snapshot in `file`. Returns false if the replica
+    /// has halted instead, because the snapshot or its table is damaged.
+    pub(crate) async fn restore(&mut self, file: &storage::Snapshot) -> io::Result<bool> {
+        // A node cannot run without the control state, which has no table.
+        let is_repairable =
+            self.machine.get_mut().as_mut().is_some_and(|machine| machine.on_disk().is_some());
         let (chunks, rows) = loop {
-            match read_state(file).await {
+            let error = match read_state(file).await {
                 Ok(state) => break state,
-                Err(error) => self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await?,
-            }
+                Err(damage @ SnapshotError::Damaged { .. }) if is_repairable => {
+                    self.halt_for_repair(&damage);
+                    return Ok(false);
+                }
+                Err(error) => io::Error::other(error),
+            };
+            self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await?;
         };
         self.shared.clear_apply_read_failure();
         let Some(mut machine) = self.machine.get_mut().take() else {
@@ -530,10 +534,24 @@ impl Replica {
         });
         let (machine, result) = restoring.await;
         *self.machine.get_mut() = Some(machine);
+        if let Some(table) = rows.as_ref().map(TableView::table) {
+            if self.halt_if_damaged(&table).await {
+                return Ok(false);
+            }
+            if let Ok(Err(error)) = &result
+                && !table.has_failed()
+            {
+                tracing::error!(parent: &self.context.span, %error, "failed to restore a snapshot");
+                let file = table.path().to_owned();
+                let what = "it does not fit its snapshot";
+                self.halt_for_repair(&SnapshotError::Damaged { file, offset: 0, what });
+                return Ok(false);
+            }
+        }
         match result {
             Ok(Ok(())) => {
                 *self.shared.rows.lock() = rows;
-                Ok(())
+                Ok(true)
             }
             Ok(Err(error)) => Err(io::Error::other(error)),
             Err(_payload) => Err(io::Error::other(
@@ -550,16 +568,23 @@ fn entry_weight(entry: &Entry) -> u64 {
 }
 
 /// Reads all chunks of the current snapshot, and opens its table.
-async fn read_state(file: &storage::Snapshot) -> io::Result<(Vec<Bytes>, Option<TableView>)> {
+async fn read_state(
+    file: &storage::Snapshot,
+) -> Result<(Vec<Bytes>, Option<TableView>), SnapshotError> {
     let mut reader = file.reader();
     let mut chunks = Vec::new();
-    while let Some(chunk) = reader.next_chunk().await.map_err(io::Error::other)? {
+    while let Some(chunk) = reader.next_chunk().await? {
         chunks.push(chunk);
     }
-    let Some(table) = file.table().await.map_err(io::Error::other)? else {
+    let Some(table) = file.table().await? else {
         return Ok((chunks, None));
     };
-    Ok((chunks, Some(table.view().await.map_err(io::Error::other)?)))
+    Ok((chunks, Some(table.view().await?)))
+}
+
+/// Returns the last log index in a stored snapshot, given its header.
+pub(crate) fn snapshot_index(header: &Bytes) -> Option<u64> {
+    Some(pb::SnapshotMeta::decode(header.clone()).ok()?.last_log_id?.index)
 }
 
 /// Decodes the header of a stored snapshot.
@@ -578,7 +603,8 @@ fn snapshot_chain(file: &storage::Snapshot) -> io::Result<Option<(u64, ChainHash
     Ok(header.last_log_id.map(|id| id.index).zip(chain))
 }
 
-type Stored = Snapshot<
+/// A snapshot as openraft passes it.
+pub(crate) type Stored = Snapshot<
     LeaderId,
     u64,
     crate::types::Member,
@@ -642,9 +668,8 @@ impl RaftStateMachine<Types> for Replica {
             SnapshotBody::Stored(file) => self.context.make_current(file).await?,
             SnapshotBody::Received(writer) => writer.finish().await.map_err(io::Error::other)?,
         };
-        if !mutant!(SnapshotWithoutState) {
-            self.restore(&file).await?;
-        }
+        self.applied = meta.last_log_id;
+        let is_restored = mutant!(SnapshotWithoutState) || self.restore(&file).await?;
         self.current = Some(file.clone());
         *self.shared.installed.lock() = snapshot_chain(&file)?;
         // How much of a snapshot with a table is routing state is unknown until the next one.
@@ -652,11 +677,12 @@ impl RaftStateMachine<Types> for Replica {
         let bytes = if has_table { 0 } else { file.content_bytes() };
         self.shared.snapshot_bytes.store(bytes, Ordering::Relaxed);
         self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
-        self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        // Installing a snapshot clears a halt, because it replaces all of the broken state.
-        self.shared.halted.send_replace(None);
-        self.publish();
+        if is_restored {
+            // Installing a snapshot clears a halt, because it replaces all of the broken state.
+            self.shared.halted.send_replace(None);
+            self.publish();
+        }
         Ok(())
     }
 

@@ -72,13 +72,14 @@ impl Replica {
         let reached = self.applied.map_or(0, |applied| applied.index);
         let known = self.is_skipped(index);
         self.shared.skipped.lock().entry(index).or_insert((marker_index, skip.clone()));
-        if known || reached < index {
+        // A repair rebuilds the state anyway.
+        if known || reached < index || self.shared.needs_repair() {
             return;
         }
         // Halt during the rebuild, so that the partial state is neither read nor saved as a
         // snapshot.
         self.halt_at(index, "its state is being rebuilt without this entry", HaltRemedy::Skip);
-        match self.rebuild_state(index, reached).await {
+        match self.rebuild_state(index).await {
             Ok(true) => {
                 self.shared.halted.send_replace(None);
                 tracing::info!(group = &*self.context.name, index, "the replica has resumed");
@@ -92,15 +93,15 @@ impl Replica {
         }
     }
 
-    fn halt_at(&self, index: u64, reason: &str, remedy: HaltRemedy) {
+    pub(crate) fn halt_at(&self, index: u64, reason: &str, remedy: HaltRemedy) {
         let reason = reason.into();
         let halt = Halt { index, reason, remedy };
         self.shared.halted.send_replace(Some(Arc::new(halt)));
     }
 
-    /// Rebuilds the state from the snapshot and the log up to `reached`, omitting skipped entries.
+    /// Rebuilds the state from the snapshot and the log, omitting skipped entries.
     /// Returns false if the replica halted before finishing.
-    async fn rebuild_state(&mut self, skipped: u64, reached: u64) -> io::Result<bool> {
+    async fn rebuild_state(&mut self, skipped: u64) -> io::Result<bool> {
         // The table must not move ahead of the snapshot that is restored.
         let _merging = self.merging.clone().lock_owned().await;
         let current = self.context.store.current(self.context.group).await;
@@ -117,7 +118,11 @@ impl Replica {
             return Ok(false);
         }
         match &current {
-            Some(file) => self.restore(file).await?,
+            Some(file) => {
+                if !self.restore(file).await? {
+                    return Ok(false);
+                }
+            }
             None => {
                 if self.call("reset", skipped, |machine| machine.reset()).is_none() {
                     return Ok(false);
@@ -125,6 +130,13 @@ impl Replica {
                 *self.shared.rows.lock() = None;
             }
         }
+        self.replay_after(snapshot_index).await
+    }
+
+    /// Applies the entries after a restored snapshot again, as far as the replica had come. Returns
+    /// false if the replica halted before finishing.
+    pub(crate) async fn replay_after(&mut self, snapshot_index: Option<u64>) -> io::Result<bool> {
+        let reached = self.applied.map_or(0, |applied| applied.index);
         let log = self.context.log.clone();
         let mut next = snapshot_index.map_or_else(
             || log.purged().map_or(0, |purged| purged.index + 1),
@@ -140,6 +152,8 @@ impl Replica {
                 if self.replay(record).await?.is_none() {
                     return Ok(false);
                 }
+                // The heartbeats of all groups are handled on this executor.
+                tokio::task::yield_now().await;
             }
             if self.call("flush", next, |machine| machine.flush()).is_none() {
                 return Ok(false);
@@ -158,7 +172,9 @@ impl Replica {
         if self.is_skipped(at.index) {
             return Ok(self.call("on_skipped", at.index, |machine| machine.on_skipped(at, command)));
         }
-        self.prefetch(at, command).await?;
+        if !self.prefetch(at, command).await? {
+            return Ok(None);
+        }
         let applied = self.call("apply", at.index, |machine| machine.apply(at, command));
         Ok(applied.map(drop))
     }

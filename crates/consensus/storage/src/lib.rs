@@ -36,8 +36,8 @@ pub use table::{Table, TableChunks, TableView};
 pub use wal::{
     ChainHash, EntryId, EntryStorage, FoundAt, GroupLog, Journal, JournalContent, JournalFault,
     JournalGroup, JournalOptions, JournalProblem, JournalPruned, JournalRange, JournalStatus,
-    LaggingGroup, LogRecord, LogScan, PAYLOAD_BYTES_MAX, ScannedRecord, SyncPosition, Wal,
-    WalError, WalHealth, WalNotice, WalOpenError, WalOptions, journal_dir, read_journal,
+    LaggingGroup, LogRecord, LogScan, PAYLOAD_BYTES_MAX, ScannedRecord, StoredLog, SyncPosition,
+    Wal, WalError, WalHealth, WalNotice, WalOpenError, WalOptions, journal_dir, read_journal,
 };
 
 /// The ID of a Raft group in the cluster. IDs are never reused.

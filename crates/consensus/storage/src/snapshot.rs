@@ -6,8 +6,12 @@
 //! contain.
 //!
 //! A snapshot's file name may include the number of a [`Table`], which holds the rest of its state.
-//! One rename therefore replaces both. A table is removed when no snapshot names it. The name also
-//! has the revision that the table had reached, so that an older copy of the table is detected.
+//! One rename therefore replaces both. The name also has the revision that the table had reached,
+//! so that an older copy of the table is detected.
+//!
+//! Invariant: a file is removed only if its own name marks it as unfinished, or if a later snapshot
+//! of its group is durable. A table that no snapshot names stays, because its snapshot may only be
+//! misplaced.
 //!
 //! A file consists of a header, a metadata part, the chunks and a footer. The metadata and each
 //! chunk are stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
@@ -65,6 +69,21 @@ pub enum SnapshotError {
         offset: u64,
         /// A description of the damage.
         what: &'static str,
+    },
+    /// A group's log was compacted, but the snapshot that replaced its entries is not there.
+    #[error(
+        "{} has no snapshot of {group} that covers its log up to index {index}; if a file \
+         {:010}-*.snap was moved, put it back",
+        dir.display(),
+        group.0
+    )]
+    Missing {
+        /// The directory of the snapshots.
+        dir: PathBuf,
+        /// The group.
+        group: GroupId,
+        /// The last index that the log has dropped.
+        index: u64,
     },
     /// The snapshot was written in a newer format version.
     #[error(
@@ -158,6 +177,11 @@ impl SnapshotStore {
         Self { inner: Arc::new(inner) }
     }
 
+    /// Returns the directory of the files.
+    pub fn dir(&self) -> &Path {
+        &self.inner.dir
+    }
+
     /// Starts writing a snapshot of `group`, either taken locally or received from the leader.
     /// `meta` is opaque metadata.
     pub async fn begin(
@@ -209,17 +233,15 @@ impl SnapshotStore {
         Ok(table)
     }
 
-    /// Returns the groups that have a finished snapshot. A missing directory counts as empty.
+    /// Returns the groups that have a finished snapshot or table.
     ///
     /// # Errors
     /// Fails if the directory cannot be listed.
     pub async fn groups(&self) -> Result<BTreeSet<GroupId>, SnapshotError> {
-        let names = match self.inner.disk.list(&self.inner.dir).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            names => names?,
-        };
+        let names = self.inner.list().await?;
         let found = names.iter().filter_map(|name| SnapshotName::parse(name));
-        Ok(found.map(|name| name.group).collect())
+        let tables = names.iter().filter_map(|name| parse_table_name(name));
+        Ok(found.map(|name| name.group).chain(tables.map(|(group, _)| group)).collect())
     }
 
     /// Removes the snapshots and the table of a group that is no longer needed.
@@ -252,9 +274,9 @@ impl SnapshotStore {
             name.ends_with(TEMP_SUFFIX)
                 || parse_table_name(name).is_some_and(|(_, number)| !named.contains(&number))
         };
-        match inner.disk.list(&inner.dir).await?.iter().any(is_unfinished) {
-            true => Err(io::Error::other("a snapshot is being written or received")),
-            false => Ok(()),
+        match inner.disk.list(&inner.dir).await?.into_iter().find(is_unfinished) {
+            Some(name) => Err(io::Error::other(format!("{name} is in no finished snapshot"))),
+            None => Ok(()),
         }
     }
 
@@ -298,8 +320,20 @@ impl Inner {
         }
     }
 
+    /// Lists the directory, which a read-only store does not create.
+    async fn list(&self) -> io::Result<Vec<String>> {
+        match self.disk.list(&self.dir).await {
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound && self.table_disk.is_read_only =>
+            {
+                Ok(Vec::new())
+            }
+            names => names,
+        }
+    }
+
     async fn current_name(&self, group: GroupId) -> io::Result<Option<SnapshotName>> {
-        let names = self.disk.list(&self.dir).await?;
+        let names = self.list().await?;
         let names = names.iter().filter_map(|name| SnapshotName::parse(name));
         Ok(names.filter(|name| name.group == group).max_by_key(|name| name.number))
     }
@@ -321,6 +355,17 @@ impl Inner {
         self.remove_if_present(&path).await
     }
 
+    /// Durably gives a table its final name, before a snapshot refers to it.
+    async fn finish_table(&self, group: GroupId, number: u64) -> io::Result<()> {
+        let path = self.table_path(group, number);
+        match self.disk.rename(&unfinished_path(&path), &path).await {
+            // An earlier snapshot has renamed it, but may have failed before the sync.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            renamed => renamed?,
+        }
+        self.disk.sync_dir(&self.dir).await
+    }
+
     fn take_sequence(&self) -> u64 {
         self.next_sequence.fetch_add(1, Ordering::Relaxed)
     }
@@ -339,36 +384,37 @@ impl Inner {
         let mut tables = self.tables.lock().await;
         // A table that is no longer in use cannot be named after the directory has been listed.
         tables.retain(|_, table| table.strong_count() > 0);
-        let names = self.disk.list(&self.dir).await?;
-        let snapshots = names.iter().filter_map(|name| SnapshotName::parse(name));
-        let named = BTreeSet::from_iter(snapshots.filter_map(|name| name.table));
-        for name in &names {
-            if name.ends_with(TEMP_SUFFIX) && !self.writing.lock().contains(name) {
+        for name in self.disk.list(&self.dir).await? {
+            let Some(final_name) = name.strip_suffix(TEMP_SUFFIX) else {
+                continue;
+            };
+            if let Some((group, number)) = parse_table_name(final_name) {
+                if !tables.contains_key(&number) {
+                    self.remove_if_present(&damage_marker(&self.table_path(group, number))).await?;
+                    self.remove_if_present(&self.dir.join(name)).await?;
+                }
+            } else if !self.writing.lock().contains(&name) {
                 // Since the directory was listed, the file may have been finished.
                 self.remove_if_present(&self.dir.join(name)).await?;
-            }
-            if let Some((group, number)) = parse_table_name(name)
-                && !named.contains(&number)
-                && !tables.contains_key(&number)
-            {
-                self.remove_table(group, number).await?;
             }
         }
         Ok(())
     }
 
-    /// Removes the snapshots before `newest`, and then the tables that only they name.
+    /// Removes what `newest` replaces: its group's earlier snapshots, and then the earlier tables.
     async fn remove_older(&self, newest: SnapshotName) -> io::Result<()> {
+        let is_older = |group, number| group == newest.group && number < newest.number;
         let names = self.disk.list(&self.dir).await?;
-        let names = names.iter().filter_map(|name| SnapshotName::parse(name));
-        let mut tables = BTreeSet::new();
-        for name in names.filter(|name| name.group == newest.group && name.number < newest.number) {
-            self.disk.remove(&self.dir.join(name.to_string())).await?;
-            tables.extend(name.table.filter(|_| name.table != newest.table));
+        for name in names.iter().filter_map(|name| SnapshotName::parse(name)) {
+            if is_older(name.group, name.number) {
+                self.disk.remove(&self.dir.join(name.to_string())).await?;
+            }
         }
         self.disk.sync_dir(&self.dir).await?;
-        for number in tables {
-            self.remove_table(newest.group, number).await?;
+        for (group, number) in names.iter().filter_map(|name| parse_table_name(name)) {
+            if is_older(group, number) && Some(number) != newest.table {
+                self.remove_table(group, number).await?;
+            }
         }
         Ok(())
     }
@@ -513,6 +559,9 @@ impl SnapshotWriter {
         }
         let number = inner.take_sequence();
         let table = self.table.as_ref().map(|table| table.0.number);
+        if let Some(table) = table {
+            inner.finish_table(self.group, table).await?;
+        }
         let table_revision =
             self.table.as_ref().map_or(0, |table| table.0.revision.load(Ordering::Relaxed));
         let name = SnapshotName { group: self.group, number, table, table_revision };
@@ -736,6 +785,13 @@ impl std::fmt::Display for SnapshotName {
         }
         f.write_str(".snap")
     }
+}
+
+/// Returns the path that a table has until its first snapshot.
+pub(crate) fn unfinished_path(table: &Path) -> PathBuf {
+    let mut path = table.as_os_str().to_owned();
+    path.push(TEMP_SUFFIX);
+    path.into()
 }
 
 fn parse_table_name(name: &str) -> Option<(GroupId, u64)> {

@@ -130,7 +130,11 @@ impl Table {
         create: CreateMode,
     ) -> io::Result<Self> {
         let options = OpenFileOptions { create, queue: DiskQueue::Bulk };
-        let file = disk.disk.open(&path, options).await?.blocking();
+        let current_path = match create {
+            CreateMode::Never => path.clone(),
+            _ => crate::snapshot::unfinished_path(&path),
+        };
+        let file = disk.disk.open(&current_path, options).await?.blocking();
         Ok(Self(Arc::new(TableFile {
             number,
             path,
@@ -142,6 +146,11 @@ impl Table {
             imported_chunks: AtomicU64::new(0),
             revision: AtomicU64::new(0),
         })))
+    }
+
+    /// Returns the path that the file has once a snapshot names it.
+    pub fn path(&self) -> &Path {
+        &self.0.path
     }
 
     /// Returns true if both values are the same table.

@@ -20,7 +20,7 @@ mod types;
 mod writer;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -30,7 +30,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 use self::core::WalCore;
 use self::preallocate::Preallocator;
-use self::recover::{Recovered, recover};
+use self::recover::{Recovered, Replayed, recover, replay};
 use self::writer::{WalRequest, WalWriter};
 use crate::GroupId;
 use crate::metrics::WalMetrics;
@@ -77,14 +77,16 @@ pub struct Wal {
     queue_permits: Arc<Semaphore>,
 }
 
-impl Wal {
-    /// Opens the log in `dir`, creating the directory if needed, and starts its writer task on the
-    /// `raft` executor. The caller must hold the data directory lock.
-    pub async fn open(
-        env: &Env,
-        dir: &Path,
-        options: WalOptions,
-    ) -> Result<(Self, Vec<WalNotice>), WalOpenError> {
+/// A log that has been read and verified without a change to any file.
+pub struct StoredLog {
+    dir: PathBuf,
+    preallocator: Preallocator,
+    replayed: Replayed,
+}
+
+impl StoredLog {
+    /// Reads the log in `dir`, which need not exist. The caller must hold the data directory lock.
+    pub async fn read(env: &Env, dir: &Path, options: WalOptions) -> Result<Self, WalOpenError> {
         let core = Arc::new(WalCore {
             options,
             health: watch::Sender::new(WalHealth::Healthy),
@@ -98,9 +100,29 @@ impl Wal {
             segments: Default::default(),
             groups: Default::default(),
         });
-        let preallocator = Preallocator::new(env, dir.to_owned(), core.clone());
+        let preallocator = Preallocator::new(env, dir.to_owned(), core);
+        let replayed = replay(&preallocator, dir).await?;
+        Ok(Self { dir: dir.to_owned(), preallocator, replayed })
+    }
+
+    /// Returns true if a group has neither a vote nor an entry.
+    pub fn is_empty(&self, group: GroupId) -> bool {
+        let group = self.preallocator.core.group(group);
+        let state = group.state.lock();
+        state.view.last.is_none() && state.view.vote.is_none()
+    }
+
+    /// Returns the last entry that a group has dropped because a snapshot covers it.
+    pub fn purged(&self, group: GroupId) -> Option<EntryId> {
+        self.preallocator.core.group(group).state.lock().view.purged
+    }
+
+    /// Opens the log for writing, and starts its writer task on the `raft` executor.
+    pub async fn open(self, env: &Env) -> Result<(Wal, Vec<WalNotice>), WalOpenError> {
+        let Self { dir, preallocator, replayed } = self;
+        let core = preallocator.core.clone();
         let Recovered { active, offset, batch, next, notices } =
-            recover(&preallocator, dir).await?;
+            recover(&preallocator, &dir, replayed).await?;
         core.position.set(batch - 1);
         if let Some(journal) = &core.journal {
             let segments = core.segments.lock().clone();
@@ -130,8 +152,20 @@ impl Wal {
             panicked.fail("the writer task panicked")
         })
         .detach();
-        let queue_permits = Arc::new(Semaphore::new(options.queue_bytes));
-        Ok((Self { core, requests, queue_permits }, notices))
+        let queue_permits = Arc::new(Semaphore::new(core.options.queue_bytes));
+        Ok((Wal { core, requests, queue_permits }, notices))
+    }
+}
+
+impl Wal {
+    /// [Reads](StoredLog::read) the log in `dir` and [opens](StoredLog::open) it, creating the
+    /// directory if needed.
+    pub async fn open(
+        env: &Env,
+        dir: &Path,
+        options: WalOptions,
+    ) -> Result<(Self, Vec<WalNotice>), WalOpenError> {
+        StoredLog::read(env, dir, options).await?.open(env).await
     }
 
     /// Returns the log of one group, which is empty if the group has never written to it.

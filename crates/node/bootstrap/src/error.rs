@@ -258,7 +258,7 @@ impl NodeError {
             Self::RepeatedCorruption { .. }
             | Self::DataDir(DataDirError::IdentityLost { .. })
             | Self::Log(WalOpenError::Damaged { .. })
-            | Self::Snapshots(SnapshotError::Damaged { .. })
+            | Self::Snapshots(SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })
             | Self::Group(raft::StartError::Damaged { .. })
             | Self::Replica(
                 ReplicaStartError::LogLost { .. }

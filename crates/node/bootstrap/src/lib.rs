@@ -25,6 +25,7 @@ pub mod recover;
 pub mod replace;
 pub mod restore;
 pub mod secret;
+pub mod stored_groups;
 pub mod token;
 
 pub use error::NodeError;
@@ -184,17 +185,6 @@ pub async fn check_recorded_conflict(config: &Config, env: &Env) -> Result<(), N
         Some(conflict) => Err(NodeError::from_conflict(conflict, &identity.node_name, dir)),
         None => Ok(()),
     }
-}
-
-/// Checks the snapshots of a stopped node, and that none of their tables is missing, outdated or
-/// known to be damaged. Does not lock or change the directory, which need not exist.
-///
-/// # Errors
-/// Returns [`NodeError::Snapshots`] for damage or a read error.
-pub async fn check_snapshots(config: &Config, env: &Env) -> Result<(), NodeError> {
-    let dir = Path::new(&config.node.data_dir).join("snapshots");
-    let snapshots = storage::SnapshotStore::open_read_only(env.disk.clone(), &dir);
-    Ok(snapshots.verify_all().await?)
 }
 
 /// Log segments smaller than this many MiB indicate a test or `dev` cluster, which also gets

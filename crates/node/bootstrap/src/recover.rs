@@ -9,7 +9,7 @@
 //! The other nodes may have issued numbers that this one never saw, so the cluster also begins an
 //! [`era`](crate::era).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cells::members::member;
@@ -51,6 +51,14 @@ pub struct RecoveryPlan {
     /// The names of the cells that have no replica on this node. Their customers start new
     /// conversations in a surviving cell.
     pub lost_cells: Vec<String>,
+}
+
+/// What a stopped node has to recover a cluster from.
+pub struct Survivor {
+    /// The replicas that a recovery would keep and lose.
+    pub plan: RecoveryPlan,
+    /// The records of the cells that it would keep. They name the files that the cluster needs.
+    pub records: BTreeMap<u32, records::Records>,
 }
 
 /// The result of a recovery: a new single-node cluster.
@@ -114,10 +122,15 @@ pub enum RecoverError {
 ///
 /// # Errors
 /// See [`RecoverError`].
-pub async fn plan_recovery(config: &Config, env: &Env) -> Result<RecoveryPlan, RecoverError> {
+pub async fn plan_recovery(config: &Config, env: &Env) -> Result<Survivor, RecoverError> {
     let report = verify_directory(env.disk.clone(), &PathBuf::from(&config.node.data_dir)).await?;
     let data = DataDir::open(env, &PathBuf::from(&config.node.data_dir)).await?;
-    Ok(VerifiedDirectory::new(&report, &data)?.to_plan())
+    let verified = VerifiedDirectory::new(&report, &data)?;
+    let surviving = verified.surviving_cells();
+    let states = report.cells.iter().map(|cell| cell.state());
+    let kept = states.filter(|state| surviving.contains(&state.meta().cell));
+    let records = kept.map(|state| (state.meta().cell.0, state.records().clone())).collect();
+    Ok(Survivor { plan: verified.to_plan(), records })
 }
 
 /// Turns this node into a single-node cluster with a new cluster ID. The node must be stopped.

@@ -82,7 +82,7 @@ pub fn is_corruption(error: &NodeError) -> bool {
     matches!(
         error,
         NodeError::Log(WalOpenError::Damaged { .. })
-            | NodeError::Snapshots(SnapshotError::Damaged { .. })
+            | NodeError::Snapshots(SnapshotError::Damaged { .. } | SnapshotError::Missing { .. })
             | NodeError::RolledBack { .. }
     )
 }

@@ -71,6 +71,21 @@ pub async fn write_marker(env: &Env, dir: &Path, group: GroupId) -> io::Result<(
     files::write(env, dir, &marker_file_name(group), Bytes::from_static(b"started\n")).await
 }
 
+/// Removes the marker of a group that will never start again.
+pub(crate) async fn remove_marker(env: &Env, dir: &Path, group: GroupId) -> io::Result<()> {
+    files::remove(env, dir, &marker_file_name(group)).await
+}
+
+/// Returns the groups that have a marker in a data directory, which need not exist.
+pub async fn started_groups(env: &Env, dir: &Path) -> io::Result<Vec<GroupId>> {
+    let names = match env.disk.list(dir).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        listed => listed?,
+    };
+    let ids = names.iter().filter_map(|name| name.strip_prefix(MARKER_PREFIX)?.parse().ok());
+    Ok(ids.map(GroupId).collect())
+}
+
 fn marker_file_name(group: GroupId) -> String {
     format!("{MARKER_PREFIX}{}", group.0)
 }

@@ -301,20 +301,25 @@ impl CellHost {
             let cell = abandoned.name();
             tracing::warn!(cell, "stopped the local replica of an abandoned cell");
         }
-        let log = self.shared.deps.wal.group(GroupId(abandoned.0));
-        let Some(last) = log.last() else { return true };
+        let deleted = self.delete_abandoned(GroupId(abandoned.0)).await;
+        if let Err(error) = &deleted {
+            tracing::warn!(cell = abandoned.name(), %error, "failed to delete the replica of an abandoned cell");
+        }
+        deleted.is_ok()
+    }
+
+    async fn delete_abandoned(&self, group: GroupId) -> std::io::Result<()> {
+        let deps = &self.shared.deps;
+        // A node does not start if a group with a marker lacks its snapshot.
+        group_markers::remove_marker(&deps.env, &deps.dir, group).await?;
         // Purge the log first, which also makes the control group's commit position durable.
         // Otherwise a node that crashes here could restart without knowing that the cell was
         // abandoned, try to start the replica, and fail on the missing snapshot.
-        if let Err(error) = log.purge(last, None).await {
-            tracing::warn!(cell = abandoned.name(), %error, "failed to purge the log of an abandoned cell");
-            return false;
+        let log = deps.wal.group(group);
+        if let Some(last) = log.last() {
+            log.purge(last, None).await.map_err(std::io::Error::other)?;
         }
-        let forgotten = self.shared.deps.snapshots.remove_group(GroupId(abandoned.0)).await;
-        if let Err(error) = &forgotten {
-            tracing::warn!(cell = abandoned.name(), %error, "failed to delete the snapshots of an abandoned cell");
-        }
-        forgotten.is_ok()
+        deps.snapshots.remove_group(group).await
     }
 
     /// Starts the node-wide archive maintenance task.

@@ -78,6 +78,10 @@ impl RecordStore for ClusterRecords {
             return Some(self.control.clone());
         }
         let cell = self.cells.voting_replica(CellId(group))?;
+        // A damaged replica may have no state at all, and would report every record as absent.
+        if cell.group.needs_repair() {
+            return None;
+        }
         Some(Arc::new(CellReplica(cell.view.clone())))
     }
 

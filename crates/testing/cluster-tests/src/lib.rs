@@ -55,6 +55,7 @@ mod knowledge_stories;
 mod large_conversation;
 mod late_site;
 mod log_privacy;
+mod lost_files;
 mod malformed_requests;
 mod membership;
 mod metrics;

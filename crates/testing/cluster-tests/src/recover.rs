@@ -142,7 +142,7 @@ async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
 
     // Frankfurt is a voter in three of the four cells.
     let config = config(&options(), 1);
-    let recovery_plan = plan_recovery(&config, &env).await.unwrap();
+    let recovery_plan = plan_recovery(&config, &env).await.unwrap().plan;
     assert_eq!(recovery_plan.lost_cells, ["c4"], "lost cells are reported before recovery starts");
     assert_eq!(recover(&config, &env).await.unwrap().plan, recovery_plan);
     let node = start_node(&env, 1, "fra", &[]).await.unwrap();

@@ -57,8 +57,6 @@ pub struct NodeHost {
     /// True if the node lost its disk but kept its name, which the cluster still assigns to the old
     /// node.
     name_conflict: bool,
-    /// True if a fault has damaged one of the node's tables. The node may find that out at any time.
-    has_damaged_table: bool,
     /// Names that this host used before losing its disk. Those nodes never return.
     former_names: Vec<String>,
     /// The snapshot that a `disk-rollback` fault will restore.
@@ -150,7 +148,6 @@ impl Cluster {
                     bootstraps,
                     has_left: false,
                     name_conflict: false,
-                    has_damaged_table: false,
                     former_names: Vec::new(),
                     snapshot: None,
                     is_rolled_back: false,
@@ -259,7 +256,6 @@ impl Cluster {
         let node = &mut self.nodes[index];
         node.disk = MemoryDisk::default();
         (node.snapshot, node.is_rolled_back) = (None, false);
-        node.has_damaged_table = false;
         node.bootstraps = false;
         node.config.cluster.join = join;
         node.name_conflict = same_name;
@@ -304,9 +300,9 @@ impl Cluster {
         self.start(world, index, params);
     }
 
-    /// Records that a fault has damaged one of a node's tables.
-    pub fn record_table_damage(&mut self, index: usize) {
-        self.nodes[index].has_damaged_table = true;
+    /// Records that a fault has damaged one of a node's snapshots or tables.
+    pub fn record_state_damage(&self, index: usize) {
+        self.checker.replicas(|replicas| replicas.with_damaged_state.insert(index));
     }
 
     /// Returns the size of every table on the disks of all nodes, in bytes.
@@ -316,12 +312,11 @@ impl Cluster {
         tables.map(|(_, bytes)| bytes).collect()
     }
 
-    /// Replaces every node that left permanently, cannot rejoin under its old name, or has a
-    /// damaged table.
+    /// Replaces every node that left permanently or cannot rejoin under its old name.
     pub fn replace_lost(&mut self, world: &mut World, params: &RunParams) {
         for index in 0..self.nodes.len() {
             let node = &self.nodes[index];
-            if node.has_left || node.name_conflict || node.has_damaged_table {
+            if node.has_left || node.name_conflict {
                 self.replace(world, index, params);
             }
         }

@@ -41,6 +41,19 @@ pub enum BackupCommand {
     /// `antiphon backup resume`.
     #[command(mut_arg("from", |arg| arg.required(true)))]
     Restore(Box<RestoreArgs>),
+    /// Copy the files that `antiphon attachment lost` lists from a backup into a running cluster.
+    ///
+    /// Run this on a node's machine, as the user that the node runs as.
+    #[command(mut_arg("from", |arg| arg.required(true)))]
+    RestoreFiles {
+        #[command(flatten)]
+        backup: StoredBackupArgs,
+        /// The node's data directory.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+        #[command(flatten)]
+        conn: ConnectionArgs,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -7,13 +7,14 @@ use std::path::Path;
 
 use ::backup::{BackupError, RecoveryKey, Sources, StoredBackup};
 use cli_core::OutputFormat;
+use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_services::backup as online;
 use platform::Env;
 use platform::real::Threads;
-use server::NodeError;
+use server::{MissingFiles, NodeError};
 
 use super::settings::{self, PendingFile};
 use crate::args::{BackupCommand, RestoreArgs, SourceArgs, StoredBackupArgs};
@@ -38,6 +39,7 @@ pub fn backup(command: BackupCommand) -> Result<Exit, CliError> {
             offline(async |env| verify(env, &backup, conn.output).await)
         }
         BackupCommand::Restore(args) => offline(async |env| restore(env, *args).await),
+        BackupCommand::RestoreFiles { backup, data, conn } => restore_files(&backup, &data, &conn),
     }
 }
 
@@ -69,8 +71,7 @@ pub fn failure(error: BackupError) -> CliError {
             ("FIELD_INVALID", "the same command with --help")
         }
         BackupError::Io(_) | BackupError::Cluster(_) | BackupError::Unmarked(_) => {
-            let hint =
-                "the same command again; after a failed restore, empty the data directory first";
+            let hint = "the same command again; after a failed `backup restore`, empty its new data directory first";
             return CliError::new(error.to_string()).with_hint(hint);
         }
     };
@@ -188,4 +189,38 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     // A warning about missing data does not make the restore a failure.
     online::exit_for_warning(&summary);
     Ok(Exit::Ok)
+}
+
+fn restore_files(
+    args: &StoredBackupArgs,
+    data_dir: &Path,
+    conn: &ConnectionArgs,
+) -> Result<Exit, CliError> {
+    if !data_dir.join("identity").is_file() {
+        return Err(CliError::usage(format!(
+            "{} is not a node's data directory",
+            data_dir.display()
+        )));
+    }
+    let mut lost = Vec::new();
+    run_as_client(async {
+        lost = cli_services::attachment::lost_files(&CliConnection::from_args(conn)?).await?;
+        Ok(Exit::Ok)
+    })?;
+    let missing = MissingFiles::of_cluster(lost);
+    offline(async |env| {
+        let restored = missing.restore(&open(env, args).await?, data_dir).await.map_err(failure)?;
+        let lost = missing.count() - restored;
+        if conn.output == OutputFormat::Json {
+            outln!("{}", serde_json::json!({ "restored": restored, "lost": lost }));
+        } else {
+            outln!("files restored: {restored}; still lost: {lost}");
+        }
+        if restored > 0 {
+            eprintln!(
+                "they can be downloaded now, and the node's next check gives them a second copy"
+            );
+        }
+        Ok(Exit::Ok)
+    })
 }

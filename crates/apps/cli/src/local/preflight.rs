@@ -91,17 +91,28 @@ async fn run_checks(config: &Config, env: &Env) -> Vec<PreflightFinding> {
         findings.push(PreflightFinding::new("data", verdict, error.to_string()));
     }
     // The files of a running node change while they are read.
-    if is_stopped && let Err(error) = server::check_snapshots(config, env).await {
-        let is_damage = error.reason() == "DATA_DAMAGED";
-        let verdict = match is_damage && config.node.replace_damaged && has_peers(config) {
-            true => CheckOutcome::Warning,
-            false => CheckOutcome::Failed,
-        };
-        findings.push(PreflightFinding::new("snapshots", verdict, error.to_string()));
+    if is_stopped {
+        findings.extend(check_replicas(env, config).await);
     }
     findings.extend(check_peers(env, config).await);
     findings.push(check_open_files());
     findings
+}
+
+async fn check_replicas(env: &Env, config: &Config) -> Option<PreflightFinding> {
+    let (problem, is_repairable) = match server::check_stored_groups(config, env).await {
+        Ok(damage) => (damage?.to_string(), true),
+        Err(error) => {
+            let is_damage = error.reason() == "DATA_DAMAGED" && !error.is_log_lost();
+            (error.to_string(), is_damage && config.node.replace_damaged)
+        }
+    };
+    let verdict = if is_repairable && has_peers(config) {
+        CheckOutcome::Warning
+    } else {
+        CheckOutcome::Failed
+    };
+    Some(PreflightFinding::new("replicas", verdict, problem))
 }
 
 fn check_configuration(config: &Config) -> PreflightFinding {

@@ -52,12 +52,8 @@ pub fn run(
         result
     };
     let mut failure = run_node()?;
-    // A node learns of a rollback, or of damage to a cell's table, while it runs or starts the cell.
-    // It can rebuild itself only at startup.
-    let may_rebuild = matches!(
-        failure.as_deref(),
-        Some(NodeError::RolledBack { .. } | NodeError::Snapshots(_) | NodeError::Replica(_))
-    );
+    // A node learns of a rollback while it runs, and can rebuild itself only at startup.
+    let may_rebuild = matches!(failure.as_deref(), Some(NodeError::RolledBack { .. }));
     if may_rebuild && config.node.replace_damaged {
         failure = run_node()?;
     }

@@ -1,20 +1,27 @@
 //! `antiphon recover`: the last resort after a majority of nodes is permanently lost.
 //!
-//! The command reports, for each Raft group, which data survives and which is lost. It changes
+//! The command reports, for each Raft group and for the files, what survives and what is lost. It changes
 //! nothing without `--accept-data-loss`. The `server` crate performs the recovery.
+
+use std::path::Path;
 
 use cli_core::date;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
+use config::Config;
+use platform::Env;
 use platform::real::Threads;
-use server::{NodeError, RecoverError, RecoveryPlan};
+use server::{MissingFiles, NodeError, RecoverError, RecoveryPlan};
 
-use super::settings;
+use super::{backups, settings};
 use crate::args::RecoverArgs;
 
 /// Turns this node into a new single-node cluster. Without `--accept-data-loss`, only prints what would
 /// be lost and returns a refusal.
 pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
+    if args.backup.id.is_some() && args.backup.sources.from.is_empty() {
+        return Err(CliError::usage("a backup's ID needs --from URL"));
+    }
     let layered = settings::load_to_run(&args.node)?;
     let config = &layered.config;
     let production = server::production(Threads::default())?;
@@ -27,14 +34,12 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
              entries are the latest; prefer a node that was not rolled back"
         );
     }
+    let lost_files = production.block_on(prepare(args, config, &env))?;
     if !args.accept_data_loss {
-        let recovery_plan = production.block_on(server::plan_recovery(config, &env));
-        show(&recovery_plan.map_err(|error| refused(&error))?);
         return Err(unconfirmed(&config.node.data_dir));
     }
     let recovered = production.block_on(server::recover(config, &env));
     let recovered = recovered.map_err(|error| refused(&error))?;
-    show(&recovered.plan);
     eprintln!(
         "{} is now a single-node cluster with ID {}",
         recovered.plan.node, recovered.cluster_id
@@ -46,7 +51,43 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     let flag = file.map(|file| format!(" --config {}", file.display()));
     eprintln!("next, start this node: antiphon serve{}", flag.unwrap_or_default());
     super::print_join_steps(config);
+    if lost_files > 0 {
+        eprintln!(
+            "the status reports the lost files until you restore them or accept their loss: antiphon attachment lost"
+        );
+    }
     Ok(Exit::Ok)
+}
+
+/// Prints the plan. If it is accepted, copies the missing files from the backup, before anything
+/// irreversible happens. Returns the number of files that are lost.
+async fn prepare(args: &RecoverArgs, config: &Config, env: &Env) -> Result<usize, CliError> {
+    let data_dir = Path::new(&config.node.data_dir);
+    let survivor = server::plan_recovery(config, env).await.map_err(|error| refused(&error))?;
+    let missing = MissingFiles::of_survivor(env, data_dir, &survivor).await?;
+    show(&survivor.plan);
+    outln!("files that {} lacks: {}", survivor.plan.node, missing.count());
+    let mut lost = missing.count();
+    if !args.backup.sources.from.is_empty() {
+        let backup = backups::open(env, &args.backup).await?;
+        let supplied = if args.accept_data_loss {
+            missing.restore(&backup, data_dir).await
+        } else {
+            missing.count_in(&backup).await
+        };
+        let supplied = supplied.map_err(backups::failure)?;
+        outln!("files that backup {} supplies: {supplied}", backup.summary().backup_id);
+        lost -= supplied;
+    }
+    outln!("files lost: {lost}");
+    if lost > 0 && !args.accept_data_loss {
+        eprintln!(
+            "to keep them, name a backup that has them with --from URL, or copy the directory \
+             `attachments` of another node into {}",
+            data_dir.display()
+        );
+    }
+    Ok(lost)
 }
 
 fn unconfirmed(dir: &str) -> CliError {

@@ -7,7 +7,7 @@
 //! that has lost acknowledged data must be replaced.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -62,18 +62,26 @@ pub(super) enum SegmentEnd {
     Damaged { batch_at: usize, at: usize, what: String },
 }
 
-/// Replays the log in `dir` into the shared state. Only one segment is in memory at a time.
-pub async fn recover(preallocator: &Preallocator, dir: &Path) -> Result<Recovered, WalOpenError> {
+/// A log that has been replayed, and whose files are still as they were found.
+pub struct Replayed {
+    replay: Replay,
+    segments: Vec<Arc<LogSegment>>,
+    end: LogEnd,
+    /// The files of segments that were never used.
+    unused: Vec<PathBuf>,
+}
+
+/// Replays the log in `dir` into the shared state, and writes nothing. Only one segment is in memory
+/// at a time.
+pub async fn replay(preallocator: &Preallocator, dir: &Path) -> Result<Replayed, WalOpenError> {
     let mut replay = Replay {
         core: preallocator.core.clone(),
         batch_reader: BatchReader::default(),
         notices: Vec::new(),
     };
-    let mut segments = open_segments(&*preallocator.disk, dir, &mut replay.notices).await?;
-    if segments.is_empty() {
-        let bytes = preallocator.core.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
-        segments.push(Arc::new(preallocator.try_preallocate(1, bytes).await?));
-    }
+    let mut unused = Vec::new();
+    let segments =
+        open_segments(&*preallocator.disk, dir, &mut unused, &mut replay.notices).await?;
     let mut end = LogEnd { number: 0, offset: SEGMENT_HEADER_BYTES };
     for number in 0..segments.len() {
         let loaded = LoadedSegment::load(&segments[number]).await?;
@@ -89,7 +97,31 @@ pub async fn recover(preallocator: &Preallocator, dir: &Path) -> Result<Recovere
             }
         }
     }
-    replay.check_complete(&segments[0])?;
+    if let Some(oldest) = segments.first() {
+        replay.check_complete(oldest)?;
+    }
+    Ok(Replayed { replay, segments, end, unused })
+}
+
+/// Prepares a replayed log for writing: removes what a crash has left, or creates the first segment.
+pub async fn recover(
+    preallocator: &Preallocator,
+    dir: &Path,
+    replayed: Replayed,
+) -> Result<Recovered, WalOpenError> {
+    let Replayed { replay, mut segments, end, unused } = replayed;
+    let disk = &preallocator.disk;
+    disk.create_dir_all(dir).await?;
+    for path in unused {
+        disk.remove(&path).await?;
+    }
+    // A killed process may have renamed a segment without syncing the directory. The rename must be
+    // durable before the segment is used.
+    disk.sync_dir(dir).await?;
+    if segments.is_empty() {
+        let bytes = preallocator.core.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
+        segments.push(Arc::new(preallocator.try_preallocate(1, bytes).await?));
+    }
     repair_tail(
         &LoadedSegment::load(&segments[end.number]).await?,
         end.offset,
@@ -358,16 +390,15 @@ pub(super) fn has_sync_evidence(loaded: &LoadedSegment, from: usize, batch: u64)
 async fn open_segments(
     disk: &dyn Disk,
     dir: &Path,
+    unused: &mut Vec<PathBuf>,
     notices: &mut Vec<WalNotice>,
 ) -> Result<Vec<Arc<LogSegment>>, WalOpenError> {
-    disk.create_dir_all(dir).await?;
-    let names = disk.list(dir).await?;
-    for name in names.iter().filter(|name| segment::is_unfinished(name)) {
-        disk.remove(&dir.join(name)).await?;
-    }
-    // A killed process may have renamed a segment without syncing the directory. The rename must be
-    // durable before the segment is used.
-    disk.sync_dir(dir).await?;
+    let names = match disk.list(dir).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        listed => listed?,
+    };
+    let unfinished = names.iter().filter(|name| segment::is_unfinished(name));
+    unused.extend(unfinished.map(|name| dir.join(name)));
     let mut numbers: Vec<u32> =
         names.iter().filter_map(|name| segment::parse_segment_number(name)).collect();
     numbers.sort_unstable();
@@ -387,7 +418,7 @@ async fn open_segments(
                 && number > 1
                 && is_empty(disk, &path).await? =>
             {
-                disk.remove(&path).await?;
+                unused.push(path.clone());
                 notices.push(WalNotice::EmptySegmentRecreated { file: path });
             }
             None => {

@@ -347,7 +347,10 @@ impl NodeObserver {
     /// Reports a violation if the replica has halted (stopped applying entries), whether or not it
     /// has progressed since the last poll.
     fn check_halt(&self, inspector: &NodeInspector, group: u32) {
+        let is_damaged =
+            self.checker.replicas(|registry| registry.with_damaged_state.contains(&self.node));
         let halt = inspector.halted(CellId(group));
+        let halt = halt.filter(|halt| !(is_damaged && halt.remedy == ports::HaltRemedy::Repair));
         let halted = halt.as_ref().map(|halt| (halt.index, &*halt.reason));
         if let Err((rule, detail)) = no_halts::check(halted) {
             let subject = format!("node {} of group {group}", self.node);

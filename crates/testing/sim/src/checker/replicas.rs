@@ -3,7 +3,7 @@
 //! When a process ends, only its last synced and archived indexes are kept, and all handles to it
 //! are dropped. The invariants themselves are in `invariants`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use config::RaftConfig;
@@ -35,6 +35,8 @@ pub struct ReplicaRegistry {
     /// by node ID and cell.
     archived: BTreeMap<(u64, u32), u64>,
     ids: NodeIdTracker,
+    /// The nodes on which a fault has damaged a snapshot or a table. They may find out at any time.
+    pub with_damaged_state: BTreeSet<usize>,
 }
 
 impl ReplicaRegistry {
@@ -61,6 +63,7 @@ impl ReplicaRegistry {
     /// Records that `node` lost its disk.
     pub fn record_disk_loss(&mut self, node: usize) {
         self.ids.record_disk_loss(node);
+        self.with_damaged_state.remove(&node);
     }
 
     /// Unregisters the process of `node` and records how much of each log it had synced.

@@ -93,12 +93,13 @@ pub(super) fn flip_bit(cluster: &mut Cluster, index: usize, draw: u64) -> bool {
     let content = disk.content(path).unwrap_or_default();
     let last = content.iter().rposition(|byte| *byte != 0);
     let len = last.map_or(1, |last| last as u64 + 1);
-    if path.extension().is_some_and(|extension| extension == "records") {
-        cluster.record_table_damage(index);
-        if (draw >> 16).is_multiple_of(TRUNCATED_ONE_IN) {
-            disk.truncate_file(path, (draw / 7) % len);
-            return true;
-        }
+    if path.iter().any(|step| step == "snapshots") {
+        cluster.record_state_damage(index);
+    }
+    let is_table = path.extension().is_some_and(|extension| extension == "records");
+    if is_table && (draw >> 16).is_multiple_of(TRUNCATED_ONE_IN) {
+        disk.truncate_file(path, (draw / 7) % len);
+        return true;
     }
     // Sometimes target the last records, where corruption is easy to mistake for a torn write.
     let back = if draw.is_multiple_of(3) { len.min(TAIL_BYTES) } else { len };

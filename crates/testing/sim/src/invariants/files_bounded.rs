@@ -57,7 +57,7 @@ pub fn check<'f>(
             log_bytes += if is_of_log { bytes } else { 0 };
         } else if name.contains(".snap") {
             snapshots.push(name);
-        } else if name.ends_with(".records") {
+        } else if name.contains(".records") {
             tables.push(name);
         }
     }
