@@ -21,6 +21,8 @@ const BYTES_PER_MS: usize = 250;
 const QUEUED_BYTES_MAX: usize = 4 << 20;
 const PACKET_BYTES: usize = 8 << 10;
 const TEXT_BYTES: usize = 50_000;
+/// How long the conversation takes to arrive: longer than a keepalive ping or a small call may take.
+const TRANSFER_MS: usize = 7_000;
 
 /// A network on which responses are slow.
 struct SlowNetwork(Env);
@@ -68,15 +70,15 @@ async fn copy_slowly(
     }
 }
 
-/// Asserts that a node repairs an archived conversation that takes `transfer_ms` to arrive.
-async fn assert_repaired(transfer_ms: usize) {
+#[tokio::test(start_paused = true)]
+async fn archive_repair_waits_for_a_large_conversation() {
     let fast = memory::env(44);
     let env = Env { network: Arc::new(SlowNetwork(fast.clone())), ..fast.clone() };
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&fast, &dev.api_addresses());
     let id = open_conversation(&client).await;
     let text = "x".repeat(TEXT_BYTES);
-    for number in 1..transfer_ms * BYTES_PER_MS / TEXT_BYTES {
+    for number in 1..TRANSFER_MS * BYTES_PER_MS / TEXT_BYTES {
         client.customer().send(message(&id, &format!("long{number}"), &text)).await.unwrap();
     }
     send_and_close(&client, &message(&id, "last", &text)).await;
@@ -89,14 +91,4 @@ async fn assert_repaired(transfer_ms: usize) {
     until_complete(&archive).await;
     assert!(record(&archive, id).await.is_some());
     dev.shutdown().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn response_that_outlasts_the_keepalive_timeout_arrives() {
-    assert_repaired(4_000).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn archive_repair_waits_for_a_large_conversation() {
-    assert_repaired(7_000).await;
 }
