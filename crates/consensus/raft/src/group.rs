@@ -666,7 +666,7 @@ fn followers(
             node: *node,
             matched: matched.as_ref().map_or(0, |id| id.index),
             last_ack_ms: ack_ms(node),
-            transfer: None,
+            transfer: shared.transfer_to(*node),
         })
         .collect()
 }

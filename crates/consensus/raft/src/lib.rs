@@ -37,6 +37,7 @@ mod replica;
 mod rollback_guard;
 mod serve;
 mod skip;
+mod snapshot_receiver;
 mod stall;
 #[cfg(test)]
 mod suite_test;
@@ -44,6 +45,8 @@ mod table_copy;
 #[cfg(test)]
 mod testing;
 mod ticks;
+#[cfg(test)]
+mod transfer_test;
 mod transport;
 mod types;
 pub mod wire;

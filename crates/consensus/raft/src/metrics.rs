@@ -72,6 +72,27 @@ pub const ELECTIONS: MetricDesc = MetricDesc {
     help: "Number of elections that this replica observed, including reelections of the same leader in a new term.",
     labels: &["group"],
 };
+/// Counter of the bytes of snapshots that were sent.
+pub const TRANSFER_SENT_BYTES: MetricDesc = MetricDesc {
+    name: "antiphon_raft_transfer_sent_bytes_total",
+    kind: MetricKind::Counter,
+    help: "Bytes of snapshots and records that this replica sent to replicas that were too far behind for the log.",
+    labels: &["group"],
+};
+/// Counter of the bytes of snapshots that were received.
+pub const TRANSFER_RECEIVED_BYTES: MetricDesc = MetricDesc {
+    name: "antiphon_raft_transfer_received_bytes_total",
+    kind: MetricKind::Counter,
+    help: "Bytes of snapshots and records that this replica received and stored.",
+    labels: &["group"],
+};
+/// Counter of failed attempts to send a snapshot.
+pub const TRANSFER_FAILURES: MetricDesc = MetricDesc {
+    name: "antiphon_raft_transfer_failures_total",
+    kind: MetricKind::Counter,
+    help: "Number of failed attempts by this replica to send a snapshot and its records. The next attempt resumes the transfer.",
+    labels: &["group"],
+};
 
 const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
     MetricDesc { name, kind: MetricKind::Gauge, help, labels: &["group"] }
@@ -86,6 +107,12 @@ pub struct Metrics {
     pub elections: IntCounter,
     /// The values of [`FAILOVER_SECONDS`].
     pub failover: Histogram,
+    /// The value of [`TRANSFER_SENT_BYTES`].
+    pub transfer_sent_bytes: IntCounter,
+    /// The value of [`TRANSFER_RECEIVED_BYTES`].
+    pub transfer_received_bytes: IntCounter,
+    /// The value of [`TRANSFER_FAILURES`].
+    pub transfer_failures: IntCounter,
 }
 
 impl Default for Metrics {
@@ -94,6 +121,9 @@ impl Default for Metrics {
             append: APPEND_SECONDS.histogram(CALL_BUCKETS),
             elections: ELECTIONS.counter(),
             failover: FAILOVER_SECONDS.histogram(CALL_BUCKETS),
+            transfer_sent_bytes: TRANSFER_SENT_BYTES.counter(),
+            transfer_received_bytes: TRANSFER_RECEIVED_BYTES.counter(),
+            transfer_failures: TRANSFER_FAILURES.counter(),
         }
     }
 }

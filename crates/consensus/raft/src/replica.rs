@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,7 +31,7 @@ use openraft::storage::{
 use openraft::{AsyncRuntime, Instant as _, OptionalSend, RaftMetrics};
 use parking_lot::Mutex;
 use platform::Compute;
-use ports::{Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, SnapshotView};
+use ports::{Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, SnapshotView, TransferStatus};
 use prost::Message;
 use proto_internal::raft::v1 as pb;
 use storage::{
@@ -91,8 +91,10 @@ pub(crate) struct ReplicaShared {
     pub(crate) table_copy: crate::table_copy::TableCopy,
     /// See [`crate::GroupOptions::cleared_log_end`].
     pub(crate) cleared_log_end: OnceLock<LogId>,
-    /// Each transfer of a large table holds a clone, to keep the log that its follower needs next.
+    /// Each snapshot transfer holds a clone, to keep the log that its follower needs next.
     pub(crate) log_holds: Arc<()>,
+    /// The progress of the snapshots that this leader is sending, by follower.
+    pub(crate) transfers: Mutex<BTreeMap<u64, Weak<Mutex<TransferStatus>>>>,
     /// The last index of the most recently installed snapshot and the log's running hash at that
     /// index. The log purge that follows needs them to continue the hash.
     pub(crate) installed: Mutex<Option<(u64, ChainHash)>>,
@@ -144,6 +146,7 @@ impl ReplicaShared {
             table_copy: Default::default(),
             cleared_log_end: OnceLock::new(),
             log_holds: Arc::new(()),
+            transfers: Mutex::default(),
             installed: Mutex::new(None),
             pending_snapshot: Mutex::new(None),
             last_leader_contact: Mutex::new(None),
@@ -160,6 +163,12 @@ impl ReplicaShared {
             skipped: Mutex::new(BTreeMap::new()),
             metrics: Metrics::default(),
         })
+    }
+
+    /// Returns the progress of the snapshot that this leader is sending to `node`, if any.
+    pub(crate) fn transfer_to(&self, node: u64) -> Option<TransferStatus> {
+        let status = self.transfers.lock().get(&node)?.upgrade()?;
+        Some(status.lock().clone())
     }
 
     /// Records whether a follower's disk is delaying appends.

@@ -11,11 +11,10 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use mutants::mutant;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest};
-use openraft::storage::Snapshot;
 use openraft::{Raft, RaftState};
-use prost::Message;
+use platform::AbortOnDrop;
 use proto_internal::raft::v1 as pb;
-use storage::{GroupLog, SnapshotWriter};
+use storage::GroupLog;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,10 +23,13 @@ use crate::election_priority::end_lease;
 use crate::incarnation::IdentityConflict;
 use crate::log::{committed, stored_vote, to_log_id};
 use crate::profile::SharedProfile;
-use crate::replica::{Replica, ReplicaContext, ReplicaShared, SnapshotBody};
+use crate::replica::{Replica, ReplicaContext, ReplicaShared};
 use crate::rollback_guard::RollbackGuard;
-use crate::transport::{InboundHandler, PeerResponse, SnapshotPart, Transport, failure};
-use crate::types::{SnapshotMeta, Types, Vote};
+use crate::snapshot_receiver::{SnapshotCall, SnapshotReceiver};
+use crate::transport::{
+    InboundHandler, PeerResponse, SNAPSHOT_FRAMES_MAX, SnapshotPart, Transport, failure,
+};
+use crate::types::{Types, Vote};
 use crate::wire::{self, BadMessage};
 
 /// The openraft instance that drives a `Replica`.
@@ -50,6 +52,8 @@ pub(crate) struct GroupRpcHandler {
     shared: Arc<ReplicaShared>,
     guard: RollbackGuard,
     profile: SharedProfile,
+    snapshot_calls: mpsc::Sender<SnapshotCall>,
+    _snapshot_receiver: AbortOnDrop<()>,
 }
 
 impl GroupRpcHandler {
@@ -59,25 +63,30 @@ impl GroupRpcHandler {
         shared: Arc<ReplicaShared>,
         transport: &Transport,
     ) -> Arc<Self> {
+        let (snapshot_calls, calls) = mpsc::channel(1);
+        let receiver = SnapshotReceiver::new(raft.clone(), context.clone(), Arc::clone(&shared));
+        let receiving = transport.env.raft.spawn("raft-snapshot-receiver", receiver.run(calls));
         Arc::new(Self {
             raft,
             context,
             shared,
             guard: transport.guard.clone(),
             profile: transport.profile.clone(),
+            snapshot_calls,
+            _snapshot_receiver: receiving.abort_on_drop(),
         })
     }
 }
 
-fn protocol_failure(error: &BadMessage) -> PeerResponse {
+pub(crate) fn protocol_failure(error: &BadMessage) -> PeerResponse {
     failure(pb::FailedReason::Protocol, error.to_string())
 }
 
-fn stopped_failure(error: &impl std::fmt::Display) -> PeerResponse {
+pub(crate) fn stopped_failure(error: &impl std::fmt::Display) -> PeerResponse {
     failure(pb::FailedReason::Stopped, error.to_string())
 }
 
-fn storage_failure(error: &impl std::fmt::Display) -> PeerResponse {
+pub(crate) fn storage_failure(error: &impl std::fmt::Display) -> PeerResponse {
     failure(pb::FailedReason::Storage, error.to_string())
 }
 
@@ -284,127 +293,12 @@ impl InboundHandler for GroupRpcHandler {
         begin: pb::SnapshotBegin,
         parts: mpsc::Receiver<SnapshotPart>,
     ) -> BoxStream<'static, PeerResponse> {
-        let receiver = SnapshotReceiver { handler: self, parts, state: ReceiveState::Begin(begin) };
-        futures::stream::unfold(receiver, SnapshotReceiver::next).boxed()
-    }
-}
-
-/// Receives a snapshot from the leader.
-struct SnapshotReceiver {
-    handler: Arc<GroupRpcHandler>,
-    parts: mpsc::Receiver<SnapshotPart>,
-    state: ReceiveState,
-}
-
-/// The progress of a snapshot being received.
-enum ReceiveState {
-    Begin(pb::SnapshotBegin),
-    Receiving(IncomingSnapshot),
-    Done,
-}
-
-/// A partially received snapshot.
-struct IncomingSnapshot {
-    writer: Box<SnapshotWriter>,
-    /// A new table, once rows have arrived.
-    table: Option<storage::Table>,
-    vote: Vote,
-    meta: SnapshotMeta,
-    next: u32,
-}
-
-impl SnapshotReceiver {
-    async fn next(mut self) -> Option<(PeerResponse, Self)> {
-        let mut incoming = match std::mem::replace(&mut self.state, ReceiveState::Done) {
-            ReceiveState::Done => return None,
-            ReceiveState::Receiving(incoming) => incoming,
-            ReceiveState::Begin(begin) => match self.begin(begin).await {
-                Ok(incoming) => incoming,
-                Err(answer) => return Some((answer, self)),
-            },
-        };
-        match self.parts.recv().await? {
-            SnapshotPart::Chunk(chunk) => {
-                match write_chunk(&self.handler.context, &mut incoming, chunk).await {
-                    Ok(sequence) => {
-                        self.state = ReceiveState::Receiving(incoming);
-                        Some((PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }), self))
-                    }
-                    Err(answer) => Some((answer, self)),
-                }
-            }
-            SnapshotPart::End(end) => Some((self.install(incoming, &end).await, self)),
+        let (responses, receiver) = mpsc::channel(SNAPSHOT_FRAMES_MAX);
+        if self.snapshot_calls.try_send(SnapshotCall { begin, parts, responses }).is_err() {
+            let detail = "it is still busy with an earlier snapshot".to_owned();
+            return futures::stream::iter([failure(pb::FailedReason::TooManyCalls, detail)])
+                .boxed();
         }
+        ReceiverStream::new(receiver).boxed()
     }
-
-    async fn begin(&self, begin: pb::SnapshotBegin) -> Result<IncomingSnapshot, PeerResponse> {
-        let (Some(vote), Some(header)) = (begin.vote, begin.meta) else {
-            return Err(protocol_failure(&BadMessage::new("snapshot has no vote or header")));
-        };
-        let stored = header.encode_to_vec();
-        let meta = wire::meta_from_proto(header).map_err(|error| protocol_failure(&error))?;
-        let context = &self.handler.context;
-        let begun = context.store.begin(context.group, stored.into()).await;
-        let writer = begun.map_err(|error| storage_failure(&error))?;
-        Ok(IncomingSnapshot {
-            writer: Box::new(writer),
-            table: None,
-            vote: wire::vote_from_proto(vote),
-            meta,
-            next: 0,
-        })
-    }
-
-    async fn install(&self, incoming: IncomingSnapshot, end: &pb::SnapshotEnd) -> PeerResponse {
-        if end.chunks != incoming.next {
-            return protocol_failure(&BadMessage::new("snapshot is missing chunks"));
-        }
-        // Only a complete table has a view.
-        if let Some(table) = &incoming.table
-            && let Err(error) = table.view().await
-        {
-            return storage_failure(&error);
-        }
-        let writer = Box::new(incoming.writer.with_table(incoming.table));
-        let snapshot = Snapshot { meta: incoming.meta, snapshot: SnapshotBody::Received(writer) };
-        match self.handler.raft.install_full_snapshot(incoming.vote, snapshot).await {
-            Ok(answer) => PeerResponse::Snapshot(pb::SnapshotResponse {
-                vote: Some(wire::vote_to_proto(&answer.vote)),
-            }),
-            Err(error) => stopped_failure(&error),
-        }
-    }
-}
-
-async fn import_rows(
-    context: &ReplicaContext,
-    table: &mut Option<storage::Table>,
-    rows: bytes::Bytes,
-) -> Result<(), storage::SnapshotError> {
-    let table = match table {
-        Some(table) => table,
-        None => table.insert(context.store.create_table(context.group).await?),
-    };
-    table.import(rows).await
-}
-
-async fn write_chunk(
-    context: &ReplicaContext,
-    incoming: &mut IncomingSnapshot,
-    chunk: pb::SnapshotChunk,
-) -> Result<u32, PeerResponse> {
-    if chunk.sequence != incoming.next {
-        return Err(protocol_failure(&BadMessage::new("snapshot chunks are out of order")));
-    }
-    if crc32c::crc32c(&chunk.data) != chunk.crc32c {
-        let detail = format!("chunk {}", chunk.sequence);
-        return Err(failure(pb::FailedReason::ChecksumMismatch, detail));
-    }
-    let written = match chunk.has_rows {
-        true => import_rows(context, &mut incoming.table, chunk.data).await,
-        false => incoming.writer.write(chunk.data).await,
-    };
-    written.map_err(|error| storage_failure(&error))?;
-    incoming.next += 1;
-    Ok(chunk.sequence)
 }

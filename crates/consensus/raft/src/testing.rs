@@ -178,6 +178,7 @@ pub(crate) struct Node {
     pub(crate) commands: Arc<Mutex<Vec<Bytes>>>,
     host: Host,
     pub(crate) wal: Wal,
+    pub(crate) snapshots: SnapshotStore,
     server: Task<()>,
 }
 
@@ -246,11 +247,11 @@ impl Cluster {
             group: GROUP,
             name: "ledger".into(),
             wal: wal.clone(),
-            snapshots,
+            snapshots: snapshots.clone(),
             options: self.options.clone(),
         };
         let group = host.start_group(spec, machine).await.unwrap();
-        let node = Node { group, commands, host, wal, server };
+        let node = Node { group, commands, host, wal, snapshots, server };
         self.nodes.insert(id, node);
     }
 
@@ -266,13 +267,17 @@ impl Cluster {
         let _ = node.server.await;
     }
 
-    /// Returns true if node `from` already has a connection for sending vote requests to node `to`.
     pub(crate) fn set_profile(&self, profile: Profile) {
         for node in self.nodes.values() {
             node.host.set_profile(profile);
         }
     }
 
+    pub(crate) fn break_snapshot_connection(&self, from: u64, to: u64) {
+        self.nodes[&from].host.transport.link(to, PeerChannel::Snapshot).disconnect("a test");
+    }
+
+    /// Returns true if node `from` already has a connection for sending vote requests to node `to`.
     pub(crate) async fn is_connected(&self, from: u64, to: u64) -> bool {
         let link = self.nodes[&from].host.transport.link(to, PeerChannel::Signal);
         link.conn(Instant::now()).await.is_ok()

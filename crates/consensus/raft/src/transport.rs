@@ -15,6 +15,7 @@ mod link;
 mod log_hint;
 mod peer;
 mod sessions;
+mod snapshot_sender;
 #[cfg(test)]
 mod transport_test;
 
@@ -58,6 +59,14 @@ pub(crate) const APPENDS_IN_FLIGHT_MAX: usize = 64;
 /// Maximum bytes of unacknowledged appends per session (one Raft group's replication stream to one
 /// follower): four full batches.
 pub(crate) const APPEND_BYTES_IN_FLIGHT_MAX: usize = 4 * APPEND_BYTES_MAX;
+/// Maximum number of unacknowledged snapshot chunks. They average 256 KiB, so this sustains 16 MiB/s
+/// at a 250 ms round-trip time.
+pub(crate) const CHUNKS_IN_FLIGHT_MAX: usize = 16;
+/// The capacity of every queue of a snapshot transfer, in both directions: a full window, and the
+/// frame that ends the transfer.
+pub(crate) const SNAPSHOT_FRAMES_MAX: usize = CHUNKS_IN_FLIGHT_MAX + 1;
+/// The ID of the control group, which stores the member list.
+const CONTROL_GROUP: u32 = 0;
 
 /// Maximum number of concurrent HTTP/2 streams per connection. A peer needs three, plus as many
 /// that are closing.

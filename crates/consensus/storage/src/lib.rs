@@ -32,7 +32,9 @@ pub use data_dir::{DataDir, DataDirError, NodeIdentity, read_identity_from};
 pub use snapshot::{
     CHUNK_BYTES_MAX, Snapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter,
 };
-pub use table::{Table, TableChunks, TableView};
+pub use table::{
+    ChunkDigest, ChunkInfo, IncomingTable, Table, TableChunks, TableView, table_digest,
+};
 pub use wal::{
     ChainHash, EntryId, EntryStorage, FoundAt, GroupLog, Journal, JournalContent, JournalFault,
     JournalGroup, JournalOptions, JournalProblem, JournalPruned, JournalRange, JournalStatus,

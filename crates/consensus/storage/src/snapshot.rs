@@ -305,6 +305,16 @@ impl SnapshotStore {
         Ok(())
     }
 
+    /// Returns the free space on the store's volume, in bytes.
+    pub async fn free_space(&self) -> io::Result<u64> {
+        self.inner.disk.free_space(&self.inner.dir).await
+    }
+
+    /// Removes the files of snapshots and new tables that were dropped unfinished.
+    pub async fn remove_unfinished(&self) -> io::Result<()> {
+        self.inner.remove_unfinished().await
+    }
+
     /// Returns the newest finished snapshot of `group`, if any. Its chunks are verified only when
     /// they are read.
     pub async fn current(&self, group: GroupId) -> Result<Option<Snapshot>, SnapshotError> {
@@ -671,7 +681,8 @@ impl Snapshot {
         Ok(Some(view))
     }
 
-    async fn check_current(&self) -> io::Result<()> {
+    /// Fails if a newer snapshot has replaced this one, or if the directory cannot be listed.
+    pub async fn check_current(&self) -> io::Result<()> {
         let SnapshotFile { store, name, .. } = &*self.contents;
         match store.current_name(name.group).await? == Some(*name) {
             true => Ok(()),

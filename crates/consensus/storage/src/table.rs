@@ -7,6 +7,7 @@
 //! restart, a crash and the recovery from a full disk take the same path.
 
 mod chunks;
+mod incoming;
 mod pages;
 #[cfg(test)]
 mod table_test;
@@ -27,6 +28,7 @@ use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, Tabl
 
 use crate::SnapshotError;
 pub use chunks::TableChunks;
+pub use incoming::{ChunkDigest, ChunkInfo, IncomingTable, table_digest};
 use pages::{FileHealth, PageFile};
 
 type Raw = &'static [u8];
@@ -230,15 +232,8 @@ impl Table {
     /// a [view](Self::view) after the last chunk.
     pub async fn import(&self, chunk: Bytes) -> Result<(), SnapshotError> {
         self.run(move |table| {
-            let malformed = || io::Error::other("a chunk of records is malformed");
-            let imported = chunks::decode(&chunk).ok_or_else(malformed)?;
-            let count = table.imported_chunks.fetch_add(1, Relaxed) + 1;
-            let durability = match imported.last() {
-                Some((REVISION_KEY, _)) => Durability::Immediate,
-                _ if count.is_multiple_of(CHUNKS_PER_COMMIT) => Durability::Immediate,
-                _ => Durability::None,
-            };
-            table.write(durability, |rows| {
+            let imported = chunks::decode(&chunk).ok_or_else(chunks::malformed)?;
+            table.write(table.import_durability(&imported), |rows| {
                 imported.iter().try_for_each(|(key, value)| rows.insert(key, value).map(drop))
             })
         })
@@ -279,6 +274,16 @@ impl TableFile {
         let database = Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(file);
         let database = database.inspect_err(|_| health.is_closed.store(true, Relaxed))?;
         Ok(current.insert(Arc::new(Opened { database, health })).clone())
+    }
+
+    /// Counts an imported chunk, and returns the durability of its commit.
+    fn import_durability(&self, rows: &[(&[u8], &[u8])]) -> Durability {
+        let count = self.imported_chunks.fetch_add(1, Relaxed) + 1;
+        match rows.last() {
+            Some((REVISION_KEY, _)) => Durability::Immediate,
+            _ if count.is_multiple_of(CHUNKS_PER_COMMIT) => Durability::Immediate,
+            _ => Durability::None,
+        }
     }
 
     fn write(

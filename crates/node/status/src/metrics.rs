@@ -233,6 +233,9 @@ pub fn table() -> Vec<MetricDesc> {
         raft::metrics::FOLLOWER_LAG,
         raft::metrics::APPEND_SECONDS,
         raft::metrics::ELECTIONS,
+        raft::metrics::TRANSFER_SENT_BYTES,
+        raft::metrics::TRANSFER_RECEIVED_BYTES,
+        raft::metrics::TRANSFER_FAILURES,
         raft::metrics::FAILOVER_SECONDS,
         REPLICA_HALTED,
     ];
@@ -419,6 +422,11 @@ impl MetricsCollector {
             append.histogram(&[&group.name], &group.append);
         }
         each(page, &raft::metrics::ELECTIONS, |group| Some(group.elections));
+        each(page, &raft::metrics::TRANSFER_SENT_BYTES, |group| Some(group.transfer_sent_bytes));
+        each(page, &raft::metrics::TRANSFER_RECEIVED_BYTES, |group| {
+            Some(group.transfer_received_bytes)
+        });
+        each(page, &raft::metrics::TRANSFER_FAILURES, |group| Some(group.transfer_failures));
         let mut failover = page.metric(&raft::metrics::FAILOVER_SECONDS);
         for group in groups.iter().filter(|group| group.failover.get_sample_count() > 0) {
             failover.histogram(&[&group.name], &group.failover);
@@ -561,6 +569,9 @@ struct ReplicaMetrics {
     halted: bool,
     append: Histogram,
     elections: u64,
+    transfer_sent_bytes: u64,
+    transfer_received_bytes: u64,
+    transfer_failures: u64,
     failover: Histogram,
 }
 
@@ -573,6 +584,9 @@ impl ReplicaMetrics {
             halted: group.halted().borrow().is_some(),
             append: group.replica_metrics().append.clone(),
             elections: group.replica_metrics().elections.get(),
+            transfer_sent_bytes: group.replica_metrics().transfer_sent_bytes.get(),
+            transfer_received_bytes: group.replica_metrics().transfer_received_bytes.get(),
+            transfer_failures: group.replica_metrics().transfer_failures.get(),
             failover: group.replica_metrics().failover.clone(),
         }
     }

@@ -76,6 +76,7 @@ fn read_answer(answer: Answer) {
         }
         Answer::Welcome(_)
         | Answer::Refused(_)
+        | Answer::SnapshotResume(_)
         | Answer::SnapshotAck(_)
         | Answer::Snapshot(_)
         | Answer::Failed(_) => {}

@@ -96,9 +96,10 @@ impl InboundHandler for StalledPeer {
     ) -> BoxStream<'static, PeerResponse> {
         let answer = move |piece| {
             let (duration, answer) = match piece {
-                SnapshotPart::Chunk(pb::SnapshotChunk { sequence, .. }) => {
-                    (CHUNK_TRANSFER_TIME, PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }))
-                }
+                SnapshotPart::Chunk(pb::SnapshotChunk { sequence, .. }) => (
+                    CHUNK_TRANSFER_TIME,
+                    PeerResponse::SnapshotAck(pb::SnapshotAck { sequence, stored_bytes: 0 }),
+                ),
                 SnapshotPart::End(_) => (
                     Duration::ZERO,
                     PeerResponse::Snapshot(pb::SnapshotResponse { vote: begin.vote }),
@@ -106,7 +107,9 @@ impl InboundHandler for StalledPeer {
             };
             sleep_until(self.delivered_at(duration)).map(|()| answer)
         };
-        ReceiverStream::new(pieces).map(answer).buffered(8).boxed()
+        let resume = PeerResponse::SnapshotResume(pb::SnapshotResume::default());
+        let answers = ReceiverStream::new(pieces).map(answer).buffered(8);
+        futures::stream::iter([resume]).chain(answers).boxed()
     }
 }
 

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::link::PeerResponse;
-use super::{APPENDS_IN_FLIGHT_MAX, Transport};
+use super::{APPENDS_IN_FLIGHT_MAX, CONTROL_GROUP, SNAPSHOT_FRAMES_MAX, Transport};
 use crate::directory::MembershipStatus;
 use crate::rollback_guard::{AdmittedPeer, RollbackGuard};
 
@@ -43,11 +43,6 @@ pub(super) const ABANDONED_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of snapshots being received per stream. A peer sends one at a time, but earlier
 /// ones may still be finishing. Further snapshots are rejected.
 pub(super) const SNAPSHOTS_MAX: usize = 16;
-/// The ID of the control group, which stores the member list.
-const CONTROL_GROUP: u32 = 0;
-/// Maximum number of snapshot parts waiting to be written. Exceeds the sender's window of
-/// unacknowledged chunks.
-const QUEUED_PARTS_MAX: usize = 8;
 
 /// A part of a snapshot being received.
 #[derive(Debug)]
@@ -68,7 +63,8 @@ pub(crate) trait InboundHandler: Send + Sync {
     /// Responds to appends in order. The stream ends after the first append that does not match.
     fn appends(&self, calls: mpsc::Receiver<pb::AppendRequest>)
     -> BoxStream<'static, PeerResponse>;
-    /// Receives a snapshot, acknowledging each chunk and then sending one final response.
+    /// Receives a snapshot: reports what it has kept, acknowledges each chunk, and then sends one
+    /// final response.
     fn snapshot(
         self: Arc<Self>,
         begin: pb::SnapshotBegin,
@@ -141,7 +137,7 @@ struct InboundSession {
 /// A snapshot whose end has not been received yet.
 struct InboundSnapshot {
     parts: mpsc::Sender<SnapshotPart>,
-    /// Aborts the transfer without waiting for the disk.
+    /// Ends the responses without waiting for the disk.
     abort_handle: AbortHandle,
 }
 
@@ -351,7 +347,7 @@ impl InboundStream {
         if self.snapshots.len() >= SNAPSHOTS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
-        let (parts, receiver) = mpsc::channel(QUEUED_PARTS_MAX);
+        let (parts, receiver) = mpsc::channel(SNAPSHOT_FRAMES_MAX);
         let (answers, abort_handle) = abortable(group.snapshot(begin, receiver));
         self.register_call(call, answers.boxed())?;
         self.snapshots.insert(call, InboundSnapshot { parts, abort_handle });

@@ -47,7 +47,7 @@ pub(crate) struct Link {
     state: watch::Receiver<State>,
     connect_requested: Arc<Notify>,
     /// Held while a snapshot's chunks are in flight. Concurrent snapshots would queue behind each
-    /// other and, on a slow link, exceed their stall timeout.
+    /// other and, on a slow link, exceed their stall timeout. The control group does not wait for it.
     pub(crate) snapshot_lock: tokio::sync::Mutex<()>,
 }
 

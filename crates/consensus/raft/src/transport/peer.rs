@@ -2,7 +2,7 @@
 //!
 //! Heartbeats, votes and leadership transfers use the signal channel. Appends and snapshots each
 //! have their own. A call that cannot reach its peer returns an error, never a fabricated response.
-//! Append pipelining is in `sessions`, and connection management is in `link`.
+//! Append pipelining is in `sessions`, snapshots in `snapshot_sender`, and connections in `link`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -23,36 +23,30 @@ use openraft::storage::Snapshot;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use pb::exchange_request::Body;
 use proto_internal::raft::v1 as pb;
-use storage::{GroupLog, SnapshotError};
+use storage::GroupLog;
 use tokio::time::Instant;
 
 use super::link::{Call, PeerResponse};
 use super::log_hint::LogHints;
 use super::sessions::{AppendSession, SessionItem, network_error, rejection_error};
+use super::snapshot_sender::SnapshotSender;
 use super::{APPENDS_IN_FLIGHT_MAX, PeerChannel, Transport};
-use crate::replica::{ReplicaShared, SnapshotBody, snapshot_header};
+use crate::replica::{ReplicaShared, SnapshotBody};
 use crate::types::{LeaderId, Member, Types, Vote};
 use crate::wire::{self, BadMessage};
-
-/// Maximum number of snapshot chunks in flight. They average 256 KiB, so this sustains 16 MiB/s at a
-/// 250 ms round-trip time.
-const CHUNKS_IN_FLIGHT_MAX: usize = 16;
-/// How long a snapshot transfer may make no progress. The receiver needs time to write, sync and
-/// load the state.
-const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates the peer clients for one group.
 pub(crate) struct PeerClientFactory {
     transport: Transport,
     group: u32,
     hints: LogHints,
-    /// The local replica's shared state. `None` only in tests.
-    shared: Option<Arc<ReplicaShared>>,
+    /// The local replica's shared state.
+    shared: Arc<ReplicaShared>,
 }
 
 impl PeerClientFactory {
     pub(crate) fn new(transport: Transport, group: u32) -> Self {
-        Self { transport, group, hints: LogHints::default(), shared: None }
+        Self { transport, group, hints: LogHints::default(), shared: ReplicaShared::new() }
     }
 
     /// Attaches the group's local log, which enables log hints so that entries a peer already has
@@ -60,7 +54,7 @@ impl PeerClientFactory {
     pub(crate) fn with_log(self, log: GroupLog, shared: &Arc<ReplicaShared>) -> Self {
         Self {
             hints: LogHints::new(log, &shared.synthesized_acks),
-            shared: Some(Arc::clone(shared)),
+            shared: Arc::clone(shared),
             ..self
         }
     }
@@ -73,6 +67,7 @@ impl PeerClientFactory {
             appends,
             hints: self.hints.clone(),
             shared: self.shared.clone(),
+            snapshot_sender: None,
             backoff_spent: Arc::default(),
         }
     }
@@ -106,7 +101,9 @@ pub(crate) struct PeerClient {
     target: u64,
     appends: AppendMode,
     hints: LogHints,
-    shared: Option<Arc<ReplicaShared>>,
+    shared: Arc<ReplicaShared>,
+    /// The snapshot transfer that has begun and has not yet succeeded.
+    snapshot_sender: Option<SnapshotSender>,
     /// Whether the backoff for the last error has already been spent trying to connect.
     backoff_spent: Arc<AtomicBool>,
 }
@@ -129,11 +126,10 @@ impl PeerClient {
 
     /// Keeps a node that has cleared its log from being elected before it has caught up again.
     fn check_may_campaign(&self, request: &VoteRequest<Types>) -> Rpc<()> {
-        let shared = self.shared.as_ref();
-        match shared.is_some_and(|shared| shared.is_behind_cleared_log(request.last_log_id)) {
-            true => Err(network_error("this replica lacks entries that it once had")),
-            false => Ok(()),
+        if self.shared.is_behind_cleared_log(request.last_log_id) {
+            return Err(network_error("this replica lacks entries that it once had"));
         }
+        Ok(())
     }
 
     /// Performs a unary call on the connection for heartbeats and votes.
@@ -194,17 +190,14 @@ impl RaftNetworkV2<Types> for PeerClient {
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<Types>> {
         let lease = self.transport.profile().election_max();
-        let leader = self.shared.as_ref();
         let body = Body::Heartbeat(pb::AppendRequest {
-            without_quorum: leader.is_some_and(|leader| !leader.was_acked_within(lease)),
+            without_quorum: !self.shared.was_acked_within(lease),
             ..wire::append_to_proto(&rpc)
         });
         match self.unary_call(body, option.hard_ttl()).await? {
             PeerResponse::Append(mut answer) => {
-                if let Some(shared) = &self.shared {
-                    shared.record_disk_stall(self.target, answer.disk_stalled);
-                    shared.record_full_disk(self.target, answer.disk_full);
-                }
+                self.shared.record_disk_stall(self.target, answer.disk_stalled);
+                self.shared.record_full_disk(self.target, answer.disk_full);
                 let leader = rpc.vote.leader_id;
                 self.hints.record_committed(self.target, leader, answer.committed.take());
                 wire::append_response_from_proto(answer)
@@ -272,11 +265,24 @@ impl RaftNetworkV2<Types> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        tokio::select! {
+        let SnapshotBody::Stored(file) = snapshot.snapshot else {
+            return Err(network_error("only a stored snapshot can be sent").into());
+        };
+        let sender = self.snapshot_sender.get_or_insert_with(|| {
+            SnapshotSender::new(
+                self.transport.clone(),
+                self.group,
+                self.target,
+                self.shared.clone(),
+            )
+        });
+        let vote = tokio::select! {
             biased;
-            closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.send_snapshot(vote, snapshot.snapshot) => Ok(sent?),
-        }
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            sent = sender.send(vote, &file) => sent?,
+        };
+        self.snapshot_sender = None;
+        Ok(SnapshotResponse::new(vote))
     }
 
     fn backoff(&self) -> Option<Backoff> {
@@ -298,116 +304,5 @@ fn decode_vote_response(answer: PeerResponse) -> Rpc<VoteResponse<Types>> {
             wire::vote_response_from_proto(answer).map_err(|error| decode_error(&error))
         }
         _ => Err(protocol_error("unexpected response to a vote request")),
-    }
-}
-
-impl PeerClient {
-    fn on_snapshot_read_error(&self, error: &SnapshotError) -> RPCError<Types> {
-        if let Some(shared) = &self.shared {
-            shared.request_snapshot();
-        }
-        network_error(&error.to_string())
-    }
-
-    async fn send_snapshot(&self, vote: Vote, body: SnapshotBody) -> Rpc<SnapshotResponse<Types>> {
-        let SnapshotBody::Stored(file) = body else {
-            return Err(network_error("only a stored snapshot can be sent"));
-        };
-        let link = self.transport.link(self.target, PeerChannel::Snapshot);
-        let snapshot_guard = link.snapshot_lock.lock().await;
-        let rows = file.rows().await.map_err(|error| network_error(&error.to_string()))?;
-        let deadline = Instant::now() + self.transport.profile().dial_deadline();
-        let call = self.open(PeerChannel::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline).await?;
-        let mut transfer = SnapshotTransfer { call, sent: 0, unacked: 0 };
-        let meta = snapshot_header(&file).map_err(|error| network_error(&error.to_string()))?;
-        let begin = pb::SnapshotBegin { vote: Some(wire::vote_to_proto(&vote)), meta: Some(meta) };
-        transfer.send(Body::SnapshotBegin(begin)).await?;
-        let mut reader = file.reader();
-        while let Some(data) =
-            reader.next_chunk().await.map_err(|error| self.on_snapshot_read_error(&error))?
-        {
-            transfer.send_chunk(data, false).await?;
-        }
-        let mut _log_hold = None;
-        let mut rows = rows.map(|view| view.chunks(Vec::new()));
-        while let Some(mut chunks) = rows.take() {
-            let read = move || chunks.next().map(|chunk| (chunks, chunk));
-            if let Some((rest, chunk)) = self.transport.env.disk_reads.run(read).await {
-                let chunk = chunk.map_err(|error| network_error(&error.to_string()))?;
-                transfer.send_chunk(chunk.into(), true).await?;
-                rows = Some(rest);
-            }
-            if transfer.sent >= LONG_TRANSFER_CHUNKS {
-                _log_hold = self.shared.as_ref().map(|shared| shared.log_holds.clone());
-            }
-        }
-        transfer.send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: transfer.sent })).await?;
-        transfer.wait_for_acks(0).await?;
-        // The peer does not need the connection to install the snapshot, so let the next transfer
-        // start.
-        drop(snapshot_guard);
-        transfer.finish().await.map(SnapshotResponse::new)
-    }
-}
-
-/// After this many chunks, a transfer keeps the leader from purging its log. Otherwise a transfer
-/// that takes longer than the time between two snapshots would be repeated forever.
-const LONG_TRANSFER_CHUNKS: u32 = 64;
-
-/// A snapshot transfer in progress.
-struct SnapshotTransfer {
-    call: Call,
-    sent: u32,
-    unacked: usize,
-}
-
-impl SnapshotTransfer {
-    async fn send_chunk(&mut self, data: bytes::Bytes, has_rows: bool) -> Rpc<()> {
-        self.wait_for_acks(CHUNKS_IN_FLIGHT_MAX - 1).await?;
-        let crc32c = crc32c::crc32c(&data);
-        let chunk = pb::SnapshotChunk { sequence: self.sent, crc32c, data, has_rows };
-        self.send(Body::SnapshotChunk(chunk)).await?;
-        self.unacked += 1;
-        self.sent += 1;
-        Ok(())
-    }
-
-    async fn send(&mut self, body: Body) -> Rpc<()> {
-        match tokio::time::timeout(SNAPSHOT_STALL_TIMEOUT, self.call.send(body)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(network_error("the connection closed")),
-            Err(_) => Err(network_error("timed out waiting for space in the send queue")),
-        }
-    }
-
-    async fn next_response(&mut self) -> Rpc<PeerResponse> {
-        match tokio::time::timeout(SNAPSHOT_STALL_TIMEOUT, self.call.next_response()).await {
-            Ok(Some(PeerResponse::Failed(reason))) => Err(rejection_error(&reason)),
-            Ok(Some(answer)) => Ok(answer),
-            Ok(None) => Err(network_error("the connection closed")),
-            Err(_) => Err(network_error("the snapshot transfer stalled")),
-        }
-    }
-
-    /// Waits until at most `limit` chunks are unacknowledged.
-    async fn wait_for_acks(&mut self, limit: usize) -> Rpc<()> {
-        while self.unacked > limit {
-            match self.next_response().await? {
-                PeerResponse::SnapshotAck(_) => self.unacked -= 1,
-                _ => return Err(protocol_error("unexpected response to a snapshot chunk")),
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until the receiver has installed the snapshot.
-    async fn finish(&mut self) -> Rpc<Vote> {
-        match self.next_response().await? {
-            PeerResponse::Snapshot(answer) => {
-                let vote = answer.vote.map(wire::vote_from_proto);
-                vote.ok_or_else(|| protocol_error("snapshot response has no vote"))
-            }
-            _ => Err(protocol_error("unexpected response to a snapshot")),
-        }
     }
 }

@@ -63,6 +63,10 @@ impl Iterator for TableChunks {
     }
 }
 
+pub(super) fn malformed() -> std::io::Error {
+    std::io::Error::other("a chunk of records is malformed")
+}
+
 /// Returns the rows of a chunk, or `None` if it is malformed.
 pub(super) fn decode(mut chunk: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
     let mut rows = Vec::new();
