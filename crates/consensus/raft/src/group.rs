@@ -196,7 +196,7 @@ async fn start(
     let log = Log::new(log, Arc::clone(&shared));
     let starting = openraft::Raft::new(identity.node_id, config, peers, log, replica);
     let starting = host.tick_schedule.scope(Arc::clone(&shared.tick_pause), starting);
-    let raft = RaftInstance(starting.await.map_err(describe)?);
+    let raft = starting.await.map_err(describe)?;
     // This cannot fail, because a replica is started only once.
     let _ = shared.raft_metrics.set(raft.metrics());
     let handler =

@@ -63,28 +63,24 @@ impl ReplicaShared {
     }
 }
 
-impl RaftInstance {
-    /// Installs a snapshot from the leader. openraft would ignore one that repairs a replica, because
-    /// it counts a halted replica's entries as applied.
-    pub(crate) async fn install_full_snapshot(
-        &self,
-        vote: Vote,
-        snapshot: Stored,
-    ) -> io::Result<SnapshotResponse<Types>> {
-        let metrics = self.metrics().borrow_watched().clone();
-        let last = snapshot.meta.last_log_id;
-        match snapshot.snapshot {
-            SnapshotBody::Received(writer)
-                if vote == metrics.vote && last <= metrics.last_applied =>
-            {
-                let index = last.map(|id| id.index);
-                let repair = self
-                    .with_state_machine(move |replica| Box::pin(replica.repair(*writer, index)));
-                repair.await.map_err(io::Error::other)??;
-                Ok(SnapshotResponse::new(vote))
-            }
-            _ => self.0.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other),
+/// Installs a snapshot from the leader. openraft would ignore one that repairs a replica, because
+/// it counts a halted replica's entries as applied.
+pub(crate) async fn install_snapshot(
+    raft: &RaftInstance,
+    vote: Vote,
+    snapshot: Stored,
+) -> io::Result<SnapshotResponse<Types>> {
+    let metrics = raft.metrics().borrow_watched().clone();
+    let last = snapshot.meta.last_log_id;
+    match snapshot.snapshot {
+        SnapshotBody::Received(writer) if vote == metrics.vote && last <= metrics.last_applied => {
+            let index = last.map(|id| id.index);
+            let repair =
+                raft.with_state_machine(move |replica| Box::pin(replica.repair(*writer, index)));
+            repair.await.map_err(io::Error::other)??;
+            Ok(SnapshotResponse::new(vote))
         }
+        _ => raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other),
     }
 }
 

@@ -33,17 +33,7 @@ use crate::types::{Types, Vote};
 use crate::wire::{self, BadMessage};
 
 /// The openraft instance that drives a `Replica`.
-/// It differs from openraft's own handle in [`Self::install_full_snapshot`].
-#[derive(Clone)]
-pub(crate) struct RaftInstance(pub(crate) Raft<Types, Replica>);
-
-impl std::ops::Deref for RaftInstance {
-    type Target = Raft<Types, Replica>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
-    }
-}
+pub(crate) type RaftInstance = Raft<Types, Replica>;
 
 /// Handles inbound peer RPCs for one group.
 pub(crate) struct GroupRpcHandler {

@@ -275,7 +275,7 @@ impl SnapshotReceiver {
         }
         let body = SnapshotBody::Received(Box::new(writer));
         let snapshot = Snapshot { meta: attempt.meta.clone(), snapshot: body };
-        let installed = self.raft.install_full_snapshot(attempt.vote, snapshot).await;
+        let installed = crate::repair::install_snapshot(&self.raft, attempt.vote, snapshot).await;
         let own_vote = installed.map_err(|error| stopped_failure(&error))?.vote;
         if own_vote == attempt.vote {
             self.installed = self.kept_for;
