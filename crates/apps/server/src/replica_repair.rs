@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cells::LocalCell;
-use cells::leader_balancer::transfer_to_successor;
 use futures::future::join_all;
 use platform::Env;
-use ports::Group as _;
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use raft::REPAIR_REQUEST_INTERVAL;
 use requests::errors::{message_malformed, not_leader};
 use service_kit::PeerHandler;
-use types::ids::{CellId, NodeId};
+use types::ids::CellId;
 
 use crate::start::RunningNode;
 
@@ -45,33 +43,20 @@ impl ReplicaRepair {
     async fn run(self: Arc<Self>) {
         loop {
             tokio::time::sleep(REPAIR_REQUEST_INTERVAL).await;
-            let mut damaged = self.0.cells.all();
-            damaged.retain(|cell| cell.group.needs_repair());
-            let results = join_all(damaged.iter().map(|cell| self.request(cell))).await;
-            for (cell, result) in damaged.iter().zip(results) {
-                if let Err(reason) = result {
-                    tracing::debug!(cell = cell.name, reason, "cannot request a repair yet");
-                }
-            }
+            let cells = self.0.cells.all();
+            join_all(cells.iter().map(|cell| self.request(cell))).await;
         }
     }
 
-    async fn request(&self, cell: &LocalCell) -> Result<(), String> {
+    async fn request(&self, cell: &LocalCell) {
+        let Some(leader) = self.0.cells.find_repairer(cell).await else { return };
         let node = self.0.identity.node_id;
-        let control = self.0.cluster.watch_control().latest();
-        let leader = cell.group.leadership().borrow().leader.ok_or("the cell has no leader")?;
-        if leader == node {
-            // Raft alone does not know which replicas are intact, so two damaged ones could keep
-            // handing the leadership to each other.
-            let group = (&self.0.forwarder, cell.name.as_str());
-            let transferred = transfer_to_successor(group, &cell.group, &control, None).await;
-            return transferred.map_err(|error| error.to_string());
-        }
         let request = RepairRequest { cell: cell.id.0, node, reached: cell.group.reached() };
         let request = request.encode_to_vec().into();
-        let leader = control.node_name(NodeId(leader));
         let call = self.0.services.peers.call(&leader, METHOD, request, REPAIR_REQUEST_INTERVAL);
-        call.await.map(drop).map_err(|refused| refused.message)
+        if let Err(refused) = call.await {
+            tracing::debug!(cell = cell.name, error = refused.message, "cannot request a repair");
+        }
     }
 }
 

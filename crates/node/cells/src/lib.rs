@@ -18,6 +18,7 @@ pub mod leader_balancer;
 pub mod members;
 pub mod quorum_probe;
 pub mod record_store;
+mod repair;
 pub mod shard_map;
 pub mod voters;
 
