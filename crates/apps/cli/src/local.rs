@@ -319,7 +319,7 @@ fn run_failure(error: &NodeError, config: &Config, file: &Path) -> CliError {
     }
     let dir = &config.node.data_dir;
     let file = file.display();
-    failure.with_hint(match (has_peers(config), error.is_log_lost()) {
+    let remedy = match (has_peers(config), error.is_log_lost()) {
         (false, false) => format!(
             "antiphon backup restore --from BACKUP_URL --config {file} --data {dir}, after moving \
              the contents of {dir} elsewhere; this node has no peers to rebuild it from"
@@ -335,7 +335,11 @@ fn run_failure(error: &NodeError, config: &Config, file: &Path) -> CliError {
         (true, true) => "mount the log's disk; if it is lost, replace this node with antiphon \
                          join and antiphon node replace, as in \"Node down\" in the runbook"
             .to_owned(),
-    })
+    };
+    if error.is_snapshot_missing() {
+        return failure.with_hint(format!("put the file back; only if it is lost, run {remedy}"));
+    }
+    failure.with_hint(remedy)
 }
 
 /// Returns true if the node knows the address of another node.

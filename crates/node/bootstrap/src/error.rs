@@ -282,6 +282,11 @@ impl NodeError {
         matches!(self, Self::Replica(cells::group_markers::ReplicaStartError::LogLost { .. }))
     }
 
+    /// Returns true if a snapshot is not in its place. The node starts again once it is put back.
+    pub fn is_snapshot_missing(&self) -> bool {
+        matches!(self, Self::Snapshots(storage::SnapshotError::Missing { .. }))
+    }
+
     /// Returns the error for a conflict of the node named `node`, whose data directory is `dir`.
     pub fn from_conflict(conflict: IdentityConflict, node: &str, dir: &str) -> Self {
         let (node, dir) = (node.to_owned(), dir.to_owned());
