@@ -13,9 +13,12 @@
 //! of its group is durable. A table that no snapshot names stays, because its snapshot may only be
 //! misplaced.
 //!
-//! A file consists of a header, a metadata part, the chunks and a footer. The metadata and each
-//! chunk are stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
+//! A file consists of a header, a metadata part, the chunks, a copy of the metadata and a footer.
+//! Each part is stored as `length u32 | crc32c u32 | bytes`. The checksum is seeded with the part's
 //! sequence number, so reordered parts are detected. All numbers are little-endian.
+//!
+//! A replica needs the metadata to start and to ask for a repair, so a damaged file still opens if
+//! either of its ends is intact. Its reader reports the damage.
 
 mod check;
 
@@ -46,7 +49,7 @@ const FILE_MAGIC: &[u8; 8] = b"antisnap";
 /// Size of the file header: `magic 8 | version u8 | 3 zeros | group u32`.
 const HEADER_BYTES: u64 = 16;
 const PART_HEADER_BYTES: u64 = 8;
-/// Size of the footer: `chunks u64 | content bytes u64 | digest 32 | crc32c u32 | 4 zeros`.
+/// Size of the footer: `chunks u64 | content bytes u64 | digest 32 | crc32c u32 | copy bytes u32`.
 const FOOTER_BYTES: u64 = 56;
 const TEMP_SUFFIX: &str = ".new";
 const TABLE_SUFFIX: &str = ".records";
@@ -140,12 +143,13 @@ impl SnapshotStore {
         let snapshots = names.iter().filter_map(|name| SnapshotName::parse(name));
         let tables = names.iter().filter_map(|name| parse_table_name(name));
         let numbers = snapshots.map(|name| name.number).chain(tables.map(|(_, number)| number));
-        let newest = numbers.max();
+        // The clock keeps a misplaced snapshot that is put back from superseding a later one.
+        let newest = numbers.fold(env.clock.now_ms(), u64::max);
         let pool = env.compute.sibling(TABLE_THREADS)?;
         let inner = Inner {
             disk: env.disk.clone(),
             dir: dir.to_owned(),
-            next_sequence: AtomicU64::new(newest.unwrap_or(0) + 1),
+            next_sequence: AtomicU64::new(newest + 1),
             writing: Mutex::default(),
             finish_lock: tokio::sync::Mutex::default(),
             newest: Mutex::default(),
@@ -424,12 +428,13 @@ impl Inner {
         for (group, number) in names.iter().filter_map(|name| parse_table_name(name)) {
             if is_older(group, number) && Some(number) != newest.table {
                 self.remove_table(group, number).await?;
+                self.disk.sync_dir(&self.dir).await?;
             }
         }
         Ok(())
     }
 
-    /// Opens a finished snapshot file and validates its header, metadata and footer.
+    /// Opens a finished snapshot file and reads its metadata.
     async fn open_snapshot(
         self: &Arc<Self>,
         name: SnapshotName,
@@ -440,34 +445,28 @@ impl Inner {
             .disk
             .open(&path, OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk })
             .await?;
-        let damaged = |offset, what| SnapshotError::Damaged { file: path.clone(), offset, what };
-        let len = file.len().await?;
-        let footer_offset =
-            len.checked_sub(FOOTER_BYTES).ok_or_else(|| damaged(0, "the file is too short"))?;
-        let mut header = file.read_at(0, HEADER_BYTES as usize).await?;
-        if header.len() < HEADER_BYTES as usize || !header.starts_with(FILE_MAGIC) {
-            return Err(damaged(0, "the header is unreadable"));
+        let content_end = file.len().await?;
+        let mut body =
+            SnapshotFile { store: self.clone(), name, file, path, content_end, damage: None };
+        let footer = body.read_footer().await?;
+        let first = if body.has_header().await? {
+            body.read_part(HEADER_BYTES, 0).await
+        } else {
+            Err(body.damaged(0, "the header is unreadable"))
+        };
+        let meta = match (first, &footer) {
+            (Err(SnapshotError::Damaged { offset, what, .. }), Some(footer)) => {
+                body.damage = Some((offset, what));
+                body.read_part(footer.content_end, (footer.chunks as u32).wrapping_add(1)).await?
+            }
+            (first, _) => first?,
+        };
+        if footer.is_none() {
+            body.damage =
+                Some((content_end.saturating_sub(FOOTER_BYTES), "the footer is unreadable"));
         }
-        header.advance(FILE_MAGIC.len());
-        let found = header.get_u8();
-        if found > FORMAT {
-            return Err(SnapshotError::NewerFormat { file: path.clone(), found });
-        }
-        header.advance(3);
-        if header.get_u32_le() != group.0 {
-            return Err(damaged(0, "the file belongs to a different group"));
-        }
-        let mut footer = file.read_at(footer_offset, FOOTER_BYTES as usize).await?;
-        let crc = crc32c::crc32c(&footer[..48]);
-        let (chunks, content_bytes) = (footer.get_u64_le(), footer.get_u64_le());
-        let mut digest = [0; 32];
-        footer.copy_to_slice(&mut digest);
-        if footer.get_u32_le() != crc {
-            return Err(damaged(footer_offset, "the footer is unreadable"));
-        }
-        let body =
-            SnapshotFile { store: self.clone(), name, file, path: path.clone(), footer_offset };
-        let meta = body.read_part(HEADER_BYTES, 0).await?;
+        let Footer { chunks, content_bytes, digest, content_end } = footer.unwrap_or_default();
+        body.content_end = content_end;
         self.cache_metadata(group, number, &meta);
         Ok(Snapshot { contents: Arc::new(body), meta, chunks, content_bytes, digest })
     }
@@ -531,17 +530,19 @@ impl SnapshotWriter {
     }
 
     async fn finish_inner(
-        self,
+        mut self,
         is_ahead: Option<impl Fn(&Bytes) -> bool + Send>,
     ) -> Result<Snapshot, SnapshotError> {
-        let inner = &self.guard.inner;
         let (chunks, digest) = (u64::from(self.parts - 1), *self.hasher.finalize().as_bytes());
+        let content_end = self.offset;
+        self.write_part(self.meta.clone(), META_BYTES_MAX).await?;
+        let inner = &self.guard.inner;
         let mut footer = BytesMut::with_capacity(FOOTER_BYTES as usize);
         footer.put_u64_le(chunks);
         footer.put_u64_le(self.content_bytes);
         footer.put_slice(&digest);
         footer.put_u32_le(crc32c::crc32c(&footer));
-        footer.put_u32_le(0);
+        footer.put_u32_le((self.offset - content_end) as u32);
         self.file.write_at(self.offset, footer.freeze()).await?;
         if !mutant!(SnapshotNotSynced) {
             self.file.sync().await?;
@@ -560,7 +561,7 @@ impl SnapshotWriter {
                     }
                     None
                 }
-                // A damaged snapshot is treated as absent.
+                // A snapshot without intact metadata is treated as absent.
                 current => current.ok().flatten(),
             };
             if let Some(current) = current.filter(|current| is_ahead(current.meta())) {
@@ -587,7 +588,8 @@ impl SnapshotWriter {
             name,
             file: self.file.clone(),
             path,
-            footer_offset: self.offset,
+            content_end,
+            damage: None,
         };
         Ok(Snapshot {
             contents: Arc::new(contents),
@@ -712,8 +714,11 @@ impl SnapshotReader {
     /// returns `None`.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, SnapshotError> {
         let contents = &self.snapshot.contents;
+        if let Some((offset, what)) = contents.damage {
+            return Err(contents.damaged(offset, what));
+        }
         if self.read == self.snapshot.chunks {
-            let matches_digest = self.offset == contents.footer_offset
+            let matches_digest = self.offset == contents.content_end
                 && *self.hasher.finalize().as_bytes() == self.snapshot.digest;
             return match matches_digest {
                 true => Ok(None),
@@ -733,18 +738,63 @@ struct SnapshotFile {
     name: SnapshotName,
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    footer_offset: u64,
+    /// The offset after the last chunk. While the file is being opened, this is its length.
+    content_end: u64,
+    /// The offset and description of the damage that was found when the file was opened.
+    damage: Option<(u64, &'static str)>,
+}
+
+#[derive(Default)]
+struct Footer {
+    chunks: u64,
+    content_bytes: u64,
+    digest: [u8; 32],
+    content_end: u64,
 }
 
 impl SnapshotFile {
+    /// Returns false if the header is unreadable. Fails if it names another format or group.
+    async fn has_header(&self) -> Result<bool, SnapshotError> {
+        let mut header = self.file.read_at(0, HEADER_BYTES as usize).await?;
+        if header.len() < HEADER_BYTES as usize || !header.starts_with(FILE_MAGIC) {
+            return Ok(false);
+        }
+        header.advance(FILE_MAGIC.len());
+        let found = header.get_u8();
+        if found > FORMAT {
+            return Err(SnapshotError::NewerFormat { file: self.path.clone(), found });
+        }
+        header.advance(3);
+        if header.get_u32_le() != self.name.group.0 {
+            return Err(self.damaged(0, "the file belongs to a different group"));
+        }
+        Ok(true)
+    }
+
+    /// Returns `None` if the footer is cut off or does not match its checksum.
+    async fn read_footer(&self) -> io::Result<Option<Footer>> {
+        let Some(offset) = self.content_end.checked_sub(FOOTER_BYTES) else {
+            return Ok(None);
+        };
+        let mut footer = self.file.read_at(offset, FOOTER_BYTES as usize).await?;
+        let crc = crc32c::crc32c(&footer[..48]);
+        let chunks = footer.get_u64_le();
+        let content_bytes = footer.get_u64_le();
+        let mut digest = [0; 32];
+        footer.copy_to_slice(&mut digest);
+        let is_intact = footer.get_u32_le() == crc;
+        let content_end = offset.saturating_sub(footer.get_u32_le().into());
+        Ok(is_intact.then_some(Footer { chunks, content_bytes, digest, content_end }))
+    }
+
     async fn read_part(&self, offset: u64, number: u32) -> Result<Bytes, SnapshotError> {
         let mut header = self.file.read_at(offset, PART_HEADER_BYTES as usize).await?;
         let start = offset + PART_HEADER_BYTES;
-        if start > self.footer_offset || header.len() < PART_HEADER_BYTES as usize {
+        if start > self.content_end || header.len() < PART_HEADER_BYTES as usize {
             return Err(self.damaged(offset, "a part is missing"));
         }
         let (len, crc) = (header.get_u32_le(), header.get_u32_le());
-        if start + u64::from(len) > self.footer_offset {
+        if start + u64::from(len) > self.content_end {
             return Err(self.damaged(offset, "the length of a part is unreadable"));
         }
         let part = self.file.read_at(start, len as usize).await?;

@@ -41,16 +41,14 @@ fn second(replace_damaged: bool) -> Config {
     config
 }
 
-/// Overwrites bytes in the middle of the file in `folder` that has the most written data. It is not
-/// a table, whose middle may be unused.
+/// Overwrites bytes in the middle of the file in `folder` that has the most written data.
 fn damage(disk: &MemoryDisk, folder: &str) {
     let written = |path: &PathBuf| {
         let content = disk.content(path).unwrap_or_default();
         content.iter().rposition(|byte| *byte != 0).unwrap_or(0)
     };
     let paths = disk.paths().into_iter();
-    let is_table = |path: &PathBuf| path.extension().is_some_and(|end| end == "records");
-    let paths = paths.filter(|path| path.starts_with(folder) && !is_table(path));
+    let paths = paths.filter(|path| path.starts_with(folder));
     let path = paths.max_by_key(written).expect("the directory contains a file");
     // Overwrite more bytes than the padding between two records can hold.
     disk.corrupt(&path, written(&path) as u64 / 2, &[0x55; 64]);
@@ -104,7 +102,10 @@ async fn corrupt_snapshot_replaces_node_once_and_repeat_corruption_needs_operato
     cells[0].group.snapshot().await.unwrap();
     drop(cells);
     fra.kill().await;
-    damage(&disk, "/cluster/fra/snapshots");
+    // A replica repairs itself unless both copies of its snapshot's metadata are gone.
+    for path in disk.paths().iter().filter(|path| path.starts_with("/cluster/fra/snapshots")) {
+        disk.truncate_file(path, 0);
+    }
     let restarted = start_and_wait_ready(&env, second(true)).await.unwrap();
     assert_ne!(restarted.identity().node_id, fra.identity().node_id);
 

@@ -54,6 +54,8 @@ pub fn snapshot(file: &mut [u8]) {
     let Some(footer_offset) = file.len().checked_sub(FOOTER_BYTES) else {
         return;
     };
+    // The digest does not cover the copy of the metadata, whose size ends the footer.
+    let copy_bytes = number(file, file.len() - 4).unwrap_or(0) as usize;
     let mut hasher = blake3::Hasher::new();
     let (mut at, mut part) = (SNAPSHOT_HEAD_BYTES, 0);
     while let Some(length) = number(file, at).filter(|_| at < footer_offset) {
@@ -64,7 +66,9 @@ pub fn snapshot(file: &mut [u8]) {
         if part == 0 {
             hasher.update(&u64::from(length).to_le_bytes());
         }
-        hasher.update(body);
+        if at + copy_bytes < footer_offset {
+            hasher.update(body);
+        }
         let crc = crc32c::crc32c_append(part, body);
         set(file, at + 4, crc);
         (at, part) = (to, part + 1);

@@ -1,7 +1,7 @@
 //! Tests of the snapshot store.
 
 use super::*;
-use platform::memory::{self, MemoryDisk, Unsynced};
+use platform::memory::{self, ManualClock, MemoryDisk, Unsynced};
 
 const GROUP: GroupId = GroupId(3);
 
@@ -112,20 +112,50 @@ async fn stale_snapshot_does_not_replace_the_current_one() {
 }
 
 #[tokio::test]
-async fn every_flipped_bit_is_detected() {
+async fn every_flipped_bit_is_detected_and_leaves_the_metadata_readable() {
     let disk = MemoryDisk::default();
     let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     write_snapshot(&store, "meta", &["first chunk", "second chunk"]).await;
     let path = disk.paths().remove(0);
     let bytes = disk.content(&path).unwrap().len() as u64;
-    // The three bytes after the version and the four bytes of footer padding are unused.
-    let is_padding = |at: u64| (9..12).contains(&at) || at >= bytes - 4;
-    for at in (0..bytes).filter(|at| !is_padding(*at)) {
+    // The three bytes after the version are unused, and so is the copy of intact metadata.
+    let footer = bytes - FOOTER_BYTES;
+    let copy = footer - PART_HEADER_BYTES - 4..footer;
+    for at in (0..bytes).filter(|at| !(9..12).contains(at) && !copy.contains(at)) {
         disk.corrupt(&path, at, &[0x10]);
         assert!(store.verify_all().await.is_err(), "byte {at}");
+        // A file that names another format or group is not trusted.
+        if !(8..HEADER_BYTES).contains(&at) {
+            assert_eq!(store.current(GROUP).await.unwrap().unwrap().meta(), "meta", "byte {at}");
+        }
         disk.corrupt(&path, at, &[0x10]);
     }
     store.verify_all().await.unwrap();
+
+    disk.truncate_file(&path, bytes / 2);
+    let truncated = store.current(GROUP).await.unwrap().unwrap();
+    assert_eq!(truncated.meta(), "meta");
+    assert!(matches!(read(&truncated).await, Err(SnapshotError::Damaged { .. })));
+}
+
+#[tokio::test]
+async fn snapshot_that_is_put_back_does_not_supersede_a_later_one() {
+    let disk = MemoryDisk::default();
+    let clock = ManualClock::default();
+    let env = Env { clock: Arc::new(clock.clone()), ..env_with_disk(&disk) };
+    let store = SnapshotStore::open(&env, dir()).await.unwrap();
+    write_snapshot(&store, "first", &[]).await;
+    write_snapshot(&store, "second", &[]).await;
+    let path = disk.paths().remove(0);
+    let aside = dir().join("aside");
+    env.disk.rename(&path, &aside).await.unwrap();
+
+    clock.advance_ms(1_000);
+    let store = SnapshotStore::open(&env, dir()).await.unwrap();
+    write_snapshot(&store, "third", &[]).await;
+    env.disk.rename(&aside, &path).await.unwrap();
+    store.remove_unused().await.unwrap();
+    assert_eq!(store.current(GROUP).await.unwrap().unwrap().meta(), "third");
 }
 
 #[tokio::test]

@@ -145,14 +145,18 @@ async fn outdated_table_and_damaged_snapshot_are_fetched_again_while_a_site_is_d
     fra.kill().await;
     let name = path.file_name().unwrap().to_str().unwrap();
     storage::files::write(&env, path.parent().unwrap(), name, outdated.into()).await.unwrap();
-    let fra = restart(&env, &dev, 1).await;
+    let mut fra = restart(&env, &dev, 1).await;
     wait_for_parcel(&fra, CELL, BATCH).await;
 
-    fra.kill().await;
-    let path = file_of(&disk, "fra", CELL, ".snap");
-    disk.corrupt(&path, disk.content(&path).unwrap().len() as u64 / 2, &[1]);
-    let fra = restart(&env, &dev, 1).await;
-    wait_for_parcel(&fra, CELL, BATCH).await;
+    // These are in the header, a chunk and the footer.
+    for percent in [0, 50, 100] {
+        fra.kill().await;
+        let path = file_of(&disk, "fra", CELL, ".snap");
+        let footer = disk.content(&path).unwrap().len() as u64 - 10;
+        disk.corrupt(&path, footer * percent / 100, &[1]);
+        fra = restart(&env, &dev, 1).await;
+        wait_for_parcel(&fra, CELL, BATCH).await;
+    }
     for node in [sha, &fra] {
         node.kill().await;
     }
@@ -166,7 +170,8 @@ async fn single_node_keeps_a_damaged_table_and_names_it() {
     let path = file_of(&disk, "sha", CELL, ".records");
     // The first run finds the damage in a scrub, and the second one when it starts.
     for _ in 0..2 {
-        let node = start_and_wait_ready(&env, single_config()).await.unwrap();
+        let env = Env { random: env.random.fork(), ..env.clone() };
+        let node = server::run(single_config(), env).await.unwrap();
         let halted = async || node.inspector().halted(CellId(CELL));
         let halt = until("the replica halts", halted).await;
         assert!(halt.reason.contains(".records is damaged"), "{halt:?}");
