@@ -153,8 +153,8 @@ async fn service_without_its_volume_creates_no_cluster() -> anyhow::Result<()> {
     let machine = Machine::new()?;
     for line in ["start --data data", "serve --config data/antiphon.toml --data data"] {
         let mut service = machine.command(line);
-        service.env_remove("CI");
-        let ended = with_timeout(line, service.env("INVOCATION_ID", "1").output()).await??;
+        service.env("SYSTEMD_EXEC_PID", std::process::id().to_string());
+        let ended = with_timeout(line, service.output()).await??;
         ensure!(!ended.status.success(), "{ended:?}");
         ensure!(String::from_utf8(ended.stderr)?.contains("volume"), "{line}");
         ensure!(machine.files()?.is_empty(), "{line}");

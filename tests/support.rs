@@ -57,6 +57,8 @@ pub fn isolate(command: &mut Command) {
         command.env_remove(format!("ANTIPHON_{name}"));
     }
     command.env_remove("HOME").env_remove("XDG_CONFIG_HOME");
+    // The tests themselves may run under a service manager.
+    command.env("CI", "true");
 }
 
 /// The exit code and output of a finished command.

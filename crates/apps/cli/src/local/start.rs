@@ -7,6 +7,7 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::process::parent_id;
 use std::path::Path;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub fn start(args: &StartArgs) -> Result<Exit, CliError> {
     if !is_member(&dir) && is_service() {
         let message = format!("{} has no node, and a service never creates one", dir.display());
         return Err(CliError::new(message).with_reason("NOT_INITIALIZED").with_exit(Exit::Refused).with_hint(
-            "mount the node's volume; for a new node, run this command once in a terminal, or use \
+            "mount the node's volume; for a new node, run this command once from a shell, or use \
              antiphon init --single-node and antiphon serve",
         ));
     }
@@ -85,13 +86,28 @@ pub fn start(args: &StartArgs) -> Result<Exit, CliError> {
     })
 }
 
-/// Returns true if a service manager runs this process, or if it is a container's main process. A
-/// person's terminal and a CI job do not count, because they may have inherited the variables.
+/// Returns true if a service manager or a container runtime has started this process.
 #[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
 fn is_service() -> bool {
+    let own_id = std::process::id();
+    let first_command = std::fs::read_to_string("/proc/1/cmdline");
+    if own_id == 1 || first_command.is_ok_and(|command| runs_start(&command)) {
+        return true;
+    }
+    // systemd names the process that it has started, which may be a wrapper script.
+    let main_id = std::env::var("SYSTEMD_EXEC_PID").ok().and_then(|id| id.parse::<u32>().ok());
+    if main_id == Some(own_id) || (main_id == Some(parent_id()) && !io::stdin().is_terminal()) {
+        return true;
+    }
+    // Terminals and CI jobs inherit the variables, so they prove nothing there.
     let is_set = |name: &str| std::env::var_os(name).is_some();
-    let is_managed = !is_set("CI") && SERVICE_VARIABLES.into_iter().any(is_set);
-    (is_managed || std::process::id() == 1) && !io::stdin().is_terminal()
+    let has_terminal = std::fs::File::open("/dev/tty").is_ok();
+    !has_terminal && !is_set("CI") && SERVICE_VARIABLES.into_iter().any(is_set)
+}
+
+/// Returns true if a command line from `/proc` wraps this command, as that of `docker run --init` does.
+fn runs_start(command: &str) -> bool {
+    command.replace('\0', " ").contains("antiphon start")
 }
 
 /// Returns the keys that the flags set, as `KEY=VALUE`. `saved` is the file with `--set` applied.
@@ -262,6 +278,13 @@ mod tests {
             keys(&flags(Some("help.example.com"), None), &Config::default(), false),
             expected
         );
+    }
+
+    #[test]
+    fn container_is_a_service_only_if_it_exists_to_run_the_node() {
+        assert!(runs_start("/sbin/docker-init\0--\0/usr/local/bin/antiphon\0start\0"));
+        assert!(runs_start("sh\0-c\0antiphon start --data /data\0"));
+        assert!(!runs_start("/sbin/docker-init\0--\0bash\0"));
     }
 
     #[test]
