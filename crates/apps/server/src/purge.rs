@@ -9,7 +9,7 @@ use control_state::{CONTROL_GROUP, ControlMachine, ControlStateWatch};
 use platform::Env;
 use raft::GroupHandle;
 use retention::PurgeSpace;
-use service_kit::{spare_disk_bytes, table_disk_bytes};
+use service_kit::table_disk_bytes;
 use spool::Spool;
 use storage::{SnapshotStore, Wal};
 use topology::placement::should_host_replica;
@@ -48,7 +48,7 @@ impl LocalStorage {
     async fn space_for(&self, needed_bytes: u64) -> io::Result<PurgeSpace> {
         let mut space = self.env.disk.space(&self.dir).await?;
         space.free_bytes += self.wal.journal().map_or(0, |journal| journal.status().bytes);
-        Ok(PurgeSpace { needed_bytes, available_bytes: spare_disk_bytes(space) })
+        Ok(PurgeSpace::new(needed_bytes, space))
     }
 
     async fn erase_logs(&self) -> io::Result<()> {

@@ -80,7 +80,9 @@ fn assess(
         || (member.lag.is_some() && acknowledged < group.committed_earlier);
     // An unknown lag stays unknown, because it shows that the leader has not reached the member.
     member.lag = member.lag.map(|lag| lag.max(group.committed.saturating_sub(replica.last_log)));
-    member.unavailable = report.log_failed || is_silent || is_behind;
+    // A new leader hears from no member for one round trip, which is not a lost quorum.
+    let has_fallen_silent = is_silent && member.lag.is_some();
+    member.unavailable = report.log_failed || has_fallen_silent || is_behind;
     member.problem = if let Some(transfer) = &member.transfer {
         describe_transfer(transfer)
     } else if let Some(fault) = fault {
@@ -202,6 +204,7 @@ mod tests {
     fn replica_that_could_not_take_over_is_available_but_does_not_count() {
         for group in [
             merged(|member, _| member.transfer = Some(SnapshotTransfer::default())),
+            merged(|member, _| (member.reachable, member.lag) = (false, None)),
             merged(|_, report| report.disk_full = true),
             merged(|_, report| report.stalled = vec!["c1".to_owned()]),
             merged(|_, report| report.groups[0].applied = 99),

@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 /// Writes to a bucket cost money and can leave versions behind. A bucket that works is therefore
 /// written only once in this many rounds, and is read in the others.
 const BUCKET_WRITE_ROUNDS: u64 = 20;
-/// How long a rehearsal may take. A destination that hangs would also hold up a backup.
+/// How long each group's part may take. A destination that hangs would also hold up a backup.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay before a failed rehearsal is repeated, so that an election is not reported.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(5);
@@ -46,10 +46,10 @@ impl Service {
             }
             let writes_buckets =
                 round.is_multiple_of(BUCKET_WRITE_ROUNDS) || proven.as_ref() != Some(&settings);
-            let mut result = self.rehearse_in_time(&settings, writes_buckets).await;
+            let mut result = self.rehearse(&settings, writes_buckets).await;
             if result.is_err() {
                 tokio::time::sleep(CONFIRMATION_DELAY).await;
-                result = self.rehearse_in_time(&settings, true).await;
+                result = self.rehearse(&settings, true).await;
             }
             proven = result.is_ok().then_some(settings);
             let problem = match result {
@@ -61,22 +61,11 @@ impl Service {
         }
     }
 
-    async fn rehearse_in_time(
-        &self,
-        settings: &BackupSettings,
-        writes_buckets: bool,
-    ) -> Result<()> {
-        let rehearsed =
-            tokio::time::timeout(TIMEOUT, self.rehearse(settings, writes_buckets)).await;
-        rehearsed.map_err(|_| BackupError::Cluster("a destination does not respond".to_owned()))?
-    }
-
     async fn rehearse(&self, settings: &BackupSettings, writes_buckets: bool) -> Result<()> {
         let catalog = self.catalog().await?;
-        // A running backup has taken some of the space already, and will report its own result.
-        if catalog.iter().any(|entry| entry.value.is_running()) {
-            return Ok(());
-        }
+        // A running backup has taken some of the space already. The other checks continue, because
+        // a backup whose destination hangs never ends.
+        let is_running = catalog.iter().any(|entry| entry.value.is_running());
         self.key(&self.current_key_id().await?).await?;
         let mut needed_by_destination: BTreeMap<String, u64> = BTreeMap::new();
         for group in self.context.store.groups() {
@@ -89,28 +78,36 @@ impl Service {
             let parts = last_two_parts(&catalog, &target);
             let needed =
                 needed_by_destination.entry(mark::destination_id(destination)).or_default();
-            *needed += expected_bytes(&parts);
-            let writers = if target.mark.is_empty() {
-                self.candidates(&target, "")?
-            } else {
-                let previous = parts.first().map_or("", |part| part.node());
-                vec![self.choose_node(&target, previous).await?]
-            };
-            if writes_buckets || !is_bucket(destination) {
-                self.probe_from_any(&writers, &target, *needed).await?;
+            if !is_running {
+                *needed += expected_bytes(&parts);
             }
+            let previous = parts.first().map_or("", |part| part.node());
+            let writes = writes_buckets || !is_bucket(destination);
+            let part = self.rehearse_part(&target, previous, writes.then_some(*needed));
+            tokio::time::timeout(TIMEOUT, part).await.map_err(|_| {
+                BackupError::Cluster(format!("{} does not respond", destination.url))
+            })??;
         }
         Ok(())
     }
 
-    async fn probe_from_any(
+    /// Chooses the node that would write a part. With `needed_bytes`, that node also writes a probe.
+    async fn rehearse_part(
         &self,
-        nodes: &[String],
         target: &Target,
-        needed_bytes: u64,
+        previous: &str,
+        needed_bytes: Option<u64>,
     ) -> Result<()> {
+        let nodes = if target.mark.is_empty() {
+            self.candidates(target, "")?
+        } else {
+            vec![self.choose_node(target, previous).await?]
+        };
+        let Some(needed_bytes) = needed_bytes else {
+            return Ok(());
+        };
         let mut result = Ok(());
-        for node in nodes {
+        for node in &nodes {
             result = self.run_job(node, target, Job::Probe(Probe { needed_bytes })).await.map(drop);
             if result.is_ok() {
                 break;

@@ -522,6 +522,18 @@ async fn backup_that_a_failover_interrupts_is_never_complete() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn destination_that_hangs_is_reported_while_a_backup_waits_for_it() {
+    let node = Fixture::with(settings()).await;
+    node.back_up().await;
+    node.disk.faults(|faults| faults.sync_delay = Duration::from_secs(3_600));
+    node.start().await.unwrap();
+    sleep(Duration::from_secs(100)).await;
+    assert_eq!(node.list().await[0].state(), BackupState::Running);
+    let problems = node.context.problems.list().join("\n");
+    assert!(problems.contains("/backups does not respond"), "{problems}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn full_destination_and_lost_data_raise_the_alert() {
     let node = Fixture::with(settings()).await;
     node.disk.faults(|faults| faults.read_only_dir = Some("backups"));

@@ -4,6 +4,9 @@
 
 use std::time::Duration;
 
+use platform::DiskSpace;
+use service_kit::spare_disk_bytes;
+
 use crate::Service;
 
 /// How often the space is checked.
@@ -22,6 +25,12 @@ pub struct PurgeSpace {
 }
 
 impl PurgeSpace {
+    /// Returns the space for a copy of `needed_bytes` on `disk`. The copy is temporary, so it may
+    /// borrow from the log's reserve, as long as it leaves half of the free space.
+    pub fn new(needed_bytes: u64, disk: DiskSpace) -> Self {
+        Self { needed_bytes, available_bytes: spare_disk_bytes(disk).max(disk.free_bytes / 2) }
+    }
+
     /// Returns what is missing, if the copy does not fit.
     pub fn shortage(self) -> Option<String> {
         (self.needed_bytes > self.available_bytes).then(|| self.describe())
@@ -59,6 +68,13 @@ impl Service {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn small_copy_fits_on_a_nearly_full_disk() {
+        let disk = DiskSpace { free_bytes: 800 << 20, total_bytes: 100 << 30 };
+        assert_eq!(PurgeSpace::new(100 << 20, disk).problem(), None);
+        assert!(PurgeSpace::new(500 << 20, disk).shortage().is_some());
+    }
 
     #[test]
     fn warning_comes_before_the_refusal() {

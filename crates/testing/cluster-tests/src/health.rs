@@ -97,7 +97,7 @@ async fn replica_that_cannot_catch_up_neither_counts_nor_becomes_ready() {
     sha.expect("three voters", is_fully_replicated).await;
     iad.node.kill().await;
     let others = [sha.node.clone(), fra.node.clone()];
-    store_on_disk(&others, 2).await;
+    store_on_disk(&others, 10).await;
     for node in &others {
         node.cells().all()[0].group.purge_log().await.unwrap();
     }

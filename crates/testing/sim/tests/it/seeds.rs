@@ -74,6 +74,18 @@ fn slow_receiver_catches_up_after_a_purge() {
 }
 
 #[test]
+fn site_is_lost_when_the_status_allows_it() {
+    let has_lost_site = |seed| {
+        let args = ["--sites", "3", "--hours", "0.003", "--faults", "crash", "--only", "0"];
+        let (passed, printed) = run(seed, &args);
+        assert!(passed, "{printed}");
+        printed.contains("a site was lost")
+    };
+    // Try several seeds, because the status allows no loss while a voter is down or starved.
+    assert!((4..=14).any(has_lost_site));
+}
+
+#[test]
 fn invariants_hold_under_faults() {
     // `seeds.sh` runs any number of seeds, and CI runs it on many more.
     for seed in 5..=6 {
