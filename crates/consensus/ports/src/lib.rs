@@ -38,6 +38,8 @@ pub use state_machine::{
     SnapshotView, StateMachine,
 };
 
+/// The disk space that records take in the partly filled pages of a table, in percent of their size.
+pub const TABLE_SPACE_PERCENT: u64 = 150;
 /// The interval between keepalive pings on connections between nodes.
 pub const KEEPALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 /// How long to wait for the response to a keepalive ping. A connection outlasts a pause of one

@@ -26,8 +26,6 @@ use crate::wire::{self, BadMessage};
 /// Maximum number of kept chunks that one message can report, about 128 GiB of rows. The sender
 /// repeats any others.
 const REPORTED_CHUNKS_MAX: usize = RECEIVE_BYTES_MAX / 2 / size_of::<ChunkDigest>();
-/// The space that rows take in the partly filled pages of a table, in percent of their size.
-const PAGE_SPACE_PERCENT: u64 = 150;
 /// The free space that must remain after a table has arrived, in percent of its size.
 const SPARE_SPACE_PERCENT: u64 = 10;
 
@@ -299,7 +297,8 @@ impl SnapshotReceiver {
         let stored_bytes = self.table.as_ref().map_or(0, IncomingTable::bytes);
         let spare_bytes = table_bytes / 100 * SPARE_SPACE_PERCENT;
         let missing_bytes = table_bytes.saturating_sub(stored_bytes);
-        let needed_bytes = missing_bytes.saturating_mul(PAGE_SPACE_PERCENT) / 100 + spare_bytes;
+        let needed_bytes =
+            missing_bytes.saturating_mul(ports::TABLE_SPACE_PERCENT) / 100 + spare_bytes;
         let free_bytes = self.context.store.free_space().await;
         let free_bytes = free_bytes.map_err(|error| storage_failure(&error))?;
         if free_bytes >= needed_bytes {

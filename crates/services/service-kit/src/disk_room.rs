@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use platform::DiskSpace;
+use ports::TABLE_SPACE_PERCENT;
 use proto_api::v1::Refusal;
 use requests::CONTROL_GROUP;
 use requests::disk_room::{DISK_ROOM, DiskRoom};
@@ -13,8 +14,6 @@ use crate::{DAY_MS, Entity as _, ServiceContext, Transaction};
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long the report of a node that has left counts.
 const LIFETIME_MS: u64 = DAY_MS;
-/// The disk that records take with their indexes, in percent of their size in the quota.
-const DISK_USE_PERCENT: u64 = 150;
 /// The largest change of a capacity that is not reported. It must be well below a step of the
 /// headroom, or the quota would fall by several steps at once.
 const UNREPORTED_BYTES_MAX: u64 = 128 << 20;
@@ -39,7 +38,7 @@ pub fn spare_disk_bytes(space: DiskSpace) -> u64 {
 
 /// Returns the disk space of a table whose records count as `quota_bytes`.
 pub fn table_disk_bytes(quota_bytes: u64) -> u64 {
-    quota_bytes.saturating_mul(DISK_USE_PERCENT) / 100
+    quota_bytes.saturating_mul(TABLE_SPACE_PERCENT) / 100
 }
 
 /// Returns the least space that staff can still fill once anonymous visitors are refused. On a disk
@@ -80,7 +79,7 @@ async fn report(context: &ServiceContext, space: DiskSpace) -> Result<(), Refusa
     let used = |cell| Some((cell, store.replica(cell)?.records().usage().bytes));
     let cells = Vec::from_iter(store.cells().into_iter().filter_map(used));
     let spare_bytes = spare_disk_bytes(space);
-    let share_of = |disk_bytes: u64| disk_bytes / cells.len() as u64 / DISK_USE_PERCENT * 100;
+    let share_of = |disk_bytes: u64| disk_bytes / cells.len() as u64 / TABLE_SPACE_PERCENT * 100;
     let control = store.local_control();
     let mut writes = Transaction::default();
     for (cell, used_bytes) in &cells {
