@@ -72,6 +72,12 @@ pub struct DiskSpace {
 /// A file system.
 #[async_trait]
 pub trait Disk: Send + Sync + 'static {
+    /// Returns the same file system with a thread of its own, for a volume that may hang, such as a
+    /// network share. Returns `None` if this disk has no threads.
+    fn with_own_thread(&self) -> io::Result<Option<Arc<dyn Disk>>> {
+        Ok(None)
+    }
+
     /// Creates `dir` and any missing parents. They are durable when this returns.
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 

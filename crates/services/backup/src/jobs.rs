@@ -239,7 +239,8 @@ impl Service {
             let found = self.context.vault.secret(name, purpose, &destination.endpoint);
             secret = found.map_err(|refused| BackupError::Cluster(refused.message))?;
         }
-        Ok(Storage::open(&self.context.env, destination, &String::from_utf8_lossy(&secret)).await?)
+        let env = self.volumes.env_for(&self.context.env, destination)?;
+        Ok(Storage::open(&env, destination, &String::from_utf8_lossy(&secret)).await?)
     }
 
     async fn objects(&self, storage: Storage, key_id: &str, is_encrypted: bool) -> Result<Objects> {

@@ -154,6 +154,7 @@ struct Service {
     replicas: Arc<dyn Replicas>,
     jobs: jobs::Jobs,
     pacer: format::Pacer,
+    volumes: storage::Volumes,
     /// True while this node does not find the mark of a destination that it may write to.
     lacks_destination: Arc<AtomicBool>,
 }
@@ -174,6 +175,7 @@ fn start(
         replicas,
         jobs: jobs::Jobs::new(service.clone()),
         pacer: format::Pacer::in_background(&context.env),
+        volumes: storage::Volumes::default(),
         lacks_destination: Arc::default(),
     });
     let peer_handler: Arc<dyn PeerHandler> = service.clone();

@@ -1,5 +1,6 @@
 //! A destination: a directory or a prefix in an S3 bucket. A file appears whole or not at all.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use object_store::aws::AmazonS3;
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
 use outbound::address_guard::AddressPolicy;
 use outbound::s3;
-use platform::{CreateMode, DiskQueue, Env, OpenFileOptions};
+use parking_lot::Mutex;
+use platform::{CreateMode, Disk, DiskQueue, Env, OpenFileOptions};
 
 use crate::v1::Destination;
 
@@ -18,6 +20,31 @@ use crate::v1::Destination;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often, and for how long, a failed request is repeated.
 const RETRIES: (usize, Duration) = (5, Duration::from_secs(60));
+/// Maximum number of directories that keep their thread: a backup and an export for each group.
+const VOLUMES_MAX: usize = 256;
+
+/// Gives each directory a disk thread of its own. Otherwise, a network share that hangs would stop
+/// the snapshots and the log of every node that mounts it.
+#[derive(Default)]
+pub(crate) struct Volumes(Mutex<BTreeMap<String, Arc<dyn Disk>>>);
+
+impl Volumes {
+    /// Returns `env` with the disk through which to reach `destination`.
+    pub(crate) fn env_for(&self, env: &Env, destination: &Destination) -> io::Result<Env> {
+        let url = &destination.url;
+        let mut disks = self.0.lock();
+        if !is_bucket(destination)
+            && !disks.contains_key(url)
+            && let Some(disk) = env.disk.with_own_thread()?
+        {
+            if disks.len() >= VOLUMES_MAX {
+                disks.clear();
+            }
+            disks.insert(url.clone(), disk);
+        }
+        Ok(Env { disk: disks.get(url).unwrap_or(&env.disk).clone(), ..env.clone() })
+    }
+}
 
 /// The files and subdirectories of a directory.
 #[derive(Default)]

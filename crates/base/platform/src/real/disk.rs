@@ -158,6 +158,17 @@ impl RealDisk {
 
 #[async_trait]
 impl Disk for RealDisk {
+    fn with_own_thread(&self) -> io::Result<Option<Arc<dyn Disk>>> {
+        let worker = Worker::start("disk-volume")?;
+        Ok(Some(Arc::new(Self {
+            commit: worker.clone(),
+            bulk: worker.clone(),
+            parallel: vec![worker; PARALLEL_THREADS],
+            parallel_turns: AtomicUsize::new(0),
+            shortage_log_throttle: Throttle::default(),
+        })))
+    }
+
     async fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let create = |dir: &Path| {
             let missing = dir.ancestors().take_while(|ancestor| !ancestor.exists());
@@ -438,6 +449,18 @@ mod tests {
         file.write_at(0, Bytes::from_static(b"abc")).await.unwrap();
         file.sync().await.unwrap();
         disk.sync_dir(dir.path()).await.unwrap();
+        drop(release);
+    }
+
+    #[tokio::test]
+    async fn disk_with_its_own_thread_works_while_the_other_hangs() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::start().unwrap();
+        let other = disk.with_own_thread().unwrap().unwrap();
+        let (release, released) = oneshot::channel::<()>();
+        let block: Job = Box::new(move || released.blocking_recv().unwrap_or_default());
+        assert!(disk.bulk.jobs.send(block).await.is_ok());
+        other.create_dir_all(&dir.path().join("backups")).await.unwrap();
         drop(release);
     }
 
