@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bootstrap::NodeError;
-use config::{ApiTlsMode, Config};
+use config::Config;
 use control_state::CONTROL_GROUP;
 use platform::Env;
 use ports::Group as _;
@@ -94,9 +94,6 @@ impl RestartCheck {
     async fn check_files(&self, config: &Config, depth: CheckDepth) -> Result<(), NodeError> {
         let node = &self.node;
         bootstrap::check_member_files(config, &self.env, &node.identity).await?;
-        for ca_file in ca_files(config) {
-            self.env.disk.read(ca_file.as_ref(), 1).await?;
-        }
         node.wal.check_files(&self.env, depth).await?;
         let mut groups = vec![(CONTROL_GROUP, node.control.status())];
         let mut cells = node.cells.all();
@@ -110,16 +107,4 @@ impl RestartCheck {
         }
         Ok(())
     }
-}
-
-/// Returns the CA files that a start loads.
-fn ca_files(config: &Config) -> Vec<&str> {
-    let files = [
-        Some(&config.webhooks.ca_file),
-        (!config.intake.hook.is_empty()).then_some(&config.intake.hook_ca_file),
-        (!config.telemetry.otlp.is_empty()).then_some(&config.telemetry.otlp_ca_file),
-        (!config.oidc.issuer.is_empty()).then_some(&config.oidc.ca_file),
-        (config.tls.api_mode() == ApiTlsMode::Acme).then_some(&config.tls.acme_ca_file),
-    ];
-    files.into_iter().flatten().map(String::as_str).filter(|file| !file.is_empty()).collect()
 }

@@ -34,7 +34,7 @@ pub use node_keys::NodeKeys;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use config::{Config, ConfigProblem};
+use config::{ApiTlsMode, Config, ConfigProblem};
 use control_plane::BootstrapSpec;
 use platform::Env;
 use storage::{DataDir, JournalOptions, NodeIdentity, WalOptions};
@@ -168,7 +168,22 @@ pub async fn check_member_files(
     data_format::check(env, dir).await?;
     check_recorded_conflict(config, env).await?;
     certificates::Credentials::load(env, dir, identity).await?;
+    for ca_file in ca_files(config) {
+        env.disk.read(ca_file.as_ref(), 1).await?;
+    }
     api_tls::check_files(config, env).await.map_err(NodeError::Certificate)
+}
+
+/// Returns the CA files that a start loads.
+fn ca_files(config: &Config) -> Vec<&str> {
+    let files = [
+        Some(&config.webhooks.ca_file),
+        (!config.intake.hook.is_empty()).then_some(&config.intake.hook_ca_file),
+        (!config.telemetry.otlp.is_empty()).then_some(&config.telemetry.otlp_ca_file),
+        (!config.oidc.issuer.is_empty()).then_some(&config.oidc.ca_file),
+        (config.tls.api_mode() == ApiTlsMode::Acme).then_some(&config.tls.acme_ca_file),
+    ];
+    files.into_iter().flatten().map(String::as_str).filter(|file| !file.is_empty()).collect()
 }
 
 /// Checks that no earlier run found the data directory to be rolled back or diverged. Does not lock
