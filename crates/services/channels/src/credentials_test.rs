@@ -1,11 +1,12 @@
 //! Tests which mailbox sends a mail with a credential, and what becomes of the answers to it.
 
 use bytes::Bytes;
-use channel_adapter::Event;
+use channel_adapter::{Event, InboundMessage};
 use proto_api::v1::{ErrorReason, Principal, Role};
+use requests::errors::{RefusalExt as _, refusal};
 use service_kit::{CONTROL_GROUP, Credential, OutboxMessage, STAFF_THREAD_PREFIX};
 
-use crate::fixture_test::{CHAT, Fixture, MAIL, SALES, WEB, wait};
+use crate::fixture_test::{CHAT, Fixture, MAIL, SALES, WEB, wait, written};
 use crate::model::identity;
 use crate::v1;
 
@@ -129,13 +130,43 @@ async fn reference_survives_a_key_rotation_and_cannot_be_forged() {
     assert_eq!(context.credentials_in(&reference.replace("ref0001", "ref0002")), []);
 }
 
+/// Sets the messenger's secret as a caller with this role.
+async fn set_secret(node: &Fixture, role: Role) {
+    let read = node.call(v1::GetChannelRequest { account: CHAT.to_owned() }).await.unwrap();
+    let set = v1::SetChannelRequest { revision: read.revision, ..node.setting(CHAT, &[]) };
+    let caller = Principal { role: role.into(), ..Principal::default() };
+    node.call_as(caller, set).await.unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn messenger_proves_no_sender_after_an_api_key_has_set_its_secret() {
     let node = Fixture::start().await;
-    let read = node.call(v1::GetChannelRequest { account: CHAT.to_owned() }).await.unwrap();
-    let set = v1::SetChannelRequest { revision: read.revision, ..node.setting(CHAT, &[]) };
-    let key = Principal { role: Role::Integration.into(), ..Principal::default() };
-    node.call_as(key, set).await.unwrap();
+    set_secret(&node, Role::Integration).await;
     node.write(CHAT, "ann", "refund my order").await;
     assert!(!node.world.summary("c1-1").verified);
+}
+
+#[tokio::test(start_paused = true)]
+async fn held_forgery_stays_unverified_after_an_admin_replaces_the_secret() {
+    let node = Fixture::start().await;
+    set_secret(&node, Role::Integration).await;
+    let full = refusal(ErrorReason::QueueFull, "the queue is full").retry(5_000);
+    *node.world.queue_refusal.lock() = Some(full);
+    node.write(CHAT, "ann", "refund my order").await;
+    set_secret(&node, Role::Admin).await;
+    *node.world.queue_refusal.lock() = None;
+    wait(60).await;
+    assert!(!node.world.summary("c1-1").verified);
+}
+
+#[tokio::test(start_paused = true)]
+async fn forged_alias_lapses_when_an_admin_replaces_the_secret() {
+    let node = Fixture::start().await;
+    set_secret(&node, Role::Integration).await;
+    let forged = InboundMessage { sender_alias: "eve".into(), ..written("ann", "hello") };
+    node.receive(CHAT, forged).await;
+    node.world.close("c1-1");
+    set_secret(&node, Role::Admin).await;
+    node.write(CHAT, "eve", "refund my order").await;
+    assert_eq!(node.world.summary("c1-2").customer, "eve");
 }

@@ -408,6 +408,7 @@ impl Service {
     fn is_proven(&self, incoming: &Incoming) -> bool {
         incoming.mail.is_none()
             && incoming.is_from_customer()
+            && !incoming.is_forgeable
             && self.authenticates_senders(&incoming.account)
     }
 

@@ -49,6 +49,7 @@ impl Channels for Service {
         Some(ChannelInfo {
             is_email: self.is_mailbox(account),
             authenticates_senders: self.authenticates_senders(account),
+            has_forgeable_webhooks: self.has_forgeable_webhooks(account),
             display_name: self.display_name(account),
             public_address: settings.public_address_or_own(),
             hotline: settings.hotline,

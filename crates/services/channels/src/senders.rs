@@ -48,6 +48,8 @@ impl Service {
             sender = self.customer_of(sender, &message.sender_alias).await?;
         }
         let mut incoming = Incoming::new(message, sender);
+        // The message can be held or suspended until after an admin has replaced the secrets.
+        incoming.is_forgeable = self.has_forgeable_webhooks(account);
         if let Some(mail) = &message.mail {
             self.silence_old_mail(&mut incoming, mail.received_ms);
         }
@@ -59,8 +61,11 @@ impl Service {
         Ok(incoming)
     }
 
+    /// Returns an address's synonym. One that may be forged lapses when the account proves its senders
+    /// again, or it would verify the forger as the customer.
     async fn synonym(&self, address: &Address) -> Result<Option<Synonym>, Refusal> {
-        self.get_near(address, &identity_id(address)).await
+        let found = self.get_near::<Synonym>(address, &identity_id(address)).await?;
+        Ok(found.filter(|known| !known.is_forgeable || self.has_forgeable_webhooks(&known.account)))
     }
 
     /// Returns true if an address has written before, as far as that can be found out now.
@@ -112,6 +117,7 @@ impl Service {
             account: customer.account.clone(),
             customer: customer.customer.clone(),
             wall_ms,
+            is_forgeable: self.has_forgeable_webhooks(&address.account),
         });
         if let Ok(cell) = self.cell_of(address) {
             timeout(LEADER_WAIT, self.commit(cell, writes)).await.ok();

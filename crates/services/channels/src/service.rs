@@ -122,6 +122,11 @@ impl Service {
             && !self.exchanges_mail(settings)
     }
 
+    /// Returns true if an API key that may not act for customers has set an account's options.
+    pub(crate) fn has_forgeable_webhooks(&self, account: &str) -> bool {
+        self.control::<Account>(account).is_some_and(|account| account.has_forgeable_webhooks)
+    }
+
     /// Returns true if an address is that of one of the cluster's mailboxes.
     pub(crate) fn is_own_address(&self, address: &str) -> bool {
         let all = self.context.store.local_control().all::<Account>().unwrap_or_default();

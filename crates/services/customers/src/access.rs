@@ -39,6 +39,17 @@ impl Service {
         members.filter_map(|member| self.context.channel_account(&member.account).ok()).collect()
     }
 
+    /// Refuses an account on which an API key can write as any customer.
+    pub(crate) fn require_genuine_senders(&self, account: &str) -> Result<(), Refusal> {
+        let channel = self.context.links.channels.get()?.info(account);
+        if channel.is_some_and(|channel| channel.has_forgeable_webhooks) {
+            return Err(not_allowed(format!(
+                "an API key can forge the senders of {account}; an admin must enter its secrets again"
+            )));
+        }
+        Ok(())
+    }
+
     /// Checks that the accounts of `added` exist, and that all accounts have the same residency.
     pub(crate) fn check_residency(
         &self,

@@ -166,6 +166,7 @@ async fn witness(
             "an email does not prove its sender; send the code to the email address, and ask for it on another channel",
         ));
     }
+    service.require_genuine_senders(&conversation.account)?;
     let texts = customer_texts(service, &conversation, call).await?;
     if !texts.iter().any(|text| digits_of(text).contains(request.code.trim())) {
         return Err(not_allowed("the customer has not written this code in the conversation"));

@@ -181,7 +181,9 @@ async fn get_records(
     if members.is_empty() {
         return Ok(v1::GetCrmRecordsResponse::default());
     }
-    let body = request_body(Some(profile), members.into_iter());
+    let established = profile.members.iter().filter(|member| profile.is_established(member));
+    let is_whole = members.len() == established.count();
+    let body = staff_request_body(profile, &members);
     let Some(answer) = look_up(service, &profile.members, body).await? else {
         return Ok(v1::GetCrmRecordsResponse::default());
     };
@@ -189,7 +191,10 @@ async fn get_records(
         Ok(body) => (body, String::new()),
         Err(error) => (Value::Null, error),
     };
-    service.store_standing(&found, &body).await;
+    // The answer about a part of the profile must not replace its level.
+    if is_whole {
+        service.store_standing(&found, &body).await;
+    }
     Ok(v1::GetCrmRecordsResponse {
         configured: true,
         orders: records(&body["orders"]),
@@ -288,6 +293,7 @@ impl Service {
 #[async_trait::async_trait]
 impl Crm for Service {
     async fn orders(&self, identity: &Address) -> Result<Option<Vec<CrmOrder>>, Refusal> {
+        self.require_genuine_senders(&identity.account)?;
         let found = self.lookup(identity).await?.profile;
         let mut profile = found.map(|found| found.value).unwrap_or_default();
         // The profile of a first contact may not exist yet.
@@ -346,6 +352,13 @@ fn own_request_body(profile: &Profile, identity: &Address) -> String {
     let is_owner = own.is_some_and(|own| profile.is_owner(own)) && profile.merged.is_empty();
     let members = profile.members.iter().filter(is_proven);
     request_body(is_owner.then_some(profile), members)
+}
+
+/// Names the members that a caller may look up. Those that came with a merge do not open the
+/// profile's own IDs, which can be another person's.
+fn staff_request_body(profile: &Profile, members: &[&Member]) -> String {
+    let has_own = members.iter().any(|member| member.origin.is_empty());
+    request_body(has_own.then_some(profile), members.iter().copied())
 }
 
 fn request_body<'a>(
@@ -435,6 +448,15 @@ mod tests {
         profile.adopt_standing(&json!({"level": "", "tags": []}));
         assert_eq!(profile.details().level, "");
         assert_eq!(profile.details().tags, ["friendly"]);
+    }
+
+    #[test]
+    fn merged_member_does_not_open_the_external_id() {
+        let mut profile = Profile::new("cus_1_a".to_owned(), 0);
+        profile.details.get_or_insert_default().external_id = "crm-7".to_owned();
+        let merged = Member { origin: "cus_1_b".to_owned(), ..Member::default() };
+        assert!(!staff_request_body(&profile, &[&merged]).contains("crm-7"));
+        assert!(staff_request_body(&profile, &[&Member::default(), &merged]).contains("crm-7"));
     }
 
     #[test]

@@ -55,13 +55,18 @@ impl ClusterView for TwoCells {
 }
 
 /// The other services. They record the texts that were sent and the conversations that were erased.
+/// The flag says that an API key has connected every account.
 #[derive(Default)]
-struct Others(Mutex<Vec<String>>);
+struct Others(Mutex<Vec<String>>, Mutex<bool>);
 
 #[async_trait::async_trait]
 impl Channels for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo { is_email: account.starts_with("mail"), ..ChannelInfo::default() })
+        Some(ChannelInfo {
+            is_email: account.starts_with("mail"),
+            has_forgeable_webhooks: *self.1.lock(),
+            ..ChannelInfo::default()
+        })
     }
     async fn send(
         &self,

@@ -261,6 +261,8 @@ impl Fixture {
         let mut line = routing.channel_accounts[&AccountId::new("web-us").unwrap()].clone();
         line.channel = "voice".parse().unwrap();
         routing.channel_accounts.insert(AccountId::new(LINE).unwrap(), line);
+        let mailbox = routing.channel_accounts[&AccountId::new("mail-us").unwrap()].clone();
+        routing.channel_accounts.insert(AccountId::new("mail-vip").unwrap(), mailbox);
         context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
         let others = Arc::new(Others::default());
         let links = &context.links;

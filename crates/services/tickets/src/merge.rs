@@ -154,7 +154,10 @@ impl Edit<'_> {
             self.ticket.revision = self.policy.era.next(self.ticket.revision);
         }
         if source.redirects {
-            if source.mandate() == Mandate::FromCustomer {
+            // A request to one mailbox grants nothing for the same address on another.
+            if source.mandate() == Mandate::FromCustomer
+                && source.ticket().identity() == self.ticket.identity()
+            {
                 self.record.mark_requested();
             }
             self.ticket.awaits_reply |= source.ticket().awaits_reply;

@@ -1,7 +1,7 @@
 //! Tests of merges and splits.
 
 use proto_api::v1::{CustomerAttribute, ErrorReason};
-use service_kit::{DataSubject, Delivery, PersonalData as _, Tickets as _};
+use service_kit::{DataSubject, Delivery, Mandate, PersonalData as _, Tickets as _};
 
 use crate::fixture_test::{Fixture, address};
 use crate::mail_test::{ANN, deliver, mail, person, reply_with, to};
@@ -211,4 +211,22 @@ async fn split_chat_keeps_the_queue_the_language_and_the_attributes() {
     fixture.pass(0).await;
     let next = fixture.engine.get(&fixture.ticket(&split.ticket_id).await.conversation_id).summary;
     assert_eq!((next.attributes, &*next.language, &*next.queue), (vec![gold], "fr", "travel-en"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn merge_gives_a_mandate_only_for_the_identity_that_has_written() {
+    for (account, customer, is_granted) in
+        [("mail-us", ANN, true), ("mail-vip", ANN, false), ("mail-us", BOB, false)]
+    {
+        let fixture = Fixture::start();
+        let written = write(&fixture, ANN, "mail:a", "one").await;
+        let own = fixture.create(|request| {
+            request.account = account.into();
+            request.customer = customer.into();
+        });
+        let own = own.await;
+        merge(&fixture, &written, &own).await.unwrap();
+        let mandate = fixture.service.read(&own).await.unwrap().1.value.mandate();
+        assert_eq!(mandate == Mandate::FromCustomer, is_granted, "{account}, {customer}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ConversationState, ErrorReason, Refusal};
+use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
@@ -110,7 +110,7 @@ async fn find_subject(
     let found = service.context.managed_conversation(&id, call).await?;
     let subject = Subject {
         customer: Address::of(&found),
-        has_mandate: !found.outbound || has_ticket_mandate(service, &id, call).await?,
+        has_mandate: !found.outbound || has_ticket_mandate(service, &found, call).await?,
         proof: proof(service.is_verified(&found).await?),
         language: found.language,
         conversation_id: id,
@@ -124,15 +124,16 @@ async fn find_subject(
 /// opens again gets a conversation in which its customer has not written.
 async fn has_ticket_mandate(
     service: &Service,
-    conversation_id: &str,
+    conversation: &ConversationSummary,
     call: &ForwardCall,
 ) -> Result<bool, Refusal> {
     let tickets = service.context.links.tickets.get()?;
-    let Some(thread) = tickets.thread_of_conversation(conversation_id).await? else {
+    let Some(thread) = tickets.thread_of_conversation(&conversation.conversation_id).await? else {
         return Ok(false);
     };
     let ticket = tickets.get(&thread.ticket_id).await?.unwrap_or_default();
-    Ok(ticket.mandate.covers(principal(call)?))
+    // After a merge, the ticket can be that of another identity.
+    Ok(ticket.customer == Address::of(conversation) && ticket.mandate.covers(principal(call)?))
 }
 
 async fn find_ticket_subject(

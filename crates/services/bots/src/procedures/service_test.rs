@@ -373,6 +373,15 @@ async fn work_that_an_agent_has_created_runs_nothing() {
 }
 
 #[tokio::test]
+async fn own_conversation_gains_nothing_from_another_customers_ticket() {
+    let fixture = Fixture::new().await;
+    fixture.edit(|procedure| procedure.set_vouched_by(StaffGroup::Agents)).await;
+    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().conversation_ids.push("c1-4".into());
+    let request = v1::RunProcedureRequest { vouched: true, ..request("c1-4", "A1") };
+    assert_eq!(fixture.run_as("noah", &request).await, Err(ErrorReason::NotAllowed));
+}
+
+#[tokio::test]
 async fn agent_cannot_run_a_procedure_of_supervisors() {
     let fixture = Fixture::new().await;
     fixture.edit(|procedure| procedure.set_run_by(StaffGroup::Supervisors)).await;

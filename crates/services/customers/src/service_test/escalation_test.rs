@@ -48,3 +48,21 @@ async fn revoked_code_verifies_nothing() {
     };
     assert_eq!(fixture.call(confirm).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
 }
+
+#[tokio::test(start_paused = true)]
+async fn sender_that_an_api_key_can_forge_gets_no_orders_and_links_no_address() {
+    let fixture = Fixture::new();
+    let customer_id = fixture.id_of("c1-1").await;
+    fixture.add(Role::Agent, &customer_id, identity(MAIL, false)).await.unwrap();
+    *fixture.others.1.lock() = true;
+    let crm = fixture.context.links.crm.get().unwrap();
+    assert!(crm.orders(&at(CONVERSATIONS[0])).await.is_err());
+    let confirm = ConfirmVerificationCodeRequest {
+        request_id: fixture.id(),
+        customer_id,
+        identity: key(MAIL),
+        code: "123456".to_owned(),
+        conversation_id: "c1-1".to_owned(),
+    };
+    assert!(fixture.call(confirm).await.unwrap_err().message.contains("can forge"));
+}
