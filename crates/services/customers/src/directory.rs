@@ -58,7 +58,8 @@ pub(crate) async fn within_lease<T>(
     done.unwrap_or_else(|_| Err(outcome_unknown()))
 }
 
-/// An identity's pointer in the latest cell that has one, with that cell, and the profile that has the identity.
+/// An identity's pointer in the latest cell that has one, with that cell, and the profile that has
+/// the identity.
 pub(crate) struct Lookup {
     pub(crate) pointer: Option<(u32, Stored<Pointer>)>,
     pub(crate) profile: Option<Stored<Profile>>,

@@ -9,8 +9,9 @@
 //! Invariant: every step can be repeated, and a job drops its identities before it asks for the purge.
 //!
 //! Invariant: an erasure never reaches data that was written after it reported success. A deposed
-//! leader can still run a pass, so the job closes its [`Fence`] before it completes. The engine dates
-//! a later conversation after the tombstone, whatever its own clock shows.
+//! leader can still run a pass, so the job closes its [`Fence`] before it completes. It also waits
+//! for the other jobs that have one of its identities. The engine dates a later conversation after the
+//! tombstone, whatever its own clock shows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +24,14 @@ use requests::errors::internal;
 use requests::validate;
 use service_kit::erasures::{Tombstone, Unlisted};
 use service_kit::{
-    Address, DAY_MS, DataSubject, Entity as _, Event, Fence, ServiceContext, Stored, Timer,
+    Address, DAY_MS, DataSubject, Entity as _, Event, Fence, Scan, ServiceContext, Stored, Timer,
     Transaction,
 };
 use tokio::time::sleep;
 
 use crate::Service;
 use crate::directory::busy;
-use crate::model::{cell_of, hash_of};
+use crate::model::{IDENTITIES_MAX, cell_of, hash_of};
 use crate::stored::{ErasedIdentity, ErasureJob, Pointer, Profile};
 
 const CONCURRENT_ENDS: usize = 32;
@@ -39,10 +40,13 @@ const REMEMBERED_MAX: usize = 200;
 /// How often a caller looks whether a job has completed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+const _: () = assert!(IDENTITIES_MAX <= records::limits::INDEX_KEYS_MAX);
+
 service_kit::entity!(|job| ErasureJob {
     kind: "customer_erasure",
     reserved: true,
     id: job.id.clone(),
+    index_keys: job.identity_hashes.clone(),
     due_at_ms: job.created_wall_ms.max(1),
 });
 
@@ -66,6 +70,7 @@ impl ErasureJob {
             id: hash_of(identity),
             profile_id: String::new(),
             identities: vec![ErasedIdentity::new(identity.clone())],
+            identity_hashes: vec![hash_of(identity)],
             principal,
             created_wall_ms: context.now_ms(),
             fence_id: context.env.random.uuid(),
@@ -81,6 +86,7 @@ impl ErasureJob {
             id: profile.id.clone(),
             profile_id: profile.id.clone(),
             identities: profile.identities().into_iter().map(ErasedIdentity::new).collect(),
+            identity_hashes: profile.identities().iter().map(hash_of).collect(),
             principal,
             created_wall_ms: context.now_ms(),
             fence_id: context.env.random.uuid(),
@@ -115,11 +121,10 @@ impl Timer for Eraser {
         if !job.value.identities.is_empty() {
             fence.guard(Box::pin(service.run_pass(cell, &mut job))).await?;
         }
-        if !job.value.identities.is_empty() {
+        if !job.value.identities.is_empty() || !Box::pin(service.close_fences(&job.value)).await? {
             // The timer fires again.
             return Ok(());
         }
-        fence.close().await?;
         service.context.store.request_purge(service.context.now_ms()).await?;
         let mut writes = Transaction::default();
         writes.require_unchanged(&job).delete::<ErasureJob>(&job.value.id);
@@ -139,6 +144,27 @@ impl Service {
         while !matches!(self.context.store.get::<ErasureJob>(cell, id).await, Ok(None)) {
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Closes the fences of a job that has dropped its identities, and of the other jobs that had one
+    /// of them. Returns false, and closes none, while one of those is still erasing.
+    async fn close_fences(&self, job: &ErasureJob) -> Result<bool, Refusal> {
+        let mut scans = Vec::new();
+        for hash in &job.identity_hashes {
+            let scan = Scan::index_key(ErasureJob::KIND, hash);
+            scans.push(self.context.store.scan_cells::<ErasureJob>(scan));
+        }
+        let mut fence_ids = BTreeSet::from([job.fence_id.clone()]);
+        for (_, other) in try_join_all(scans).await?.into_iter().flatten() {
+            if !other.identities.is_empty() {
+                return Ok(false);
+            }
+            fence_ids.insert(other.fence_id);
+        }
+        for id in fence_ids {
+            Fence::new(&self.context, &id).close().await?;
+        }
+        Ok(true)
     }
 
     /// Commits `writes` together with the changes that were made to `job`.

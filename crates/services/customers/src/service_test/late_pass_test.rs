@@ -1,4 +1,4 @@
-//! Tests of a deposed leader that continues an erasure after another node has completed it.
+//! Tests that neither a deposed leader nor a second job erases after an erasure has succeeded.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -17,6 +17,21 @@ struct Notes {
     stalled_call: usize,
     has_stalled: Notify,
     resume: Notify,
+}
+
+impl Notes {
+    fn register(fixture: &Fixture, stalled_call: usize) -> Arc<Self> {
+        let notes = Arc::new(Self {
+            store: fixture.context.store.clone(),
+            calls: AtomicUsize::new(0),
+            stalled_call,
+            has_stalled: Notify::new(),
+            resume: Notify::new(),
+        });
+        let data = Arc::downgrade(&(notes.clone() as Arc<dyn PersonalData>));
+        fixture.context.links.personal_data.lock().push(data);
+        notes
+    }
 }
 
 #[async_trait::async_trait]
@@ -39,28 +54,23 @@ impl PersonalData for Notes {
     }
 }
 
+fn erasure_of_bob() -> EraseCustomerRequest {
+    EraseCustomerRequest {
+        request_id: "erase-bob".to_owned(),
+        customer_id: String::new(),
+        reason: "request 13".to_owned(),
+        identity: key(BOB),
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn late_pass_of_a_completed_erasure_changes_nothing() {
     // The pass stalls before it starts, before the tombstones, or after them.
     for stalled_call in [None, Some(0), Some(1)] {
         let fixture = Fixture::new();
         let store = &fixture.context.store;
-        let notes = Arc::new(Notes {
-            store: store.clone(),
-            calls: AtomicUsize::new(0),
-            stalled_call: stalled_call.unwrap_or(usize::MAX),
-            has_stalled: Notify::new(),
-            resume: Notify::new(),
-        });
-        let data = Arc::downgrade(&(notes.clone() as Arc<dyn PersonalData>));
-        fixture.context.links.personal_data.lock().push(data);
-        let erase = fixture.call(EraseCustomerRequest {
-            request_id: fixture.id(),
-            customer_id: String::new(),
-            reason: "request 13".to_owned(),
-            identity: key(BOB),
-        });
-        let mut erase = Box::pin(erase);
+        let notes = Notes::register(&fixture, stalled_call.unwrap_or(usize::MAX));
+        let mut erase = Box::pin(fixture.call(erasure_of_bob()));
         assert!(futures::poll!(&mut erase).is_pending());
         let job = records::Query::Get(records::Key::new(ErasureJob::KIND, &hash_of(&at(BOB))));
         let job = store.query(1, job, None).await.unwrap().records.remove(0);
@@ -92,4 +102,20 @@ async fn late_pass_of_a_completed_erasure_changes_nothing() {
         assert_eq!(tombstone.unwrap().value.erased_wall_ms, cutoff_ms);
         assert_eq!(result.unwrap_err().reason(), ErrorReason::Conflict);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasure_reports_no_success_while_another_job_erases_the_same_person() {
+    let fixture = Fixture::new();
+    let notes = Notes::register(&fixture, 0);
+    // The first job is in a cell that the account has left.
+    let mut writes = Transaction::default();
+    writes.create(&ErasureJob::of_identity(&at(BOB), "system".to_owned(), &fixture.context));
+    fixture.context.store.commit(2, writes).await.unwrap();
+    notes.has_stalled.notified().await;
+
+    let refused = fixture.call(erasure_of_bob()).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::OutcomeUnknown);
+    notes.resume.notify_one();
+    fixture.call(erasure_of_bob()).await.unwrap();
 }
