@@ -4,6 +4,9 @@
 //! copy of its secret. Reads and deletions try all such buckets, so they depend on no node's
 //! configuration, and also reach objects that an operator has copied from one to another. Deleting
 //! the copy of the secret gives a former bucket up.
+//!
+//! Invariant: a restored cluster deletes nothing in the buckets of its original, which may still be
+//! running, until it is configured for one of them. It then inherits them all.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -97,6 +100,7 @@ impl Bucket {
         let access = self.configured()?.ok_or_else(missing)?;
         let client = self.client(&access).await.map_err(failed)?;
         client.put(&access.bucket.path(blob), bytes.into()).await.map_err(failed)?;
+        self.inherit().await?;
         self.remember(&access).await
     }
 
@@ -123,6 +127,7 @@ impl Bucket {
 
     /// Deletes an object from every bucket. One that fails does not stop the others.
     pub(crate) async fn remove(&self, blob: &str) -> Result<(), Refusal> {
+        self.inherit().await?;
         self.check_knows_all_buckets().await?;
         let mut results = BTreeMap::<String, io::Result<()>>::new();
         for access in self.accesses()? {
@@ -132,17 +137,46 @@ impl Bucket {
             }
         }
         for (id, result) in results {
-            let advice = format!("if it is gone, run `antiphon secret delete {SECRET_NAME}-{id}`");
+            let advice = format!("to give it up, run `antiphon secret delete {SECRET_NAME}-{id}`");
             result.map_err(|error| failed(format!("{error}; {advice}")))?;
         }
         Ok(())
     }
 
     async fn remove_from(&self, access: &Access, blob: &str) -> io::Result<()> {
+        if access.bucket.cluster_id != self.context.cluster_id {
+            return Err(io::Error::other(format!(
+                "{} belongs to the cluster that this one was made from; to take it over, set \
+                 attachments.bucket to it",
+                access.bucket.url
+            )));
+        }
         match self.client(access).await?.delete(&access.bucket.path(blob)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Takes over the buckets of the cluster that has used the configured one before.
+    async fn inherit(&self) -> Result<(), Refusal> {
+        let Some(Access { bucket: own, .. }) = self.configured()? else {
+            return Ok(());
+        };
+        let store = &self.context.store;
+        let known = store.local_control().get::<UsedBucket>(&own.id())?;
+        let Some(known) = known.filter(|known| known.value.cluster_id != own.cluster_id) else {
+            return Ok(());
+        };
+        let mut writes = Transaction::default();
+        for used in store.local_control().all::<UsedBucket>()? {
+            if used.value.cluster_id == known.value.cluster_id {
+                let cluster_id = own.cluster_id.clone();
+                writes.update(&used, &UsedBucket { cluster_id, ..used.value.clone() });
+            }
+        }
+        writes.use_reserve();
+        // A conflict means that another node has done the same.
+        store.commit(CONTROL_GROUP, writes).await.map(drop)
     }
 
     /// Fails if the local replica lacks a bucket, in which a deletion would leave its object.
@@ -168,6 +202,7 @@ impl Bucket {
             region: config.region.clone(),
             access_key_id: config.access_key_id.clone(),
             ca_file: config.ca_file.clone(),
+            cluster_id: self.context.cluster_id.clone(),
         };
         let secret = self.context.vault.get(&format!("secret/{SECRET_NAME}"))?;
         Ok(secret.map(|secret| Access { bucket, secret }))
@@ -191,6 +226,7 @@ impl Bucket {
             if let Some(rotated) = &mut rotated {
                 rotated.bucket.url.clone_from(&bucket.url);
                 rotated.bucket.region.clone_from(&bucket.region);
+                rotated.bucket.cluster_id.clone_from(&bucket.cluster_id);
             }
             for access in std::iter::once(Access { bucket, secret }).chain(rotated) {
                 if !accesses.contains(&access) {

@@ -92,3 +92,19 @@ async fn objects_are_read_and_deleted_after_the_prefix_and_the_provider_have_cha
     }
     assert!(first.paths.lock().is_empty() && second.paths.lock().is_empty());
 }
+
+#[tokio::test]
+async fn restored_copy_deletes_in_the_buckets_of_its_original_only_if_configured_for_one() {
+    let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
+    let provider = Provider::start(&context, "KEY").await;
+    for (url, blob) in [("s3://former", "a"), ("s3://files", "b")] {
+        provider.configure(&context, url).await.put(blob, "x".into()).await.unwrap();
+    }
+    let copy = ServiceContext { cluster_id: "copy".to_owned(), ..context.clone() };
+    for bucket in [Bucket::new(&copy), provider.configure(&copy, "s3://staging").await] {
+        bucket.remove("a").await.unwrap_err();
+        assert_eq!(bucket.get("a", 1).await.unwrap(), "x");
+    }
+    provider.configure(&copy, "s3://files").await.remove("a").await.unwrap();
+    assert_eq!(provider.paths.lock().len(), 1);
+}

@@ -145,7 +145,9 @@ impl Service {
         for mark in self.context.store.scan_values::<Mark>(CONTROL_GROUP, scan).await? {
             // The settings and the catalog have newer credentials than the mark.
             let known = required.iter().find(|known| destination_id(known) == mark.destination_id);
-            let former = mark.destination.as_ref();
+            // A test copy must not list its erasures where a restore of its original would read them.
+            let is_own = mark.cluster_id == self.context.cluster_id;
+            let former = mark.destination.as_ref().filter(|_| is_own);
             let former =
                 former.filter(|former| residency_problem(cell, &residency, former).is_none());
             let Some(destination) = known.copied().or(former).cloned() else {

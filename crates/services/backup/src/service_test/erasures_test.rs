@@ -3,11 +3,10 @@
 use service_kit::erasures::{Tombstone, Unlisted};
 
 use super::*;
+use crate::stored::Mark;
 
-#[tokio::test(start_paused = true)]
-async fn backup_in_a_former_destination_learns_of_later_erasures() {
-    let node = Fixture::with(settings()).await;
-    node.back_up().await;
+/// Changes the destination and erases a customer. Returns the erasures in the first destination.
+async fn erase_after_a_move(node: &Fixture) -> Vec<Tombstone> {
     let destination = Some(directory("/elsewhere"));
     node.configure(v1::BackupSettings { destination, keep_last: 1, ..settings() }).await.unwrap();
     node.back_up().await;
@@ -17,6 +16,29 @@ async fn backup_in_a_former_destination_learns_of_later_erasures() {
     node.context.store.commit(1, writes).await.unwrap();
     node.list().await;
     // The sources do not include the new destination.
-    let listed = node.read(node.key()).await.unwrap().later_erasures().await.unwrap();
-    assert_eq!(listed, [tombstone]);
+    node.read(node.key()).await.unwrap().later_erasures().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_in_a_former_destination_learns_of_later_erasures() {
+    let node = Fixture::with(settings()).await;
+    node.back_up().await;
+    assert_eq!(erase_after_a_move(&node).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_copy_lists_erasures_at_its_originals_destination_only_after_using_it() {
+    for has_used_it in [false, true] {
+        let node = Fixture::with(settings()).await;
+        node.back_up().await;
+        let store = &node.context.store;
+        let marks = store.local_control().all::<Mark>().unwrap();
+        let mut writes = service_kit::Transaction::default();
+        writes.put(&Mark { cluster_id: "original".to_owned(), ..marks[0].value.clone() });
+        store.commit(service_kit::CONTROL_GROUP, writes).await.unwrap();
+        if has_used_it {
+            node.back_up().await;
+        }
+        assert_eq!(erase_after_a_move(&node).await.len(), usize::from(has_used_it));
+    }
 }
