@@ -78,12 +78,7 @@ impl ClusterView for LocalCluster {
 
     fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
         let state = self.control.latest();
-        let known = AccountId::new(account).map(|account| state.account_cells(&account));
-        let mut cells = Vec::from_iter(known.unwrap_or_default().iter().map(|cell| cell.0));
-        if cells.is_empty() {
-            // This replica may not have learned of the account yet.
-            cells.extend(state.cells.iter().filter(|(_, cell)| cell.running).map(|(id, _)| id.0));
-        }
+        let cells = Vec::from_iter(state.cells_to_search(account).iter().map(|cell| cell.0));
         if cells.is_empty() {
             return Err(requests::errors::forming("the first cell"));
         }
@@ -92,7 +87,11 @@ impl ClusterView for LocalCluster {
 
     fn account_residency(&self, account: &str) -> Option<Residency> {
         let state = self.control.latest();
-        Some(state.accounts.get(&AccountId::new(account).ok()?)?.residency.clone())
+        let account = AccountId::new(account).ok()?;
+        let config = &state.routing_configs.last()?.config;
+        let current = config.channel_accounts.get(&account).map(|found| &found.residency);
+        let last = state.accounts.get(&account).map(|history| &history.residency);
+        current.or(last).cloned()
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {

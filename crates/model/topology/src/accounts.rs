@@ -30,6 +30,32 @@ impl ControlState {
         self.accounts.get(account).map_or(&[], |history| &history.cells)
     }
 
+    /// Gives a history to the configured accounts that lack one, as in a snapshot that was written
+    /// without histories. Any cell may have served them.
+    pub(super) fn assume_missing_histories(&mut self) {
+        let Some(active) = self.routing_configs.last() else {
+            return;
+        };
+        for (account, config) in &active.config.channel_accounts {
+            self.accounts.entry(account.clone()).or_insert_with(|| AccountHistory {
+                cells: self.cells.keys().copied().collect(),
+                residency: config.residency.clone(),
+                reassigned_in: None,
+            });
+        }
+    }
+
+    /// Returns the cells in which to look for an account's data, starting with the latest. Without a
+    /// history, as on a replica that has yet to learn of the account, these are all running cells.
+    pub fn cells_to_search(&self, account: &str) -> Vec<CellId> {
+        let known = AccountId::new(account).map(|account| self.account_cells(&account));
+        let mut cells = known.unwrap_or_default().to_vec();
+        if cells.is_empty() {
+            cells.extend(self.cells.iter().filter(|(_, cell)| cell.running).map(|(id, _)| *id));
+        }
+        cells
+    }
+
     /// Brings the histories up to date after a change to the state. `earlier_version` is the version
     /// of the routing configuration before that change.
     pub(super) fn record_account_cells(&mut self, earlier_version: RoutingConfigVersion) {

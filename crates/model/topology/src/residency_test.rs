@@ -217,6 +217,24 @@ fn removed_account_keeps_restricting_its_cell() {
     assert_eq!(bench.control.state().residency_of(FIRST_CELL), restriction());
 }
 
+#[test]
+fn lifted_residency_frees_the_cell_and_keeps_the_history() {
+    let mut bench = with_restricted_cell();
+    bench.submit(apply("p2", 1, small_config())).expect("the configuration is accepted");
+    assert!(bench.control.state().residency_of(FIRST_CELL).is_anywhere());
+    assert_eq!(bench.control.state().account_cells(&web()), [FIRST_CELL]);
+}
+
+#[test]
+fn account_without_a_history_is_looked_for_in_every_cell() {
+    let mut bench = with_restricted_cell();
+    let state = ControlState { accounts: BTreeMap::new(), ..bench.control.state().clone() };
+    assert_eq!(state.cells_to_search("web-de"), [FIRST_CELL, CellId(2)]);
+    bench.control = crate::ControlStateMachine::from_state(state);
+    bench.submit(apply("p2", 1, small_config())).expect("the configuration is accepted");
+    assert_eq!(bench.control.state().account_cells(&web()), [FIRST_CELL, CellId(2)]);
+}
+
 /// Returns an arbitrary round-trip time to a site.
 fn rtt_ms(to: &str, by: u8) -> u32 {
     u32::from(to.as_bytes()[0]) * u32::from(by) % 300

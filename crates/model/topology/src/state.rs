@@ -371,11 +371,12 @@ impl ControlStateMachine {
         }
         match decided {
             Ok((outcome, events)) => {
-                let earlier_version = self.state.routing_config_version();
-                for event in &events {
-                    self.evolve(event);
-                }
                 if !events.is_empty() {
+                    let earlier_version = self.state.routing_config_version();
+                    self.state.assume_missing_histories();
+                    for event in &events {
+                        self.evolve(event);
+                    }
                     self.state.record_account_cells(earlier_version);
                 }
                 ControlApplied { reply: Ok(outcome), events }
@@ -406,6 +407,7 @@ impl ControlStateMachine {
         node: NodeRecord,
         restored_cells: BTreeSet<CellId>,
     ) -> NodeId {
+        self.state.assume_missing_histories();
         let id = self.state.next_node;
         self.state.nodes.insert(id, node);
         self.state.next_node = NodeId(id.0.saturating_add(1));

@@ -48,10 +48,7 @@ impl Spool {
     async fn tombstone(&self, spooled: &SpoolRecord) -> Result<Option<Tombstone>, Refusal> {
         let (account, customer) = store::customer_of(spooled);
         let id = identity_id(account, customer);
-        let Ok(account) = account.parse() else {
-            return Ok(None);
-        };
-        let cells = self.0.control.latest().account_cells(&account).to_vec();
+        let cells = self.0.control.latest().cells_to_search(account);
         let mut tombstones = Vec::new();
         for cell in cells {
             match self.0.cells.read_record(cell, TOMBSTONE, &id).await {

@@ -142,7 +142,8 @@ async fn data_is_found_after_its_account_is_moved_removed_and_added_again() {
     company.assert_found(&first).await;
     let second = company.visitor().await;
     let other_tenant = format!("tenant = \"other\"\n{}", config_at("fra"));
-    for toml in [SAMPLE.to_owned(), config_at("iad"), other_tenant] {
+    let restricted = format!("{}residency = [\"fra\", \"iad\", \"sha\"]\n", config_at("sha"));
+    for toml in [restricted, SAMPLE.to_owned(), config_at("iad"), other_tenant] {
         company.apply(toml).await;
         company.assert_found(&first).await;
         company.assert_found(&second).await;
