@@ -37,6 +37,12 @@ pub trait AdapterFactory: Send + Sync + 'static {
         false
     }
 
+    /// Returns the ID of the number or app that customers see, which outlasts a change of credentials.
+    /// Without one, all of the adapter's accounts count as the same sender.
+    fn sender_id(&self, _options: &std::collections::BTreeMap<String, String>) -> Option<String> {
+        None
+    }
+
     /// Validates the options and creates an adapter, without contacting the provider.
     ///
     /// # Errors

@@ -44,6 +44,7 @@ mod whatsapp_events_test;
 #[cfg(test)]
 mod whatsapp_test;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use channel_adapter::{Adapter, AdapterFactory, AdapterSpec, OptionError, Options};
@@ -83,7 +84,32 @@ impl AdapterFactory for Factory {
         self.spec
     }
 
+    fn sender_id(&self, options: &BTreeMap<String, String>) -> Option<String> {
+        let option = |name: &str| options.get(name).cloned();
+        match self.spec.name {
+            "custom" => option("api_url"),
+            "telegram" => option("bot_token")?.split_once(':').map(|(id, _)| id.to_owned()),
+            "twilio" => option("from"),
+            "wechat" => option("app_id"),
+            "whatsapp" => option("phone_number_id"),
+            // Weibo's options are all credentials.
+            _ => None,
+        }
+    }
+
     async fn build(&self, _account: &str, options: &Options, env: &Env) -> Created {
         (self.create)(Api::new(options, env).await?, options)
+    }
+}
+
+#[cfg(test)]
+mod sender_id_test {
+    use super::*;
+
+    #[test]
+    fn telegram_bot_is_identified_without_its_secret() {
+        let options = [("bot_token".to_owned(), "42:secret".to_owned())].into();
+        let factory = factory(&telegram::SPEC, telegram::create);
+        assert_eq!(factory.sender_id(&options).as_deref(), Some("42"));
     }
 }

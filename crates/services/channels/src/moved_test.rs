@@ -3,9 +3,9 @@
 use channel_adapter::{Consent, Event, InboundMessage, Suspended};
 use proto_api::v1::ErrorReason;
 use requests::errors::{RefusalExt as _, refusal};
-use service_kit::{CONTROL_GROUP, Transaction};
+use service_kit::{CONTROL_GROUP, CodeMessage, Credential, Transaction};
 
-use crate::fixture_test::{CHAT, Fixture, wait, written};
+use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
 use crate::model::{identity, identity_id};
 use crate::stored::{OptOut, Origin};
 use crate::v1::ListSuspendedMessagesRequest;
@@ -18,7 +18,11 @@ fn move_chat(node: &Fixture) {
 async fn opt_outs_reply_windows_and_sent_messages_are_remembered() {
     let node = Fixture::start().await;
     let channels = node.context.links.channels.get().unwrap();
-    let send = async |name, text| channels.send(&identity(CHAT, name), text, text).await;
+    let credential = &Credential::new(1, &["code"]);
+    let send = async |name: &str, text: &str| {
+        let code = CodeMessage { key: text, text, language: "en", credential };
+        channels.send(&identity(CHAT, name), code).await
+    };
     let stop = InboundMessage { consent: Some(Consent::Withdrawn), ..written("ann", "STOP") };
     node.receive(CHAT, stop).await;
     node.write(CHAT, "bob", "hello").await;
@@ -60,15 +64,32 @@ async fn new_message_waits_behind_one_that_is_held_in_the_former_cell() {
 
 #[tokio::test(start_paused = true)]
 async fn opt_out_under_a_former_name_of_the_account_lasts_until_start() {
+    check_opt_out_is_inherited("removed", None).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn opt_out_on_a_disconnected_account_follows_its_number() {
+    check_opt_out_is_inherited(WEB, None).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn opt_out_follows_a_number_that_its_account_has_replaced() {
+    check_opt_out_is_inherited(MAIL, Some("another number")).await;
+}
+
+/// Checks an opt-out on the account `former`, which had the origin of [`CHAT`] before `later_origin`.
+async fn check_opt_out_is_inherited(former: &str, later_origin: Option<&str>) {
     let node = Fixture::start().await;
     let store = &node.context.store;
     let origin = store.existing::<Origin>(CONTROL_GROUP, CHAT).await.unwrap().value;
     let mut writes = Transaction::default();
-    writes.put(&Origin { account: "former".to_owned(), ..origin });
+    let fingerprints = later_origin.map(str::to_owned).into_iter().chain(origin.fingerprints);
+    writes.put(&Origin { account: former.to_owned(), fingerprints: fingerprints.collect() });
     store.commit(CONTROL_GROUP, writes).await.unwrap();
     let mut writes = Transaction::default();
-    writes.put(&OptOut { id: identity_id(&identity("former", "ann")), ..OptOut::default() });
-    store.commit(1, writes).await.unwrap();
+    writes.put(&OptOut { id: identity_id(&identity(former, "ann")), ..OptOut::default() });
+    let cell = node.context.cluster.cell_for_customer(former, "ann").unwrap();
+    store.commit(cell, writes).await.unwrap();
     node.write(CHAT, "ann", "hello").await;
     assert!(node.delivery("T1-1").await.opted_out);
     let start = InboundMessage { consent: Some(Consent::Given), ..written("ann", "START") };

@@ -1,40 +1,59 @@
 //! Finds a customer's opt-outs.
 //!
 //! A customer opts out of a number or an app, and knows nothing of account names. An opt-out
-//! therefore also applies after its account was removed and connected again under another name.
+//! therefore also applies after that number or app has moved to an account with another name.
 
-use channel_adapter::AdapterSpec;
+use std::collections::BTreeMap;
+
 use proto_api::v1::Refusal;
-use service_kit::Address;
+use service_kit::{Address, CONTROL_GROUP};
 
 use crate::model::{hash, identity, identity_id};
-use crate::service::Service;
+use crate::service::{Service, value_or_default};
 use crate::stored::{Account, OptOut, Origin};
+
+/// The numbers or apps that are remembered for one account.
+const FINGERPRINTS_MAX: usize = 32;
 
 service_kit::entity!(|origin| Origin { kind: "channel_origin", id: origin.account.clone() });
 
-impl Origin {
-    pub(crate) fn of(account: &Account, spec: &AdapterSpec) -> Self {
-        // The stored settings have no secret options.
-        let options = account.settings().options;
-        let required = spec.options.iter().filter(|option| option.default.is_none());
-        let mut parts = vec![spec.name];
-        parts.extend(required.filter_map(|option| options.get(option.name)).map(String::as_str));
-        Self { account: account.name.clone(), fingerprint: hash(&parts) }
-    }
-}
-
 impl Service {
-    /// Returns the removed accounts that had the same origin as `account`.
+    /// Returns an account's origin once it uses `adapter` with `options`, which include the secrets.
+    pub(crate) async fn next_origin(
+        &self,
+        account: &str,
+        adapter: &str,
+        options: &BTreeMap<String, String>,
+    ) -> Result<Origin, Refusal> {
+        let stored = self.context.store.get::<Origin>(CONTROL_GROUP, account).await?;
+        let sender = self.factories.get(adapter).and_then(|factory| factory.sender_id(options));
+        let latest = hash(&[adapter, &sender.unwrap_or_default()]);
+        let mut fingerprints = value_or_default(stored.as_ref()).fingerprints;
+        fingerprints.retain(|known| *known != latest);
+        fingerprints.insert(0, latest);
+        fingerprints.truncate(FINGERPRINTS_MAX);
+        Ok(Origin { account: account.to_owned(), fingerprints })
+    }
+
+    /// Returns the other accounts that have had one of the origins of `account`. One that is running
+    /// with the same origin is left out: it must be a sender that the adapter cannot tell apart.
     fn former_names(&self, account: &str) -> Result<Vec<String>, Refusal> {
         let control = self.context.store.local_control();
-        let Some(own) = control.get::<Origin>(account)? else {
-            return Ok(Vec::new());
-        };
-        let origins = control.all::<Origin>()?.into_iter().map(|stored| stored.value);
-        let same = origins.filter(|origin| origin.fingerprint == own.value.fingerprint);
-        let names = same.map(|origin| origin.account);
-        Ok(names.filter(|name| self.context.channel_account(name).is_err()).collect())
+        let own = value_or_default(control.get::<Origin>(account)?.as_ref()).fingerprints;
+        let mut names = Vec::new();
+        for other in control.all::<Origin>()?.into_iter().map(|stored| stored.value) {
+            let is_shared = other.fingerprints.iter().any(|known| own.contains(known));
+            if other.account == account || !is_shared {
+                continue;
+            }
+            let connected = control.get::<Account>(&other.account)?;
+            let is_running = connected.is_some_and(|connected| !connected.value.disabled)
+                && self.context.channel_account(&other.account).is_ok();
+            if !is_running || other.fingerprints.first() != own.first() {
+                names.push(other.account);
+            }
+        }
+        Ok(names)
     }
 
     /// Returns the opt-outs that apply to an identity, each with its cell.

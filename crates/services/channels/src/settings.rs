@@ -24,7 +24,7 @@ use crate::model::{account_key, hash, identity, secret_name};
 use crate::rules::millis;
 use crate::service::{Service, no_adapter, value_or_default};
 use crate::stored::peer_request::Action;
-use crate::stored::{Account, Health, InboundBacklog, Origin, Outgoing, SiteState};
+use crate::stored::{Account, Health, InboundBacklog, Outgoing, SiteState};
 use crate::v1::{self, ChannelHealth, ChannelSettings};
 
 /// How the names end of the options that decide who receives an account's secrets.
@@ -375,6 +375,8 @@ pub(crate) async fn change(
         account.grant_id = service.context.env.random.uuid();
     }
     options.retain(|_, value| !value.is_empty());
+    let origin = service.next_origin(name, spec.name, &options).await?;
+    writes.put(&origin);
     let is_secret =
         |name: &str| spec.options.iter().any(|option| option.secret && option.name == name);
     let (secrets, public): (BTreeMap<_, _>, _) =
@@ -384,7 +386,6 @@ pub(crate) async fn change(
         Some(ChannelSettings { options: public.into_iter().collect(), ..settings.clone() });
     let json = serde_json::json!(secrets).to_string();
     writes.put(&service.context.vault.seal(&secret_name(name), json.as_bytes()));
-    writes.put(&Origin::of(&account, spec));
     Ok((account, writes))
 }
 
