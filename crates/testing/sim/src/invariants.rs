@@ -43,6 +43,7 @@
 //! | `rollback_detected` | A node on a rolled-back disk never serves. |
 //! | `proposal_term` | Proposals are appended only in their own term. |
 //! | `records_consistent` | Records last until they expire, unique keys stay unique, and workers miss no event. |
+//! | `erasure_final` | An erasure never reaches data written after it reported success. |
 //! | `no_panics` | Nothing panics and no command fails in the state machine. |
 //! | `disconnects_detected` | Customer disconnects are detected. |
 //! | `credentials` | Valid tokens are accepted, and revoked API keys are refused. |
@@ -58,6 +59,7 @@ pub mod deterministic_state;
 pub mod disconnects_detected;
 pub mod due_deadlines_fire;
 pub mod election_safety;
+pub mod erasure_final;
 pub mod facts;
 pub mod fatal_errors;
 pub mod files_bounded;

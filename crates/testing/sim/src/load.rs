@@ -10,6 +10,7 @@ mod audit;
 mod config_changes;
 mod credentials;
 pub mod customers;
+pub mod erasures;
 mod inbox;
 mod operators;
 mod pending_call;

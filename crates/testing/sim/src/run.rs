@@ -187,6 +187,7 @@ impl Simulation {
         self.bootstrap()?;
         if self.params.has_old_records {
             self.store_old_records()?;
+            self.start_erasures();
         }
         let token = self.cluster.admin_token();
         self.shared.authenticate(token.expect("the nodes are running"));
@@ -274,6 +275,14 @@ impl Simulation {
         self.run_until(PURGE_TIMEOUT_MS, "the old records are stored and purged", |run| {
             run.purges().any(|purges| purges.completed > 0)
         })
+    }
+
+    /// Has every running node erase customers during the faults.
+    fn start_erasures(&self) {
+        for index in self.node_indexes() {
+            let checker = self.checker.clone();
+            self.cluster.spawn_on(index, |context| load::erasures::run(context, checker));
+        }
     }
 
     /// Returns what each running node knows of the purges.
