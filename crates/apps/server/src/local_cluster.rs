@@ -86,12 +86,7 @@ impl ClusterView for LocalCluster {
     }
 
     fn account_residency(&self, account: &str) -> Option<Residency> {
-        let state = self.control.latest();
-        let account = AccountId::new(account).ok()?;
-        let config = &state.routing_configs.last()?.config;
-        let current = config.channel_accounts.get(&account).map(|found| &found.residency);
-        let last = state.accounts.get(&account).map(|history| &history.residency);
-        current.or(last).cloned()
+        self.control.latest().account_residency(&AccountId::new(account).ok()?).cloned()
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {

@@ -30,6 +30,14 @@ impl ControlState {
         self.accounts.get(account).map_or(&[], |history| &history.cells)
     }
 
+    /// Returns an account's residency, or its last one if it was removed.
+    pub fn account_residency(&self, account: &AccountId) -> Option<&Residency> {
+        match self.routing_configs.last()?.config.channel_accounts.get(account) {
+            Some(found) => Some(&found.residency),
+            None => self.accounts.get(account).map(|history| &history.residency),
+        }
+    }
+
     /// Gives a history to the configured accounts that lack one, as in a snapshot that was written
     /// without histories. Any cell may have served them.
     pub(super) fn assume_missing_histories(&mut self) {
