@@ -323,14 +323,18 @@ impl GroupMaintenance {
     async fn check_for_stall(&self, metrics: &RaftMetrics<Types>, stall: &mut StallDetector) {
         let lease = self.transport.profile().election_max();
         let acked = metrics.last_quorum_acked.as_ref();
+        let has_space = !self.is_disk_full();
+        let voters = metrics.membership_config.membership().get_joint_config().iter().flatten();
+        let bytes_in_flight = voters.map(|voter| self.transport.append_bytes(*voter)).max();
         let observed = CommitSample {
+            // A full disk is the likelier cause than a slow link, so it gets no extra time.
+            bytes_in_flight: bytes_in_flight.filter(|_| has_space).unwrap_or(0),
             leads_with_quorum: metrics.state.is_leader()
                 && acked.is_some_and(|at| at.elapsed() <= lease),
             last_log: metrics.last_log_index,
             committed: metrics.cluster_committed.as_ref().map(|id| id.index),
         };
         let remedy = stall.step(Instant::now(), observed, lease * 2);
-        let has_space = !self.is_disk_full();
         let could_commit = |here| others_could_commit(metrics, &self.shared, (lease, here));
         // All groups share the log, so an idle group can detect full disks before its first entry
         // gets stuck.

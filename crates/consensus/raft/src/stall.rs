@@ -7,12 +7,16 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::transport::transfer_time;
+
 /// A sample of the group's commit progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CommitSample {
     pub(crate) leads_with_quorum: bool,
     pub(crate) last_log: Option<u64>,
     pub(crate) committed: Option<u64>,
+    /// The size of the unacknowledged appends on the busiest connection to a voter.
+    pub(crate) bytes_in_flight: usize,
 }
 
 /// The action to take about stalled commits.
@@ -28,12 +32,15 @@ pub(crate) enum StallRemedy {
 pub(crate) struct StallDetector {
     committed: Option<u64>,
     since: Option<Instant>,
+    /// The most bytes that were in flight during the current stall.
+    peak_bytes: usize,
     /// Whether the append streams have already been reconnected during the current stall.
     pub(crate) reconnected: bool,
 }
 
 impl StallDetector {
-    /// Returns the remedy that is due. Each remedy gets `timeout` to work.
+    /// Returns the remedy that is due. Each remedy gets `timeout` to work, plus the time that a slow
+    /// link needs for the appends in flight. Reconnecting sooner would only send them again.
     pub(crate) fn step(
         &mut self,
         now: Instant,
@@ -45,10 +52,12 @@ impl StallDetector {
             self.committed = sample.committed;
             self.since = pending.then_some(now);
             self.reconnected = false;
+            self.peak_bytes = if pending { sample.bytes_in_flight } else { 0 };
             return StallRemedy::None;
         }
         let since = *self.since.get_or_insert(now);
-        if now - since < timeout {
+        self.peak_bytes = self.peak_bytes.max(sample.bytes_in_flight);
+        if now - since < timeout + transfer_time(self.peak_bytes) {
             return StallRemedy::None;
         }
         self.since = Some(now);
@@ -67,7 +76,24 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_millis(600);
 
     fn stuck() -> CommitSample {
-        CommitSample { leads_with_quorum: true, last_log: Some(9), committed: Some(7) }
+        CommitSample {
+            leads_with_quorum: true,
+            last_log: Some(9),
+            committed: Some(7),
+            bytes_in_flight: 0,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_append_gets_the_time_that_a_slow_link_needs() {
+        let start = Instant::now();
+        let mut stall = StallDetector::default();
+        let at = |ms| start + Duration::from_millis(ms);
+        let sending = CommitSample { bytes_in_flight: 1 << 20, ..stuck() };
+        assert_eq!(stall.step(at(0), sending, TIMEOUT), StallRemedy::None);
+        assert_eq!(stall.step(at(7_000), sending, TIMEOUT), StallRemedy::None);
+        assert_eq!(stall.step(at(8_000), stuck(), TIMEOUT), StallRemedy::None);
+        assert_eq!(stall.step(at(8_600), stuck(), TIMEOUT), StallRemedy::ReconnectAppends);
     }
 
     #[tokio::test(start_paused = true)]

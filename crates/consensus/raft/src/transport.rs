@@ -47,9 +47,9 @@ pub const RECEIVE_BYTES_MAX: usize = 16 * 1024 * 1024;
 const _: () = assert!(APPEND_BYTES_MAX + COMMAND_BYTES_MAX < RECEIVE_BYTES_MAX);
 /// The keepalive timeout for the append and snapshot channels.
 ///
-/// A ping queues behind earlier data, which can take seconds to drain on a new WAN connection. Call
+/// A ping queues behind earlier data, which can be a full window on the slowest supported link. Call
 /// deadlines detect the failure of these channels instead.
-pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = transfer_time(STREAM_WINDOW_BYTES as usize);
 /// The HTTP/2 flow control window, sized for the maximum bytes of unacknowledged appends on a link
 /// with a 250 ms round-trip time.
 const STREAM_WINDOW_BYTES: u32 = APPEND_BYTES_IN_FLIGHT_MAX as u32;
@@ -77,7 +77,7 @@ const STREAMS_MAX: u32 = 1_024;
 pub fn configure_server(server: tonic::transport::Server) -> tonic::transport::Server {
     server
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_keepalive_timeout(Some(BULK_KEEPALIVE_TIMEOUT))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(STREAM_WINDOW_BYTES)
         .max_concurrent_streams(STREAMS_MAX)
@@ -200,6 +200,11 @@ impl Transport {
         };
         let both = futures::future::join(report, self.guard.save_watermarks(is_removed));
         let _: Option<((), ())> = self.stop.run_until_cancelled(both).await;
+    }
+
+    /// Returns the size of the unacknowledged appends of all groups to `peer`.
+    pub(crate) fn append_bytes(&self, peer: u64) -> usize {
+        self.links.lock().get(&(peer, PeerChannel::Append)).map_or(0, |link| link.append_bytes())
     }
 
     /// Closes every append connection, so that the next append reconnects.

@@ -33,6 +33,12 @@ pub const FRAME_BYTES_MAX: usize = requests::limits::SEND_BYTES_MAX + 1024 * 102
 /// HTTP/2 flow-control window of a connection, sized for a busy edge at a round-trip time of 250
 /// ms.
 pub(super) const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+// A ping or its answer can wait behind a full window.
+const _: () = {
+    let drain_time = raft::transfer_time(listener::PEER_WINDOW_BYTES as usize);
+    assert!(WINDOW_BYTES <= listener::PEER_WINDOW_BYTES);
+    assert!(drain_time.as_millis() <= listener::PEER_PING_TIMEOUT.as_millis());
+};
 /// Interval between the empty frames of [`send_heartbeats`].
 const HEARTBEAT_INTERVAL: Duration =
     Duration::from_millis(ports::KEEPALIVE_INTERVAL.as_millis() as u64 / 2);
@@ -161,8 +167,10 @@ impl LinkTask {
         let conn = platform::secure_dialed(&*self.env.network, conn, Some(self.peer))
             .await
             .map_err(|error| error.to_string())?;
+        let conn = listener::fail_on_silence(conn);
+        let settings = endpoint().keep_alive_timeout(listener::PEER_PING_TIMEOUT);
         let channel =
-            raft::http2_over(&endpoint(), conn).await.map_err(|error| root_cause(&error))?;
+            raft::http2_over(&settings, conn).await.map_err(|error| root_cause(&error))?;
         let mut client = ForwardServiceClient::new(channel)
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX);
@@ -232,7 +240,7 @@ async fn receive(
 /// Sends empty frames until the connection closes, so that the peer has no need to ping this node.
 ///
 /// A peer sends a keepalive ping when it receives no data. If it is sending a large frame over a
-/// slow link, the ping waits behind that frame, and its timeout would close a working connection.
+/// slow link, the ping waits behind that frame, and this node would seem silent.
 pub(super) async fn send_heartbeats<Frame: Default>(out: &mpsc::Sender<Frame>) {
     loop {
         sleep(HEARTBEAT_INTERVAL).await;

@@ -18,6 +18,7 @@ mod descriptors;
 mod eviction;
 mod health;
 mod preface;
+mod silence;
 
 #[cfg(test)]
 mod listener_test;
@@ -60,6 +61,7 @@ pub use api_tls::ApiTls;
 pub use descriptors::{OPEN_FILES_MIN, Port};
 pub use eviction::Activity;
 pub use health::Health;
+pub use silence::{PEER_PING_TIMEOUT, PEER_WINDOW_BYTES, fail_on_silence};
 
 /// Delay after a failed accept, for example when the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -164,9 +166,9 @@ impl ListenerLimits {
             call_timeout: requests::limits::SERVER_CALL_WAIT,
             local_resets: 256,
             header_bytes: 16 * 1024,
-            window_bytes: 8 * 1024 * 1024,
+            window_bytes: PEER_WINDOW_BYTES,
             keepalive_interval: ports::KEEPALIVE_INTERVAL,
-            keepalive_timeout: ports::KEEPALIVE_TIMEOUT,
+            keepalive_timeout: PEER_PING_TIMEOUT,
             handshake_timeout: Duration::from_secs(5),
             max_age: None,
             eviction: EvictionPolicy::UnusedFor(Duration::ZERO),
@@ -409,7 +411,9 @@ impl AcceptedConn {
             purpose = timeout_at(self.deadline, ConnPurpose::read_from(&mut self.connection)) => purpose,
         };
         match purpose {
-            Ok(Ok(ConnPurpose::Consensus)) => self.serve_peer(consensus).await,
+            Ok(Ok(ConnPurpose::Consensus)) => {
+                self.serve_peer(consensus, ConnPurpose::Consensus).await
+            }
             Ok(Ok(ConnPurpose::Forwarding)) => {
                 let executor = forwarding.executor.clone();
                 executor.spawn("forward connection", self.move_and_serve(forwarding)).detach();
@@ -430,14 +434,13 @@ impl AcceptedConn {
                 return;
             }
         }
-        self.serve_peer(services).await;
+        self.serve_peer(services, ConnPurpose::Forwarding).await;
     }
 
     /// Secures a node-to-node connection, and attaches the caller's identity to its requests.
-    async fn serve_peer(mut self, mut services: ServiceSet) {
+    async fn serve_peer(mut self, mut services: ServiceSet, purpose: ConnPurpose) {
         let Some(security) = self.shared.limits.peer_security.clone() else {
-            self.slot.activity.record_authentication();
-            return self.serve(services).await;
+            return self.serve_member(services, purpose).await;
         };
         let abort = self.slot.abort.clone();
         let handshake = timeout_at(self.deadline, security.accept(self.connection));
@@ -454,12 +457,18 @@ impl AcceptedConn {
         let router = services.routes.into_axum_router();
         services.routes = Routes::from(router.layer(axum::Extension(identity))).prepare();
         match identity.member {
-            Some(_) => {
-                self.slot.activity.record_authentication();
-                self.serve(services).await;
-            }
+            Some(_) => self.serve_member(services, purpose).await,
             None => drop(tokio::time::timeout(GUEST_CONNECTION_MAX, self.serve(services)).await),
         }
+    }
+
+    async fn serve_member(mut self, services: ServiceSet, purpose: ConnPurpose) {
+        self.slot.activity.record_authentication();
+        // A leader must soon notice a lost edge. Raft has its own deadlines.
+        if purpose == ConnPurpose::Forwarding {
+            self.connection = fail_on_silence(self.connection);
+        }
+        self.serve(services).await;
     }
 
     async fn serve(self, services: ServiceSet) {

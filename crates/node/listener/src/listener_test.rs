@@ -308,9 +308,7 @@ async fn no_number_of_admin_connections_locks_out_a_health_check() {
     assert_eq!(server.open_connections(), limits.connections);
 }
 
-#[tokio::test(start_paused = true)]
-async fn idle_connections_do_not_lock_out_a_peer() {
-    let env = memory::env(1);
+async fn peer_server(env: &Env) -> (Server, SocketAddr) {
     let listening = env.network.listen("127.0.0.1:0".parse().unwrap());
     let listener = listening.await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -320,7 +318,33 @@ async fn idle_connections_do_not_lock_out_a_peer() {
         executor: env.edge.clone(),
     };
     let callers = ListenerRole::Nodes { consensus: services.clone(), forwarding: services };
-    let _server = Server::start(listener, callers, ListenerLimits::peers(), &env.random);
+    (Server::start(listener, callers, ListenerLimits::peers(), &env.random), address)
+}
+
+#[tokio::test(start_paused = true)]
+async fn peer_whose_answer_to_a_ping_waits_behind_data_stays_connected() {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    const WINDOW_UPDATE: &[u8] = &[0, 0, 4, 8, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+    for (purpose, open_after_silence) in [(ConnPurpose::Consensus, 1), (ConnPurpose::Forwarding, 0)]
+    {
+        let env = memory::env(1);
+        let (server, address) = peer_server(&env).await;
+        let mut peer = purpose.dial(&*env.network, &address.to_string()).await.unwrap();
+        peer.write_all(PREFACE_AND_SETTINGS).await.unwrap();
+        for _ in 0..30 {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(server.open_connections(), 1, "{purpose:?}");
+            peer.write_all(WINDOW_UPDATE).await.unwrap();
+        }
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(server.open_connections(), open_after_silence, "{purpose:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connections_do_not_lock_out_a_peer() {
+    let env = memory::env(1);
+    let (_server, address) = peer_server(&env).await;
     let _idle = idle_connections(&env, address, 600).await;
     let purpose = Some(ConnPurpose::Forwarding);
     assert!(call(&env, address, purpose).await.is_some());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -14,19 +15,57 @@ use requests::errors::{RefusalExt as _, message_malformed, refusal};
 use service_kit::{ClusterNode, PeerHandler, ServiceContext};
 use types::routing_config::Residency;
 
-use crate::Attachments;
-use crate::local::CHUNK_BYTES;
-use crate::model::content_hash;
+use crate::local::{CHUNK_BYTES, TRANSFER_AGE_MAX};
+use crate::model::{content_hash, parse_blob};
 use crate::stored::peer_request::Operation;
 use crate::stored::{Blobs, File, PeerRequest, ReadChunk, WriteChunk};
+use crate::{Attachments, LINK_BYTES_PER_S_MIN};
 
 pub(crate) const METHOD: &str = "attachments.files";
 /// The number of copies of each file.
 const COPIES: usize = 2;
+/// The timeout of a call while no chunks are in flight.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of a call, however many chunks are in flight.
+const PEER_TIMEOUT_MAX: Duration = Duration::from_secs(120);
+const _: () = assert!(2 * PEER_TIMEOUT_MAX.as_secs() < TRANSFER_AGE_MAX.as_secs());
 /// How long a leaving node may take to say whether its files have been copied.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_MS: u64 = 2_000;
+
+/// The size of the chunks that this node is sending or fetching. They can all share one link.
+#[derive(Default)]
+pub(crate) struct ChunksInFlight(AtomicU64);
+
+/// Counts a call's chunk as in flight until it is dropped.
+struct ChunkGuard<'a> {
+    total: &'a AtomicU64,
+    bytes: u64,
+    /// The call's timeout, which covers its chunk and those ahead of it.
+    timeout: Duration,
+}
+
+impl ChunksInFlight {
+    fn add(&self, operation: &Operation) -> ChunkGuard<'_> {
+        let bytes = match operation {
+            Operation::Write(chunk) => chunk.data.len() as u64,
+            Operation::Read(chunk) => {
+                parse_blob(&chunk.blob).map_or(0, |blob| blob.size_bytes.min(CHUNK_BYTES as u64))
+            }
+            _ => 0,
+        };
+        let bytes_ahead = self.0.fetch_add(bytes, Ordering::Relaxed);
+        let transfer_time = Duration::from_secs((bytes_ahead + bytes) / LINK_BYTES_PER_S_MIN);
+        let timeout = PEER_TIMEOUT_MAX.min(PEER_TIMEOUT + transfer_time);
+        ChunkGuard { total: &self.0, bytes, timeout }
+    }
+}
+
+impl Drop for ChunkGuard<'_> {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
 
 /// Returns the refusal for storage that may work again later.
 pub(crate) fn unavailable(problem: &str) -> Refusal {
@@ -224,10 +263,11 @@ impl Attachments {
         if node == self.context.node_name {
             return self.execute(operation).await;
         }
+        let in_flight = self.chunks.add(&operation);
         let operation = Some(operation);
         let request = PeerRequest { operation }.encode_to_vec().into();
         let peers = &self.context.peers;
-        peers.call(node, METHOD, request, PEER_TIMEOUT).await
+        peers.call(node, METHOD, request, in_flight.timeout).await
     }
 
     /// Runs an operation on every reachable node. Returns true if it succeeded on all members.

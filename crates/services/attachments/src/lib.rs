@@ -55,11 +55,14 @@ pub const SIZE_BYTES_MAX: u64 = service_kit::FILE_BYTES_MAX as u64;
 /// The largest mail, which is also the largest file that can be stored.
 const MAIL_BYTES_MAX: u64 = service_kit::MAIL_BYTES_MAX as u64;
 const MIB: u64 = 1 << 20;
+/// The least bandwidth between two nodes at which file copies do not time out.
+pub const LINK_BYTES_PER_S_MIN: u64 = 128 * 1024;
 
 /// The service's state on one node.
 struct Attachments {
     context: ServiceContext,
     local: local::LocalFiles,
+    chunks: copies::ChunksInFlight,
     bucket: bucket::Bucket,
     transfers: routes::Transfers,
     health: health::Health,
@@ -75,6 +78,7 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
     let service = Arc::new(Attachments {
         context: context.clone(),
         local: local::LocalFiles::new(context),
+        chunks: copies::ChunksInFlight::default(),
         bucket: bucket::Bucket::new(context),
         transfers: routes::Transfers::new(context),
         health: health::Health::new(&registry.metrics),

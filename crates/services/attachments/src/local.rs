@@ -26,8 +26,8 @@ const DIRECTORY: &str = "attachments";
 /// The size of the parts in which files are copied between nodes.
 pub(crate) const CHUNK_BYTES: usize = 512 * 1024;
 const _: () = assert!(CHUNK_BYTES < service_kit::PEER_PAYLOAD_BYTES_MAX);
-/// The age at which an unfinished transfer is deleted.
-const TRANSFER_AGE_MAX: Duration = Duration::from_secs(5 * 60);
+/// The time without a chunk after which an unfinished transfer is deleted.
+pub(crate) const TRANSFER_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 /// How often a purge checks whether the unfinished transfers are gone.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of log segments that must still fit on the disk. With less space, the node would
@@ -103,7 +103,7 @@ pub(crate) struct LocalFiles {
     finished_bytes: AtomicU64,
     /// True once every directory has been counted.
     is_counted: AtomicBool,
-    /// The names of the unfinished files, with the time at which each was first seen.
+    /// The names of the unfinished files, with the time at which each was found or last grew.
     transfers: Mutex<BTreeMap<String, Instant>>,
     /// The files that did not match their hash when they were last read. They count as missing.
     damaged: Mutex<BTreeSet<String>>,
@@ -313,6 +313,9 @@ impl LocalFiles {
         }
         let file = disk.open(&path, options(create)).await?;
         file.write_at(chunk.offset, chunk.data).await?;
+        if let Some(since) = self.transfers.lock().get_mut(name) {
+            *since = Instant::now();
+        }
         if end < size {
             return Ok(());
         }
@@ -441,6 +444,25 @@ mod tests {
         local.admit("none", 1, false).await.unwrap();
         // The disk has 1,024 GiB, of which 4.25 GiB are reserved.
         assert_eq!(local.quota_bytes(0) >> 30, 815);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_transfer_is_kept_while_its_chunks_arrive() {
+        let env = platform::memory::env(1);
+        let (context, _) = service_kit::testing::context(env.clone(), config::Config::default());
+        let local = LocalFiles::new(&context);
+        let chunk = WriteChunk {
+            blob: "1-ab-0-0-3".to_owned(),
+            data: Bytes::from("a"),
+            sha256: content_hash(&env, &Bytes::from("aaa")).await,
+            ..WriteChunk::default()
+        };
+        for offset in 0..3 {
+            local.write(WriteChunk { offset, ..chunk.clone() }).await.unwrap();
+            tokio::time::sleep(TRANSFER_AGE_MAX / 2).await;
+            local.remove_unfinished().await.unwrap();
+        }
+        assert_eq!(local.read(&chunk.blob, &chunk.sha256).await.unwrap(), "aaa");
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 
 mod loss_test;
 mod recording_test;
+mod slow_link_test;
 mod unsent_test;
 
 use std::collections::BTreeMap;
@@ -47,6 +48,8 @@ struct World {
     config: Mutex<Arc<RoutingConfig>>,
     nodes: Mutex<Vec<ClusterNode>>,
     running: Mutex<BTreeMap<String, Arc<Attachments>>>,
+    /// The bandwidth for requests, if it is limited. A request holds the lock while it travels.
+    link_bytes_per_s: tokio::sync::Mutex<Option<u64>>,
 }
 
 impl ClusterView for World {
@@ -80,8 +83,15 @@ impl Peers for World {
         node: &str,
         _: &'static str,
         request: Bytes,
-        _: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, Refusal> {
+        let travel = async {
+            let link = self.link_bytes_per_s.lock().await;
+            if let Some(rate) = *link {
+                sleep(Duration::from_secs(request.len() as u64 / rate)).await;
+            }
+        };
+        tokio::time::timeout(timeout, travel).await.map_err(|_| not_leader(None))?;
         assert!(request.len() <= service_kit::PEER_PAYLOAD_BYTES_MAX);
         let node = self.running.lock().get(node).cloned();
         node.ok_or_else(|| not_leader(None))?.handle(request).await
@@ -188,6 +198,7 @@ impl Cluster {
             config: Mutex::new(Arc::new(routing.unwrap())),
             nodes: Mutex::new(SITES.map(node).into()),
             running: Mutex::default(),
+            link_bytes_per_s: tokio::sync::Mutex::default(),
         });
         let start = |site: &str| {
             let mut context = shared.clone();

@@ -18,6 +18,10 @@ const _: () = assert!(ids::NAME_BYTES_MAX + ids::CUSTOMER_BYTES_MAX < archive::C
 const _: () = assert!(ids::NAME_BYTES_MAX <= archive::NAME_BYTES_MAX);
 const _: () = assert!(service_kit::PEER_PAYLOAD_BYTES_MAX < forward::link::FRAME_BYTES_MAX);
 
+// Files and the log assume the same slowest link.
+const _: () =
+    assert!(raft::transfer_time(attachments::LINK_BYTES_PER_S_MIN as usize).as_millis() == 1_000);
+
 // A request ID is remembered for longer than the SDK retries.
 const _: () = {
     let retry_ms = client::RETRY_FOR_MAX.as_millis() as u64;

@@ -135,6 +135,14 @@ impl Link {
         self.preconnect();
     }
 
+    /// Returns the size of the unacknowledged appends on the current connection.
+    pub(super) fn append_bytes(&self) -> usize {
+        match &*self.state.borrow() {
+            State::Up(conn) => conn.append_bytes.load(Ordering::Relaxed),
+            State::Connecting | State::Down(_) => 0,
+        }
+    }
+
     fn unreachable_error(&self, reason: &str) -> Arc<ConnectError> {
         Arc::new(ConnectError::Unreachable {
             node: self.peer,
