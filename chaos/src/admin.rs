@@ -41,7 +41,7 @@ impl Admin {
     /// Sends one HTTP request that must succeed, and returns the response's body.
     pub(crate) async fn send(&self, request: reqwest::RequestBuilder) -> anyhow::Result<Vec<u8>> {
         let attempt = self.env.edge.spawn("admin", async move {
-            let response = request.timeout(ATTEMPT_TIMEOUT).send().await?;
+            let response = request.timeout(PATIENCE).send().await?;
             response.error_for_status()?.bytes().await
         });
         Ok(attempt.await??.into())

@@ -151,7 +151,7 @@ impl<'g> FaultInjector<'g> {
             // See `run::upgrade` and `run::restore`.
             _ if action.is_upgrade_step() => Ok(()),
             FaultAction::Restart { .. } | FaultAction::BackUp => Ok(()),
-            // See `run::purge` and `run::data`.
+            // See `run::purge` and `run::health`.
             FaultAction::Purge | FaultAction::AwaitHealthy => Ok(()),
             // The load generator runs the flood.
             FaultAction::Flood { .. } | FaultAction::AnonymousFlood { .. } => Ok(()),
@@ -315,7 +315,7 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Finalize { .. } => "attempt to finalize ended".to_owned(),
             FaultAction::BackUp => "backup complete".to_owned(),
             FaultAction::Purge => "the running nodes have purged a customer".to_owned(),
-            FaultAction::AwaitHealthy => "every node has caught up".to_owned(),
+            FaultAction::AwaitHealthy => "the status is healthy".to_owned(),
             FaultAction::Freeze { node } => format!("frozen: {}", names(node)),
             FaultAction::Thaw { node: NodeSelector::All } => {
                 "unfrozen: all frozen nodes".to_owned()

@@ -3,18 +3,21 @@
 //! Everything goes through the public API, in few large items, so that a debug build can store
 //! hundreds of MiB. An item's content follows from its number, so the harness keeps no texts.
 
+use std::cell::Cell;
 use std::io::{BufWriter, Write as _};
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use client::Client;
 use client::api::{self, transcript_item::Content};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use platform::Random;
 use tickets::v1::{EntryKind, GetTicketRequest};
 use tokio::time::{Instant, timeout_at};
 
-use crate::admin::{Admin, run_all};
+use crate::admin::Admin;
 use crate::stored::{Stored, upload};
 
 /// Bytes in one MiB.
@@ -32,13 +35,15 @@ const SIDE_BYTES_MAX: usize = 32 * MIB;
 const TEXTS: usize = MIB;
 /// The distance between the starts of consecutive texts. It is odd, so every start is used in turn.
 const TEXT_STRIDE: usize = TEXT_BYTES + 1;
+/// The items that are stored or read at once. More would exceed a call's deadline on a slow machine.
+const ITEMS_IN_FLIGHT: usize = 4;
 const CUSTOMER_PREFIX: &str = "imported-";
 
 /// What a cluster has acknowledged before the load began.
 pub(crate) struct InitialData {
     /// Random words, of which every text is a slice.
     words: String,
-    ticket_count: usize,
+    pub(crate) ticket_count: usize,
     side_bytes: usize,
     /// The ID of each ticket, by its number.
     tickets: Vec<String>,
@@ -99,12 +104,17 @@ impl InitialData {
         )
     }
 
-    /// Writes the tickets as a file for `antiphon import`. Every site gets some, and the first site,
+    /// Writes some tickets as a file for `antiphon import`. Every site gets some, and the first site,
     /// whose cell the faults target, gets most.
-    pub(crate) fn write_export(&self, path: &Path, sites: &[String]) -> anyhow::Result<()> {
+    pub(crate) fn write_export(
+        &self,
+        path: &Path,
+        sites: &[String],
+        numbers: Range<usize>,
+    ) -> anyhow::Result<()> {
         let mut file = BufWriter::new(std::fs::File::create(path)?);
         writeln!(file, r#"{{"antiphon_export":1}}"#)?;
-        for number in 0..self.ticket_count {
+        for number in numbers {
             let site = sites.get(number % (2 * sites.len())).unwrap_or(&sites[0]);
             let customer =
                 format!(r#"{{"account":"web-{site}","address":"{CUSTOMER_PREFIX}{number}"}}"#);
@@ -144,7 +154,8 @@ impl InitialData {
         let lingering_bytes = acd::archive::LINGERING_BYTES_MAX as usize;
         let count = self.archived_chats() + lingering_bytes.div_ceil(CHAT_MESSAGES * TEXT_BYTES);
         let chats = (0..count).map(|number| self.store_chat(client, admin, site, number));
-        for (id, file) in run_all(chats).await? {
+        let stored: Vec<_> = stream::iter(chats).buffered(ITEMS_IN_FLIGHT).try_collect().await?;
+        for (id, file) in stored {
             self.chats.push(id);
             self.files.extend(file);
         }
@@ -186,19 +197,19 @@ impl InitialData {
         Ok((id, file))
     }
 
-    /// Reads every item and compares its content. Each kind of item has `patience` to be read.
+    /// Reads every item and compares its content. It gives up after `patience` without a success.
     pub(crate) async fn read_back(
         &self,
         client: &Client,
         admin: &Admin,
         patience: Duration,
-    ) -> anyhow::Result<Losses> {
+    ) -> Losses {
         let tickets = (0..self.tickets.len()).map(|number| self.has_ticket(client, number));
         let chats = (0..self.chats.len()).map(|number| self.has_chat(client, number));
         let files = self.files.iter().enumerate().map(|(turn, file)| file.is_in(admin, turn));
-        let mut records = losses("ticket", tickets, patience).await?;
-        records.extend(losses("chat", chats, patience).await?);
-        Ok(Losses { records, files: losses("file", files, patience).await? })
+        let mut records = losses("ticket", tickets, patience).await;
+        records.extend(losses("chat", chats, patience).await);
+        Losses { records, files: losses("file", files, patience).await }
     }
 
     async fn has_ticket(&self, client: &Client, number: usize) -> anyhow::Result<bool> {
@@ -223,17 +234,20 @@ async fn losses(
     kind: &str,
     comparisons: impl Iterator<Item = impl Future<Output = anyhow::Result<bool>>>,
     patience: Duration,
-) -> anyhow::Result<Vec<String>> {
-    let deadline = Instant::now() + patience;
+) -> Vec<String> {
+    let deadline = &Cell::new(Instant::now() + patience);
     let findings = comparisons.enumerate().map(|(number, comparison)| async move {
-        Ok(match timeout_at(deadline, comparison).await {
-            Ok(Ok(true)) => None,
+        match timeout_at(deadline.get(), comparison).await {
+            Ok(Ok(true)) => {
+                deadline.set(Instant::now() + patience);
+                None
+            }
             Ok(Ok(false)) => Some(format!("{kind} {number} has changed")),
             Ok(Err(error)) => Some(format!("{kind} {number} cannot be read: {error:#}")),
             Err(_) => Some(format!("{kind} {number} was not read within {patience:?}")),
-        })
+        }
     });
-    Ok(run_all(findings).await?.into_iter().flatten().collect())
+    stream::iter(findings).buffered(ITEMS_IN_FLIGHT).filter_map(std::future::ready).collect().await
 }
 
 #[cfg(test)]
@@ -247,12 +261,21 @@ mod tests {
     async fn changed_unreadable_and_unanswered_items_count_as_lost() {
         let missing = err(anyhow::anyhow!("not found"));
         let comparisons = [ok(true).boxed(), ok(false).boxed(), missing.boxed(), pending().boxed()];
-        let lost = losses("file", comparisons.into_iter(), Duration::from_secs(1)).await.unwrap();
+        let lost = losses("file", comparisons.into_iter(), Duration::from_secs(1)).await;
         let expected = [
             "file 1 has changed",
             "file 2 cannot be read: not found",
             "file 3 was not read within 1s",
         ];
         assert_eq!(lost, expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_reads_that_keep_succeeding_lose_nothing() {
+        let comparisons = (0..100).map(|_| async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            anyhow::Ok(true)
+        });
+        assert!(losses("file", comparisons, Duration::from_secs(3)).await.is_empty());
     }
 }

@@ -14,6 +14,7 @@ use sim::checker::Checker;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use crate::admin::PATIENCE;
 use crate::run::print_event;
 
 /// Interval between polls of each node.
@@ -131,14 +132,25 @@ impl ClusterMonitor {
     /// # Errors
     /// Fails if the metrics page is unavailable.
     pub async fn total(&self, admin: &str, name: &str) -> anyhow::Result<u64> {
-        let (env, admin) = (self.env.clone(), admin.to_owned());
-        let fetch = async move { page(&env, &admin).await };
-        let page = self.env.edge.spawn("look", fetch).await??;
+        let page = self.fetch(admin).await?;
         let counts = page.lines().filter_map(|line| {
             let sample = line.strip_prefix(name)?.strip_prefix(['{', ' '])?;
             sample.rsplit(' ').next()?.parse::<u64>().ok()
         });
         Ok(counts.sum())
+    }
+
+    /// Fetches the applied index of a node's replica, which is 0 if it has none.
+    pub(crate) async fn applied(&self, admin: &str) -> anyhow::Result<u64> {
+        let replica = ReplicaProgress::parse(&self.fetch(admin).await?, &self.cell);
+        Ok(replica.map_or(0, |replica| replica.applied))
+    }
+
+    async fn fetch(&self, admin: &str) -> anyhow::Result<String> {
+        let env = self.env.clone();
+        let admin = admin.to_owned();
+        let fetch = async move { timeout(PATIENCE, page(&env, &admin)).await };
+        Ok(self.env.edge.spawn("look", fetch).await???)
     }
 
     /// Returns all commit index samples.

@@ -7,6 +7,7 @@
 mod calls;
 mod data;
 mod growth;
+mod health;
 mod operator;
 mod purge;
 mod restore;
@@ -193,6 +194,8 @@ struct ScenarioRun<'r> {
     backup: Option<BackupRun>,
     /// The data with which the cluster started, if any.
     data: Option<InitialData>,
+    /// The cell's applied index before the latest purge. A replica below it needs a transfer.
+    purged_index: u64,
     upgrade: UpgradeProgress,
     monitor: ClusterMonitor,
     timeline: RunTimeline,
@@ -252,6 +255,7 @@ impl<'r> ScenarioRun<'r> {
             voice: None,
             backup: None,
             data: None,
+            purged_index: 0,
             upgrade: UpgradeProgress::default(),
             monitor,
             timeline: RunTimeline::new(scenario),
@@ -374,7 +378,7 @@ impl<'r> ScenarioRun<'r> {
         let began = Instant::now();
         match action {
             FaultAction::Purge => self.erase_and_purge().await?,
-            FaultAction::AwaitHealthy => self.require_healthy().await?,
+            FaultAction::AwaitHealthy => self.await_healthy().await?,
             _ => return Ok(Duration::ZERO),
         }
         Ok(began.elapsed())
@@ -499,7 +503,8 @@ impl<'r> ScenarioRun<'r> {
             self.report.violation_details.push(format!("{left} clients did not stop"));
         }
         self.network.clear_impairments();
-        self.wait_converged(Instant::now() + CONVERGE_TIMEOUT).await;
+        let limit = if self.data.is_some() { self.data_timeout() } else { CONVERGE_TIMEOUT };
+        self.wait_converged(Instant::now() + limit).await;
         self.record_event("load stopped".to_owned());
         Ok(())
     }

@@ -18,6 +18,8 @@ use crate::initial_data::InitialData;
 /// The time allowed for each MiB of tickets to be stored, copied or read. It suffices for a debug
 /// build on a busy machine.
 const TIME_PER_MIB: Duration = Duration::from_secs(3);
+/// The tickets in one import, which has its own time limit. They take about 64 MiB.
+const TICKETS_PER_IMPORT: usize = 75;
 
 impl ScenarioRun<'_> {
     /// Returns the time allowed for a step that handles all of the initial data.
@@ -64,15 +66,8 @@ impl ScenarioRun<'_> {
         let admin = self.running_admin().await?;
         let mut data = InitialData::new(self.scenario.data_mib as usize, &admin.env.random);
 
-        let export = dir.join("tickets.jsonl");
-        data.write_export(&export, &self.scenario.sites)?;
-        let output =
-            self.command_output(&["import", "antiphon", &export.to_string_lossy()]).await?;
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "`antiphon import` failed: {stderr}");
-        std::fs::remove_file(export)?;
+        self.import_tickets(&data, &dir.join("tickets.jsonl")).await?;
         data.find_tickets(&admin).await?;
-        self.record_event("tickets imported".to_owned());
 
         let client = self.bulk_client().await?;
         let stored = data.store_chats(&client, &admin, &self.scenario.sites[0]).await;
@@ -84,6 +79,17 @@ impl ScenarioRun<'_> {
         self.network.restore_links();
         self.data = Some(data);
         Ok(())
+    }
+
+    async fn import_tickets(&mut self, data: &InitialData, export: &Path) -> anyhow::Result<()> {
+        let count = data.ticket_count;
+        for first in (0..count).step_by(TICKETS_PER_IMPORT) {
+            let end = count.min(first + TICKETS_PER_IMPORT);
+            data.write_export(export, &self.scenario.sites, first..end)?;
+            self.require_command(&["import", "antiphon", &export.to_string_lossy()]).await?;
+            self.record_event(format!("{end} of {count} tickets imported"));
+        }
+        Ok(std::fs::remove_file(export)?)
     }
 
     /// Waits until the archive of each of the cell's members has the archived chats.
@@ -151,7 +157,7 @@ impl ScenarioRun<'_> {
         let data = self.data.as_ref().context("no data was stored")?;
         let client = self.bulk_client().await?;
         let admin = self.running_admin().await?;
-        let losses = data.read_back(&client, &admin, self.data_timeout()).await?;
+        let losses = data.read_back(&client, &admin, 2 * PATIENCE).await;
         self.report.records_lost = self.report.records_lost.max(Some(losses.records.len()));
         self.report.files_lost = self.report.files_lost.max(Some(losses.files.len()));
         let result = format!(

@@ -4,16 +4,15 @@
 //! the tickets' texts and the first node's snapshot files, once for each new node.
 
 use anyhow::{Context as _, ensure};
-use tokio::time::{Instant, sleep};
 
 use super::ScenarioRun;
-use crate::admin::{POLL_INTERVAL, run_all};
+use super::health::RECEIVED_BYTES;
+use crate::admin::run_all;
 use crate::damage;
 use crate::initial_data::MIB;
 use crate::scenario::DataFile;
 
 const SENT_BYTES: &str = "antiphon_raft_transfer_sent_bytes_total";
-const RECEIVED_BYTES: &str = "antiphon_raft_transfer_received_bytes_total";
 const FAILURES: &str = "antiphon_raft_transfer_failures_total";
 /// The index of the node that has the data.
 const FIRST: usize = 0;
@@ -31,10 +30,11 @@ impl ScenarioRun<'_> {
         let interrupted = nodes - 1;
         let halfway = self.wait_for_metric(interrupted, RECEIVED_BYTES, copy_bytes / 2).await?;
         self.record_event(format!("link cut after {} of {} MiB", mib(halfway), mib(copy_bytes)));
+        ensure!(halfway < copy_bytes, "the transfer ended before its link could be cut");
         self.break_link(interrupted).await?;
         self.record_event("the transfer has failed, and the link is restored".to_owned());
-        self.require_healthy().await?;
-        self.record_event("every site has the data".to_owned());
+        self.await_healthy().await?;
+        self.record_event("the status is healthy".to_owned());
 
         let received = self.metric_of(interrupted, RECEIVED_BYTES).await?;
         let copies = received as f64 / copy_bytes as f64;
@@ -46,11 +46,14 @@ impl ScenarioRun<'_> {
         let needed_bytes = copy_bytes * (nodes as u64 - 1);
         let ratio = sent_bytes as f64 / needed_bytes as f64;
         self.report.transfer_ratio = Some(ratio);
-        self.report.checks_passed.push(format!(
+        let result = format!(
             "{} MiB were sent and {} MiB needed: transfer ratio {ratio:.2}",
             mib(sent_bytes),
             mib(needed_bytes)
-        ));
+        );
+        // If less than the tickets was counted, the ratio says nothing about their transfer.
+        let ticket_bytes = self.data.as_ref().context("no data was stored")?.ticket_bytes();
+        self.record_check(sent_bytes >= ticket_bytes * (nodes as u64 - 1), result);
         Ok(())
     }
 
@@ -75,27 +78,15 @@ impl ScenarioRun<'_> {
         Ok(())
     }
 
-    async fn metric_of(&self, at: usize, name: &str) -> anyhow::Result<u64> {
-        self.monitor.total(&self.injector.cluster.nodes[at].admin, name).await
-    }
-
     /// Waits until a node's metric has reached `wanted`, and returns its value.
     async fn wait_for_metric(&self, at: usize, name: &str, wanted: u64) -> anyhow::Result<u64> {
-        let cluster = &self.injector.cluster;
-        let deadline = Instant::now() + self.data_timeout();
-        loop {
+        let node = &self.injector.cluster.nodes[at].name;
+        let check = async || -> anyhow::Result<u64> {
             let value = self.metric_of(at, name).await?;
-            if value >= wanted {
-                return Ok(value);
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "{name} of {} has reached only {value} of {wanted}\n{}",
-                cluster.nodes[at].name,
-                cluster.logs()
-            );
-            sleep(POLL_INTERVAL).await;
-        }
+            ensure!(value >= wanted, "{name} of {node} has reached {value} of {wanted}");
+            Ok(value)
+        };
+        self.wait_while_copying(check).await
     }
 }
 

@@ -7,7 +7,7 @@
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use tokio::time::timeout;
 
 use super::ScenarioRun;
@@ -100,6 +100,14 @@ impl ScenarioRun<'_> {
     /// not finish.
     async fn command(&self, args: &[&str]) -> Option<i32> {
         self.command_output(args).await.ok()?.status.code()
+    }
+
+    /// Runs an `antiphon` command that must succeed.
+    pub(super) async fn require_command(&self, args: &[&str]) -> anyhow::Result<()> {
+        let output = self.command_output(args).await?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "`antiphon {}` failed: {stderr}", args.join(" "));
+        Ok(())
     }
 
     /// Runs an `antiphon` command against all nodes and returns its output.

@@ -4,11 +4,15 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::ScenarioRun;
-use crate::admin::{Admin, items, settle, settle_within};
+use crate::admin::{Admin, items, settle_within};
 
 impl ScenarioRun<'_> {
     /// Erases a new customer, and waits until every running node has purged them.
-    pub(super) async fn erase_and_purge(&self) -> anyhow::Result<()> {
+    pub(super) async fn erase_and_purge(&mut self) -> anyhow::Result<()> {
+        for at in self.running_nodes() {
+            let applied = self.monitor.applied(&self.injector.cluster.nodes[at].admin).await?;
+            self.purged_index = self.purged_index.max(applied);
+        }
         let admin = self.running_admin().await?;
         let previous = purge_status(&admin).await?["started"].take();
         let account = format!("web-{}", self.scenario.sites[0]);
@@ -21,7 +25,7 @@ impl ScenarioRun<'_> {
         // A purge starts only once the erasure's job has ended.
         let method = "retention.v1.RetentionService/StartPurge";
         let start = async || Ok(admin.change(method, json!({})).await?["purge"].take());
-        let started = settle(start, |purge| *purge != previous).await?;
+        let started = settle_within(self.data_timeout(), start, |purge| *purge != previous).await?;
         ensure!(started != previous, "the erasure has led to no purge");
         self.wait_for_purges().await
     }

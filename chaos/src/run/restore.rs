@@ -68,10 +68,7 @@ impl ScenarioRun<'_> {
     }
 
     async fn backup_command(&self, args: &[&str]) -> anyhow::Result<()> {
-        let output = self.command_output(&[&["backup"], args].concat()).await?;
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "`antiphon backup {}` failed: {stderr}", args[0]);
-        Ok(())
+        self.require_command(&[&["backup"], args].concat()).await
     }
 
     /// Replaces the cluster with one that is restored from its backup, if the scenario created one.

@@ -11,7 +11,7 @@ use anyhow::ensure;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{CONVERGE_TIMEOUT, POLL_INTERVAL, ScenarioRun};
+use super::{POLL_INTERVAL, ScenarioRun};
 use crate::admin::{Admin, settle};
 use crate::faults::Roles;
 use crate::scenario::FaultAction;
@@ -88,7 +88,7 @@ impl ScenarioRun<'_> {
     async fn start_with(&mut self, at: usize, binary: &Path) -> anyhow::Result<()> {
         self.injector.cluster.use_binary(binary);
         self.injector.cluster.serve(at)?;
-        let healthy = self.wait_healthy(Instant::now() + CONVERGE_TIMEOUT).await;
+        let healthy = self.wait_healthy(Instant::now() + self.data_timeout()).await;
         let (cluster, binary) = (&self.injector.cluster, binary.display());
         ensure!(
             healthy.is_some(),

@@ -138,7 +138,7 @@ pub enum FaultAction {
     /// Erases a customer, and waits until every running node has purged them. The schedule pauses
     /// meanwhile.
     Purge,
-    /// Waits until every node has caught up and is healthy. The schedule pauses meanwhile.
+    /// Pauses the schedule until a node reports that a site can be lost. Every voter must then have the data.
     AwaitHealthy,
     /// Suspends the process with `SIGSTOP`.
     Freeze {

@@ -125,9 +125,9 @@ pub(crate) fn parse(window: Window<'_>) -> Result<Parsed, String> {
         }
         parsed.used_bytes += line.len();
     }
-    let last_line = window.bytes.trim_ascii_end().rsplit(|byte| *byte == b'\n').next();
-    let is_cut = last_line.is_some_and(|line| !line.is_empty() && !is_last_line(line));
-    if window.is_last && parsed.used_bytes == window.bytes.len() && is_cut {
+    let mut lines = window.bytes.trim_ascii_end().rsplit(|byte| *byte == b'\n');
+    let is_at_end = window.is_last && parsed.used_bytes == window.bytes.len();
+    if is_at_end && lines.next().is_some_and(|line| !line.is_empty() && !is_last_line(line)) {
         let detail = "the file lacks its last line, so the export may be cut off";
         parsed.batch.skip(ItemKind::Unspecified, "end of file", SkipReason::Incomplete, detail);
     }

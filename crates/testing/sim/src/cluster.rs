@@ -629,6 +629,7 @@ impl Process {
                         () = stale_proposals => {}
                     }
                     *self.state.ready.lock() = false;
+                    *self.state.context.lock() = None;
                     return;
                 }
                 Err(error) => {

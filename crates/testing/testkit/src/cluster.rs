@@ -18,8 +18,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 /// Timeout for cluster startup. Three nodes bootstrap in a second or two, but a busy machine can
 /// take ten times as long.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for removing a node, which hands over its voter roles one Raft group at a time.
-const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for removing a node, which hands over its voter roles one Raft group at a time. Its
+/// successor must first copy the data.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Interval between status polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for a status call. A node queries all its peers before it responds, and waits one second
