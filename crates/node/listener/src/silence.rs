@@ -19,15 +19,15 @@ pub const PEER_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// How long a node may take to answer a ping. It covers a full window on the slowest supported link.
 pub const PEER_PING_TIMEOUT: Duration = Duration::from_secs(64);
 
-/// Makes reads fail once the peer, after its first bytes, is silent for a keepalive interval and
-/// timeout. The caller must send pings at that interval.
+/// Makes reads fail once the peer is silent for a keepalive interval and timeout. The caller must
+/// send pings at that interval.
 pub fn fail_on_silence(inner: BoxConn) -> BoxConn {
     Box::new(WatchedConn { inner, timer: None, is_ping_due: false })
 }
 
 struct WatchedConn {
     inner: BoxConn,
-    /// Absent until the first read. Until then, the handshake's timeout applies.
+    /// Absent until HTTP/2 first flushes. Until then, the handshake's timeout applies.
     timer: Option<Pin<Box<Sleep>>>,
     is_ping_due: bool,
 }
@@ -39,15 +39,15 @@ impl AsyncRead for WatchedConn {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self { inner, timer, is_ping_due } = self.get_mut();
-        if let Poll::Ready(read) = Pin::new(inner).poll_read(cx, buf) {
-            let timer = timer.get_or_insert_with(|| Box::pin(sleep(KEEPALIVE_INTERVAL)));
+        let read = Pin::new(inner).poll_read(cx, buf);
+        let Some(timer) = timer else {
+            return read;
+        };
+        if read.is_ready() {
             timer.as_mut().reset(Instant::now() + KEEPALIVE_INTERVAL);
             *is_ping_due = false;
-            return Poll::Ready(read);
+            return read;
         }
-        let Some(timer) = timer else {
-            return Poll::Pending;
-        };
         if !*is_ping_due {
             ready!(timer.as_mut().poll(cx));
             // The timeout starts only now, in case it was this process that paused.
@@ -81,6 +81,7 @@ impl AsyncWrite for WatchedConn {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.timer.get_or_insert_with(|| Box::pin(sleep(KEEPALIVE_INTERVAL)));
         Pin::new(&mut self.inner).poll_flush(cx)
     }
 
