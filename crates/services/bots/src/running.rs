@@ -100,12 +100,12 @@ impl Service {
             }
             Err(denial) => return Ok(Err(denial)),
         };
-        if self.exceeds_customer_limit(cell, &run).await? {
+        let mut writes = Transaction::default();
+        if self.exceeds_customer_limit(cell, &run, &mut writes).await? {
             return Ok(Err(Denial::Unavailable("the customer has reached the daily limit")));
         }
         request.run_id.clone_from(&run.run_id);
         let run_id = run.run_id.clone();
-        let mut writes = Transaction::default();
         writes.create_or_update(stored, &*session);
         let starting = self.start_run(cell, run, writes);
         match self.with_patience(cell, turn, &session.language, starting).await {

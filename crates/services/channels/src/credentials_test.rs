@@ -170,3 +170,14 @@ async fn forged_alias_lapses_when_an_admin_replaces_the_secret() {
     node.write(CHAT, "eve", "refund my order").await;
     assert_eq!(node.world.summary("c1-2").customer, "eve");
 }
+
+#[tokio::test(start_paused = true)]
+async fn api_key_cannot_hide_a_forgery_by_deleting_the_channel() {
+    let node = Fixture::start().await;
+    set_secret(&node, Role::Integration).await;
+    let key = Principal { role: Role::Integration.into(), ..Principal::default() };
+    let delete = v1::DeleteChannelRequest { request_id: node.id(), account: CHAT.to_owned() };
+    let refused = node.call_as(key, delete.clone()).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::PermissionDenied);
+    node.call(delete).await.unwrap();
+}

@@ -410,6 +410,7 @@ async fn delete(
     let rule = || async {
         let mut writes = Transaction::default();
         let stored = changeable(service, name, call).await?;
+        stored.value.authorize_deletion(call)?;
         writes.require_unchanged(&stored).delete::<Account>(name);
         writes.delete::<SealedValue>(&tokens_name(&stored.value));
         writes.delete::<SealedValue>(&secret_name(name)).delete::<Health>(name);

@@ -27,6 +27,17 @@ impl Account {
             "this mailbox sends password links to staff, so only an admin can change it",
         ))
     }
+
+    /// Lets only an admin delete an account whose webhooks can be forged. Its record is what keeps
+    /// the forged conversations from looking up orders and confirming codes.
+    pub(crate) fn authorize_deletion(&self, call: &ForwardCall) -> Result<(), Refusal> {
+        if !self.has_forgeable_webhooks || principal(call)?.role() == Role::Admin {
+            return Ok(());
+        }
+        Err(permission_denied(
+            "an API key has connected this channel, so only an admin can delete it; disable it instead",
+        ))
+    }
 }
 
 impl Service {

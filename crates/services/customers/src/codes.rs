@@ -161,7 +161,13 @@ async fn witness(
     }
     // With a forged sender, a stranger could link their own phone to the victim's address.
     let channels = service.context.links.channels.get()?;
-    if (channels.info(&conversation.account)).is_some_and(|channel| channel.is_email) {
+    let config = service.context.channel_account(&conversation.account)?;
+    let is_email = match channels.info(&conversation.account) {
+        Some(channel) => channel.is_email,
+        // The mailbox may have been disconnected since the mail arrived.
+        None => config.channel.as_str().contains("mail"),
+    };
+    if is_email {
         return Err(not_allowed(
             "an email does not prove its sender; send the code to the email address, and ask for it on another channel",
         ));

@@ -55,13 +55,16 @@ impl ClusterView for TwoCells {
 }
 
 /// The other services. They record the texts that were sent and the conversations that were erased.
-/// The flag says that an API key has connected every account.
+/// The flags say that an API key has connected every account, and that it has disconnected them.
 #[derive(Default)]
-struct Others(Mutex<Vec<String>>, Mutex<bool>);
+struct Others(Mutex<Vec<String>>, Mutex<bool>, Mutex<bool>);
 
 #[async_trait::async_trait]
 impl Channels for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
+        if *self.2.lock() {
+            return None;
+        }
         Some(ChannelInfo {
             is_email: account.starts_with("mail"),
             has_forgeable_webhooks: *self.1.lock(),

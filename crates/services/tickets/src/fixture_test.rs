@@ -21,6 +21,7 @@ use service_kit::{
 use types::ids::{AccountId, HoursId};
 use types::routing_config::{HoursConfig, Residency, RoutingConfig};
 
+use crate::edit::Actor;
 use crate::engine_test::{Engine, declare_reads, declare_writes};
 use crate::node_test::Node;
 use crate::{Service, Shared, v1};
@@ -344,6 +345,21 @@ impl Fixture {
         };
         change(&mut request);
         self.call("root", request).await.unwrap().ticket.unwrap().ticket_id
+    }
+
+    /// Creates a ticket that counts as the customer's own request.
+    pub(crate) async fn requested(&self, account: &str, customer: &str) -> String {
+        let created = self.create(|request| {
+            request.account = account.into();
+            request.customer = customer.into();
+        });
+        let id = created.await;
+        let marked = self.service.change_as(Actor::system(), &id, |edit| {
+            edit.record.mark_requested();
+            Ok(true)
+        });
+        marked.await.unwrap();
+        id
     }
 
     pub(crate) async fn read(

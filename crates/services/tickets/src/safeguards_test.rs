@@ -32,7 +32,7 @@ async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
     {
         fixture.pass(days * DAY).await;
         let request = RequestCompensationRequest {
-            ticket_id: fixture.create(|request| request.customer = name.to_owned()).await,
+            ticket_id: fixture.requested("web-us", name).await,
             amount_minor: 3_000,
             reason: "Voucher".to_owned(),
             ..Default::default()
@@ -42,11 +42,22 @@ async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn compensation_on_a_ticket_that_a_colleague_has_created_needs_approval() {
+    let fixture = Fixture::start();
+    let request = RequestCompensationRequest {
+        ticket_id: fixture.create(|_| {}).await,
+        amount_minor: 1,
+        reason: "Voucher".to_owned(),
+        ..Default::default()
+    };
+    assert!(fixture.call(GRACE, request).await.unwrap().ticket.unwrap().awaits_approval());
+}
+
 /// Requests 50.00 for a new customer, and returns true if it needs approval.
 async fn needs_approval_for(fixture: &Fixture, user: &str, number: usize) -> bool {
-    let ticket = fixture.create(|request| request.customer = format!("invented-{number}"));
     let request = RequestCompensationRequest {
-        ticket_id: ticket.await,
+        ticket_id: fixture.requested("web-us", &format!("invented-{number}")).await,
         amount_minor: 5_000,
         reason: "Voucher".to_owned(),
         ..Default::default()
@@ -67,8 +78,7 @@ async fn compensation_limit_covers_all_customers_of_an_agent_for_a_day() {
 
 /// Requests 20.00 for Zoe on a new ticket, and returns true if it needs approval.
 async fn needs_approval(fixture: &Fixture, account: &str) -> bool {
-    let ticket = fixture
-        .create(|request| (request.account, request.customer) = (account.into(), "zoe".into()));
+    let ticket = fixture.requested(account, "zoe");
     let request = RequestCompensationRequest {
         ticket_id: ticket.await,
         amount_minor: 2_000,
@@ -94,7 +104,7 @@ async fn compensation_limit_covers_all_identities_of_a_profile() {
 async fn compensation_goes_to_a_supervisor_before_the_client_gives_up() {
     let fixture = Fixture::start();
     let request = RequestCompensationRequest {
-        ticket_id: fixture.create(|request| request.customer = "silent".to_owned()).await,
+        ticket_id: fixture.requested("web-us", "silent").await,
         amount_minor: 2_000,
         reason: "Voucher".to_owned(),
         ..Default::default()

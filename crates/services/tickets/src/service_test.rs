@@ -481,7 +481,7 @@ async fn resolved_subtask_is_reported_to_its_ticket() {
 #[tokio::test(start_paused = true)]
 async fn compensation_above_the_total_limit_needs_another_supervisor() {
     let fixture = Fixture::start();
-    let id = fixture.create(|_| {}).await;
+    let id = fixture.requested("web-us", "ann").await;
     let mut states = Vec::new();
     for amount_minor in [3_000, 2_000, 1] {
         let request = RequestCompensationRequest {

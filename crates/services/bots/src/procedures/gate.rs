@@ -2,7 +2,7 @@
 //!
 //! Invariants: a run's identity comes from its conversation or ticket, never from a value. A change
 //! needs a proven identity, and a person's confirmation of exactly its values. Work that staff
-//! create for themselves lets them run nothing.
+//! create allows no run until the customer writes in it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -63,7 +63,7 @@ pub(super) struct Subject {
     /// The conversations of that ticket.
     pub(super) ticket_conversation_ids: Vec<String>,
     pub(super) is_synthetic: bool,
-    /// True if the staff user who asks may act for the customer. See [`service_kit::Mandate`].
+    /// True if the customer has made the request. A ticket that a colleague has created is not enough.
     pub(super) has_mandate: bool,
 }
 

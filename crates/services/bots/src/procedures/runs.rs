@@ -12,7 +12,7 @@ use requests::errors::refusal;
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, Entity as _, IdentityDoubt, Scan, Stored, Transaction, contended,
-    locate_conversation, one_line,
+    locate_conversation, one_line, short_hash,
 };
 use tokio::time::timeout;
 
@@ -42,6 +42,17 @@ service_kit::entity!(|run| Run {
         false => DataClass::Tickets.expiry(run.started_wall_ms),
     },
 });
+
+/// Orders the changes that bots make for a customer, so that each one counts all earlier ones.
+/// A cell's customers share 256 of these records, which therefore identify no one.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct ChangeFence {
+    /// The first two hexadecimal digits of a hash of the customer.
+    #[prost(string, tag = "1")]
+    id: String,
+}
+
+service_kit::entity!(|fence| ChangeFence { kind: "procedure_fence", id: fence.id.clone() });
 
 /// The result of one attempt at a call. A problem can quote the API, so it is never logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -194,15 +205,21 @@ impl Service {
         Err(contended())
     }
 
-    /// Returns true if a bot's change would exceed its daily limit for the customer in `cell`.
+    /// Returns true if a bot's change would exceed its daily limit for the customer in `cell`. Makes
+    /// `writes` conflict if another conversation starts a change after this count.
     pub(crate) async fn exceeds_customer_limit(
         &self,
         cell: u32,
         run: &Run,
+        writes: &mut Transaction,
     ) -> Result<bool, Refusal> {
         if !run.changes {
             return Ok(false);
         }
+        let mut id = short_hash(&[&run.account, &run.customer]);
+        id.truncate(2);
+        let fence = self.context.store.get::<ChangeFence>(cell, &id).await?;
+        writes.create_or_update(fence.as_ref(), &ChangeFence { id });
         let customer = Address { account: run.account.clone(), customer: run.customer.clone() };
         let scan = Scan::index_key(Run::KIND, &customer.index_key());
         let earlier = self.context.store.scan_values::<Run>(cell, scan).await?;

@@ -401,14 +401,67 @@ async fn agent_makes_ten_changes_a_day_and_can_still_repeat_a_request() {
 }
 
 #[tokio::test]
-async fn bot_has_the_daily_limit_for_each_customer() {
+async fn concurrent_changes_of_a_bot_keep_the_customers_daily_limit() {
     let fixture = Fixture::new().await;
     fixture.edit(|procedure| procedure.daily_limit = 1).await;
     let turn = fixture.turn("c1-1").await;
     let [first, second] = ["A1", "A2"].map(|order| fixture.confirm(&turn, &call(order)).unwrap());
-    fixture.service.start_run(1, first.clone(), Transaction::default()).await.unwrap();
-    assert_eq!(fixture.service.exceeds_customer_limit(1, &first).await, Ok(false));
-    assert_eq!(fixture.service.exceeds_customer_limit(1, &second).await, Ok(true));
+    let service = &fixture.service;
+    let mut winner = Transaction::default();
+    let mut loser = Transaction::default();
+    assert_eq!(service.exceeds_customer_limit(1, &first, &mut winner).await, Ok(false));
+    assert_eq!(service.exceeds_customer_limit(1, &second, &mut loser).await, Ok(false));
+    service.start_run(1, first.clone(), winner).await.unwrap();
+    let refused = service.start_run(1, second.clone(), loser).await.unwrap_err();
+    assert_eq!(refused.reason(), ErrorReason::Conflict);
+    let mut again = Transaction::default();
+    assert_eq!(service.exceeds_customer_limit(1, &first, &mut again).await, Ok(false));
+    assert_eq!(service.exceeds_customer_limit(1, &second, &mut again).await, Ok(true));
+    assert_eq!(fixture.shop.requests.lock().len(), 1);
+}
+
+#[tokio::test]
+async fn ticket_that_a_colleague_has_created_runs_nothing() {
+    let fixture = Fixture::new().await;
+    let mandate = Mandate::FromStaff("user:olivia".to_owned());
+    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().mandate = mandate;
+    assert_eq!(fixture.run_as("noah", &request(TICKET, "A1")).await, Err(ErrorReason::NotAllowed));
+}
+
+#[tokio::test]
+async fn api_key_can_only_narrow_what_staff_may_run() {
+    let fixture = Fixture::new().await;
+    fixture.edit(|procedure| procedure.set_run_by(StaffGroup::Supervisors)).await;
+    let store = &fixture.service.context.store;
+    let read = store.existing::<Definition>(CONTROL_GROUP, "cancel").await.unwrap();
+    let denied = Err(ErrorReason::PermissionDenied);
+    for (group, expected) in [(StaffGroup::Agents, denied), (StaffGroup::Admins, Ok(()))] {
+        let mut procedure = read.value.procedure.clone().unwrap();
+        procedure.set_run_by(group);
+        let request = v1::SetProcedureRequest {
+            request_id: group.as_str_name().to_owned(),
+            procedure: Some(procedure),
+            revision: read.revision,
+        };
+        let key = Principal { role: Role::Integration.into(), ..Principal::default() };
+        let call = ForwardCall { principal: Some(Box::new(key)), ..ForwardCall::new(&request) };
+        assert_eq!(fixture.call::<v1::SetProcedureRequest>(call).await.map(drop), expected);
+    }
+}
+
+#[test]
+fn api_key_cannot_loosen_redirect_or_copy_a_procedure() {
+    let before = cancel("");
+    assert_eq!(before.authorize_change(Some(&before), Role::Integration), Ok(()));
+    assert!(before.authorize_change(None, Role::Integration).is_err());
+    for after in [
+        v1::Procedure { vouched_by: StaffGroup::Agents.into(), ..cancel("") },
+        v1::Procedure { daily_limit: 11, ..cancel("") },
+        v1::Procedure { changes: false, ..cancel("") },
+        cancel("https://shop.example"),
+    ] {
+        assert!(after.authorize_change(Some(&before), Role::Integration).is_err(), "{after:?}");
+    }
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::RefusalExt as _;
+use requests::errors::{RefusalExt as _, permission_denied};
 use service_kit::daily_limits::Limit;
 use service_kit::{not_allowed, principal};
 
@@ -46,6 +46,36 @@ impl Procedure {
             0 => DEFAULT_DAILY_LOOKUPS,
             chosen => chosen,
         }
+    }
+
+    /// Returns true if this version lets a role do something that `before` does not.
+    fn grants_more(&self, before: Option<&Self>, role: Role) -> bool {
+        let is_runnable = |procedure: &Self| procedure.enabled && procedure.lets_run(role);
+        let is_covered = before.is_some_and(|before| {
+            is_runnable(before)
+                && before.has_same_request(self)
+                && (before.lets_vouch(role) || !self.lets_vouch(role))
+                && (self.needs_verified() || !before.needs_verified())
+                && self.runs_per_day() <= before.runs_per_day()
+        });
+        is_runnable(self) && !is_covered
+    }
+
+    /// Lets only an admin give agents or supervisors more rights. A new procedure or request counts
+    /// as more, because it can be a copy of a restricted one.
+    pub(super) fn authorize_change(
+        &self,
+        before: Option<&Self>,
+        caller: Role,
+    ) -> Result<(), Refusal> {
+        let grants_more =
+            self.grants_more(before, Role::Agent) || self.grants_more(before, Role::Supervisor);
+        if caller == Role::Admin || !grants_more {
+            return Ok(());
+        }
+        Err(permission_denied(
+            "only an admin can let staff run more; ask one, or set run_by to STAFF_GROUP_ADMINS",
+        ))
     }
 }
 

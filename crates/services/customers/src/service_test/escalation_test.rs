@@ -66,3 +66,18 @@ async fn sender_that_an_api_key_can_forge_gets_no_orders_and_links_no_address() 
     };
     assert!(fixture.call(confirm).await.unwrap_err().message.contains("can forge"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn mail_confirms_no_code_after_its_mailbox_is_disconnected() {
+    let fixture = Fixture::new();
+    let customer_id = fixture.id_of("c1-2").await;
+    *fixture.others.2.lock() = true;
+    let confirm = ConfirmVerificationCodeRequest {
+        request_id: fixture.id(),
+        customer_id,
+        identity: key(MAIL),
+        code: "123456".to_owned(),
+        conversation_id: "c1-2".to_owned(),
+    };
+    assert!(fixture.call(confirm).await.unwrap_err().message.contains("does not prove"));
+}
