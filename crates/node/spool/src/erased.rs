@@ -16,7 +16,7 @@ impl Spool {
     /// Deletes the messages of erased customers, and the files that hold no deliverable message.
     ///
     /// # Errors
-    /// Fails if the disk does, or if a cell has no leader.
+    /// Fails if the disk does, if a cell has no leader, or if a message cannot be dated yet.
     pub async fn purge(&self) -> Result<(), Refusal> {
         self.0.store.remove_unreadable().await.map_err(|error| internal(error.to_string()))?;
         for messages in self.0.store.by_customer() {
@@ -37,7 +37,10 @@ impl Spool {
             return Ok(());
         };
         for (number, spooled) in messages {
-            if spooled.spooled_wall_ms <= tombstone.erased_wall_ms {
+            let unchecked = || internal("the node has yet to check its clock against its peers");
+            let spooled_wall_ms =
+                self.0.store.spooled_wall_ms(*number, spooled).ok_or_else(unchecked)?;
+            if spooled_wall_ms <= tombstone.erased_wall_ms {
                 self.0.store.remove(*number).await.map_err(|error| internal(error.to_string()))?;
             }
         }

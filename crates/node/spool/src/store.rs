@@ -18,6 +18,7 @@ use proto_internal::raft::v1::SpoolRecord;
 use requests::customer_access::is_anonymous;
 use storage::files;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// Maximum number of messages in a node's spool. This is one hour of traffic from 500 customers who
 /// each write every three minutes.
@@ -64,6 +65,9 @@ struct SpoolIndex {
     by_conversation: BTreeSet<(String, u64)>,
     /// The most recent refusal reason of each refused message.
     refused: BTreeMap<u64, &'static str>,
+    /// When each message arrived that was spooled while the clock was not trusted, as it is not after
+    /// a start in isolation.
+    undated: BTreeMap<u64, Instant>,
 }
 
 /// Durable store for the messages in one node's spool.
@@ -123,15 +127,27 @@ impl SpoolStore {
         if self.index.lock().next_number_for(&message)?.is_none() {
             return Ok(());
         }
+        let arrival = (!self.env.clock.may_delete()).then(Instant::now);
         let _guard = self.write_lock.lock().await;
         let number = match self.index.lock().next_number_for(&message)? {
             Some(number) => number,
             None => return Ok(()),
         };
         files::write(&self.env, &self.dir, &file_name(number), encode_file(&message)).await?;
+        self.index.lock().undated.extend(arrival.map(|arrival| (number, arrival)));
         self.index.lock().put(number, message);
         self.publish_count();
         Ok(())
+    }
+
+    /// Returns when a message was spooled, in Unix milliseconds. If the clock was not trusted then, the
+    /// time follows from the message's age, and is `None` until the clock is trusted.
+    pub(super) fn spooled_wall_ms(&self, number: u64, message: &SpoolRecord) -> Option<u64> {
+        let Some(arrival) = self.index.lock().undated.get(&number).copied() else {
+            return Some(message.spooled_wall_ms);
+        };
+        let age_ms = u64::try_from(arrival.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.env.clock.may_delete().then(|| self.env.clock.now_ms().saturating_sub(age_ms))
     }
 
     /// Deletes a message that was delivered or dropped.
@@ -300,6 +316,7 @@ impl SpoolIndex {
 
     fn remove(&mut self, number: u64) {
         self.refused.remove(&number);
+        self.undated.remove(&number);
         if let Some(message) = self.messages.remove(&number) {
             self.bytes -= message.encoded_len();
             let (of_customer, of_conversation) = index_keys(number, &message);

@@ -1,6 +1,6 @@
 //! Tests of the spool's files, limits and recovery.
 
-use platform::{CreateMode, DiskQueue, OpenFileOptions, memory};
+use platform::{Certainty, CreateMode, DiskQueue, OpenFileOptions, WallClock, memory};
 use proto_api::v1::{OpenRequest, SendRequest};
 
 use super::*;
@@ -211,4 +211,32 @@ async fn purge_keeps_an_intact_message_that_was_absent_at_the_start() {
     files::write(&env, &spool_store.dir, &file_name(7), content).await.unwrap();
     spool_store.remove_unreadable().await.unwrap();
     assert_eq!(texts(&spool_store), [["put back"]]);
+}
+
+/// A clock that shows 0 until it has the time of its peers.
+#[derive(Debug, Default)]
+struct SlowClock(std::sync::OnceLock<u64>);
+
+impl WallClock for SlowClock {
+    fn now_ms(&self) -> u64 {
+        self.0.get().copied().unwrap_or(0)
+    }
+
+    fn certainty(&self) -> Certainty {
+        self.0.get().map_or(Certainty::InDoubt, |_| Certainty::Trusted)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_spooled_under_an_unchecked_clock_is_dated_by_its_age() {
+    let clock = Arc::new(SlowClock::default());
+    let env = Env { clock: clock.clone(), ..memory::env(1) };
+    let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+    let record = message("a", "1", "hello");
+    let arrival = Instant::now();
+    spool_store.insert(record.clone()).await.unwrap();
+    assert_eq!(spool_store.spooled_wall_ms(1, &record), None);
+    tokio::time::advance(arrival + std::time::Duration::from_secs(5) - Instant::now()).await;
+    clock.0.set(60_000).unwrap();
+    assert_eq!(spool_store.spooled_wall_ms(1, &record), Some(55_000));
 }
