@@ -19,7 +19,7 @@ use proto_api::rpc::decode_response;
 use proto_internal::raft::v1::{ForwardCall, PurgeResponse};
 use records::{Key, Order, Query, Record, Records, Scan};
 use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
-use storage::archive::{ArchiveRecord, PAGE_RECORDS_MAX, PageRequest, SearchScope};
+use storage::archive::{ArchiveError, ArchiveRecord, PAGE_RECORDS_MAX, PageRequest, SearchScope};
 use tokio::time::{Instant, sleep, timeout};
 use types::ids::{AccountId, CellId, ConversationId, CustomerKey, LogIndex};
 
@@ -31,6 +31,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 const ATTEMPT_DURATION: Duration = Duration::from_secs(4);
 /// Delay between two steps, in which the eviction and the verification proceed.
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
+const NOT_CURRENT: &str = "the archive is being verified or repaired";
 
 /// What the local files hold of erased customers.
 #[derive(Default)]
@@ -59,34 +60,63 @@ fn customer_hash(tombstone: &Record) -> Option<[u8; 8]> {
     u64::from_str_radix(digits, 16).ok().map(u64::to_be_bytes)
 }
 
-/// Returns the command for the erased ones among a state's ended conversations and idle customers,
-/// or `None` if there are none. The command is empty if they only wait to be archived.
-fn purge_of_state(
+/// The idle record of a customer who has a tombstone.
+struct IdleCustomer {
+    key_hash: u64,
+    last: Option<ConversationId>,
+    erased_wall_ms: u64,
+}
+
+impl IdleCustomer {
+    /// Returns whether the record dates from before the erasure, given when the archive says that its
+    /// last conversation was opened. Returns `None` if the archive may yet receive that conversation.
+    fn is_erased(&self, opened_wall_ms: Option<u64>, is_archive_current: bool) -> Option<bool> {
+        match opened_wall_ms {
+            Some(opened_wall_ms) => Some(opened_wall_ms <= self.erased_wall_ms),
+            None => is_archive_current.then_some(true),
+        }
+    }
+}
+
+/// What a cell's state holds of the customers who have a tombstone.
+#[derive(Default)]
+struct StateFindings {
+    /// True if there is an erased conversation, even one that only waits to be archived.
+    has_conversations: bool,
+    /// One batch of the erased conversations that have yet to be sealed.
+    unsealed: Vec<LogIndex>,
+    idle: Vec<IdleCustomer>,
+}
+
+/// Compares a state's ended conversations and idle customers with the tombstones.
+fn find_in_state(
     records: &Records,
     ended: &[Arc<Conversation>],
     idle: &[Arc<CustomerRecord>],
-) -> Option<Purge> {
+) -> StateFindings {
     let erased_ms = |account: &AccountId, customer: &CustomerKey| {
         let key = Key::new(TOMBSTONE, &identity_id(account.as_str(), customer.as_str()));
         records.get(&key).map(|tombstone| erased_wall_ms(&tombstone))
     };
-    let mut purge = Purge::default();
-    let mut has_conversations = false;
+    let mut findings = StateFindings::default();
     for found in ended {
         if erased_ms(&found.account, &found.customer).is_some_and(|ms| found.created_wall_ms <= ms)
         {
-            has_conversations = true;
-            purge.conversations.extend((!found.is_sealed()).then_some(found.id.index));
+            findings.has_conversations = true;
+            findings.unsealed.extend((!found.is_sealed()).then_some(found.id.index));
         }
     }
     for found in idle {
-        if erased_ms(&found.account, &found.customer).is_some() {
-            purge.customers.push(found.key_hash());
+        if let Some(erased_wall_ms) = erased_ms(&found.account, &found.customer) {
+            findings.idle.push(IdleCustomer {
+                key_hash: found.key_hash(),
+                last: found.last,
+                erased_wall_ms,
+            });
         }
     }
-    purge.conversations.truncate(PURGE_BATCH_MAX);
-    purge.customers.truncate(PURGE_BATCH_MAX);
-    (has_conversations || !purge.customers.is_empty()).then_some(purge)
+    findings.unsealed.truncate(PURGE_BATCH_MAX);
+    findings
 }
 
 impl CellArchive {
@@ -124,20 +154,49 @@ impl CellArchive {
             (state.records().clone(), ended, idle)
         });
         let pool = &self.shared.node_archive.env.disk_reads;
-        let find = move |records: Records| purge_of_state(&records, &ended, &idle);
+        let find = move |records: Records| find_in_state(&records, &ended, &idle);
         let found = read_records(pool, records, find).await;
-        let Some(purge) = found.map_err(|error| error.to_string())? else {
+        let found = found.map_err(|error| error.to_string())?;
+        let customers = self.erased_customers(&found.idle).await?;
+        if !found.has_conversations && customers.is_empty() {
             return Ok(());
-        };
+        }
+        let purge = Purge { conversations: found.unsealed, customers, rewrite: None };
         if purge != Purge::default() {
             self.commit_purge(&purge).await?;
         }
         Err("erased conversations are leaving the cell's memory".to_owned())
     }
 
+    /// Returns one batch of the records to remove. A customer who has returned keeps theirs, because
+    /// it answers their retries.
+    async fn erased_customers(&self, idle: &[IdleCustomer]) -> Result<Vec<u64>, String> {
+        let is_current = self.is_current();
+        let store = &self.shared.node_archive.store;
+        let mut erased = Vec::new();
+        for customer in idle {
+            let read = match customer.last {
+                Some(last) => store.get(last.cell.0, last.index.0).await,
+                None => Ok(None),
+            };
+            let opened_wall_ms = match read {
+                Ok(found) => found.map(|record| record.opened_wall_ms),
+                Err(ArchiveError::Damaged { .. }) => None,
+                Err(error) => return Err(error.to_string()),
+            };
+            if customer.is_erased(opened_wall_ms, is_current).ok_or(NOT_CURRENT)? {
+                erased.push(customer.key_hash);
+            }
+            if erased.len() == PURGE_BATCH_MAX {
+                break;
+            }
+        }
+        Ok(erased)
+    }
+
     async fn purge_archive(&self) -> Result<(), String> {
         if !self.is_current() {
-            return Err("the archive is being verified or repaired".to_owned());
+            return Err(NOT_CURRENT.to_owned());
         }
         let Findings { erased, unreadable } = self.find_erased().await?;
         let evicted_upto = self.evicted_upto().0;
@@ -251,5 +310,19 @@ impl NodeArchive {
             }
         }
         self.store.compact_index().await.map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_record_stays_if_its_customer_has_returned() {
+        let customer = IdleCustomer { key_hash: 1, last: None, erased_wall_ms: 100 };
+        assert_eq!(customer.is_erased(Some(101), true), Some(false));
+        assert_eq!(customer.is_erased(Some(100), false), Some(true));
+        assert_eq!(customer.is_erased(None, true), Some(true));
+        assert_eq!(customer.is_erased(None, false), None);
     }
 }
