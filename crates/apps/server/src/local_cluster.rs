@@ -85,8 +85,8 @@ impl ClusterView for LocalCluster {
         Ok(cells)
     }
 
-    fn account_residency(&self, account: &str) -> Option<Residency> {
-        self.control.latest().account_residency(&AccountId::new(account).ok()?).cloned()
+    fn residencies(&self) -> std::collections::BTreeMap<AccountId, Residency> {
+        self.control.latest().residencies()
     }
 
     fn nodes(&self) -> Vec<ClusterNode> {

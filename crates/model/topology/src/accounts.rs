@@ -7,6 +7,8 @@
 //! whatever that entry's command is. It leaves only when it is abandoned. The history outlives the
 //! account's removal from the configuration.
 
+use std::collections::BTreeMap;
+
 use super::state::ControlState;
 use types::buckets::Bucket;
 use types::ids::{AccountId, CellId, RoutingConfigVersion};
@@ -30,12 +32,13 @@ impl ControlState {
         self.accounts.get(account).map_or(&[], |history| &history.cells)
     }
 
-    /// Returns an account's residency, or its last one if it was removed.
-    pub fn account_residency(&self, account: &AccountId) -> Option<&Residency> {
-        match self.routing_configs.last()?.config.channel_accounts.get(account) {
-            Some(found) => Some(&found.residency),
-            None => self.accounts.get(account).map(|history| &history.residency),
-        }
+    /// Returns the residency of every account. One that was removed keeps its last.
+    pub fn residencies(&self) -> BTreeMap<AccountId, Residency> {
+        let last = self.accounts.iter().map(|(id, history)| (id, &history.residency));
+        let active = self.routing_configs.last().into_iter();
+        let accounts = active.flat_map(|stored| &stored.config.channel_accounts);
+        let all = last.chain(accounts.map(|(id, account)| (id, &account.residency)));
+        all.map(|(id, residency)| (id.clone(), residency.clone())).collect()
     }
 
     /// Gives a history to the configured accounts that lack one, as in a snapshot that was written

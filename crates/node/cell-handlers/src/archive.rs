@@ -21,7 +21,6 @@ use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert;
 use crate::cross_cell::decode_error;
-use crate::lists::scope_of;
 
 /// Declares the archive search, which the edge sends to every cell, and the purge that the archives
 /// of the cell's replicas ask for.
@@ -34,7 +33,7 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
         })
     });
     handlers.add::<SearchArchiveRequest>(|leader, request, call| {
-        Box::pin(leader.search_archive(request, scope_of(call)))
+        Box::pin(leader.search_archive(request, leader.scope_of(call)))
     });
 }
 

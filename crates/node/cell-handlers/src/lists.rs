@@ -31,14 +31,14 @@ use crate::staff_access::missing;
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
     handlers.add::<ListQueuesRequest>(|leader, _, call| {
         Box::pin(async move {
-            let (scope, mut found) = (scope_of(call), leader.list_queues().await?);
+            let (scope, mut found) = (leader.scope_of(call), leader.list_queues().await?);
             found.queues.retain(|row| scope.covers_queue(&row.queue));
             Ok(found)
         })
     });
     handlers.add::<GetQueueRequest>(|leader, request, call| {
         Box::pin(async move {
-            let scope = scope_of(call);
+            let scope = leader.scope_of(call);
             StaffScope::require(scope.covers_queue(&request.queue), "this queue")?;
             let mut found = leader.get_queue(request).await?;
             leader.retain_covered(&scope, &mut found.waiting);
@@ -46,22 +46,22 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
         })
     });
     handlers.add::<ListAgentsRequest>(|leader, request, call| {
-        Box::pin(leader.list_agents(request, scope_of(call)))
+        Box::pin(leader.list_agents(request, leader.scope_of(call)))
     });
     handlers.add::<GetAgentRequest>(|leader, request, call| {
         Box::pin(async move {
             let mut found = leader.get_agent(request).await?;
-            leader.retain_covered(&scope_of(call), &mut found.conversations);
+            leader.retain_covered(&leader.scope_of(call), &mut found.conversations);
             Ok(found)
         })
     });
     handlers.add::<ListConversationsRequest>(|leader, request, call| {
-        Box::pin(leader.list_conversations(request, scope_of(call)))
+        Box::pin(leader.list_conversations(request, leader.scope_of(call)))
     });
     handlers.add::<ExplainAgentRequest>(|leader, request, call| {
         Box::pin(async move {
             let mut found = leader.explain_agent(request).await?;
-            leader.filter_explanation(&scope_of(call), &mut found);
+            leader.filter_explanation(&leader.scope_of(call), &mut found);
             Ok(found)
         })
     });
@@ -73,11 +73,6 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
         |request| Target::conversation(&request.conversation_id),
         |leader, request, call| Box::pin(leader.explain_conversation(request, call)),
     );
-}
-
-/// Returns the limits of a call's caller.
-pub(super) fn scope_of(call: &ForwardCall) -> StaffScope {
-    StaffScope::of(call.principal.as_deref())
 }
 
 impl LeaderHandler {
@@ -319,7 +314,7 @@ impl LeaderHandler {
             explained.agents.clear();
             explained.agents_omitted = 0;
         }
-        let scope = scope_of(call);
+        let scope = self.scope_of(call);
         let config = self.adopted_config();
         explained.agents.retain(|row| {
             let agent = row.agent.as_ref().map_or("", |summary| summary.agent.as_str());

@@ -1,12 +1,14 @@
 //! The interface that maps customers and agents to cells.
 
+use std::collections::BTreeMap;
+
 use futures::future::{BoxFuture, ready};
 use proto_api::v1::Refusal;
 use topology::RoutingValidationError;
 use topology::accounts::AccountHistory;
 use topology::home::AgentPlacement;
 use types::ids::{AccountId, AgentId, CellId, LogIndex};
-use types::routing_config::RoutingConfig;
+use types::routing_config::{Residency, RoutingConfig};
 
 /// Maps customers and agents to cells, so that requests can be routed.
 pub trait CellLocator: Send + Sync + 'static {
@@ -20,6 +22,10 @@ pub trait CellLocator: Send + Sync + 'static {
     /// Returns the cells that have served a channel account, if it is known.
     fn account_history(&self, _account: &AccountId) -> Option<AccountHistory> {
         None
+    }
+    /// Returns the residency of every account. One that was removed keeps its last.
+    fn residencies(&self) -> BTreeMap<AccountId, Residency> {
+        BTreeMap::new()
     }
     /// Returns the agent's home cell, which manages the agent's capacity. This is the cell of the
     /// agent's site, or the previous cell until that one has released the agent.

@@ -22,7 +22,7 @@ use requests::staff_scope::StaffScope;
 use requests::visibility::{AgentVisibility, RequestFacts, may_see, sees_everything};
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use tokio::sync::SetOnce;
-use types::ids::{AgentId, ConversationId, NAME_BYTES_MAX};
+use types::ids::{AccountId, AgentId, ConversationId, NAME_BYTES_MAX};
 use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
@@ -165,6 +165,31 @@ impl LeaderHandler {
         view.with(|cell, _| cell.state().routing_config().cloned())
     }
 
+    /// Returns the limits of a call's caller.
+    pub(crate) fn scope_of(&self, call: &ForwardCall) -> StaffScope {
+        let scope = StaffScope::of(call.principal.as_deref());
+        match &self.peers {
+            Some(peers) if !scope.is_unlimited() => {
+                scope.with_residencies(peers.locator.residencies())
+            }
+            _ => scope,
+        }
+    }
+
+    /// Asks [`may_see`] with the adopted configuration and the account's last residency.
+    fn may_see(
+        &self,
+        setting: AgentVisibility,
+        caller: &Principal,
+        facts: RequestFacts<'_>,
+    ) -> bool {
+        let known = self.peers.as_ref().zip(AccountId::new(facts.account).ok());
+        let history = known.and_then(|(peers, account)| peers.locator.account_history(&account));
+        let last_residency = history.as_ref().map(|history| &history.residency);
+        let facts = RequestFacts { last_residency, ..facts };
+        may_see(self.adopted_config().as_deref(), setting, caller, &facts)
+    }
+
     /// Checks the objects that a staff user's request names, before its handler runs. A limited
     /// supervisor is refused any `SupervisorService` method that has no rule.
     pub(crate) async fn authorize_staff_call(&self, call: &ForwardCall) -> Result<(), Refusal> {
@@ -177,7 +202,7 @@ impl LeaderHandler {
             }
             return Ok(());
         }
-        let scope = StaffScope::of(principal);
+        let scope = self.scope_of(call);
         if scope.is_unlimited() || !call.method.contains(".SupervisorService/") {
             return Ok(());
         }
@@ -208,7 +233,7 @@ impl LeaderHandler {
     /// private, so agents read the other conversations of their queues there.
     fn shows(&self, principal: &Principal, facts: RequestFacts<'_>, is_involved: bool) -> bool {
         let facts = RequestFacts { is_involved, ..facts };
-        may_see(self.adopted_config().as_deref(), AgentVisibility::Own, principal, &facts)
+        self.may_see(AgentVisibility::Own, principal, facts)
     }
 
     /// Checks that the caller may see a conversation that they are about to take without an offer.
@@ -230,7 +255,7 @@ impl LeaderHandler {
         let facts = RequestFacts { is_involved, ..convert::request_facts(&found) };
         let control = self.control_records.as_ref().map(|records| records());
         let setting = control.as_ref().map(AgentVisibility::from_replica).unwrap_or_default();
-        let is_allowed = may_see(self.adopted_config().as_deref(), setting, principal, &facts);
+        let is_allowed = self.may_see(setting, principal, facts);
         is_allowed.then_some(()).ok_or_else(|| missing(found.id))
     }
 

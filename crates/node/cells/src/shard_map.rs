@@ -5,6 +5,7 @@
 //! `topology` crate defines the shard map, and the `acd` crate enforces each cell's own record of
 //! what it owns.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actors::{CellRegistry, ClientEdge, FaultAttribution};
@@ -29,7 +30,7 @@ use types::buckets::OwnedBuckets;
 use types::ids::{
     AccountId, AgentId, CellId, CustomerKey, LogIndex, MachineVersion, NodeId, SiteId,
 };
-use types::routing_config::RoutingConfig;
+use types::routing_config::{Residency, RoutingConfig};
 
 /// Retry hint, in milliseconds, for when the shard map refers to a cell whose control group entry
 /// has not reached this node yet.
@@ -128,6 +129,10 @@ impl cell_handlers::CellLocator for ControlShardMap {
 
     fn account_history(&self, account: &AccountId) -> Option<AccountHistory> {
         self.control.latest().accounts.get(account).cloned()
+    }
+
+    fn residencies(&self) -> BTreeMap<AccountId, Residency> {
+        self.control.latest().residencies()
     }
 
     fn placement_errors(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {

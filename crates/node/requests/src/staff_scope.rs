@@ -3,8 +3,11 @@
 //! Totals span other queues or sites, so a limited supervisor sees the totals of a queue or a site
 //! only if their limits name it.
 
+use std::collections::BTreeMap;
+
 use proto_api::v1::{Principal, RealtimeStats, Refusal, Role};
-use types::routing_config::RoutingConfig;
+use types::ids::AccountId;
+use types::routing_config::{Residency, RoutingConfig};
 
 use crate::errors::permission_denied;
 use crate::visibility::{
@@ -15,13 +18,20 @@ use crate::visibility::{
 #[derive(Debug, Clone, Default)]
 pub struct StaffScope {
     supervisor: Principal,
+    residencies: BTreeMap<AccountId, Residency>,
 }
 
 impl StaffScope {
     /// Returns a caller's limits. Only supervisors have any.
     pub fn of(principal: Option<&Principal>) -> Self {
         let supervisor = principal.filter(|principal| principal.role() == Role::Supervisor);
-        Self { supervisor: supervisor.cloned().unwrap_or_default() }
+        Self { supervisor: supervisor.cloned().unwrap_or_default(), residencies: BTreeMap::new() }
+    }
+
+    /// Adds the last residency of each account, which [`Self::covers`] needs for removed accounts.
+    #[must_use]
+    pub fn with_residencies(self, residencies: BTreeMap<AccountId, Residency>) -> Self {
+        Self { residencies, ..self }
     }
 
     /// Returns true if there is no limit.
@@ -66,7 +76,13 @@ impl StaffScope {
 
     /// Returns true if the limits, if any, include a conversation.
     pub fn covers(&self, config: Option<&RoutingConfig>, conversation: &RequestFacts<'_>) -> bool {
-        self.is_unlimited() || may_see(config, AgentVisibility::Own, &self.supervisor, conversation)
+        if self.is_unlimited() {
+            return true;
+        }
+        let account = AccountId::new(conversation.account).ok();
+        let last_residency = account.and_then(|account| self.residencies.get(&account));
+        let conversation = RequestFacts { last_residency, ..*conversation };
+        may_see(config, AgentVisibility::Own, &self.supervisor, &conversation)
     }
 
     /// Removes the rows that the caller may not see.

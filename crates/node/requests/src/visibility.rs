@@ -12,7 +12,8 @@ use proto_api::v1::{ConversationSummary, Principal, Role};
 use records::{Key, Records};
 use types::ids::{AccountId, AgentId, QueueId};
 use types::routing_config::{
-    AgentProfile, ChannelAccountConfig, OverflowStep, Pool, QueueConfig, Requirement, RoutingConfig,
+    AgentProfile, ChannelAccountConfig, OverflowStep, Pool, QueueConfig, Requirement, Residency,
+    RoutingConfig,
 };
 
 /// The kind of the record in the control group that holds the ticket settings.
@@ -77,6 +78,8 @@ impl AgentVisibility {
 pub struct RequestFacts<'a> {
     /// The customer's channel account. Empty if the request has no customer, as with a problem.
     pub account: &'a str,
+    /// The account's last residency. It applies if the configuration no longer has the account.
+    pub last_residency: Option<&'a Residency>,
     /// The queue. If it is empty, the account's default queue applies.
     pub queue: &'a str,
     /// The site that received the request. If it is empty, the account's site applies.
@@ -135,12 +138,13 @@ pub fn may_see(
         (site, _) => site,
     };
     let profile = |agent: &str| config.and_then(|config| agent_profile(config, agent));
-    let restricted = account.filter(|account| !account.residency.is_anywhere());
+    let residency = account.map(|account| &account.residency).or(request.last_residency);
+    let restricted = residency.filter(|residency| !residency.is_anywhere());
     match caller.role() {
         Role::Admin | Role::Integration => true,
         Role::Supervisor => {
-            let is_resident = restricted.is_none_or(|account| {
-                account.residency.sites().any(|site| allows(&caller.sites, site.as_str()))
+            let is_resident = restricted.is_none_or(|residency| {
+                residency.sites().any(|site| allows(&caller.sites, site.as_str()))
             });
             let is_in_queues = queue.is_empty() || allows(&caller.queues, queue);
             let is_at_sites = site.is_empty()
@@ -154,9 +158,8 @@ pub fn may_see(
         }
         Role::Agent => {
             let agent = profile(&caller.agent);
-            let is_resident = restricted.is_none_or(|account| {
-                agent.is_some_and(|agent| account.residency.allows(&agent.site))
-            });
+            let is_resident = restricted
+                .is_none_or(|residency| agent.is_some_and(|agent| residency.allows(&agent.site)));
             let is_shared = || match setting {
                 _ if request.is_for_supervisors => false,
                 AgentVisibility::Own => request.account.is_empty() && !request.is_private,
@@ -164,7 +167,7 @@ pub fn may_see(
                 _ if request.is_private => false,
                 AgentVisibility::All => true,
                 AgentVisibility::Queues => {
-                    config.is_none_or(|config| is_open_to(config, queue, account, agent))
+                    config.is_none_or(|config| is_open_to(config, queue, restricted, agent))
                 }
             };
             is_resident && (request.is_involved || is_shared())
@@ -178,14 +181,14 @@ pub fn may_see(
 fn is_open_to(
     config: &RoutingConfig,
     queue: &str,
-    account: Option<&ChannelAccountConfig>,
+    residency: Option<&Residency>,
     agent: Option<&AgentProfile>,
 ) -> bool {
     let Some(queue) = queue_config(config, queue) else {
         return true;
     };
     let serves = |colleague: &AgentProfile| {
-        account.is_none_or(|account| account.residency.allows(&colleague.site))
+        residency.is_none_or(|residency| residency.allows(&colleague.site))
             && belongs_to(colleague, queue)
     };
     agent.is_some_and(|agent| belongs_to(agent, queue)) || !config.agents.values().any(serves)

@@ -11,7 +11,6 @@ use service_kit::{
     Address, AgentVisibility, Entity as _, RequestFacts, Standing, Stored, may_see, not_allowed,
     principal, sees_everything,
 };
-use types::routing_config::ChannelAccountConfig;
 
 use crate::Service;
 use crate::history::{CELL_DEADLINE_MS, open_request};
@@ -33,12 +32,6 @@ pub(crate) fn require_may_verify(caller: &Principal) -> Result<(), Refusal> {
 }
 
 impl Service {
-    /// Returns the accounts of a profile's identities, apart from those that no longer exist.
-    pub(crate) fn accounts(&self, profile: &Profile) -> Vec<ChannelAccountConfig> {
-        let members = profile.members.iter();
-        members.filter_map(|member| self.context.channel_account(&member.account).ok()).collect()
-    }
-
     /// Refuses an account on which an API key can write as any customer.
     pub(crate) fn require_genuine_senders(&self, account: &str) -> Result<(), Refusal> {
         let channel = self.context.links.channels.get()?.info(account);
@@ -56,11 +49,13 @@ impl Service {
         profile: &Profile,
         added: &[Address],
     ) -> Result<(), Refusal> {
-        let mut accounts = self.accounts(profile);
+        let residency_of =
+            |member: &Member| self.context.cluster.account_residency(&member.account);
+        let mut residencies = Vec::from_iter(profile.members.iter().filter_map(residency_of));
         for identity in added {
-            accounts.push(self.context.channel_account(&identity.account)?);
+            residencies.push(self.context.channel_account(&identity.account)?.residency);
         }
-        match accounts.windows(2).all(|pair| pair[0].residency == pair[1].residency) {
+        match residencies.windows(2).all(|pair| pair[0] == pair[1]) {
             true => Ok(()),
             false => Err(not_allowed(
                 "one profile cannot have identities on accounts of different residency",

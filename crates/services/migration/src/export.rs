@@ -107,10 +107,10 @@ async fn read(
 impl Service {
     /// Returns the channel accounts whose residency excludes a site.
     fn excluded_at(&self, site: &str) -> Result<BTreeSet<String>, Refusal> {
-        let config = self.context.routing_config()?;
+        // A node without a configuration does not know the residencies yet.
+        self.context.routing_config()?;
         let mut excluded = BTreeSet::new();
-        for (name, account) in &config.channel_accounts {
-            let residency = &account.residency;
+        for (name, residency) in self.context.cluster.residencies() {
             if !residency.is_anywhere() && residency.sites().all(|allowed| allowed.as_str() != site)
             {
                 excluded.insert(name.to_string());

@@ -1,11 +1,11 @@
-//! Asks [`may_see`] what a staff user may see, with this node's configuration and settings.
+//! Asks [`may_see`](crate::may_see) what a staff user may see, with this node's configuration and settings.
 
 use proto_api::v1::{ConversationState, ConversationSummary, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
 use requests::staff_scope::StaffScope;
 
-use crate::{AgentVisibility, RequestFacts, ServiceContext, may_see, principal, sees_everything};
+use crate::{AgentVisibility, RequestFacts, ServiceContext, principal, sees_everything};
 
 impl ServiceContext {
     /// Returns true if the caller may see a request.
@@ -14,7 +14,7 @@ impl ServiceContext {
             Role::Agent => AgentVisibility::from_replica(&self.store.local_control().0),
             _ => AgentVisibility::default(),
         };
-        may_see(self.cluster.routing_config().as_deref(), setting, caller, request)
+        self.cluster.may_see(self.cluster.routing_config().as_deref(), setting, caller, request)
     }
 
     /// Returns true if the caller may see what has arrived on an account, and is in no queue yet.

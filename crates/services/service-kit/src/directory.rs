@@ -3,12 +3,16 @@
 //! The answers come from the local replica of the control group. They need no quorum, and may lag a
 //! change that was made through another node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use opening_hours::Hours;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
-use requests::visibility::{account_config, belongs_to, queue_config};
+use requests::visibility::{
+    AgentVisibility, RequestFacts, account_config, belongs_to, may_see, queue_config,
+};
+use types::ids::AccountId;
 use types::routing_config::{AgentProfile, ChannelAccountConfig, Residency, RoutingConfig};
 
 use crate::{Channels, ServiceContext};
@@ -108,7 +112,34 @@ pub trait ClusterView: Send + Sync {
     /// Returns the residency of an account's stored data, or `None` if the account is unknown. An
     /// account that was removed keeps its last one.
     fn account_residency(&self, account: &str) -> Option<Residency> {
-        Some(account_config(&*self.routing_config()?, account)?.residency.clone())
+        let account = AccountId::new(account).ok()?;
+        match self.routing_config()?.channel_accounts.get(&account) {
+            Some(found) => Some(found.residency.clone()),
+            None => self.residencies().remove(&account),
+        }
+    }
+
+    /// Returns [`Self::account_residency`] for every account, including those that were removed.
+    fn residencies(&self) -> BTreeMap<AccountId, Residency> {
+        let config = self.routing_config();
+        let accounts = config.iter().flat_map(|config| &config.channel_accounts);
+        accounts.map(|(id, account)| (id.clone(), account.residency.clone())).collect()
+    }
+
+    /// Asks [`may_see`], with the last residency of an account that `config` lacks.
+    fn may_see(
+        &self,
+        config: Option<&RoutingConfig>,
+        setting: AgentVisibility,
+        caller: &Principal,
+        request: &RequestFacts<'_>,
+    ) -> bool {
+        let residency = match config.and_then(|config| account_config(config, request.account)) {
+            Some(_) => None,
+            None => self.account_residency(request.account),
+        };
+        let request = RequestFacts { last_residency: residency.as_ref(), ..*request };
+        may_see(config, setting, caller, &request)
     }
 
     /// Returns the cluster's nodes, sorted by name.

@@ -2,6 +2,7 @@
 
 mod links;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -17,7 +18,8 @@ use records::{Event, Query, QueryResult, Records, Time, Txn, TxnResult};
 use requests::errors::quorum_lost;
 use requests::methods::Handlers;
 use tokio::sync::watch;
-use types::routing_config::RoutingConfig;
+use types::ids::AccountId;
+use types::routing_config::{Residency, RoutingConfig};
 
 use crate::{
     ApiClient, ClusterView, Dispatcher, ServiceContext, StaffDirectory, StaffUser, Store, Vault,
@@ -196,6 +198,37 @@ impl ClusterView for FixedCluster {
             is_drained: false,
             is_leaving: false,
         }]
+    }
+}
+
+/// A cluster after a channel account was removed from its routing configuration.
+pub struct WithoutAccount(pub Arc<dyn ClusterView>, pub &'static str);
+
+impl ClusterView for WithoutAccount {
+    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
+        let mut config = Arc::unwrap_or_clone(self.0.routing_config()?);
+        config.channel_accounts.retain(|id, _| id.as_str() != self.1);
+        Some(Arc::new(config))
+    }
+
+    fn first_cell(&self) -> Option<u32> {
+        self.0.first_cell()
+    }
+
+    fn cell_for_customer(&self, account: &str, customer: &str) -> Result<u32, Refusal> {
+        self.0.cell_for_customer(account, customer)
+    }
+
+    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
+        self.0.account_cells(account)
+    }
+
+    fn residencies(&self) -> BTreeMap<AccountId, Residency> {
+        self.0.residencies()
+    }
+
+    fn nodes(&self) -> Vec<crate::ClusterNode> {
+        self.0.nodes()
     }
 }
 

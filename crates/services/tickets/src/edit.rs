@@ -357,8 +357,8 @@ impl<'a> Edit<'a> {
         let policy = self.policy;
         let at = self.notifications.len();
         self.notify(kind, users);
-        let account = policy.account(&self.ticket.account);
-        if account.is_some_and(|account| !account.residency.is_anywhere())
+        let residency = policy.cluster.account_residency(&self.ticket.account);
+        if residency.is_some_and(|residency| !residency.is_anywhere())
             && let Some(added) = self.notifications.get_mut(at)
         {
             let mut users = added.users.iter().filter_map(|name| policy.user(name));

@@ -12,7 +12,9 @@ use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use requests::methods::Handlers;
-use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
+use service_kit::testing::{
+    FixedCluster, FixedStaff, MemoryStore, WithoutAccount, context, serve_api,
+};
 use service_kit::{
     Address, AssetKind, CallFacts, Calls, ChannelInfo, Channels, ClusterNode, ClusterView,
     CustomerProfile, Customers, Dispatcher, Event, Files, KeptFiles, MINUTE_MS, OutboxMessage,
@@ -291,6 +293,13 @@ impl Fixture {
             others,
             clock,
         }
+    }
+
+    /// Removes a channel account from the configuration that later calls see.
+    pub(crate) fn remove_account(&mut self, account: &'static str) {
+        let mut context = self.service.context.clone();
+        context.cluster = Arc::new(WithoutAccount(context.cluster.clone(), account));
+        self.service = Arc::new(Service::new(context, Arc::new(STAFF)));
     }
 
     pub(crate) async fn call_as<R: Rpc>(

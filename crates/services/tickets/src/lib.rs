@@ -233,6 +233,7 @@ impl Service {
         Ok(Policy {
             settings: stored.settings.unwrap_or_default(),
             routing: self.context.cluster.routing_config(),
+            cluster: self.context.cluster.clone(),
             control: self.context.store.local_control(),
             staff: self.staff.clone(),
             channels: self.context.links.channels.get().ok(),

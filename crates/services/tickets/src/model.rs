@@ -56,6 +56,7 @@ pub(crate) fn is_supervisor(role: Role) -> bool {
 pub(crate) struct Policy {
     pub(crate) settings: TicketSettings,
     pub(crate) routing: Option<Arc<RoutingConfig>>,
+    pub(crate) cluster: Arc<dyn service_kit::ClusterView>,
     /// The control group, from which only an edit reads the rules.
     pub(crate) control: service_kit::Snapshot,
     pub(crate) staff: Arc<dyn StaffDirectory>,
@@ -155,7 +156,7 @@ impl Policy {
     }
 
     pub(crate) fn may_see(&self, caller: &Principal, request: &RequestFacts<'_>) -> bool {
-        service_kit::may_see(self.routing.as_deref(), self.agent_visibility(), caller, request)
+        self.cluster.may_see(self.routing.as_deref(), self.agent_visibility(), caller, request)
     }
 
     /// Returns true if a staff user or an API key belongs to an audience. `search_index` turns this
@@ -176,13 +177,13 @@ impl Policy {
             account: &audience.account,
             queue: &audience.queue,
             site: &audience.site,
-            agent: "",
             is_involved: audience.involved.contains(&caller.name),
             is_in_department: department.is_some_and(|own| self.shares_with(own, caller)),
             is_private: department.is_some_and(|department| department.private),
             is_for_supervisors: audience.for_supervisors,
+            ..RequestFacts::default()
         };
-        service_kit::may_see(self.routing.as_deref(), setting, caller, &request)
+        self.cluster.may_see(self.routing.as_deref(), setting, caller, &request)
     }
 
     /// Returns the staff users that a text names with `@`, in any case.

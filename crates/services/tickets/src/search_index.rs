@@ -139,10 +139,9 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
     let shared = departments.iter().filter(|department| policy.shares_with(department, caller));
     let mut own = any_of("department", shared.map(|department| &department.key));
     own.push(involved.clone());
-    let configs = policy.routing.iter();
-    let accounts = Vec::from_iter(configs.flat_map(|config| &config.channel_accounts));
+    let accounts = || policy.routing.iter().flat_map(|config| &config.channel_accounts);
     let mut lists = Vec::new();
-    for (name, _) in &accounts {
+    for name in policy.cluster.residencies().keys() {
         if !policy.may_see(caller, &RequestFacts::given_on(name.as_str())) {
             lists.push(vec![not("account", name)]);
         }
@@ -157,7 +156,7 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
                 lists.push([any_of(field, limit), vec![term(field, "")], own.clone()].concat());
             }
         }
-        for (name, account) in &accounts {
+        for (name, account) in accounts() {
             if !allows(&caller.queues, account.queue.as_str()) {
                 lists.push(not_by_default("queue", name.as_str()));
             }
@@ -178,7 +177,7 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
         lists.push(vec![involved, term("account", "")]);
         return lists;
     }
-    for (name, _) in &accounts {
+    for (name, _) in accounts() {
         if !policy.may_see(caller, &RequestFacts::new_on(name.as_str())) {
             lists.push(not_by_default("queue", name.as_str()));
         }
@@ -200,10 +199,9 @@ fn hidden_queues(policy: &Policy, caller: &Principal, own: &[String]) -> Vec<Vec
         if shows("") {
             continue;
         }
-        let mut list = own.to_vec();
-        list.push(not("queue", queue));
-        for (name, account) in &config.channel_accounts {
-            if !account.residency.is_anywhere() && shows(name.as_str()) {
+        let mut list = [own.to_vec(), vec![not("queue", queue)]].concat();
+        for (name, residency) in policy.cluster.residencies() {
+            if !residency.is_anywhere() && shows(name.as_str()) {
                 list.push(term("account", name.as_str()));
             }
         }

@@ -1,9 +1,12 @@
 //! Tests of who may see a request, on the sample configuration. Its queues overflow to every agent.
 
-use proto_api::v1::{Principal, Role};
+use proto_api::v1::{ErrorReason, Principal, Role};
+use requests::staff_scope::StaffScope;
 use service_kit::{AgentVisibility, RequestFacts, agent_profile, manages_agent, may_see};
 use types::ids::AccountId;
 use types::routing_config::{Residency, RoutingConfig};
+
+use crate::fixture_test::{FELIX, Fixture, GRACE};
 
 /// Returns the sample configuration, in which only the site `fra` may serve `mail-de`.
 fn config() -> RoutingConfig {
@@ -70,4 +73,17 @@ fn overflow_gives_a_supervisor_no_further_agents() {
     let manages = |name| manages_agent(&config, &caller, agent_profile(&config, name).unwrap());
     assert!(manages("james-carter"));
     assert!(!manages("noah-bennett"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn residency_of_a_removed_account_still_limits_staff() {
+    let mut fixture = Fixture::start();
+    let id = fixture.create(|request| request.account = "mail-de".to_owned()).await;
+    fixture.remove_account("mail-de");
+    assert_eq!(fixture.read(GRACE, &id).await, Err(ErrorReason::NotFound));
+    assert!(fixture.read(FELIX, &id).await.is_ok());
+    let cluster = &fixture.service.context.cluster;
+    let abroad =
+        StaffScope::of(Some(&supervisor(&["iad"], &[]))).with_residencies(cluster.residencies());
+    assert!(!abroad.covers(cluster.routing_config().as_deref(), &RequestFacts::new_on("mail-de")));
 }

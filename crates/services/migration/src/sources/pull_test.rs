@@ -9,7 +9,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use records::Key;
 use requests::methods::Handlers;
 use service_kit::portable::{Exported, ImportRun, Item, Outcome, Portable, Verdict};
-use service_kit::testing::{FixedCluster, admin_call, context};
+use service_kit::testing::{FixedCluster, WithoutAccount, admin_call, context};
 use service_kit::{Entity as _, People, SealedValue, ServiceContext, StaffUser, Timer as _};
 use types::routing_config::Residency;
 
@@ -190,4 +190,13 @@ async fn a_sitemap_is_imported_without_a_token_and_only_from_an_allowed_address(
     let import = service.job(&id).await.unwrap().value.progress.unwrap();
     assert_eq!((import.state(), import.account.as_str()), (ImportState::Done, ""));
     assert_eq!(import.counts.last().unwrap().added, 2);
+}
+
+#[tokio::test]
+async fn export_respects_the_residency_of_a_removed_account() {
+    let owners = Arc::new(Owners::default());
+    let mut fra = node(&owners);
+    fra.cluster = Arc::new(WithoutAccount(fra.cluster.clone(), "web-us"));
+    let partial = call(&fra, v1::StartExportRequest::default()).await.unwrap();
+    assert_eq!(partial.excluded_accounts, ["web-us"]);
 }
