@@ -77,13 +77,14 @@ fn show(record: &TicketRecord, caller: &Principal) -> v1::CustomerTicket {
 
 impl Service {
     /// Returns the other identities with the same residency that are proven to be the same person.
+    /// Their accounts may have been removed.
     pub(crate) async fn verified_identities(
         &self,
         identity: &Address,
     ) -> Result<Vec<Address>, Refusal> {
         let mut others = self.profile(identity).await?.unwrap_or_default().verified;
-        let policy = self.policy()?;
-        others.retain(|other| policy.has_same_residency(&identity.account, &other.account));
+        let residency = |of: &Address| self.context.cluster.account_residency(&of.account);
+        others.retain(|other| residency(other).is_some_and(|it| Some(it) == residency(identity)));
         Ok(others)
     }
 
@@ -198,13 +199,12 @@ impl Service {
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListMyTicketsResponse, Refusal> {
     let caller = principal(call)?;
-    let own = identity_of(caller);
     let others = service.other_identities(caller).await?;
     let mut reads = Vec::new();
     for identity in &others {
         reads.push(service.recent_tickets(identity));
     }
-    let mut found = service.recent_tickets(&own).await?;
+    let mut found = service.recent_tickets(&identity_of(caller)).await?;
     let policy = service.policy()?;
     found.retain(|record| policy.shows(caller, record));
     found.extend(try_join_all(reads).await?.into_iter().flatten());

@@ -201,3 +201,19 @@ async fn reply_with_the_token_of_a_link_casts_doubt_on_a_verified_conversation()
     let doubt = fixture.service.context.store.get::<IdentityDoubt>(cell, &open).await.unwrap();
     assert!(doubt.is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn verified_customer_sees_their_mail_to_a_removed_account() {
+    let mut fixture = Fixture::start();
+    let id = deliver(&fixture, VERA, "mail:1", mail(VERA, "genuine", |_| {})).await;
+    let abroad = fixture.create(|request| {
+        request.account = "mail-de".to_owned();
+        request.customer = VERA.to_owned();
+    });
+    let abroad = abroad.await;
+    fixture.remove_account("mail-us");
+    fixture.remove_account("mail-de");
+    let tickets = listed(&fixture, vera()).await;
+    assert_eq!(Vec::from_iter(tickets.iter().map(|ticket| &ticket.ticket_id)), [&id]);
+    assert_eq!(fixture.call_as(vera(), by_id(&abroad)).await, Err(ErrorReason::NotFound));
+}

@@ -13,7 +13,7 @@ pub(crate) use ticket_model::{ACTIVE, TIER_MAX, allows};
 use types::routing_config::{ChannelAccountConfig, RoutingConfig};
 
 use crate::stored::{Audience, TicketRecord};
-use crate::v1::{Department, TicketSettings};
+use crate::v1::{Department, TicketChannel, TicketSettings};
 
 /// The start of an `OpenRequest.thread` that names a ticket.
 pub(crate) const TICKET_THREAD: &str = "ticket:";
@@ -148,6 +148,8 @@ impl Policy {
         !ticket.internal
             && !record.is_doubtful
             && is_reached
+            // A number can be forged, and profiles no longer recognize a removed phone line.
+            && (ticket.channel() != TicketChannel::Phone || self.account(&ticket.account).is_some())
             && (&ticket.account, &ticket.customer) == (&caller.account, &caller.name)
     }
 
