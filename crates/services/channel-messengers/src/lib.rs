@@ -92,7 +92,7 @@ impl AdapterFactory for Factory {
             "twilio" => option("from"),
             "wechat" => option("app_id"),
             "whatsapp" => option("phone_number_id"),
-            // Weibo's options are all credentials.
+            // Weibo needs no ID, because its adapter reports no opt-outs.
             _ => None,
         }
     }
