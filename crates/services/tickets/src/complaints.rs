@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
-use service_kit::{Address, CELL_WAIT, DAY_MS, Mandate, Stored, not_allowed, principal, require};
+use service_kit::{Address, CELL_WAIT, DAY_MS, Stored, not_allowed, principal, require};
 use tokio::time::{Instant, timeout_at};
 
 use crate::edit::{Actor, Edit};
@@ -135,7 +135,7 @@ async fn request_compensation(
         let amount_minor = request.amount_minor;
         let mut is_paid = false;
         if let Some(payouts) = &payouts
-            && edit.record.mandate() == Mandate::FromCustomer
+            && edit.record.mandate().allows_acting(caller)
             && is_within_limit(&edit, payouts, amount_minor)
         {
             let ticket_id = edit.ticket.ticket_id.clone();

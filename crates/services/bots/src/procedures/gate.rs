@@ -63,7 +63,7 @@ pub(super) struct Subject {
     /// The conversations of that ticket.
     pub(super) ticket_conversation_ids: Vec<String>,
     pub(super) is_synthetic: bool,
-    /// True if the customer has made the request. A ticket that a colleague has created is not enough.
+    /// True if the staff user who asks may act for the customer. See [`service_kit::Mandate`].
     pub(super) has_mandate: bool,
 }
 

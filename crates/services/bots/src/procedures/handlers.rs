@@ -8,8 +8,8 @@ use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
 use reqwest::Method;
 use service_kit::{
-    Address, CONTROL_GROUP, Entity as _, Mandate, Order, Scan, Stored, Transaction,
-    authorize_private_host, check_revision, has_ended, locate_conversation, not_allowed, principal,
+    Address, CONTROL_GROUP, Entity as _, Order, Scan, Stored, Transaction, authorize_private_host,
+    check_revision, has_ended, locate_conversation, not_allowed, principal,
 };
 
 use super::definition;
@@ -111,7 +111,7 @@ async fn find_subject(
     let found = service.context.managed_conversation(&id, call).await?;
     let subject = Subject {
         customer: Address::of(&found),
-        has_mandate: !found.outbound || has_ticket_mandate(service, &found).await?,
+        has_mandate: !found.outbound || has_ticket_mandate(service, &found, call).await?,
         proof: proof(service.is_verified(&found).await?),
         language: found.language,
         conversation_id: id,
@@ -121,11 +121,12 @@ async fn find_subject(
     Ok((cell, subject))
 }
 
-/// Returns true if a conversation's customer has made the request of its ticket. A ticket that
+/// Returns true if the caller may act for the customer of a conversation's ticket. A ticket that
 /// opens again gets a conversation in which its customer has not written.
 async fn has_ticket_mandate(
     service: &Service,
     conversation: &ConversationSummary,
+    call: &ForwardCall,
 ) -> Result<bool, Refusal> {
     let tickets = service.context.links.tickets.get()?;
     let Some(thread) = tickets.thread_of_conversation(&conversation.conversation_id).await? else {
@@ -133,7 +134,8 @@ async fn has_ticket_mandate(
     };
     let ticket = tickets.get(&thread.ticket_id).await?.unwrap_or_default();
     // After a merge, the ticket can be that of another identity.
-    Ok(ticket.customer == Address::of(conversation) && ticket.mandate == Mandate::FromCustomer)
+    Ok(ticket.customer == Address::of(conversation)
+        && ticket.mandate.allows_acting(principal(call)?))
 }
 
 async fn find_ticket_subject(
@@ -165,7 +167,7 @@ async fn find_ticket_subject(
     }
     let subject = Subject {
         proof: proof(service.is_ticket_verified(&ticket).await?),
-        has_mandate: ticket.mandate == Mandate::FromCustomer,
+        has_mandate: ticket.mandate.allows_acting(caller),
         customer: ticket.customer,
         language: ticket.language,
         ticket_id: thread.ticket_id,

@@ -429,6 +429,14 @@ async fn ticket_that_a_colleague_has_created_runs_nothing() {
 }
 
 #[tokio::test]
+async fn ticket_that_an_integration_has_filed_runs_procedures() {
+    let fixture = Fixture::new().await;
+    let mandate = Mandate::FromStaff("key:shop".to_owned());
+    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().mandate = mandate;
+    fixture.run_as("noah", &request(TICKET, "A1")).await.unwrap();
+}
+
+#[tokio::test]
 async fn api_key_can_only_narrow_what_staff_may_run() {
     let fixture = Fixture::new().await;
     fixture.edit(|procedure| procedure.set_run_by(StaffGroup::Supervisors)).await;

@@ -82,14 +82,21 @@ pub enum Mandate {
 }
 
 impl Mandate {
-    /// Returns true if the mandate extends to the caller. Work that the caller has created for
-    /// themselves never does, whatever their role.
+    /// Returns true if the caller may see the customer. Work that the caller has created for
+    /// themselves never allows that, whatever their role.
     pub fn covers(&self, caller: &Principal) -> bool {
         match self {
             Self::None => false,
             Self::FromStaff(creator) => *creator != caller.label(),
             Self::FromCustomer => true,
         }
+    }
+
+    /// Returns true if the caller may run a procedure or pay without approval. A colleague's ticket
+    /// is not enough. An API key's is, because that is how a shop's own contact form files requests.
+    pub fn allows_acting(&self, caller: &Principal) -> bool {
+        let is_from_user = matches!(self, Self::FromStaff(creator) if creator.starts_with("user:"));
+        self.covers(caller) && !is_from_user
     }
 }
 
