@@ -451,7 +451,7 @@ impl RunningGroup {
         self.shared.needs_repair()
     }
 
-    /// Returns the last committed index that the replica has applied, or has passed over while halted.
+    /// Returns the last committed index that the replica has applied, or has skipped while halted.
     #[must_use]
     pub fn reached(&self) -> u64 {
         self.with_metrics(|metrics| metrics.last_applied.map_or(0, |id| id.index))

@@ -185,6 +185,14 @@ const ARCHIVE_COMPLETE: MetricDesc = MetricDesc {
 const ARCHIVE: [MetricDesc; 4] =
     [ARCHIVE_BACKLOG, ARCHIVE_BACKLOG_BYTES, ARCHIVE_BYTES, ARCHIVE_COMPLETE];
 
+/// Metrics for the log and the journal.
+const STORAGE: [MetricDesc; 4] = [
+    storage::metrics::FSYNC_SECONDS,
+    storage::metrics::LOG_SEGMENTS,
+    storage::metrics::JOURNAL_SEGMENTS,
+    storage::metrics::JOURNAL_BYTES,
+];
+
 /// Metrics for calls to external services.
 const OUTBOUND: [MetricDesc; 3] =
     [traces::SPANS_SENT, traces::SPANS_DROPPED, intake_hook::INTAKE_HOOK_CALLS];
@@ -208,12 +216,6 @@ pub fn table() -> Vec<MetricDesc> {
         SPOOL_MESSAGES,
         PROBLEM,
         QUOTA_USED,
-    ];
-    let store = [
-        storage::metrics::FSYNC_SECONDS,
-        storage::metrics::LOG_SEGMENTS,
-        storage::metrics::JOURNAL_SEGMENTS,
-        storage::metrics::JOURNAL_BYTES,
     ];
     let rpc = [
         requests::metrics::REQUESTS,
@@ -251,7 +253,7 @@ pub fn table() -> Vec<MetricDesc> {
     ];
     [
         &node[..],
-        &store,
+        &STORAGE,
         &rpc,
         &raft,
         &actors,

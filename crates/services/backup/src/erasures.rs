@@ -131,7 +131,7 @@ impl Service {
     /// Writes a cell's list to every destination that was ever used and may store it, because the
     /// backups in a former one can still be restored.
     ///
-    /// A destination that is neither configured nor in the catalog may be gone for good. Its failure
+    /// A destination that is neither configured nor in the catalog may no longer exist. Its failure
     /// is only logged, and the next erasure tries it again.
     async fn send_erasures(&self, cell: u32) -> Result<()> {
         let settings = self.settings().await?;

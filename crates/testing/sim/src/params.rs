@@ -159,10 +159,7 @@ impl RunParams {
                 (false, false) => between(200, 3_000),
             }
             .max(u64::from(is_crowded) * CROWD_PACE_MS),
-            sync_ms: match random.below(4) {
-                0 => between(10, 60),
-                _ => between(0, 3),
-            },
+            sync_ms: if random.below(4) == 0 { between(10, 60) } else { between(0, 3) },
             snapshot_log_mib,
             // With frequent snapshots and no retained entries, an entry could be purged before any
             // observer sees it.
