@@ -240,8 +240,7 @@ async fn nodes_with_slow_disks_get_the_records_before_they_vote() {
     until("the new nodes vote", have_votes).await;
     for other in &others {
         // The node may not have learned yet that it votes, so its store does not offer the replica.
-        let view = other.cells().all().remove(0).view.clone();
-        let parcels = view.with(|cell, _| cell.state().records().usage_of(Parcel::KIND));
+        let parcels = other.cells().all()[0].view.records().usage_of(Parcel::KIND);
         assert_eq!(parcels.records, u64::from(BATCHES * BATCH));
     }
     for node in others.iter().chain([&first]) {
