@@ -128,6 +128,7 @@ impl Engine {
             language: request.language.clone(),
             attributes: request.attributes.clone(),
             asynchronous: request.asynchronous,
+            outbound: request.asynchronous,
             synthetic: request.synthetic,
             opened_wall_ms: self.clock.now_ms(),
             ..Default::default()
@@ -147,6 +148,9 @@ impl Engine {
         message_id: &str,
         text: &str,
     ) -> Result<u64, Refusal> {
+        if by.kind() == By::Customer {
+            self.edit(id, |found| found.summary.outbound = false);
+        }
         let message = api::Message {
             request_id: message_id.to_owned(),
             author: Some(by),
