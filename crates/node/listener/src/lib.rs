@@ -630,6 +630,17 @@ pub struct RemoteAddress(pub SocketAddr);
 /// The result of one HTTP call.
 type HttpResult = Result<Response<Body>, Infallible>;
 
+/// Returns the response to a call that the listener ends. gRPC reports a failure with HTTP status 200,
+/// which any other client, such as the sender of a webhook, would take for success.
+fn failure_response(status: tonic::Status, is_grpc: bool) -> Response<Body> {
+    let mut response: Response<Body> = status.into_http();
+    if !is_grpc {
+        *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+        response.headers_mut().remove(http::header::CONTENT_TYPE);
+    }
+    response
+}
+
 /// Handles the calls of one connection and enforces their concurrency limit and timeout.
 #[derive(Clone)]
 struct CallHandler {
@@ -671,6 +682,9 @@ impl CallHandler {
     /// Handles one call, or refuses it if the connection has too many in flight. The timeout keeps
     /// an incomplete request from holding resources.
     async fn handle(mut self, mut request: Request<Incoming>) -> HttpResult {
+        let content_type = request.headers().get(http::header::CONTENT_TYPE);
+        let is_grpc =
+            content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         let Ok(_permit) = self.calls.try_acquire() else {
             let refused =
                 requests::errors::exhausted("concurrent calls on this connection", self.limit);
@@ -678,7 +692,7 @@ impl CallHandler {
             if let Some(metrics) = &self.metrics {
                 metrics.count_refused(request.uri().path(), status.code());
             }
-            return Ok(status.into_http());
+            return Ok(failure_response(status, is_grpc));
         };
         let verdict = StatusOverride::default();
         request.extensions_mut().insert(verdict.clone());
@@ -691,7 +705,7 @@ impl CallHandler {
                 let status = requests::errors::status(requests::errors::outcome_unknown());
                 // The service's future is dropped next, and records this status in the metrics.
                 verdict.set(status.code());
-                Ok(status.into_http())
+                Ok(failure_response(status, is_grpc))
             }
         }
     }

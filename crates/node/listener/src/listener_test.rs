@@ -262,6 +262,22 @@ async fn call_over_the_connection_limit_is_counted_as_refused() {
     assert_eq!(send_counts(&metrics), [("RESOURCE_EXHAUSTED", 1)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn webhook_that_is_refused_or_times_out_is_not_acknowledged() {
+    for calls in [0, 1] {
+        let env = memory::env(1);
+        let limits = ListenerLimits { calls, ..bounds() };
+        let (_server, address) = server_of(&env, limits, (silent().0, None)).await;
+        let mut caller = env.network.dial(&address.to_string()).await.unwrap();
+        let request = "POST /channels/sms HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
+                       content-type: application/json\r\ncontent-length: 0\r\n\r\n";
+        caller.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        caller.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+    }
+}
+
 /// Connects and makes one call. Returns the client, or `None` if the call failed.
 async fn call(
     env: &Env,
