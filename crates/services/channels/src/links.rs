@@ -247,11 +247,11 @@ fn delete<E: Entity>(writes: &mut Transaction, id: &str) {
 #[async_trait::async_trait]
 impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let mut data = Vec::new();
+        let mut exports = Vec::new();
         for cell in self.context.store.cells() {
-            data.extend(self.export_cell(cell, &subject.identity).await?);
+            exports.push(self.export_cell(cell, &subject.identity));
         }
-        Ok(data)
+        Ok(futures::future::try_join_all(exports).await?.into_iter().flatten().collect())
     }
 
     async fn identify(&self, search: &mut IdentitySearch) -> Result<(), Refusal> {

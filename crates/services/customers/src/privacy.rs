@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use proto_api::v1::{
     ConversationState, ConversationSummary, ErrorReason, ListConversationsRequest,
     ListConversationsResponse, Refusal,
@@ -169,15 +170,31 @@ impl Service {
                 "tags": details.tags, "fields": details.fields, "externalId": details.external_id,
             }));
         }
+        let mut exports = Vec::new();
         for identity in profile.identities() {
-            let (subject, _) = self.subject(identity).await?;
-            for service in self.personal_data() {
-                for (kind, value) in service.export(&subject).await? {
-                    records.entry(kind).or_default().push(value);
-                }
-            }
+            exports.push(async move {
+                let (subject, _) = self.subject(identity).await?;
+                self.export_from_services(&subject).await
+            });
+        }
+        for (kind, value) in try_join_all(exports).await?.into_iter().flatten() {
+            records.entry(kind).or_default().push(value);
         }
         Ok(json!(records).to_string())
+    }
+
+    /// Asks all services at once. In turn, their round trips between sites would outlast a call.
+    async fn export_from_services(
+        &self,
+        subject: &DataSubject,
+    ) -> Result<Vec<(&'static str, Value)>, Refusal> {
+        let services = self.personal_data();
+        let mut exports = Vec::new();
+        for service in &services {
+            exports.push(service.export(subject));
+        }
+        let found = try_join_all(exports).await?;
+        Ok(found.into_iter().flatten().collect())
     }
 
     /// Returns true if an export of the identity would contain a conversation or a record.
@@ -186,12 +203,7 @@ impl Service {
         if !subject.conversation_ids.is_empty() {
             return Ok(true);
         }
-        for service in self.personal_data() {
-            if !service.export(&subject).await?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        Ok(!self.export_from_services(&subject).await?.is_empty())
     }
 
     /// Refuses to erase a profile that only claims an identity from which a person has written.

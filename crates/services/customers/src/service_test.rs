@@ -1,6 +1,7 @@
 //! Tests of `CustomerService`, on in-memory stores and a fake engine.
 
 mod callers_test;
+mod distance_test;
 mod escalation_test;
 mod late_pass_test;
 
