@@ -21,8 +21,7 @@ use proto_api::v1::ErrorReason;
 
 use crate::command::{Command, command, group, standalone, with_args};
 
-/// The time allowed for a call. An import, an export or an erasure makes many round trips between
-/// sites.
+/// The time allowed for a call. An import or an export makes many round trips between sites.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) const COMMAND: Command = group("customer")
@@ -39,18 +38,26 @@ pub(crate) const COMMAND: Command = group("customer")
         command("unmerge", &with_args(unmerge)),
         command("import", &with_args(import::run)),
         command("export", &standalone(export::run)),
-        command("erase", &with_args(erase)),
+        command("erase", &with_args(erase)).connects(connect_for_erasure),
         command("crm", &with_args(crm::run)),
     ])
     .connects(connect);
 
 fn connect(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
+    connect_with_budget(args, CALL_TIMEOUT)
+}
+
+/// An erasure across continents takes about a minute, and each repeat of its call waits for it.
+fn connect_for_erasure(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
+    connect_with_budget(args, client::RETRY_FOR_MAX)
+}
+
+fn connect_with_budget(
+    args: &ConnectionArgs,
+    call_budget: Duration,
+) -> Result<CliConnection, CliError> {
     let target = Target::from_args(&args.nodes)?;
-    let options = Options {
-        call_budget: CALL_TIMEOUT,
-        attempt_timeout: CALL_TIMEOUT / 2,
-        ..Options::default()
-    };
+    let options = Options { call_budget, attempt_timeout: CALL_TIMEOUT / 2, ..Options::default() };
     Ok(CliConnection {
         client: target.connect_to(&target.addresses, options)?,
         output: args.output,

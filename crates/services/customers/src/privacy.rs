@@ -30,8 +30,8 @@ use crate::{Service, v1};
 
 /// Starts the token of a further page of open conversations. A customer has one for each mail thread.
 const OPEN_PAGE: &str = "open/";
-/// How long `EraseCustomer` waits for the erasure to complete.
-const ERASURE_WAIT: Duration = Duration::from_secs(20);
+/// How long `EraseCustomer` waits for the erasure to complete. It leaves time to say that it continues.
+const ERASURE_WAIT: Duration = limits::SERVER_CALL_WAIT.saturating_sub(Duration::from_secs(8));
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
     v1::ExportCustomerRequest => export(service, request, call).await,

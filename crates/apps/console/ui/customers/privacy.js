@@ -17,6 +17,8 @@ import { profileName } from "./summary.js";
 
 /** Both calls visit every cell. */
 const CALL_MS = 60_000;
+/** How long the dialog waits for an erasure, which takes about a minute across continents. */
+const ERASURE_MS = 120_000;
 const CONSEQUENCES = /** @type {const} */ (["eraseCloses", "eraseDeletes", "eraseHides"]);
 
 /**
@@ -59,7 +61,7 @@ export function EraseDialog({ customer, onChange, onClose }) {
   /** @param {Record<string, string>} form */
   async function submit({ reason }) {
     const request = { requestId: newId(), customerId: customer.customerId, reason };
-    await connection.call("CustomerService/EraseCustomer", request, { timeoutMs: CALL_MS });
+    await connection.call("CustomerService/EraseCustomer", request, { timeoutMs: CALL_MS, patienceMs: ERASURE_MS });
     toast(t("eraseDone"));
     navigate("/customers", { replace: true });
     onChange();

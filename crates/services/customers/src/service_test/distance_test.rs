@@ -42,3 +42,18 @@ async fn export_from_distant_services_fits_in_one_call() {
     let exported = timeout(SERVER_CALL_WAIT, export).await.unwrap().unwrap();
     assert!(exported.records_json.contains("distant"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn long_erasure_says_that_it_continues_before_its_call_is_cut_off() {
+    let fixture = Fixture::new();
+    let _services = add_distant_services(&fixture);
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id: fixture.id_of("c1-3").await,
+        reason: "on request".to_owned(),
+        identity: None,
+    };
+    let started = tokio::time::Instant::now();
+    assert_eq!(fixture.call(erase).await.unwrap_err().reason(), ErrorReason::OutcomeUnknown);
+    assert!(started.elapsed() < SERVER_CALL_WAIT);
+}
