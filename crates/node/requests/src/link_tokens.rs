@@ -1,8 +1,8 @@
-//! Hides the tokens of resume and survey links in a customer's message, because staff who read one
-//! could act as the customer.
+//! Hides the tokens of resume, survey and password links in a customer's message, because staff who
+//! read one could act as its owner.
 //!
-//! A token is recognized by its exact form, with or without its link. `channels` and `surveys`
-//! define the forms.
+//! A token is recognized by its exact form, with or without its link. `channels`, `surveys` and
+//! `auth` define the forms.
 
 /// The length below which a word cannot be a token.
 const TOKEN_BYTES_MIN: usize = 48;
@@ -24,11 +24,20 @@ pub fn hide(text: &str) -> String {
 
 fn hide_in_word(word: &str) -> String {
     let fields = Vec::from_iter(word.split('.'));
-    let shown = (0..fields.len()).map(|at| match ends_with_signature(&fields[..=at]) {
+    let is_secret = |at: usize| {
+        ends_with_signature(&fields[..=at]) || starts_with_password_token(&fields[at..])
+    };
+    let shown = (0..fields.len()).map(|at| match is_secret(at) {
         true => "x".repeat(fields[at].len()),
         false => fields[at].to_owned(),
     });
     Vec::from_iter(shown).join(".")
+}
+
+/// Returns true for the fields `TOKEN` and `REFERENCE`.
+fn starts_with_password_token(fields: &[&str]) -> bool {
+    let digits = fields.get(1).and_then(|reference| reference.strip_prefix("ref"));
+    digits.is_some_and(|digits| is_hex(digits, 36))
 }
 
 fn ends_with_signature(fields: &[&str]) -> bool {
@@ -64,6 +73,14 @@ mod tests {
                 assert_eq!(hide(&text(signature)), text(&"x".repeat(signature.len())));
             }
         }
+    }
+
+    #[test]
+    fn token_of_a_password_link_is_hidden() {
+        let reference = "ref00000001d98d3b0668e6be178a4583475c41";
+        let text =
+            |token: &str| format!("Is https://example.com/welcome#{token}.{reference} real?");
+        assert_eq!(hide(&text(&"AAAAAc_-".repeat(12))), text(&"x".repeat(96)));
     }
 
     #[test]
