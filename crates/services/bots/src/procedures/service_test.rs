@@ -465,6 +465,8 @@ fn api_key_cannot_loosen_redirect_or_copy_a_procedure() {
     for after in [
         v1::Procedure { vouched_by: StaffGroup::Agents.into(), ..cancel("") },
         v1::Procedure { daily_limit: 11, ..cancel("") },
+        v1::Procedure { fields: vec![v1::BotField::default()], ..cancel("") },
+        v1::Procedure { accounts: vec!["web-eu".to_owned()], ..cancel("") },
         v1::Procedure { changes: false, ..cancel("") },
         cancel("https://shop.example"),
     ] {

@@ -54,6 +54,8 @@ impl Procedure {
         let is_covered = before.is_some_and(|before| {
             is_runnable(before)
                 && before.has_same_request(self)
+                && before.fields == self.fields
+                && self.accounts.iter().all(|account| before.accounts.contains(account))
                 && (before.lets_vouch(role) || !self.lets_vouch(role))
                 && (self.needs_verified() || !before.needs_verified())
                 && self.runs_per_day() <= before.runs_per_day()
