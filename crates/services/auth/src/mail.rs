@@ -7,12 +7,15 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use service_kit::{
-    Address, Entity as _, OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, Stored, Timer,
-    Transaction, locales,
+    Address, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, STAFF_THREAD_PREFIX, Stored,
+    Timer, Transaction, locales, not_allowed,
 };
 
 use crate::Auth;
 use crate::stored::PasswordNotice;
+
+/// How long an announcement waits for a staff mailbox whose account was removed.
+const MAILBOX_WAIT_MS: u64 = 7 * DAY_MS;
 
 service_kit::entity!(|notice| PasswordNotice {
     kind: "password_notice",
@@ -51,7 +54,15 @@ pub(crate) async fn enqueue(
 
 async fn announce(auth: &Auth, notice: &PasswordNotice) -> Result<(), Refusal> {
     let context = &auth.context;
-    let Some(account) = context.staff_mailbox(&*context.links.channels.get()?) else {
+    let channels = context.links.channels.get()?;
+    let Some(account) = context.staff_mailbox(&*channels) else {
+        // An API key can remove the mailbox from the routing configuration, and add it again.
+        let is_removed = context.cluster.residencies().keys().any(|account| {
+            channels.info(account.as_str()).is_some_and(|info| info.sends_staff_mail)
+        });
+        if is_removed && context.now_ms() < notice.wall_ms + MAILBOX_WAIT_MS {
+            return Err(not_allowed("the staff mailbox is not in the routing configuration"));
+        }
         tracing::info!("a new password is not announced, because no mailbox sends mail to staff");
         return Ok(());
     };

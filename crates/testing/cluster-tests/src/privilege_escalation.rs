@@ -5,7 +5,7 @@ use bots::v1::{HttpMethod, Procedure, RunProcedureRequest, SetProcedureRequest};
 use channel_simulator::v1::{self as simulator, SimulatedMessage};
 use channels::v1::{self as channel, ChannelSettings};
 use client::Client;
-use client::api::{ErrorReason, Role};
+use client::api::{ApplyRoutingConfigRequest, ErrorReason, GetRoutingConfigRequest, Role};
 use server::dev::DevCluster;
 use tickets::v1::{CompensationState, CreateTicketRequest, RequestCompensationRequest};
 
@@ -98,7 +98,7 @@ impl Company {
                 account: MAILBOX.to_owned(),
                 address: OWNER.to_owned(),
             };
-            let mails = self.admin.call(list).await.unwrap().messages;
+            let mails = self.admin.call(list).await.ok()?.messages;
             mails.into_iter().find(|mail| !mail.from_customer && mail.text.contains(text))
         };
         until("the admin's mailbox sends the mail", find).await
@@ -132,6 +132,16 @@ impl Company {
         let delete = channel::DeleteSuspendedMessageRequest { id, ..Default::default() };
         self.admin.call(delete).await.unwrap();
         kept.unwrap()
+    }
+
+    async fn rename_account(&self, from: &str, to: &str) {
+        let active = self.admin.call(GetRoutingConfigRequest::default()).await.unwrap();
+        let request = ApplyRoutingConfigRequest {
+            toml: active.toml.replace(from, to),
+            expected_version: active.version,
+            ..Default::default()
+        };
+        assert!(self.admin.call(request).await.unwrap().version > active.version);
     }
 
     async fn add_refund_procedure(&self) {
@@ -205,6 +215,23 @@ async fn new_password_is_announced_to_its_owner() {
         ..Default::default()
     };
     company.admin.call(choose).await.unwrap();
+    company.mail_with("has a new password").await;
+    company.dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn announcement_waits_while_the_staff_mailbox_is_removed() {
+    let company = Company::start(886).await;
+    let choose = users::UsePasswordLinkRequest {
+        token: token_in(&company.mail_link().await.text),
+        password: PASSWORD.to_owned(),
+        ..Default::default()
+    };
+    company.rename_account(MAILBOX, "mail-away").await;
+    company.admin.call(choose).await.unwrap();
+    let absence = std::time::Duration::from_secs(5);
+    tokio::time::sleep(absence).await;
+    company.rename_account("mail-away", MAILBOX).await;
     company.mail_with("has a new password").await;
     company.dev.shutdown().await;
 }
