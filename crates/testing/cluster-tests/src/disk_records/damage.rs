@@ -182,6 +182,22 @@ async fn single_node_keeps_a_damaged_table_and_names_it() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn leader_replaces_a_removed_snapshot_that_a_new_replica_needs() {
+    let (env, disk) = env_with_disk(621);
+    let sha = single_node(&env, 1).await;
+    sha.cells().all()[0].group.purge_log().await.unwrap();
+    env.disk.remove(&file_of(&disk, "sha", CELL, ".snap")).await.unwrap();
+    let fra = join(&env, &sha, 1, "fra").await.unwrap();
+    let iad = join(&env, &sha, 2, "iad").await.unwrap();
+    for node in [&fra, &iad] {
+        wait_for_parcel(node, CELL, 0).await;
+    }
+    for node in [sha, fra, iad] {
+        node.kill().await;
+    }
+}
+
 fn all_files(disk: &MemoryDisk) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     disk.paths().into_iter().map(|path| (path.clone(), disk.content(&path))).collect()
 }
