@@ -5,11 +5,12 @@ use std::io;
 use platform::{CreateMode, DiskQueue, OpenFileOptions};
 
 use super::{SnapshotError, SnapshotStore};
-use crate::GroupId;
 use crate::files::{CheckDepth, pace_check};
+use crate::table::TableDisk;
+use crate::{GroupId, Table};
 
 impl SnapshotStore {
-    /// Checks the current snapshot of a group that has taken one, and that its table exists. The
+    /// Checks the current snapshot of a group that has taken one, and that its table opens. The
     /// replica verifies the table's pages by itself.
     ///
     /// # Errors
@@ -31,6 +32,13 @@ impl SnapshotStore {
         }
         drop(finish_guard);
         if depth == CheckDepth::Content {
+            let name = snapshot.contents.name;
+            if let Some(number) = name.table {
+                // The replica's own handle and cache hide a file that was truncated or replaced.
+                let disk = TableDisk { is_read_only: true, ..inner.table_disk.clone() };
+                let path = inner.table_path(group, number);
+                Table::open(&disk, path, number, name.table_revision).await?;
+            }
             let mut reader = snapshot.reader();
             while let Some(chunk) = reader.next_chunk().await? {
                 pace_check(chunk.len()).await;

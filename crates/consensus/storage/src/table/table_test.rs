@@ -8,6 +8,7 @@ use platform::memory::{MemoryDisk, Unsynced};
 use platform::{Env, Random};
 use records::{Key, Record, Records, Table as _, Time, Txn};
 
+use crate::files::CheckDepth;
 use crate::{GroupId, SnapshotError, SnapshotStore, Table};
 
 const GROUP: GroupId = GroupId(1);
@@ -55,6 +56,20 @@ async fn chunks(table: &Table) -> Result<Vec<Vec<u8>>, records::ReadError> {
 fn table_path(disk: &MemoryDisk) -> std::path::PathBuf {
     let is_table = |path: &std::path::PathBuf| path.extension().is_some_and(|end| end == "records");
     disk.paths().into_iter().find(is_table).unwrap()
+}
+
+#[tokio::test]
+async fn check_finds_a_table_that_was_truncated_while_open() {
+    let disk = MemoryDisk::default();
+    let (_records, table) = filled(&disk, 20).await;
+    let store = open(&disk).await.unwrap();
+    let before = disk.content(table.path());
+    store.check_files(GROUP, CheckDepth::Content).await.unwrap();
+    assert!(disk.content(table.path()) == before);
+
+    disk.truncate_file(table.path(), 0);
+    let checked = store.check_files(GROUP, CheckDepth::Content).await;
+    assert!(matches!(checked, Err(SnapshotError::Damaged { .. })), "{checked:?}");
 }
 
 #[tokio::test]
