@@ -167,7 +167,9 @@ async fn edited_configuration_is_reported_if_the_node_could_not_start_with_it() 
     let env = Env { random: machine.env.random.fork(), ..machine.env.clone() };
     machine.node = server::run_in_process(layered, env, process).await.unwrap();
     machine.node.ready().wait_for(|ready| *ready).await.unwrap();
-    let edits: [fn(&mut Config); 4] = [
+    let _taken = machine.env.network.listen(([127, 0, 0, 1], 80).into()).await.unwrap();
+    let edits: [fn(&mut Config); 5] = [
+        |config| config.listen.api.set_port(80),
         |config| config.site.name = "fra".to_owned(),
         |config| config.node.data_dir = "/elsewhere".to_owned(),
         |config| config.listen.advertise_peer = "0.0.0.0:7401".to_owned(),
