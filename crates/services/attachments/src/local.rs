@@ -68,11 +68,7 @@ pub(crate) fn path_of(blob: &str) -> String {
 }
 
 /// Returns the names that are not those of finished files in a data directory.
-pub(crate) async fn absent_blobs(
-    env: &Env,
-    data_dir: &Path,
-    blobs: Vec<String>,
-) -> io::Result<Vec<String>> {
+async fn absent_blobs(env: &Env, data_dir: &Path, blobs: Vec<String>) -> io::Result<Vec<String>> {
     let mut by_dir = BTreeMap::<String, Vec<String>>::new();
     for blob in blobs {
         by_dir.entry(directory_of(&blob)).or_default().push(blob);

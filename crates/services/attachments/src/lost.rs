@@ -14,8 +14,8 @@ use records::Records;
 use requests::errors::field_invalid;
 use service_kit::{Entity as _, Order, Scan, Snapshot, Stored, Transaction, contended};
 
-use crate::local::{absent_blobs, path_of};
-use crate::model::parse_blob;
+use crate::local::path_of;
+use crate::model::{content_hash, parse_blob};
 use crate::stored::File;
 use crate::stored::peer_request::Operation;
 use crate::{Attachments, v1};
@@ -52,8 +52,8 @@ impl File {
     }
 }
 
-/// Returns the paths of the files in a cell's `records` that are neither in `data_dir` nor in a
-/// bucket. This needs no running node.
+/// Returns the paths of the files in a cell's `records` that are neither intact in `data_dir` nor in
+/// a bucket. This reads every file, and needs no running node.
 ///
 /// # Errors
 /// Fails if the records or the directory cannot be read.
@@ -71,8 +71,21 @@ pub async fn missing_paths(
         let page = env.compute.run(read).await.map_err(io::Error::other)?;
         let page = page.map_err(|refused| io::Error::other(refused.message))?;
         let files = page.items.into_iter().map(|found| found.value);
-        let blobs = files.filter(File::belongs_on_disks).map(|file| file.blob).collect();
-        missing.extend(absent_blobs(env, data_dir, blobs).await?.iter().map(|blob| path_of(blob)));
+        for file in files.filter(File::belongs_on_disks) {
+            let path = path_of(&file.blob);
+            let is_intact =
+                match env.disk.read(&data_dir.join(&path), file.size_bytes as usize).await {
+                    Ok(content) => content_hash(env, &content).await == file.sha256,
+                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                        return Err(error);
+                    }
+                    // A bad sector must not prevent the recovery.
+                    Err(_) => false,
+                };
+            if !is_intact {
+                missing.insert(path);
+            }
+        }
         if page.next_cursor.is_empty() {
             return Ok(missing);
         }

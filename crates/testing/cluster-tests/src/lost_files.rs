@@ -1,9 +1,11 @@
 //! Tests of a recovery from a node that lacks some of the files.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use attachments::v1::{AcceptFileLossRequest, ListLostFilesRequest};
-use platform::memory;
+use platform::Env;
+use platform::memory::{self, MemoryDisk};
 use proto_api::v1::ErrorReason;
 use server::dev::DevOptions;
 use server::{MissingFiles, Node};
@@ -41,7 +43,8 @@ async fn failures(node: &Node, ids: &[String]) -> Vec<ErrorReason> {
 
 #[tokio::test(start_paused = true)]
 async fn missing_files_are_counted_supplied_by_a_backup_and_accepted_as_lost() {
-    let env = memory::env(641);
+    let disk = MemoryDisk::default();
+    let env = Env { disk: Arc::new(disk.clone()), ..memory::env(641) };
     let dev = formed_with(&env, DevOptions { one_cell: true, ..options() }).await;
     let admin = client_of(&env, &dev.api_addresses());
     let fra = &dev.nodes()[1];
@@ -55,6 +58,10 @@ async fn missing_files_are_counted_supplied_by_a_backup_and_accepted_as_lost() {
 
     let config = node_config(0, "sha");
     let data_dir = Path::new("/cluster/sha");
+    // A damaged file counts like an absent one.
+    let mut files = disk.paths();
+    files.retain(|path| path.starts_with(data_dir.join("attachments")));
+    disk.corrupt(&files[0], 0, &[1]);
     let survivor = server::plan_recovery(&config, &env).await.unwrap();
     let missing = MissingFiles::of_survivor(&env, data_dir, &survivor).await.unwrap();
     let supplied = missing.count_in(&earlier_backup).await.unwrap();
