@@ -47,7 +47,7 @@ fn connect(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
     connect_with_budget(args, CALL_TIMEOUT)
 }
 
-/// An erasure across continents takes about a minute, and each repeat of its call waits for it.
+/// An erasure across continents can outlast a call, and each repeat of the call waits for it.
 fn connect_for_erasure(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
     connect_with_budget(args, client::RETRY_FOR_MAX)
 }

@@ -697,7 +697,7 @@ impl RaftStateMachine<Types> for Replica {
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Stored>> {
         match self.context.store.current(self.context.group).await {
-            // openraft stops for good if a snapshot vanishes. The state is intact, so write another.
+            // openraft shuts down if a snapshot vanishes. The state is intact, so write another.
             Ok(None) if self.current.is_some() => self.shared.request_snapshot(),
             Ok(current) => self.current = current,
             // Fall back to the last known snapshot. Any read error will surface when its chunks are

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use proto_api::v1::{ConversationSummary, EndConversationRequest, ErrorReason, Refusal};
 use records::Record;
 use requests::errors::internal;
@@ -262,11 +262,14 @@ impl Service {
         }
     }
 
+    /// Asks all services at once, because each of them makes round trips to every site.
     async fn erase_in_services(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for service in self.personal_data() {
-            service.erase(subject).await?;
+        let services = self.personal_data();
+        let mut erasures = Vec::new();
+        for service in &services {
+            erasures.push(service.erase(subject));
         }
-        Ok(())
+        join_all(erasures).await.into_iter().collect()
     }
 
     /// Writes an identity's tombstones, and deletes what was stored about it in the meantime.

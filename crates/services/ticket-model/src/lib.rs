@@ -11,3 +11,8 @@ pub use settings::TIER_MAX;
 pub use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
 
 service_kit::include_messages!("antiphon.tickets");
+
+/// Converts an enum value's name, such as `TICKET_STATUS_OPEN`, to its last word in lowercase.
+pub fn label(name: &str) -> String {
+    name.rsplit('_').next().unwrap_or_default().to_lowercase()
+}

@@ -9,7 +9,7 @@ use service_kit::{
     AgentVisibility, RequestFacts, StaffDirectory, StaffUser, account_config, agent_profile,
 };
 pub(crate) use service_kit::{one_line, short_hash as hash};
-pub(crate) use ticket_model::{ACTIVE, TIER_MAX, allows};
+pub(crate) use ticket_model::{ACTIVE, TIER_MAX, allows, label};
 use types::routing_config::{ChannelAccountConfig, RoutingConfig};
 
 use crate::stored::{Audience, TicketRecord};
@@ -33,11 +33,6 @@ pub(crate) fn parse_id(id: &str) -> Result<(u32, String), Refusal> {
         Some((cell, format_id(cell, number.parse().ok()?)))
     };
     parse().ok_or_else(|| field_invalid("ticket_id", "must look like T1-1042"))
-}
-
-/// Converts an enum value's name, such as `TICKET_STATUS_OPEN`, to its last word in lowercase.
-pub(crate) fn label(name: &str) -> String {
-    name.rsplit('_').next().unwrap_or_default().to_lowercase()
 }
 
 /// Returns the name under which a staff user or an API key appears in tickets.

@@ -1,6 +1,6 @@
 //! Tests that no message is lost or buried, and that no limit can be bypassed.
 
-use proto_api::v1::ErrorReason::{Conflict, NotFound};
+use proto_api::v1::ErrorReason::{Conflict, FieldInvalid, NotFound};
 use service_kit::{NewTicket, TicketOrigin, Tickets as _};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer};
@@ -40,6 +40,22 @@ async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
         let ticket = fixture.call(GRACE, request).await.unwrap().ticket.unwrap();
         assert_eq!(ticket.awaits_approval(), is_pending, "{name}, {days}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn private_department_can_be_removed_only_after_it_is_made_public() {
+    let fixture = Fixture::start();
+    let legal = Department {
+        key: "legal".into(),
+        name: "Legal".into(),
+        private: true,
+        ..Department::default()
+    };
+    fixture.configure(|settings| settings.departments.push(legal)).await.unwrap();
+    let remove = |settings: &mut TicketSettings| settings.departments.truncate(1);
+    assert_eq!(fixture.configure(remove).await, Err(FieldInvalid));
+    fixture.configure(|settings| settings.departments[1].private = false).await.unwrap();
+    fixture.configure(remove).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

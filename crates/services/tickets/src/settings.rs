@@ -103,6 +103,10 @@ async fn set(
     require(is_small, "settings", "must have at most 128 KiB")?;
     let policy = Policy { settings: settings.clone(), ..service.policy()? };
     check_values(&policy)?;
+    // The tickets of an unknown department are open to all agents of their queues.
+    let mut before = service.policy()?.settings.departments.into_iter();
+    let keeps_private = before.all(|old| !old.private || policy.department(&old.key).is_some());
+    require(keeps_private, "departments", "must keep a private department until it is public")?;
     check_sla(&policy, &mut settings)?;
     let settings = Some(settings);
     let store = &service.context.store;

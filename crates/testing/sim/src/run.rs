@@ -194,7 +194,7 @@ impl Simulation {
         load::start(&mut self.world, &self.cluster, &self.params, &self.shared);
         self.set_links();
         self.fault_phase(schedule)?;
-        if !schedule.is_empty() {
+        if !schedule.is_empty() && self.has_site_loss_trial() {
             self.try_site_loss()?;
         }
         self.heal_all();

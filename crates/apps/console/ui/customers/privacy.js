@@ -17,7 +17,7 @@ import { profileName } from "./summary.js";
 
 /** Both calls visit every cell. */
 const CALL_MS = 60_000;
-/** How long the dialog waits for an erasure, which takes about a minute across continents. */
+/** How long the dialog waits for an erasure, which can outlast a call across continents. */
 const ERASURE_MS = 120_000;
 const CONSEQUENCES = /** @type {const} */ (["eraseCloses", "eraseDeletes", "eraseHides"]);
 

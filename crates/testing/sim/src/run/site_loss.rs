@@ -25,6 +25,11 @@ const CLAIM_START_MS: u64 = 10_000;
 const SURVIVAL_TIMEOUT_MS: u64 = 60_000;
 
 impl Simulation {
+    /// Returns true for half of the seeds, because the trial doubles the length of a short run.
+    pub(super) fn has_site_loss_trial(&self) -> bool {
+        self.params.has_old_records || self.params.seed.is_multiple_of(4)
+    }
+
     /// Runs the trial. The nodes of the lost site are still down afterward.
     pub(super) fn try_site_loss(&mut self) -> Result<(), Violated> {
         self.faults.expire_except(&LASTING_FAULTS);

@@ -82,7 +82,7 @@ fn site_is_lost_when_the_status_allows_it() {
         printed.contains("a site was lost")
     };
     // Try several seeds, because the status allows no loss while a voter is down or starved.
-    assert!((4..=14).any(has_lost_site));
+    assert!((4..=44).step_by(4).any(has_lost_site));
 }
 
 #[test]
