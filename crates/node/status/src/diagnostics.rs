@@ -63,7 +63,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     let down = !formed
         || survived.iter().any(|group| !group.has_quorum)
         || status.groups.iter().any(|group| majority_halt(group).is_some())
-        || status.groups.iter().any(|g| g.leader.is_empty());
+        || status.groups.iter().any(|group| group.leader.is_empty() || is_leader_halted(group));
     let health = match (down, problems.is_empty()) {
         (true, _) => Health::Down,
         (false, false) => Health::Degraded,
@@ -201,6 +201,11 @@ fn site_count_note(nodes: &[NodeView]) -> Option<String> {
     })
 }
 
+/// A halted replica can win an election, but serves nothing.
+fn is_leader_halted(group: &GroupView) -> bool {
+    group.members.iter().any(|member| member.node == group.leader && member.halted.is_some())
+}
+
 fn group_problem(
     group: &GroupView,
     tolerance: FaultTolerance,
@@ -217,6 +222,9 @@ fn group_problem(
     }
     if group.leader.is_empty() {
         return Some(format!("group {name} currently has no leader"));
+    }
+    if is_leader_halted(group) {
+        return Some(format!("group {name} is unavailable until an intact replica leads it"));
     }
     if expects_redundancy && tolerance.sites == 0 {
         return Some(format!("group {name} would lose its quorum if one more site failed"));

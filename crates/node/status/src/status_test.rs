@@ -290,6 +290,14 @@ fn archive_that_is_complete_at_only_one_site_is_not_healthy() {
 }
 
 #[test]
+fn group_with_a_halted_leader_is_down() {
+    let mut status = three_node_status([true; 3]);
+    status.groups[1].members[0].halted = Some(proto_api::v1::HaltView::default());
+    diagnose(&mut status);
+    assert_eq!(status.health(), Health::Down);
+}
+
+#[test]
 fn halted_followers_keep_the_quorum_but_leave_no_fault_tolerance() {
     let mut status = three_node_status([true; 3]);
     for member in &mut status.groups[1].members[1..] {
