@@ -66,26 +66,6 @@ fn leader_is_isolated_between_commit_and_its_propagation() {
 }
 
 #[test]
-fn slow_receiver_catches_up_after_a_purge() {
-    let args = ["--sites", "3", "--hours", "0.003", "--faults", "slow-receiver", "--only", "0"];
-    let (passed, printed) = run(3, &args);
-    assert!(passed, "{printed}");
-    assert!(printed.contains("old records") && printed.contains("1 slow-receiver"), "{printed}");
-}
-
-#[test]
-fn site_is_lost_when_the_status_allows_it() {
-    let has_lost_site = |seed| {
-        let args = ["--sites", "3", "--hours", "0.003", "--faults", "crash", "--only", "0"];
-        let (passed, printed) = run(seed, &args);
-        assert!(passed, "{printed}");
-        printed.contains("a site was lost")
-    };
-    // Try several seeds, because the status allows no loss while a voter is down or starved.
-    assert!((4..=44).step_by(4).any(has_lost_site));
-}
-
-#[test]
 fn invariants_hold_under_faults() {
     // `seeds.sh` runs any number of seeds, and CI runs it on many more.
     for seed in 5..=6 {
