@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use service_kit::{HOUR_MS, Purges, Registry, Retention, Store, testing};
+use service_kit::{HOUR_MS, Purges, Registry, Retention, Store, Transaction, testing};
 use tokio::time::sleep;
 
 use crate::model::{self, Report};
@@ -87,6 +87,30 @@ async fn erasures_wait_for_one_purge_that_an_admin_can_start() {
     let done = settled(&service).await;
     assert_eq!((started.purge, done.completed, done.due_wall_ms), (1, 1, 0));
     assert_eq!(*storage.steps.lock(), ["conversations", "c1", "c2", "logs"]);
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ErasureJob {}
+
+service_kit::record_kind!(ErasureJob);
+
+impl service_kit::Entity for ErasureJob {
+    const KIND: &'static str = "customer_erasure";
+
+    fn id(&self) -> String {
+        "job".to_owned()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn admin_cannot_start_a_purge_that_would_miss_a_running_erasure() {
+    let (service, _) = start();
+    let mut writes = Transaction::default();
+    writes.put(&ErasureJob {});
+    service.context.store.commit(2, writes).await.unwrap();
+    let request = v1::StartPurgeRequest { request_id: "r1".to_owned() };
+    let refused = service.start_purge(&request, &testing::admin_call(&request)).await.unwrap_err();
+    assert!(refused.message.contains("still being erased"), "{refused:?}");
 }
 
 #[tokio::test(start_paused = true)]

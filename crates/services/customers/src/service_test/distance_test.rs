@@ -5,7 +5,7 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 
-/// A service that takes a quarter of the time that a call may take.
+/// A service that takes half of the time that a call may take.
 struct Distant;
 
 #[async_trait::async_trait]
@@ -14,12 +14,12 @@ impl PersonalData for Distant {
         &self,
         _: &DataSubject,
     ) -> Result<Vec<(&'static str, serde_json::Value)>, Refusal> {
-        sleep(SERVER_CALL_WAIT / 4).await;
+        sleep(SERVER_CALL_WAIT / 2).await;
         Ok(vec![("distant", true.into())])
     }
 
     async fn erase(&self, _: &DataSubject) -> Result<(), Refusal> {
-        sleep(SERVER_CALL_WAIT / 4).await;
+        sleep(SERVER_CALL_WAIT / 2).await;
         Ok(())
     }
 }
