@@ -73,7 +73,7 @@ test("a replica that is being copied shows its progress, and is not relied on", 
   await page.route(/ClusterService\/GetStatus$/, (route) => route.fulfill({ json }));
   await signIn(page, cluster.url, "admin", "/cluster");
   await expect(region(page, "Raft groups")).toContainText("Copying · 25%");
-  await expect(failure(page, "node")).toContainText("Stops");
+  await expect(failure(page, "Any one node")).toContainText("Stops");
   transfer.lastError = "the disk is full";
   await expect(region(page, "Raft groups")).toContainText("Copy stuck at 25%");
   await expectAccessible(page, "cluster-transfer");
