@@ -479,5 +479,6 @@ test("an admin chooses the sender of staff mail, and an answer ends an invitatio
   await expectAccessible(page, "suspended-credential");
   await expect(cluster.api("UserService/GetPasswordLink", { token: link.split("#")[1] })).rejects.toThrow("expired");
   await button(page, "Delete").click();
+  await button(dialog, "Delete").click();
   await expect.poll(suspended).toHaveLength(0);
 });
