@@ -52,6 +52,10 @@ impl io::Write for LogBuffer {
 
 /// Captures everything that is logged on this thread until the guard is dropped.
 fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscriber::DefaultGuard) {
+    // With only one subscriber in the process, `tracing` lets the thread that first reaches a log
+    // statement decide for all threads. Another test's thread would turn the statement off.
+    static SECOND_SUBSCRIBER: std::sync::OnceLock<tracing::Dispatch> = std::sync::OnceLock::new();
+    SECOND_SUBSCRIBER.get_or_init(|| tracing::subscriber::NoSubscriber::default().into());
     let memory = LogBuffer::default();
     let out = memory.clone();
     let options = LogOptions { json: format == LogFormat::Json, ..LogOptions::new(level) };
