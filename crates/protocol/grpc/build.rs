@@ -4,33 +4,55 @@
 //! services keep tonic's default codec because they have few busy streams.
 
 use std::error::Error;
+use std::path::PathBuf;
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-
-const DEFAULT_CODEC: &str = "tonic_prost::ProstCodec";
+use tonic_prost_build::Builder;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    generate("DEP_PROTO_API_DESCRIPTORS", "antiphon.api.v1", "crate::codec::SmallBuffers")?;
-    generate("DEP_PROTO_API_DESCRIPTORS", "antiphon.hook.v1", DEFAULT_CODEC)?;
-    generate("DEP_PROTO_INTERNAL_DESCRIPTORS", "antiphon.raft.v1", DEFAULT_CODEC)
+    let api = descriptors("DEP_PROTO_API_DESCRIPTORS", "antiphon.api.v1")?;
+    let clients = builder().build_server(false).codec_path("crate::codec::SmallBuffers");
+    clients.compile_fds(api.clone())?;
+    generate_api_servers(api)?;
+    builder().compile_fds(descriptors("DEP_PROTO_API_DESCRIPTORS", "antiphon.hook.v1")?)?;
+    builder().compile_fds(descriptors("DEP_PROTO_INTERNAL_DESCRIPTORS", "antiphon.raft.v1")?)?;
+    Ok(())
 }
 
-/// Generates the services of `package`. `variable` holds the path of the descriptor set.
-fn generate(variable: &str, package: &str, codec: &str) -> Result<(), Box<dyn Error>> {
-    #[allow(clippy::disallowed_methods, reason = "Cargo passes metadata in the environment")]
-    let path = std::env::var(variable)?;
-    let mut descriptors = FileDescriptorSet::decode(&*std::fs::read(path)?)?;
-    descriptors.file.retain(|file| file.package() == package);
+/// Generates the macro `api_servers!`, so that only the tests that call it compile these servers.
+fn generate_api_servers(api: FileDescriptorSet) -> Result<(), Box<dyn Error>> {
+    let directory = path_from("OUT_DIR")?.join("servers");
+    std::fs::create_dir_all(&directory)?;
+    // With default stubs, a fake need not change when an RPC is added.
+    let servers = builder().build_client(false).generate_default_stubs(true);
+    servers.out_dir(&directory).compile_fds(api)?;
+    let servers = directory.join("antiphon.api.v1.rs");
+    let definition = format!(
+        "/// Defines tonic's servers for the public API, for fakes in tests. Nodes serve the API
+        /// from their method table instead.
+        #[macro_export]
+        macro_rules! api_servers {{ () => {{ include!({servers:?}); }} }}"
+    );
+    Ok(std::fs::write(directory.join("macro.rs"), definition)?)
+}
+
+fn builder() -> Builder {
     tonic_prost_build::configure()
-        .codec_path(codec)
-        // Nodes serve the public API from the method table. Only fakes in tests implement its server
-        // traits, and they should not have to change when an RPC is added.
-        .generate_default_stubs(package == "antiphon.api.v1")
         .extern_path(".antiphon.api.v1", "::proto_api::v1")
         .extern_path(".antiphon.hook.v1", "::proto_api::hook::v1")
         .extern_path(".antiphon.raft.v1", "::proto_internal::raft::v1")
         .extern_path(".antiphon.store.v1", "::proto_internal::store::v1")
-        .compile_fds(descriptors)?;
-    Ok(())
+}
+
+/// Returns the files of `package`. `variable` holds the path of a descriptor set.
+fn descriptors(variable: &str, package: &str) -> Result<FileDescriptorSet, Box<dyn Error>> {
+    let mut descriptors = FileDescriptorSet::decode(&*std::fs::read(path_from(variable)?)?)?;
+    descriptors.file.retain(|file| file.package() == package);
+    Ok(descriptors)
+}
+
+#[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
+fn path_from(variable: &str) -> Result<PathBuf, std::env::VarError> {
+    std::env::var(variable).map(PathBuf::from)
 }

@@ -88,7 +88,7 @@ impl Cell {
     }
 
     /// Returns the mutable state, so that tests can inject faults.
-    #[cfg(any(test, feature = "testing"))]
+    #[cfg(any(test, debug_assertions))]
     pub(super) fn state_mut_for_tests(&mut self) -> &mut State {
         &mut self.state
     }

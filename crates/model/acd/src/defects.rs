@@ -2,33 +2,32 @@
 //! time to reach.
 //!
 //! A marker followed by a space and more text triggers a normal panic whose message contains the
-//! whole text. None of this is compiled without the `testing` feature. Feature unification can
-//! enable it for a binary that is built together with tests, so markers do nothing until a test
-//! calls `arm_defects`. See `apply` for how panics are caught.
+//! whole text. A release build contains none of this. In a debug build, markers do nothing until
+//! a test calls `arm_defects`. See `apply` for how panics are caught.
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 use std::sync::atomic::{AtomicBool, Ordering};
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 use types::ids::RoutingConfigVersion;
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 use {
     super::{Cell, state::CONVERSATIONS_MAX},
     types::{buckets::OwnedBuckets, version::NO_VERSION},
 };
 
 /// A message with this text, or a customer with this name, makes `decide` panic.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub const IN_DECIDE: &str = "\u{2620} decide";
 /// A customer with this name makes matching panic.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub const IN_MATCHING: &str = "\u{2620} matching";
 /// A customer with this name makes the conversation's deadline handler panic.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub const IN_DEADLINE: &str = "\u{2620} deadline";
 
 /// A message with this text makes `evolve` panic, which halts every replica.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub(crate) const IN_EVOLVE: &str = "\u{2620} evolve";
 
 /// A code location at which a test can trigger a panic.
@@ -41,19 +40,19 @@ pub(crate) enum InjectionPoint {
 }
 
 /// Whether the special texts that tests use to inject a panic take effect in this process.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 static ARMED: AtomicBool = AtomicBool::new(cfg!(test));
 
 /// Makes the special texts that inject a panic take effect for the rest of this process. For tests
 /// only.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub fn arm_defects() {
     ARMED.store(true, Ordering::Relaxed);
 }
 
 /// Panics if `text` is the special text that tests use to inject a panic at `point`, and injection
 /// is enabled.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
     if !ARMED.load(Ordering::Relaxed) {
         return;
@@ -74,13 +73,13 @@ pub(crate) fn trip(point: InjectionPoint, text: &[u8]) {
     }
 }
 
-/// Does nothing, because this build has no panic injection (the `defects` feature is off).
-#[cfg(not(any(test, feature = "testing")))]
+/// Does nothing, because a release build has no panic injection.
+#[cfg(not(any(test, debug_assertions)))]
 pub(crate) fn trip(_point: InjectionPoint, _text: &[u8]) {}
 
 /// A state that a cell would normally reach only after a long time or in a cluster with other
 /// cells.
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InjectedState {
     /// The cell holds the maximum number of conversations.
@@ -93,7 +92,7 @@ pub enum InjectedState {
     OlderVersion,
 }
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 impl Cell {
     /// Forces this replica into the given state. Doing so on only one replica makes it diverge.
     pub fn inject_state(&mut self, injected: InjectedState) {

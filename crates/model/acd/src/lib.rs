@@ -65,14 +65,14 @@ mod remote_routing;
 mod requirements;
 mod staffing_index;
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 #[doc(hidden)]
 pub mod testing;
 
 pub use apply::{Applied, Cell};
 pub use archived::{RECENT_CONVERSATIONS_MAX, replay_archived_open};
 pub use decide::queue_for;
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub use defects::{InjectedState, arm_defects};
 pub use remote_routing::{CellLoad, KindOfWork, WaitingConversation};
 pub use snapshot_records::{CellSnapshot, LoadError, SnapshotRecord};

@@ -29,7 +29,7 @@ pub mod watcher;
 
 #[cfg(test)]
 mod step_test;
-#[cfg(any(test, feature = "testing"))]
+#[cfg(any(test, debug_assertions))]
 pub mod testing;
 
 pub use bootstrap_spec::BootstrapSpec;

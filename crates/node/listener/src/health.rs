@@ -1,9 +1,5 @@
 //! The liveness and readiness that a node reports to gRPC health checks.
 
-use grpc::api::v1::{
-    agent_service_server, cluster_service_server, conversation_service_server,
-    supervisor_service_server,
-};
 use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, HealthService};
 
@@ -17,10 +13,10 @@ const READINESS: &str = "readiness";
 const READY_NAMES: [&str; 6] = [
     "",
     READINESS,
-    conversation_service_server::SERVICE_NAME,
-    agent_service_server::SERVICE_NAME,
-    supervisor_service_server::SERVICE_NAME,
-    cluster_service_server::SERVICE_NAME,
+    "antiphon.api.v1.ConversationService",
+    "antiphon.api.v1.AgentService",
+    "antiphon.api.v1.SupervisorService",
+    "antiphon.api.v1.ClusterService",
 ];
 
 /// The status that a node reports to gRPC health checks. Cheap to clone.

@@ -8,7 +8,9 @@
 
 pub mod codec;
 
-/// Services of the public API.
+include!(concat!(env!("OUT_DIR"), "/servers/macro.rs"));
+
+/// Clients of the public API.
 pub mod api {
     /// Version 1 of the public API.
     pub mod v1 {

@@ -188,7 +188,7 @@ impl ReplicaView {
 
     /// Corrupts this replica's state machine hash from the next entry on, to simulate a replica
     /// that has diverged.
-    #[cfg(feature = "defects")]
+    #[cfg(debug_assertions)]
     pub fn corrupt_state_hash(&self, with: u8) {
         let mut cell = self.shared.cell.write();
         let mut chain = cell.state().meta().chain;
@@ -198,7 +198,7 @@ impl ReplicaView {
 
     /// Injects a state that would take a long time to reach normally. Tests must apply it to every
     /// replica.
-    #[cfg(feature = "defects")]
+    #[cfg(debug_assertions)]
     pub fn inject_state(&self, injected: acd::InjectedState) {
         self.shared.cell.write().inject_state(injected);
     }

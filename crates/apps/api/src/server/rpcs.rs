@@ -9,7 +9,6 @@ use std::future::{Ready, ready};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use grpc::api::v1::cluster_service_server::SERVICE_NAME as CLUSTER_SERVICE;
 use grpc::codec::{RawBytes, SmallBuffers};
 use ports::Caller;
 use proto_api::rpc::Rpc as _;
@@ -27,6 +26,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::WriteBudget;
 use crate::edge::{Edge, Responses, service_stream, stats_stream};
 
+/// A service whose requests contain a whole routing configuration.
+const CLUSTER_SERVICE: &str = "antiphon.api.v1.ClusterService";
 /// The other service whose requests contain a whole routing configuration.
 const CONFIG_EDITOR_SERVICE: &str = "antiphon.console.v1.ConfigEditorService";
 /// The methods with which a customer continues a conversation or a ticket.

@@ -16,10 +16,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::{BoxIo, Client, ClientDeps, Options, api};
-use grpc::api::v1::agent_service_server::AgentServiceServer;
-use grpc::api::v1::cluster_service_server::ClusterServiceServer;
-use grpc::api::v1::conversation_service_server::ConversationServiceServer;
-use grpc::api::v1::supervisor_service_server::SupervisorServiceServer;
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
@@ -28,6 +24,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
+
+use crate::servers::agent_service_server::AgentServiceServer;
+use crate::servers::cluster_service_server::ClusterServiceServer;
+use crate::servers::conversation_service_server::ConversationServiceServer;
+use crate::servers::supervisor_service_server::SupervisorServiceServer;
 
 /// Buffer size of a connection, in bytes.
 const PIPE_BYTES: usize = 256 * 1024;

@@ -4,3 +4,8 @@ mod agent_sessions;
 mod calls;
 mod fake;
 mod streams;
+
+#[allow(clippy::all, reason = "generated code")]
+mod servers {
+    grpc::api_servers!();
+}

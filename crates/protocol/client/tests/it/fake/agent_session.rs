@@ -4,13 +4,13 @@
 //! handled in the parent module.
 
 use client::api::{self, agent_session_request, agent_session_response::Response as Say};
-use grpc::api::v1::agent_service_server::AgentService;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
+use crate::servers::agent_service_server::AgentService;
 
 struct ResponseSender {
     to: mpsc::Sender<Result<api::AgentSessionResponse, Status>>,

@@ -4,10 +4,10 @@
 //! Connections are handled in the parent module.
 
 use client::api;
-use grpc::api::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
 
 use super::Service;
+use crate::servers::cluster_service_server::ClusterService;
 
 macro_rules! methods {
     ($($name:ident($request:ident) -> $answer:ident;)*) => {

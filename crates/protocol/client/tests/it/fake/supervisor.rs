@@ -8,12 +8,12 @@ use std::time::Duration;
 use client::api::{self, watch_realtime_stats_response};
 use futures::StreamExt as _;
 use futures::stream;
-use grpc::api::v1::supervisor_service_server::SupervisorService;
 use tokio::time::interval;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::Service;
+use crate::servers::supervisor_service_server::SupervisorService;
 
 /// The maximum time until the next statistics update, which the fake announces in each update.
 const NEXT_WITHIN: Duration = Duration::from_secs(60);
