@@ -35,10 +35,10 @@ with_clippy() {
     RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/clippy" "$@"
 }
 
-# Builds and lints every test, example and binary. The profile and `--tests` match `cargo test --workspace`,
+# Builds and lints every test, example and binary. `--tests` selects the features of `cargo test --workspace`,
 # which then compiles nothing.
 build() {
-    with_clippy cargo build --profile test --workspace --bins --tests --examples --locked "$@"
+    with_clippy cargo build --workspace --bins --tests --examples --locked "$@"
 }
 
 install_browser_tools() {

@@ -42,6 +42,12 @@ pub fn run(
         logs: Some(init_logging(config, context)?),
         settings: Some(Arc::new(layers)),
     };
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            "this is a debug build, which is slow and reads the console from the source tree; for \
+             a real installation, use `cargo install --locked --path crates/apps/cli`"
+        );
+    }
     let mut on_started = Some(on_started);
     let mut run_node = || {
         let production = server::production(Threads::default())?;
