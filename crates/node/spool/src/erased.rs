@@ -40,7 +40,7 @@ impl Spool {
             let unchecked = || internal("the node has yet to check its clock against its peers");
             let spooled_wall_ms =
                 self.0.store.spooled_wall_ms(*number, spooled).ok_or_else(unchecked)?;
-            if spooled_wall_ms <= tombstone.erased_wall_ms {
+            if precedes(spooled_wall_ms, &tombstone) {
                 self.0.store.remove(*number).await.map_err(|error| internal(error.to_string()))?;
             }
         }
@@ -66,5 +66,23 @@ impl Spool {
             }
         }
         Ok(tombstones.into_iter().max_by_key(|tombstone| tombstone.erased_wall_ms))
+    }
+}
+
+/// Returns true if a message was certainly spooled before an erasure.
+fn precedes(spooled_wall_ms: u64, tombstone: &Tombstone) -> bool {
+    spooled_wall_ms <= tombstone.erased_wall_ms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_within_the_clock_skew_of_an_erasure_is_kept() {
+        let tombstone = Tombstone { erased_wall_ms: 60_000 };
+        assert!(precedes(50_000, &tombstone));
+        assert!(!precedes(58_000, &tombstone));
+        assert!(!precedes(61_000, &tombstone));
     }
 }

@@ -240,3 +240,17 @@ async fn message_spooled_under_an_unchecked_clock_is_dated_by_its_age() {
     clock.0.set(60_000).unwrap();
     assert_eq!(spool_store.spooled_wall_ms(1, &record), Some(55_000));
 }
+
+#[tokio::test(start_paused = true)]
+async fn undated_message_counts_as_spooled_at_the_last_restart() {
+    let clock = Arc::new(SlowClock::default());
+    let env = Env { clock: clock.clone(), ..memory::env(1) };
+    let record = message("a", "1", "hello");
+    let first_run = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+    first_run.insert(record.clone()).await.unwrap();
+    let second_run = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
+    assert_eq!(second_run.spooled_wall_ms(1, &record), None);
+    tokio::time::advance(std::time::Duration::from_secs(5)).await;
+    clock.0.set(60_000).unwrap();
+    assert_eq!(second_run.spooled_wall_ms(1, &record), Some(55_000));
+}
