@@ -5,6 +5,9 @@
 
 use tokio::time::Instant;
 
+/// The largest difference that is assumed between the trusted clocks of two nodes, in milliseconds.
+pub const CLOCK_SKEW_MS_MAX: u64 = 5_000;
+
 /// A source of the date and time.
 ///
 /// A machine's clock can jump in either direction. A running node therefore replaces it with one

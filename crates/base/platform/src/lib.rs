@@ -33,7 +33,7 @@ pub mod real;
 
 use std::sync::Arc;
 
-pub use clock::{Certainty, WallClock};
+pub use clock::{CLOCK_SKEW_MS_MAX, Certainty, WallClock};
 pub use compute::Compute;
 pub use disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,

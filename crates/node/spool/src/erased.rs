@@ -1,9 +1,13 @@
 //! Drops the messages that a customer had sent before they were erased.
 //!
 //! The cell's leader is asked for the tombstone, because a node that returns has stale replicas.
+//!
+//! Invariant: a message that may be later than the erasure is kept. An isolated site can order the two
+//! only by the clocks of different nodes.
 
 use std::sync::Arc;
 
+use platform::CLOCK_SKEW_MS_MAX;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::SpoolRecord;
@@ -71,7 +75,7 @@ impl Spool {
 
 /// Returns true if a message was certainly spooled before an erasure.
 fn precedes(spooled_wall_ms: u64, tombstone: &Tombstone) -> bool {
-    spooled_wall_ms <= tombstone.erased_wall_ms
+    spooled_wall_ms.saturating_add(CLOCK_SKEW_MS_MAX) <= tombstone.erased_wall_ms
 }
 
 #[cfg(test)]

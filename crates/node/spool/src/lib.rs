@@ -75,7 +75,7 @@ pub struct SpoolDeps {
     pub control: ControlStateWatch,
     /// Reports whether this node can reach a quorum of a cell.
     pub quorum_probe: QuorumProbe,
-    /// The clock used for business hours and for the time of spooling.
+    /// The clock used for business hours.
     pub clock: Arc<dyn WallClock>,
     /// Throttles warnings about messages that cannot be spooled.
     pub warn_throttle: Throttle,
@@ -184,7 +184,7 @@ impl Spool {
             message: None,
             open: Some(access.bind_open(call.request()?).ok()?),
             principal: Some(sender.clone()),
-            spooled_wall_ms: self.0.clock.now_ms(),
+            spooled_wall_ms: self.0.store.timestamp_ms(),
         };
         self.store_and_replicate(spooled).await
     }
@@ -284,7 +284,7 @@ impl Spool {
             message: Some(message.clone()),
             open: None,
             principal: Some(sender.clone()),
-            spooled_wall_ms: self.0.clock.now_ms(),
+            spooled_wall_ms: self.0.store.timestamp_ms(),
         };
         match self
             .0
@@ -306,7 +306,7 @@ impl Spool {
             open: Some(self.fallback_open_request(message, sender)?),
             principal: Some(sender.clone()),
             message: Some(message.clone()),
-            spooled_wall_ms: self.0.clock.now_ms(),
+            spooled_wall_ms: self.0.store.timestamp_ms(),
         };
         self.store_and_replicate(spooled).await
     }

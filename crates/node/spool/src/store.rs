@@ -34,6 +34,8 @@ const SPOOL_DIR: &str = "spool";
 const FILE_SUFFIX: &str = ".message";
 /// Size of the little-endian CRC32C that precedes the message in each file.
 const CHECKSUM_BYTES: usize = 4;
+/// The timestamp of a message that was spooled under an untrusted clock, as after a start in isolation.
+const UNDATED: u64 = 0;
 
 /// Reason that a message could not be spooled.
 #[derive(Debug, thiserror::Error)]
@@ -65,8 +67,7 @@ struct SpoolIndex {
     by_conversation: BTreeSet<(String, u64)>,
     /// The most recent refusal reason of each refused message.
     refused: BTreeMap<u64, &'static str>,
-    /// When each message arrived that was spooled while the clock was not trusted, as it is not after
-    /// a start in isolation.
+    /// When this process first saw each [`UNDATED`] message, which was spooled no later than that.
     undated: BTreeMap<u64, Instant>,
 }
 
@@ -127,21 +128,24 @@ impl SpoolStore {
         if self.index.lock().next_number_for(&message)?.is_none() {
             return Ok(());
         }
-        let arrival = (!self.env.clock.may_delete()).then(Instant::now);
         let _guard = self.write_lock.lock().await;
         let number = match self.index.lock().next_number_for(&message)? {
             Some(number) => number,
             None => return Ok(()),
         };
         files::write(&self.env, &self.dir, &file_name(number), encode_file(&message)).await?;
-        self.index.lock().undated.extend(arrival.map(|arrival| (number, arrival)));
         self.index.lock().put(number, message);
         self.publish_count();
         Ok(())
     }
 
-    /// Returns when a message was spooled, in Unix milliseconds. If the clock was not trusted then, the
-    /// time follows from the message's age, and is `None` until the clock is trusted.
+    /// Returns the timestamp for a message that is spooled now.
+    pub(super) fn timestamp_ms(&self) -> u64 {
+        if self.env.clock.may_delete() { self.env.clock.now_ms() } else { UNDATED }
+    }
+
+    /// Returns the latest time at which a message can have been spooled, in Unix milliseconds. For an
+    /// undated message, this follows from its age, and is `None` until the clock is trusted.
     pub(super) fn spooled_wall_ms(&self, number: u64, message: &SpoolRecord) -> Option<u64> {
         let Some(arrival) = self.index.lock().undated.get(&number).copied() else {
             return Some(message.spooled_wall_ms);
@@ -308,6 +312,9 @@ impl SpoolIndex {
     fn put(&mut self, number: u64, message: SpoolRecord) {
         self.last = self.last.max(number);
         self.bytes += message.encoded_len();
+        if message.spooled_wall_ms == UNDATED {
+            self.undated.insert(number, Instant::now());
+        }
         let (of_customer, of_conversation) = index_keys(number, &message);
         self.by_customer.insert(of_customer);
         self.by_conversation.insert(of_conversation);

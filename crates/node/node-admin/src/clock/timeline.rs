@@ -28,6 +28,9 @@ const FOLLOWED_DOWNTIME_MS_MAX: i64 = 31 * DAY_MS;
 /// The running time for which a single node holds deletion.
 const HOLD_MS: i64 = DAY_MS;
 
+// Each of two nodes can misread the agreed time, and prefer a clock of its own that is as far off again.
+const _: () = assert!(4 * READING_ERROR_MS.unsigned_abs() < platform::CLOCK_SKEW_MS_MAX);
+
 /// One reading of this machine's two clocks.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading {

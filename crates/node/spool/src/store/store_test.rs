@@ -233,10 +233,9 @@ async fn message_spooled_under_an_unchecked_clock_is_dated_by_its_age() {
     let env = Env { clock: clock.clone(), ..memory::env(1) };
     let spool_store = SpoolStore::open(&env, Path::new("/data")).await.unwrap();
     let record = message("a", "1", "hello");
-    let arrival = Instant::now();
     spool_store.insert(record.clone()).await.unwrap();
     assert_eq!(spool_store.spooled_wall_ms(1, &record), None);
-    tokio::time::advance(arrival + std::time::Duration::from_secs(5) - Instant::now()).await;
+    tokio::time::advance(std::time::Duration::from_secs(5)).await;
     clock.0.set(60_000).unwrap();
     assert_eq!(spool_store.spooled_wall_ms(1, &record), Some(55_000));
 }
