@@ -82,10 +82,10 @@ impl Company {
         self.admin.with_token(&self.admin.call(sign_in).await.unwrap().token).unwrap()
     }
 
-    async fn channel_key(&self) -> Client {
+    async fn key_with(&self, scope: &str) -> Client {
         let create = users::CreateApiKeyRequest {
             name: "bridge".to_owned(),
-            scopes: vec!["channels:write".to_owned()],
+            scopes: vec![scope.to_owned()],
             ..Default::default()
         };
         self.admin.with_token(&self.admin.call(create).await.unwrap().key).unwrap()
@@ -184,7 +184,7 @@ async fn invent_ticket(staff: &Client) -> String {
 #[tokio::test(start_paused = true)]
 async fn api_key_cannot_redirect_a_password_link() {
     let company = Company::start(881).await;
-    let key = company.channel_key().await;
+    let key = company.key_with("channels:write").await;
     key.call(mailbox(FIRST_ACCOUNT, 0)).await.unwrap();
     company.mail_link().await;
 
@@ -216,6 +216,30 @@ async fn new_password_is_announced_to_its_owner() {
     };
     company.admin.call(choose).await.unwrap();
     company.mail_with("has a new password").await;
+    company.dev.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_cannot_take_the_staff_mailbox_out_of_the_routing_configuration() {
+    let company = Company::start(887).await;
+    let key = company.key_with("cluster:write").await;
+    company.rename_account(MAILBOX, "mail-away").await;
+    company.rename_account("mail-away", MAILBOX).await;
+    let active = company.admin.call(GetRoutingConfigRequest::default()).await.unwrap();
+    let rename = |account: &str| ApplyRoutingConfigRequest {
+        toml: active.toml.replace(account, "renamed"),
+        expected_version: active.version,
+        ..Default::default()
+    };
+    assert_eq!(key.call(rename(MAILBOX)).await.unwrap_err().reason, ErrorReason::PermissionDenied);
+    let revert = client::api::RevertRoutingConfigRequest {
+        to_version: active.version - 1,
+        expected_version: active.version,
+        ..Default::default()
+    };
+    assert_eq!(key.call(revert).await.unwrap_err().reason, ErrorReason::PermissionDenied);
+    assert!(key.call(rename(FIRST_ACCOUNT)).await.unwrap().version > active.version);
+    company.mail_link().await;
     company.dev.shutdown().await;
 }
 
