@@ -17,12 +17,13 @@ use proto_internal::raft::v1::{
 };
 use requests::errors::{self, RefusalExt as _, refusal};
 use requests::methods::{Handlers, Target};
-use requests::{limits, validate};
+use requests::{limits, staff_mailbox, validate};
 use tokio::time::Instant;
 use topology::ControlCommand;
 use topology::command::ApplyRoutingConfig;
 use topology::reply::ControlOutcome;
 use types::ids::{RequestId, RoutingConfigVersion, StaffId};
+use types::routing_config::RoutingConfig;
 
 use super::{Proposer, convert, encoding, history};
 
@@ -89,13 +90,11 @@ fn declare_configuration(handlers: &mut Handlers<ControlHandler>) {
             validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
             Ok(target)
         },
-        |control, request, call| {
-            Box::pin(control.apply_routing_config(request.clone(), deadline(call)))
-        },
+        |control, request, call| Box::pin(control.apply_routing_config(request.clone(), call)),
     );
     handlers.routed::<RevertRoutingConfigRequest>(
         |request| route_change(&request.request_id, &request.requested_by),
-        |control, request, call| Box::pin(control.revert(request.clone(), deadline(call))),
+        |control, request, call| Box::pin(control.revert(request.clone(), call)),
     );
     handlers.routed::<GetLayoutRequest>(
         |_| Ok(Target::Control),
@@ -267,11 +266,24 @@ impl ControlHandler {
         done.map(|_| AnnounceResponse {}).map_err(|error| convert::control_error(&error))
     }
 
+    /// Lets only an admin replace the routing configuration with one that affects mail to staff.
+    fn authorize_edit(&self, edited: &RoutingConfig, call: &ForwardCall) -> Result<(), Refusal> {
+        if call.principal.as_deref().is_some_and(|caller| caller.role() == Role::Admin) {
+            return Ok(());
+        }
+        let state = self.proposer.state().latest();
+        let Some(active) = state.routing_configs.last() else {
+            return Ok(());
+        };
+        staff_mailbox::require_unchanged(&self.proposer.state().records(), &active.config, edited)
+    }
+
     pub(super) async fn apply_routing_config(
         &self,
         request: ApplyRoutingConfigRequest,
-        deadline: Instant,
+        call: &ForwardCall,
     ) -> Result<ApplyRoutingConfigResponse, Refusal> {
+        let deadline = deadline(call);
         self.read_barrier().await?;
         let state = self.proposer.state().latest();
         let current = state.routing_configs.last().cloned();
@@ -295,6 +307,7 @@ impl ControlHandler {
                 });
             }
         };
+        self.authorize_edit(&config, call)?;
         if request.dry_run {
             return Ok(ApplyRoutingConfigResponse {
                 version,

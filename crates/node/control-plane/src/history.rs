@@ -9,8 +9,8 @@ use proto_api::v1::{
     ApplyRoutingConfigRequest, ListRoutingConfigsResponse, Refusal, RevertRoutingConfigRequest,
     RevertRoutingConfigResponse, RoutingConfigVersion,
 };
+use proto_internal::raft::v1::ForwardCall;
 use requests::errors;
-use tokio::time::Instant;
 use topology::ControlState;
 use topology::reply::{ControlOutcome, RequestScope};
 use topology::state::StoredRoutingConfig;
@@ -38,7 +38,7 @@ impl ControlHandler {
     pub(super) async fn revert(
         &self,
         request: RevertRoutingConfigRequest,
-        deadline: Instant,
+        call: &ForwardCall,
     ) -> Result<RevertRoutingConfigResponse, Refusal> {
         self.read_barrier().await?;
         let state = self.proposer.state().latest();
@@ -64,7 +64,7 @@ impl ControlHandler {
             dry_run: false,
             requested_by: request.requested_by,
         };
-        let applied = self.apply_routing_config(apply, deadline).await?;
+        let applied = self.apply_routing_config(apply, call).await?;
         Ok(RevertRoutingConfigResponse {
             version: applied.version,
             changes: applied.changes,

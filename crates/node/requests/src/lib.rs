@@ -30,6 +30,7 @@ pub mod network;
 pub mod normalize;
 pub mod retention;
 pub mod slots;
+pub mod staff_mailbox;
 pub mod staff_scope;
 pub mod validate;
 pub mod visibility;

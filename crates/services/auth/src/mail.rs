@@ -56,7 +56,7 @@ async fn announce(auth: &Auth, notice: &PasswordNotice) -> Result<(), Refusal> {
     let context = &auth.context;
     let channels = context.links.channels.get()?;
     let Some(account) = context.staff_mailbox(&*channels) else {
-        // An API key can remove the mailbox from the routing configuration, and add it again.
+        // An admin can remove the mailbox from the routing configuration, and add it again.
         let is_removed = context.cluster.residencies().keys().any(|account| {
             channels.info(account.as_str()).is_some_and(|info| info.sends_staff_mail)
         });

@@ -2,6 +2,7 @@
 //!
 //! Invariant: an ID or an index key contains a hash of a customer's address, never the address.
 
+use requests::staff_mailbox::CHANNEL;
 use ring::digest;
 use service_kit::block_list::without_alias;
 use service_kit::{Address, DAY_MS, DataClass, hex};
@@ -229,7 +230,7 @@ macro_rules! dated {
 dated!(Alias, Contact, MailThread, Seen, Synonym);
 
 // These kinds are bounded by the number of accounts and sites.
-service_kit::entity!(|account| Account { kind: "channel", id: account.name.clone() });
+service_kit::entity!(|account| Account { kind: CHANNEL, id: account.name.clone() });
 service_kit::entity!(|health| Health {
     kind: "channel_health",
     reserved: true,
