@@ -229,3 +229,28 @@ async fn failed_start_changes_no_file() {
     assert_readable(&node).await;
     node.kill().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn last_survivor_recovers_its_intact_cells_once_the_damaged_one_is_abandoned() {
+    let (env, disk) = env_with_disk(622);
+    let dev = formed_with(&env, options()).await;
+    let sha = &dev.nodes()[0];
+    status_until(&env, sha, is_fully_replicated).await;
+    for cell in [1, 2] {
+        sha.store().commit(cell, writes(0..BATCH)).await.unwrap();
+        wait_for_parcel(sha, cell, 0).await;
+        take_snapshot(sha, cell).await;
+        take_snapshot(sha, cell).await;
+    }
+    dev.shutdown().await;
+    flip_bit(&disk, "sha", 2);
+
+    let config = node_config(0, "sha");
+    assert!(server::recover(&config, &env, &[]).await.is_err());
+    assert!(server::recover(&config, &env, &[CellId(1)]).await.is_err());
+    let recovered = server::recover(&config, &env, &[CellId(2)]).await.unwrap();
+    assert_eq!(recovered.plan.lost_cells, ["c2"]);
+    let node = start_and_wait_ready(&env, config).await.unwrap();
+    assert_readable(&node).await;
+    node.kill().await;
+}
