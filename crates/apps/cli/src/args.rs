@@ -332,6 +332,9 @@ pub struct RecoverArgs {
     /// node is lost.
     #[arg(long)]
     pub accept_data_loss: bool,
+    /// Give up a cell whose replica is damaged, such as `c2`, with all its data. Can be repeated.
+    #[arg(long, value_name = "CELL", value_parser = backup::parse_cell)]
+    pub abandon_cell: Vec<u32>,
     #[command(flatten, next_help_heading = "Backup that supplies the files that this node lacks")]
     pub backup: StoredBackupArgs,
 }

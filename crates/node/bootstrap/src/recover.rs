@@ -4,7 +4,8 @@
 //! Nothing is modified until the whole data directory has been verified, and an interrupted
 //! recovery can be run again from the start. The cluster gets a new ID and CA, so nodes of the old
 //! cluster are refused if they return. Cells without a replica on this node are abandoned and listed by
-//! name. The operator must confirm that the other nodes are really gone.
+//! name. A damaged cell is abandoned only if the operator names it.
+//! The operator must confirm that the other nodes are really gone.
 //!
 //! The other nodes may have issued numbers that this one never saw, so the cluster also begins an
 //! [`era`](crate::era).
@@ -12,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use cells::group_markers::remove_marker;
 use cells::members::member;
 use config::Config;
 use control_state::{CONTROL_GROUP, CONTROL_NAME};
@@ -22,7 +24,7 @@ use topology::command::{ClusterId, ForceNewCluster};
 use topology::state::CellRecord;
 use topology::{ControlCommand, ControlEntry, ControlState};
 use types::ids::{CellId, NodeId};
-use verify::{DirectoryReport, VerifyError, VerifyReport, verify_directory};
+use verify::{DirectoryReport, VerifyError, VerifyReport, verify_directory_without};
 
 use crate::era::{self, EraWriter};
 use crate::{certificates, cluster_key, wal_options};
@@ -48,7 +50,7 @@ pub struct RecoveryPlan {
     pub node: String,
     /// The replicas that are kept.
     pub groups: Vec<SurvivingReplica>,
-    /// The names of the cells that have no replica on this node. Their customers start new
+    /// The names of the cells that have no usable replica on this node. Their customers start new
     /// conversations in a surviving cell.
     pub lost_cells: Vec<String>,
 }
@@ -122,9 +124,14 @@ pub enum RecoverError {
 ///
 /// # Errors
 /// See [`RecoverError`].
-pub async fn plan_recovery(config: &Config, env: &Env) -> Result<Survivor, RecoverError> {
-    let report = verify_directory(env.disk.clone(), &PathBuf::from(&config.node.data_dir)).await?;
-    let data = DataDir::open(env, &PathBuf::from(&config.node.data_dir)).await?;
+pub async fn plan_recovery(
+    config: &Config,
+    env: &Env,
+    abandoned: &[u32],
+) -> Result<Survivor, RecoverError> {
+    let dir = PathBuf::from(&config.node.data_dir);
+    let report = verify_directory_without(env.disk.clone(), &dir, abandoned).await?;
+    let data = DataDir::open(env, &dir).await?;
     let verified = VerifiedDirectory::new(&report, &data)?;
     let surviving = verified.surviving_cells();
     let states = report.cells.iter().map(|cell| cell.state());
@@ -135,11 +142,17 @@ pub async fn plan_recovery(config: &Config, env: &Env) -> Result<Survivor, Recov
 
 /// Turns this node into a single-node cluster with a new cluster ID. The node must be stopped.
 ///
+/// The `abandoned` cells are lost, and are not verified. This gets past a damaged replica.
+///
 /// # Errors
 /// See [`RecoverError`]. Nothing is modified until the whole data directory has been verified.
-pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverError> {
+pub async fn recover(
+    config: &Config,
+    env: &Env,
+    abandoned: &[u32],
+) -> Result<Recovered, RecoverError> {
     let dir = PathBuf::from(&config.node.data_dir);
-    let report = verify_directory(env.disk.clone(), &dir).await?;
+    let report = verify_directory_without(env.disk.clone(), &dir, abandoned).await?;
     let mut data = DataDir::open(env, &dir).await?;
     let verified = VerifiedDirectory::new(&report, &data)?;
     let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
@@ -147,13 +160,22 @@ pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverErr
     wal.close().await;
     let recovered = Recovered { cluster_id: done?, plan: verified.to_plan() };
     drop((report, data));
-    begin_era(config, env, &dir).await?;
+    begin_era(config, env, &dir, abandoned).await?;
+    for cell in abandoned {
+        // A node does not start if a group with a marker lacks a readable snapshot.
+        remove_marker(env, &dir, GroupId(*cell)).await?;
+    }
     Ok(recovered)
 }
 
 /// Replays the logs, which now count as committed to their ends, and replaces them with snapshots.
-async fn begin_era(config: &Config, env: &Env, dir: &Path) -> Result<(), RecoverError> {
-    let report = verify_directory(env.disk.clone(), dir).await?;
+async fn begin_era(
+    config: &Config,
+    env: &Env,
+    dir: &Path,
+    abandoned: &[u32],
+) -> Result<(), RecoverError> {
+    let report = verify_directory_without(env.disk.clone(), dir, abandoned).await?;
     let data = DataDir::open(env, dir).await?;
     let verified = VerifiedDirectory::new(&report, &data)?;
     if verified.surviving_groups().any(|group| group.uncommitted > 0) {

@@ -72,7 +72,7 @@ pub async fn write_marker(env: &Env, dir: &Path, group: GroupId) -> io::Result<(
 }
 
 /// Removes the marker of a group that will never start again.
-pub(crate) async fn remove_marker(env: &Env, dir: &Path, group: GroupId) -> io::Result<()> {
+pub async fn remove_marker(env: &Env, dir: &Path, group: GroupId) -> io::Result<()> {
     files::remove(env, dir, &marker_file_name(group)).await
 }
 

@@ -120,7 +120,19 @@ pub async fn verify_directory(
     disk: Arc<dyn Disk>,
     dir: &Path,
 ) -> Result<DirectoryReport, VerifyError> {
-    let mut directory = DataDirectory::read(disk.clone(), dir, ScanScope::Log).await?;
+    verify_directory_without(disk, dir, &[]).await
+}
+
+/// Like [`verify_directory`], but as if the directory had no replica of the `skipped` cells.
+///
+/// # Errors
+/// See [`verify_directory`].
+pub async fn verify_directory_without(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    skipped: &[u32],
+) -> Result<DirectoryReport, VerifyError> {
+    let mut directory = DataDirectory::read(disk.clone(), dir, ScanScope::Log, skipped).await?;
     let ReplayResult { groups, control, cells, .. } =
         directory.apply(None, None, &mut |_, _, _| {}).await?;
     Ok(DirectoryReport {
@@ -148,13 +160,18 @@ impl DataDirectory {
     /// # Errors
     /// See [`verify_directory`].
     pub async fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, VerifyError> {
-        Self::read(disk, dir, ScanScope::Journal).await
+        Self::read(disk, dir, ScanScope::Journal, &[]).await
     }
 
-    async fn read(disk: Arc<dyn Disk>, dir: &Path, scope: ScanScope) -> Result<Self, VerifyError> {
+    async fn read(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        scope: ScanScope,
+        skipped: &[u32],
+    ) -> Result<Self, VerifyError> {
         let lock = lock(&*disk, dir).await?;
         let snapshots = SnapshotStore::open_read_only(disk.clone(), &dir.join(SNAPSHOTS));
-        let first_pass = survey(&disk, (&dir.join(LOG), scope), &snapshots).await?;
+        let first_pass = survey(&disk, (&dir.join(LOG), scope), &snapshots, skipped).await?;
         Ok(Self { disk, dir: dir.to_owned(), scope, first_pass, _lock: lock })
     }
 
@@ -313,10 +330,13 @@ async fn survey(
     disk: &Arc<dyn Disk>,
     (log, scope): (&Path, ScanScope),
     snapshots: &SnapshotStore,
+    skipped: &[u32],
 ) -> Result<FirstPass, VerifyError> {
     let mut first_pass = FirstPass::default();
     for group in snapshots.groups().await? {
-        if let Some(found) = read_snapshot(snapshots, group).await? {
+        if !skipped.contains(&group.0)
+            && let Some(found) = read_snapshot(snapshots, group).await?
+        {
             first_pass.loaded.insert(group, found);
         }
     }
@@ -342,6 +362,7 @@ async fn survey(
         let clocks = last.values().map(wall_ms_of);
         *newest_wall_ms = clocks.fold(*newest_wall_ms, u64::max);
         if !has_more {
+            groups.retain(|group, _| !skipped.contains(&group.0));
             return Ok(first_pass);
         }
     }

@@ -18,7 +18,10 @@ mod verifier_test;
 
 use std::fmt;
 
-pub use directory::{DataDirectory, DirectoryReport, ReplayResult, VerifyError, verify_directory};
+pub use directory::{
+    DataDirectory, DirectoryReport, ReplayResult, VerifyError, verify_directory,
+    verify_directory_without,
+};
 pub use journal::{JournalGroupSummary, JournalReport, JournalViolation};
 pub use verifier::{ReplayStats, Verifier};
 

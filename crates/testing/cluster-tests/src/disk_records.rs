@@ -220,7 +220,7 @@ async fn table_survives_a_restart_a_failover_to_new_replicas_and_a_recovery() {
         other.kill().await;
     }
 
-    server::recover(&node_config(0, "sha"), &env).await.unwrap();
+    server::recover(&node_config(0, "sha"), &env, &[]).await.unwrap();
     let node = start_and_wait_ready(&env, node_config(0, "sha")).await.unwrap();
     assert_readable(&node).await;
     assert_on_disk(&node);

@@ -134,7 +134,7 @@ async fn recovery_from_a_node_that_is_behind_issues_no_number_again() {
     // A recovery can be run again.
     let config = node_config(0, "sha");
     for _ in 0..2 {
-        server::recover(&config, &env).await.unwrap();
+        server::recover(&config, &env, &[]).await.unwrap();
     }
     let node = start_and_wait_ready(&env, config.clone()).await.unwrap();
     let client = client_at(&env, &node);
@@ -142,5 +142,5 @@ async fn recovery_from_a_node_that_is_behind_issues_no_number_again() {
     assert_apart(&client, &open, &lost, &new).await;
     assert_eq!(texts(&client, &open).await, ["hello", "recovered"]);
     node.shutdown().await;
-    server::plan_recovery(&config, &env).await.expect("the data passes verification");
+    server::plan_recovery(&config, &env, &[]).await.expect("the data passes verification");
 }

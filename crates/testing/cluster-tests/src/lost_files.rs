@@ -62,13 +62,13 @@ async fn missing_files_are_counted_supplied_by_a_backup_and_accepted_as_lost() {
     let mut files = disk.paths();
     files.retain(|path| path.starts_with(data_dir.join("attachments")));
     disk.corrupt(&files[0], 0, &[1]);
-    let survivor = server::plan_recovery(&config, &env).await.unwrap();
+    let survivor = server::plan_recovery(&config, &env, &[]).await.unwrap();
     let missing = MissingFiles::of_survivor(&env, data_dir, &survivor).await.unwrap();
     let supplied = missing.count_in(&earlier_backup).await.unwrap();
     let lost = missing.count() - supplied;
     assert!(supplied > 0 && lost > 0, "{supplied} supplied and {lost} lost");
     assert_eq!(missing.restore(&earlier_backup, data_dir).await.unwrap(), supplied);
-    server::recover(&config, &env).await.unwrap();
+    server::recover(&config, &env, &[]).await.unwrap();
     let node = start_and_wait_ready(&env, config).await.unwrap();
     assert_eq!(failures(&node, &ids).await.len(), lost);
     let reports = |text: &str| node.service_context().problems.list().concat().contains(text);

@@ -78,7 +78,7 @@ async fn recovery_keeps_the_records() {
         assert!(create(store, group).await);
     }
     dev.shutdown().await;
-    recover(&survivor, &env).await.unwrap();
+    recover(&survivor, &env, &[]).await.unwrap();
     let node = start_node(&env, 0, "sha", &[]).await.unwrap();
     for group in [CONTROL_GROUP, CELL] {
         assert!(node.store().get::<Ticket>(group, "t1").await.unwrap().is_some());

@@ -79,7 +79,7 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     status_until(&env, &dev.nodes()[0], is_healthy).await;
     dev.shutdown().await;
 
-    let left = recover(&config(&options(), 0), &env).await.unwrap();
+    let left = recover(&config(&options(), 0), &env, &[]).await.unwrap();
     assert_eq!(left.plan.node, "sha-n1");
     assert_eq!(left.plan.groups.len(), 1 + SITES.len());
     assert!(left.plan.lost_cells.is_empty());
@@ -123,7 +123,7 @@ async fn recovery_refuses_node_without_any_cell() {
     assert!(is_ready, "the node must become ready");
     spare.shutdown().await;
     dev.shutdown().await;
-    let refused = recover(&config, &env).await.unwrap_err();
+    let refused = recover(&config, &env, &[]).await.unwrap_err();
     assert!(matches!(refused, RecoverError::NoCell), "{refused}");
 }
 
@@ -142,9 +142,9 @@ async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
 
     // Frankfurt is a voter in three of the four cells.
     let config = config(&options(), 1);
-    let recovery_plan = plan_recovery(&config, &env).await.unwrap().plan;
+    let recovery_plan = plan_recovery(&config, &env, &[]).await.unwrap().plan;
     assert_eq!(recovery_plan.lost_cells, ["c4"], "lost cells are reported before recovery starts");
-    assert_eq!(recover(&config, &env).await.unwrap().plan, recovery_plan);
+    assert_eq!(recover(&config, &env, &[]).await.unwrap().plan, recovery_plan);
     let node = start_node(&env, 1, "fra", &[]).await.unwrap();
     let client = client_of(&env, &[node.addresses().api.to_string()]);
     let refused = client.customer().transcript(&gone.conversation_id).await;

@@ -90,7 +90,7 @@ pub struct RestoreArgs {
     pub node: NodeConfigArgs,
 }
 
-fn parse_cell(text: &str) -> Result<u32, &'static str> {
+pub(super) fn parse_cell(text: &str) -> Result<u32, &'static str> {
     let number = text.strip_prefix('c').and_then(|number| number.parse().ok());
     number.filter(|number| *number > 0).ok_or("expected a cell's name, such as c1")
 }

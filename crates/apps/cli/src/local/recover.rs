@@ -11,7 +11,7 @@ use cli_core::table::{new_table, render_table};
 use config::Config;
 use platform::Env;
 use platform::real::Threads;
-use server::{MissingFiles, NodeError, RecoverError, RecoveryPlan};
+use server::{CONTROL_NAME, MissingFiles, NodeError, RecoverError, RecoveryPlan, VerifyError};
 
 use super::{backups, settings};
 use crate::args::RecoverArgs;
@@ -38,7 +38,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     if !args.accept_data_loss {
         return Err(unconfirmed(&config.node.data_dir));
     }
-    let recovered = production.block_on(server::recover(config, &env));
+    let recovered = production.block_on(server::recover(config, &env, &args.abandon_cell));
     let recovered = recovered.map_err(|error| refused(&error))?;
     eprintln!(
         "{} is now a single-node cluster with ID {}",
@@ -63,7 +63,8 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
 /// irreversible happens. Returns the number of files that are lost.
 async fn prepare(args: &RecoverArgs, config: &Config, env: &Env) -> Result<usize, CliError> {
     let data_dir = Path::new(&config.node.data_dir);
-    let survivor = server::plan_recovery(config, env).await.map_err(|error| refused(&error))?;
+    let survivor = server::plan_recovery(config, env, &args.abandon_cell).await;
+    let survivor = survivor.map_err(|error| refused(&error))?;
     let missing = MissingFiles::of_survivor(env, data_dir, &survivor).await?;
     show(&survivor.plan);
     outln!("files that {} lacks: {}", survivor.plan.node, missing.count());
@@ -102,9 +103,16 @@ fn unconfirmed(dir: &str) -> CliError {
 fn refused(error: &RecoverError) -> CliError {
     let failure = CliError::new(error.to_string()).with_exit(Exit::Refused);
     match error {
-        RecoverError::VerificationFailed { .. } => {
+        RecoverError::VerificationFailed { group, .. } if group == CONTROL_NAME => {
             failure.with_hint("antiphon verify --data DIR, on each node")
         }
+        RecoverError::VerificationFailed { group, .. } => failure.with_hint(format!(
+            "another node or a backup; to lose {group} and keep the other cells, add --abandon-cell {group}"
+        )),
+        RecoverError::Verify(VerifyError::Snapshot(_)) => failure.with_hint(
+            "another node or a backup; to lose only the cell whose number starts the file's name, \
+             add --abandon-cell CELL",
+        ),
         RecoverError::NoCell => failure.with_hint("the same command on another node"),
         _ => failure,
     }
@@ -115,7 +123,7 @@ fn show(recovery_plan: &RecoveryPlan) {
     eprintln!("data acknowledged after these times is lost");
     if !recovery_plan.lost_cells.is_empty() {
         eprintln!(
-            "{} has no replica of these cells, so they are lost entirely: {}; their customers \
+            "{} has no usable replica of these cells, so they are lost entirely: {}; their customers \
              start new conversations in a surviving cell",
             recovery_plan.node,
             recovery_plan.lost_cells.join(", ")

@@ -247,8 +247,8 @@ async fn last_survivor_recovers_its_intact_cells_once_the_damaged_one_is_abandon
 
     let config = node_config(0, "sha");
     assert!(server::recover(&config, &env, &[]).await.is_err());
-    assert!(server::recover(&config, &env, &[CellId(1)]).await.is_err());
-    let recovered = server::recover(&config, &env, &[CellId(2)]).await.unwrap();
+    assert!(server::recover(&config, &env, &[1]).await.is_err());
+    let recovered = server::recover(&config, &env, &[2]).await.unwrap();
     assert_eq!(recovered.plan.lost_cells, ["c2"]);
     let node = start_and_wait_ready(&env, config).await.unwrap();
     assert_readable(&node).await;
