@@ -264,7 +264,7 @@ async fn call_over_the_connection_limit_is_counted_as_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn webhook_that_is_refused_or_times_out_is_not_acknowledged() {
-    for calls in [0, 1] {
+    for (calls, reason) in [(0, "RESOURCE_EXHAUSTED"), (1, "OUTCOME_UNKNOWN")] {
         let env = memory::env(1);
         let limits = ListenerLimits { calls, ..bounds() };
         let (_server, address) = server_of(&env, limits, (silent().0, None)).await;
@@ -275,6 +275,8 @@ async fn webhook_that_is_refused_or_times_out_is_not_acknowledged() {
         let mut answer = String::new();
         caller.read_to_string(&mut answer).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+        assert!(answer.contains("content-type: application/json"), "{answer}");
+        assert!(answer.contains(&format!(r#""reason":"{reason}""#)), "{answer}");
     }
 }
 
