@@ -14,6 +14,7 @@
 
 mod api_tls;
 mod client_address;
+pub mod connect_error;
 mod descriptors;
 mod eviction;
 mod health;
@@ -633,11 +634,15 @@ type HttpResult = Result<Response<Body>, Infallible>;
 /// Returns the response to a call that the listener ends. gRPC reports a failure with HTTP status 200,
 /// which any other client, such as the sender of a webhook, would take for success.
 fn failure_response(status: tonic::Status, is_grpc: bool) -> Response<Body> {
-    let mut response: Response<Body> = status.into_http();
-    if !is_grpc {
-        *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
-        response.headers_mut().remove(http::header::CONTENT_TYPE);
+    if is_grpc {
+        return status.into_http();
     }
+    let error = connect_error::to_json(&status).to_string();
+    let mut response: Response<Body> = status.into_http();
+    *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+    *response.body_mut() = Body::new(error);
+    let json = http::HeaderValue::from_static("application/json");
+    response.headers_mut().insert(http::header::CONTENT_TYPE, json);
     response
 }
 
