@@ -471,6 +471,13 @@ impl<'r> ScenarioRun<'r> {
             }
             _ => {}
         }
+        let at_us = match fault.what {
+            // The labels of these steps report that they have ended.
+            FaultAction::BackUp | FaultAction::Purge | FaultAction::AwaitHealthy => {
+                self.checker.now_us()
+            }
+            _ => at_us,
+        };
         let parts = self.injector.describe(&fault.what, roles);
         self.events.push(TimelineEvent { at_us, label: parts.clone() });
         print_event(at_us, &parts);
