@@ -38,6 +38,8 @@ pub use state_machine::{
     SnapshotView, StateMachine,
 };
 
+/// The Raft group ID of the control group, which stores the member list.
+pub const CONTROL_GROUP: u32 = 0;
 /// The disk space that records take in the partly filled pages of a table, in percent of their size.
 pub const TABLE_SPACE_PERCENT: u64 = 150;
 /// The interval between keepalive pings on connections between nodes.

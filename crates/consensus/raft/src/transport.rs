@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use platform::Env;
-use ports::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
+use ports::{CONTROL_GROUP, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use proto_internal::raft::v1 as pb;
 use tokio_util::sync::CancellationToken;
 
@@ -65,8 +65,6 @@ pub(crate) const CHUNKS_IN_FLIGHT_MAX: usize = 16;
 /// The capacity of every queue of a snapshot transfer, in both directions: a full window, and the
 /// frame that ends the transfer.
 pub(crate) const SNAPSHOT_FRAMES_MAX: usize = CHUNKS_IN_FLIGHT_MAX + 1;
-/// The ID of the control group, which stores the member list.
-const CONTROL_GROUP: u32 = 0;
 
 /// Maximum number of concurrent HTTP/2 streams per connection. A peer needs three, plus as many
 /// that are closing.

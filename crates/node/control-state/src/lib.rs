@@ -20,6 +20,7 @@ use types::routing_config::VersionedRoutingConfig;
 use clock::ControlClock;
 
 pub use machine::{ControlMachine, control_machine};
+pub use ports::CONTROL_GROUP;
 
 /// Watches the control group's state (membership, placement and routing configuration) on the local
 /// replica.
@@ -125,8 +126,6 @@ impl From<watch::Receiver<Arc<ControlState>>> for ControlStateWatch {
 /// Watches the active routing configuration of the local control replica.
 pub type RoutingConfigWatch = watch::Receiver<Option<VersionedRoutingConfig>>;
 
-/// The Raft group ID of the control group.
-pub const CONTROL_GROUP: u32 = 0;
 /// The display name of the control group, as shown by `antiphon status`.
 pub const CONTROL_NAME: &str = "control";
 

@@ -35,8 +35,7 @@ pub mod staff_scope;
 pub mod validate;
 pub mod visibility;
 
-/// The Raft group ID of the control group.
-pub const CONTROL_GROUP: u32 = 0;
+pub use ports::CONTROL_GROUP;
 
 /// The level of detail in real-time statistics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
