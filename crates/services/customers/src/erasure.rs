@@ -22,7 +22,7 @@ use proto_api::v1::{ConversationSummary, EndConversationRequest, ErrorReason, Re
 use records::Record;
 use requests::errors::internal;
 use requests::validate;
-use service_kit::erasures::{Tombstone, Unlisted};
+use service_kit::erasures::{ERASURE_JOB, Tombstone, Unlisted};
 use service_kit::{
     Address, DAY_MS, DataSubject, Entity as _, Event, Fence, Scan, ServiceContext, Stored, Timer,
     Transaction,
@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const _: () = assert!(IDENTITIES_MAX <= records::limits::INDEX_KEYS_MAX);
 
 service_kit::entity!(|job| ErasureJob {
-    kind: "customer_erasure",
+    kind: ERASURE_JOB,
     reserved: true,
     id: job.id.clone(),
     index_keys: job.identity_hashes.clone(),

@@ -95,7 +95,7 @@ struct ErasureJob {}
 service_kit::record_kind!(ErasureJob);
 
 impl service_kit::Entity for ErasureJob {
-    const KIND: &'static str = "customer_erasure";
+    const KIND: &'static str = service_kit::erasures::ERASURE_JOB;
 
     fn id(&self) -> String {
         "job".to_owned()

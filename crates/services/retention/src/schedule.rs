@@ -8,8 +8,10 @@ use std::time::Duration;
 use prometheus::IntGauge;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
+use records::Query;
 use requests::CONTROL_GROUP;
 use requests::errors::{RefusalExt as _, refusal};
+use service_kit::erasures::ERASURE_JOB;
 use service_kit::{Entity as _, Order, Purges, Retention, Scan, Stored, Transaction};
 use telemetry::metrics::{MetricDesc, MetricKind, Registry, register};
 use tokio::time::{sleep, timeout};
@@ -23,8 +25,6 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// The topic of the problem of an overdue purge.
 const TOPIC: &str = "purge";
-/// The kind of the record that `customers` keeps while it erases someone.
-const ERASURE_JOB: &str = "customer_erasure";
 /// The retry hint while an erasure is running, in milliseconds.
 const ERASURE_RETRY_MS: u64 = 500;
 
@@ -101,12 +101,18 @@ impl Service {
         store.commit(CONTROL_GROUP, writes).await.map(drop)
     }
 
-    /// Refuses while a local replica has an unfinished erasure. The purge would miss its data, but the
+    /// Refuses while a cell has an unfinished erasure. The purge would miss its data, but the
     /// caller would take that data for gone. Scheduled purges do not wait, so deadlines still hold.
-    fn require_no_erasure(&self) -> Result<(), Refusal> {
+    async fn require_no_erasure(&self) -> Result<(), Refusal> {
         let store = &self.context.store;
-        let mut replicas = store.cells().into_iter().filter_map(|cell| store.replica(cell));
-        if replicas.any(|replica| replica.records().usage_of(ERASURE_JOB).records > 0) {
+        let query = Query::Scan(Scan { limit: 1, ..Scan::prefix(ERASURE_JOB, Order::Id, "") });
+        let answers = store.ask_cells(|cell| store.query(cell, query.clone(), None)).await;
+        // A cell that is down must not keep the others from purging, so a local replica answers for it.
+        let silent = store.cells().into_iter().filter(|cell| !answers.cells.contains(cell));
+        let mut replicas = silent.filter_map(|cell| store.replica(cell));
+        if answers.found.iter().any(|jobs| !jobs.records.is_empty())
+            || replicas.any(|replica| replica.records().usage_of(ERASURE_JOB).records > 0)
+        {
             let message = "a customer is still being erased; retry when that has finished";
             return Err(refusal(ErrorReason::Conflict, message).retry(ERASURE_RETRY_MS));
         }
@@ -120,7 +126,7 @@ impl Service {
     ) -> Result<v1::StartPurgeResponse, Refusal> {
         let store = &self.context.store;
         let rule = || async {
-            self.require_no_erasure()?;
+            self.require_no_erasure().await?;
             let read = store.get::<Purges>(CONTROL_GROUP, Purges::ID).await?;
             let mut purges = Stored::or_defaults(read.clone()).value;
             model::start(&mut purges);

@@ -15,6 +15,8 @@ use requests::customer_records::{TOMBSTONE, identity_id};
 
 use crate::{Address, Entity, Store, Transaction};
 
+/// The kind of the record that `customers` keeps while it erases someone.
+pub const ERASURE_JOB: &str = "customer_erasure";
 /// The erasures in one [`RestoredErasures`]. Each takes about 45 bytes.
 const RESTORED_PER_RECORD: usize = 4_000;
 const _: () = assert!(45 * RESTORED_PER_RECORD < records::limits::RECORD_BYTES_MAX as usize);
