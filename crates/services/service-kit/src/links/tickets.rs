@@ -95,7 +95,8 @@ impl Mandate {
     /// Returns true if the caller may run a procedure or pay without approval. A colleague's ticket
     /// is not enough. An API key's is, because that is how a shop's own contact form files requests.
     pub fn allows_acting(&self, caller: &Principal) -> bool {
-        let is_from_user = matches!(self, Self::FromStaff(creator) if creator.starts_with("user:"));
+        let is_from_user =
+            matches!(self, Self::FromStaff(creator) if Principal::is_user_label(creator));
         self.covers(caller) && !is_from_user
     }
 }
