@@ -162,21 +162,7 @@ impl Bucket {
         let Some(Access { bucket: own, .. }) = self.configured()? else {
             return Ok(());
         };
-        let store = &self.context.store;
-        let known = store.local_control().get::<UsedBucket>(&own.id())?;
-        let Some(known) = known.filter(|known| known.value.cluster_id != own.cluster_id) else {
-            return Ok(());
-        };
-        let mut writes = Transaction::default();
-        for used in store.local_control().all::<UsedBucket>()? {
-            if used.value.cluster_id == known.value.cluster_id {
-                let cluster_id = own.cluster_id.clone();
-                writes.update(&used, &UsedBucket { cluster_id, ..used.value.clone() });
-            }
-        }
-        writes.use_reserve();
-        // A conflict means that another node has done the same.
-        store.commit(CONTROL_GROUP, writes).await.map(drop)
+        self.context.take_over::<UsedBucket>(&own.id(), |used| &mut used.cluster_id).await
     }
 
     /// Fails if the local replica lacks a bucket, in which a deletion would leave its object.

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Transaction};
+use service_kit::{CONTROL_GROUP, Transaction};
 
 use crate::jobs::Target;
 use crate::storage::Storage;
@@ -76,26 +76,6 @@ impl Service {
         })
     }
 
-    /// Takes over the destinations of the cluster that has used this one before.
-    async fn inherit_marks(&self, destination: &Destination) -> Result<()> {
-        let store = &self.context.store;
-        let own = &self.context.cluster_id;
-        let known = store.local_control().get::<Mark>(&destination_id(destination))?;
-        let Some(known) = known.filter(|known| known.value.cluster_id != *own) else {
-            return Ok(());
-        };
-        let scan = Scan::prefix(Mark::KIND, Order::Id, "");
-        let mut writes = Transaction::default();
-        for mark in store.scan_all::<Mark>(CONTROL_GROUP, scan).await? {
-            if mark.value.cluster_id == known.value.cluster_id {
-                writes.update(&mark, &Mark { cluster_id: own.clone(), ..mark.value.clone() });
-            }
-        }
-        // After a conflict, the next backup tries again.
-        store.commit(CONTROL_GROUP, writes).await?;
-        Ok(())
-    }
-
     /// Like [`Self::target`], but marks a destination that is new or is at `adopt_url`.
     pub(crate) async fn marked_target(
         &self,
@@ -109,7 +89,8 @@ impl Service {
             let is_replaced = target.destination.url == adopt_url
                 && matches!(self.choose_node(&target, "").await, Err(BackupError::Unmarked(_)));
             if !is_replaced {
-                self.inherit_marks(&target.destination).await?;
+                let id = destination_id(&target.destination);
+                self.context.take_over::<Mark>(&id, |mark| &mut mark.cluster_id).await?;
                 return Ok(target);
             }
         }

@@ -74,6 +74,7 @@ mod spreadsheet_test;
 mod store;
 #[cfg(test)]
 mod store_test;
+mod takeover;
 pub mod testing;
 mod transaction;
 mod vault;
