@@ -456,6 +456,23 @@ async fn order_lookup_ignores_a_typed_address() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn messenger_conversation_that_was_opened_without_proof_gets_no_orders() {
+    let fixture =
+        Fixture::new(v1::Bot { order_lookup: true, ..enabled(v1::BotKind::BuiltIn) }).await;
+    let memory = testing::MemoryChannels::default();
+    let messenger = service_kit::ChannelInfo { authenticates_senders: true, ..Default::default() };
+    memory.accounts.lock().insert(ACCOUNT.to_owned(), messenger);
+    let channels: Arc<dyn service_kit::Channels> = Arc::new(memory);
+    fixture.context.links.channels.set(&channels);
+    for is_verified in [true, false] {
+        let id = fixture.open();
+        fixture.world.with(&id, |conversation| conversation.summary.verified = is_verified);
+        let found = fixture.say(&id, "Where is my order?").await;
+        assert_eq!(found.replies.concat().contains("order-of-ann"), is_verified);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn request_outside_opening_hours_keeps_its_ticket_open_or_else_waits() {
     let mut bot = enabled(v1::BotKind::BuiltIn);
     bot.ticket_when_closed = true;

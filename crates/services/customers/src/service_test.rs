@@ -56,9 +56,10 @@ impl ClusterView for TwoCells {
 }
 
 /// The other services. They record the texts that were sent and the conversations that were erased.
-/// The flags say that an API key has connected every account, and that it has disconnected them.
+/// The flags say that an API key has connected every account, that it has disconnected them, and that
+/// they authenticate their senders.
 #[derive(Default)]
-struct Others(Mutex<Vec<String>>, Mutex<bool>, Mutex<bool>);
+struct Others(Mutex<Vec<String>>, Mutex<bool>, Mutex<bool>, Mutex<bool>);
 
 #[async_trait::async_trait]
 impl Channels for Others {
@@ -69,6 +70,7 @@ impl Channels for Others {
         Some(ChannelInfo {
             is_email: account.starts_with("mail"),
             has_forgeable_webhooks: *self.1.lock(),
+            authenticates_senders: *self.3.lock(),
             ..ChannelInfo::default()
         })
     }

@@ -64,7 +64,12 @@ async fn sender_that_an_api_key_can_forge_gets_no_orders_and_links_no_address() 
         code: "123456".to_owned(),
         conversation_id: "c1-1".to_owned(),
     };
-    assert!(fixture.call(confirm).await.unwrap_err().message.contains("can forge"));
+    assert!(fixture.call(confirm.clone()).await.unwrap_err().message.contains("can forge"));
+
+    // An admin replaces the secrets.
+    *fixture.others.1.lock() = false;
+    *fixture.others.3.lock() = true;
+    assert!(fixture.call(confirm).await.unwrap_err().message.contains("without proof"));
 }
 
 #[tokio::test(start_paused = true)]
