@@ -129,6 +129,11 @@ impl Service {
     /// narrows that list.
     async fn orders(&self, turn: &Turn, text: &str, deadline: Instant) -> Option<Answer> {
         let customer = Address::of(&turn.conversation);
+        let channel =
+            self.context.links.channels.get().ok().and_then(|all| all.info(&customer.account));
+        if channel.is_some_and(|channel| channel.doubts(&turn.conversation)) {
+            return None;
+        }
         let crm = self.context.links.crm.get().ok()?;
         let found = timeout_at(deadline, crm.orders(&customer)).await;
         let found = found.map(|result| result.map_err(|refusal| refusal.message));

@@ -173,6 +173,11 @@ async fn witness(
         ));
     }
     service.require_genuine_senders(&conversation.account)?;
+    if channels.info(&conversation.account).is_some_and(|channel| channel.doubts(&conversation)) {
+        return Err(not_allowed(
+            "the conversation was opened without proof of its sender; ask for the code in a new one",
+        ));
+    }
     let texts = customer_texts(service, &conversation, call).await?;
     if !texts.iter().any(|text| digits_of(text).contains(request.code.trim())) {
         return Err(not_allowed("the customer has not written this code in the conversation"));

@@ -1,6 +1,6 @@
 //! How other services reach customers on external channels.
 
-use proto_api::v1::{Attachment, Refusal};
+use proto_api::v1::{Attachment, ConversationSummary, Refusal};
 
 use super::Address;
 use crate::{Credential, Transaction};
@@ -34,6 +34,14 @@ pub struct ChannelInfo {
     pub is_down: bool,
     /// True for the mailbox that an admin has chosen to send mail to staff.
     pub sends_staff_mail: bool,
+}
+
+impl ChannelInfo {
+    /// Returns true if a conversation lacks the proof that this account's senders have, as one does that
+    /// was opened while its webhooks could be forged.
+    pub fn doubts(&self, conversation: &ConversationSummary) -> bool {
+        self.authenticates_senders && !conversation.verified
+    }
 }
 
 /// A request that has just arrived by mail.
