@@ -421,6 +421,17 @@ async fn concurrent_changes_of_a_bot_keep_the_customers_daily_limit() {
 }
 
 #[tokio::test]
+async fn daily_limit_of_a_bot_counts_changes_in_the_accounts_other_cells() {
+    let fixture = Fixture::new().await;
+    fixture.edit(|procedure| procedure.daily_limit = 1).await;
+    let turn = fixture.turn("c1-1").await;
+    let [first, second] = ["A1", "A2"].map(|order| fixture.confirm(&turn, &call(order)).unwrap());
+    fixture.service.start_run(1, first, Transaction::default()).await.unwrap();
+    let mut writes = Transaction::default();
+    assert_eq!(fixture.service.exceeds_customer_limit(2, &second, &mut writes).await, Ok(true));
+}
+
+#[tokio::test]
 async fn ticket_that_a_colleague_has_created_runs_nothing() {
     let fixture = Fixture::new().await;
     let mandate = Mandate::FromStaff("user:olivia".to_owned());
