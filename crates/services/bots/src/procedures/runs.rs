@@ -205,8 +205,8 @@ impl Service {
         Err(contended())
     }
 
-    /// Returns true if a bot's change would exceed its daily limit for the customer in `cell`. Makes
-    /// `writes` conflict if another conversation starts a change after this count.
+    /// Returns true if a bot's change would exceed its daily limit for the customer. Makes `writes`
+    /// conflict if another conversation in `cell` starts a change after this count.
     pub(crate) async fn exceeds_customer_limit(
         &self,
         cell: u32,
@@ -222,7 +222,12 @@ impl Service {
         writes.create_or_update(fence.as_ref(), &ChangeFence { id });
         let customer = Address { account: run.account.clone(), customer: run.customer.clone() };
         let scan = Scan::index_key(Run::KIND, &customer.index_key());
-        let earlier = self.context.store.scan_values::<Run>(cell, scan).await?;
+        let mut cells = BTreeSet::from([cell]);
+        cells.extend(self.context.cluster.account_cells(&run.account)?);
+        let mut earlier = Vec::new();
+        for cell in cells {
+            earlier.extend(self.context.store.scan_values::<Run>(cell, scan.clone()).await?);
+        }
         let called = |run: &Run| run.call.clone().map(|call| (call.server, call.name));
         let now_ms = self.context.now_ms();
         let counted = earlier.iter().filter(|other| {
