@@ -65,9 +65,13 @@ impl Pacer {
             return self.env.compute.run(step).await;
         };
         let _turn = turn.lock().await;
-        let started = Instant::now();
-        let result = self.env.compute.run(step).await;
-        sleep(started.elapsed() * PAUSE_FACTOR).await;
+        // The time that a step waits in the pool's queue, as behind a snapshot, earns no pause.
+        let timed = move || {
+            let started = Instant::now();
+            (step(), started.elapsed())
+        };
+        let (result, took) = self.env.compute.run(timed).await;
+        sleep(took * PAUSE_FACTOR).await;
         result
     }
 }
@@ -233,5 +237,22 @@ impl ObjectNames {
             let word = self.words.get(backup_id).and_then(|words| words.get(&(number / 64)));
             word.is_some_and(|word| word & (1 << (number % 64)) != 0)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_a_busy_pool_does_not_lengthen_the_pause() {
+        let delay = Duration::from_secs(1);
+        let compute = platform::Compute::slow_inline(delay);
+        let env = Env { compute, ..platform::memory::env(1) };
+        let started = Instant::now();
+        Pacer::in_background(&env).run(|| ()).await;
+        assert_eq!(started.elapsed(), delay);
     }
 }
