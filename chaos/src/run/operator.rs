@@ -52,12 +52,13 @@ impl ScenarioRun<'_> {
     async fn replace_site(&mut self, site: &str) {
         let wait = format!("{}s", self.data_timeout().as_secs());
         let args = ["site", "replace", site, "--yes", "--wait", &wait];
-        let ended = self.command(&args).await;
-        self.record_event(format!("`antiphon site replace {site}` exit code: {ended:?}"));
-        if ended != Some(0) {
-            let violation =
-                format!("a single command did not replace {site}, exit code: {ended:?}");
-            self.report.violation_details.push(violation);
+        match self.require_command(&args).await {
+            Ok(()) => self.record_event(format!("`antiphon site replace {site}` succeeded")),
+            Err(error) => {
+                let violation = format!("a single command did not replace {site}: {error:#}");
+                self.record_event(violation.clone());
+                self.report.violation_details.push(violation);
+            }
         }
     }
 
