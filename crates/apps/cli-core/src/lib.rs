@@ -20,6 +20,7 @@ pub mod error;
 pub mod json;
 pub mod labels;
 pub mod latency;
+mod operation;
 pub mod prefix;
 pub mod progress;
 pub mod stdio;

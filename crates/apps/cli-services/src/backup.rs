@@ -290,7 +290,7 @@ fn settings_table(current: &api::GetBackupSettingsResponse) -> String {
 /// Waits until a backup is neither running nor being verified, and returns it.
 async fn wait_for(conn: &CliConnection, backup_id: &str) -> Result<api::Backup, CliError> {
     loop {
-        let listed = conn.client.call(api::ListBackupsRequest {}).await?.backups;
+        let listed = conn.poll_operation(api::ListBackupsRequest {}).await?.backups;
         let found = listed.into_iter().find(|backup| backup.backup_id == backup_id);
         let found =
             found.ok_or_else(|| CliError::new(format!("backup {backup_id} has expired")))?;

@@ -124,7 +124,7 @@ async fn run(conn: &CliConnection, args: RunArgs) -> Result<(), CliError> {
     conn.client.call(api::RunDataExportRequest { request_id: String::new(), adopt_url }).await?;
     let finished = loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let current = conn.client.call(api::GetDataExportRequest {}).await?;
+        let current = conn.poll_operation(api::GetDataExportRequest {}).await?;
         if !current.running {
             break current;
         }

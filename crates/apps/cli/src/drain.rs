@@ -82,7 +82,7 @@ pub async fn drain(
     };
     let started = Instant::now();
     let operator = conn.client.operator();
-    operator.drain(request).await?;
+    conn.start_operation(request, args.operation.wait).await?;
     let mut summary = String::new();
     loop {
         // A failed poll may just mean that a leader election is in progress.

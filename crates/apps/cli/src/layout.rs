@@ -126,7 +126,7 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, CliErr
         version: args.version,
         requested_by: String::new(),
     };
-    conn.client.operator().apply_layout(request).await?;
+    conn.start_operation(request, args.operation.wait).await?;
     eprintln!("layout version {} is active; moving voters one at a time", args.version);
     let started = Instant::now();
     let mut printed = Vec::new();

@@ -113,7 +113,7 @@ async fn remove_node(
         requested_by: String::new(),
     };
     let started = Instant::now();
-    let leaving = conn.client.operator().remove_node(request).await?;
+    let leaving = conn.start_operation(request, args.operation.wait).await?;
     for vote in &leaving.replacements {
         eprintln!("{} replaces {node} as a voter in {}", vote.node, vote.group);
     }

@@ -50,7 +50,7 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliE
         requested_by: String::new(),
     };
     let started = Instant::now();
-    let replaced = operator.replace_site(request).await?;
+    let replaced = conn.start_operation(request, args.operation.wait).await?;
     eprint!("{}", describe_replacements(&replaced, replacement));
     wait_until_removed(&conn, &replaced.nodes, (started, args.operation.wait)).await?;
     match conn.output {

@@ -62,6 +62,7 @@ mod transcript;
 mod unary;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use prost::bytes::Bytes;
 use proto_api::rpc::{Rpc, StreamRpc};
@@ -86,7 +87,7 @@ pub use server_stream::ServerStream;
 pub use supervisor::{StatsWatcher, Supervisor};
 pub use transcript::{CustomerTranscript, Transcript};
 
-use crate::call::{CallEffect, ClientCore};
+use crate::call::{CallEffect, CallPolicy, ClientCore};
 
 /// A client for one cluster. It knows several endpoints and uses one at a time.
 ///
@@ -164,6 +165,17 @@ impl Client {
     pub async fn call<R: Rpc>(&self, mut request: R) -> Result<R::Response, CallError> {
         let effect = CallEffect::of(R::READ_ONLY, request.request_id_mut().is_some());
         unary::call(&self.core, self.core.policy(effect), request).await
+    }
+
+    /// Like [`Self::call`], with `budget` in place of [`Options::call_budget`].
+    pub async fn call_within<R: Rpc>(
+        &self,
+        mut request: R,
+        budget: Duration,
+    ) -> Result<R::Response, CallError> {
+        let effect = CallEffect::of(R::READ_ONLY, request.request_id_mut().is_some());
+        let policy = CallPolicy { budget: budget.min(RETRY_FOR_MAX), ..self.core.policy(effect) };
+        unary::call(&self.core, policy, request).await
     }
 
     /// Like [`Self::call`], for programs that build requests from the schemas at run time. `path` is

@@ -70,7 +70,7 @@ async fn run_pass(
             response.import
         } else {
             tokio::time::sleep(POLL_INTERVAL).await;
-            conn.client.call(api::GetImportRequest { import_id }).await?.import
+            conn.poll_operation(api::GetImportRequest { import_id }).await?.import
         };
         import = latest.unwrap_or_default();
     }

@@ -36,11 +36,11 @@ impl WaitArgs {
             return Ok(());
         }
         let request = api::StartPurgeRequest { request_id: conn.client.request_id() };
-        let purge = conn.client.call(request).await?.purge;
+        let purge = conn.start_operation(request, self.wait_timeout).await?.purge;
         let started = Instant::now();
         let mut all_reachable = started;
         loop {
-            let status = conn.client.call(api::GetPurgeStatusRequest {}).await?;
+            let status = conn.poll_operation(api::GetPurgeStatusRequest {}).await?;
             if status.completed >= purge {
                 eprintln!("purged the erased data from all nodes");
                 return Ok(());

@@ -445,6 +445,17 @@ async fn call_fails_as_unreachable_within_budget() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn call_with_its_own_budget_outlasts_that_of_the_client() {
+    let fake = FakeCluster::new(ALL);
+    let limited = status("RATE_LIMITED", Some(Duration::from_secs(6)), &[]);
+    fake.shared.lock().unwrap().statuses.push_back(limited);
+    let options = Options { call_budget: Duration::from_secs(5), ..Options::default() };
+    let client = fake.client_with(ALL, options);
+    client.call_within(message("hi"), Duration::from_secs(60)).await.unwrap();
+    assert_eq!(fake.texts(), ["hi"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn call_budget_is_capped_at_two_minutes() {
     let fake = FakeCluster::new(&["a:1"]);
     fake.set_mode("a:1", NodeMode::Refusing);
