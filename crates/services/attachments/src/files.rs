@@ -9,7 +9,7 @@ use requests::errors::{exhausted, field_invalid, no_routing_config, not_found, r
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan,
-    Stored, Transaction, contended, not_allowed,
+    Stored, Transaction, contended, not_allowed, retry_on_conflict,
 };
 use types::routing_config::Residency;
 
@@ -32,8 +32,6 @@ const COUNTED_MS: u64 = 365 * DAY_MS;
 const CHANGED_FILES_MAX: usize = 500;
 /// How long the URLs in an export are valid.
 const EXPORT_URL_MS: u64 = DAY_MS;
-/// How often a write is attempted while other requests change the same record.
-pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 /// A limit on a set of files. Uploads that run at the same time can each add one file above it.
 struct Quota {
@@ -163,7 +161,7 @@ impl Attachments {
             return Ok(new.to_attachment());
         }
         let spread = || Spread::over(&self.nodes_within(&residency));
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let before = spread();
             let content = (&bytes, grant.is_anonymous);
             file.holders = self.replicate(&file, &residency, content, &[]).await?;
@@ -172,8 +170,7 @@ impl Attachments {
             if spread() == before {
                 return Ok(new.to_attachment());
             }
-        }
-        Err(contended())
+        })
     }
 
     /// Returns the record of this content, after creating it if the quotas allow that.
@@ -184,12 +181,13 @@ impl Attachments {
         is_anonymous: bool,
     ) -> Result<Stored<File>, Refusal> {
         let store = &self.context.store;
-        for attempt in 0..ATTEMPTS_MAX {
-            // An exempt file has no quota to check, and is almost always new.
-            let needs_lookup = attempt > 0 || !new.is_exempt;
+        // An exempt file has no quota to check, and is almost always new.
+        let mut needs_lookup = !new.is_exempt;
+        retry_on_conflict!({
             if needs_lookup && let Some(same) = store.get::<File>(cell, &new.id()).await? {
                 return Ok(same);
             }
+            needs_lookup = true;
             if !new.is_exempt {
                 self.check_quotas(cell, new, is_anonymous).await?;
             }
@@ -198,8 +196,7 @@ impl Attachments {
             if let Some(revision) = store.commit(cell, writes).await? {
                 return Ok(Stored { value: new.clone(), revision });
             }
-        }
-        Err(contended())
+        })
     }
 
     async fn check_quotas(&self, cell: u32, new: &File, is_anonymous: bool) -> Result<(), Refusal> {
@@ -250,17 +247,18 @@ impl Attachments {
         written: &File,
     ) -> Result<(), Refusal> {
         let store = &self.context.store;
-        for attempt in 0..ATTEMPTS_MAX {
+        let mut known = Some(reserved.clone());
+        retry_on_conflict!({
             let mut writes = Transaction::default();
-            let found = match attempt {
-                0 => Some(reserved.clone()),
-                _ => store.get::<File>(cell, &written.id()).await?,
+            let found = match known.take() {
+                Some(known) => Some(known),
+                None => store.get::<File>(cell, &written.id()).await?,
             };
             let Some(found) = found.filter(|found| found.value.blob == written.blob) else {
                 // The file expired or was erased during the upload.
                 writes.put(&written.removal(self.context.now_ms()));
                 store.commit(cell, writes).await?;
-                break;
+                return Err(contended());
             };
             let mut file = found.value.clone();
             let holders = BTreeSet::from_iter(file.holders.iter().chain(&written.holders));
@@ -282,8 +280,7 @@ impl Attachments {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 
     /// Returns when `file` expires if its period starts now.
@@ -357,7 +354,7 @@ impl Attachments {
         owner: &str,
         change: impl Fn(&mut Transaction, &Stored<File>),
     ) -> Result<(), Refusal> {
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let owned = self.owned(cell, owner).await?;
             let mut is_done = true;
             for files in owned.chunks(CHANGED_FILES_MAX) {
@@ -372,8 +369,7 @@ impl Attachments {
             if is_done {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 
     /// Returns an owner's records in one cell.

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use proto_api::v1::{Attachment, Refusal};
 use requests::errors::{no_routing_config, not_found};
 use service_kit::{
-    Address, AssetKind, Entity as _, KeptFiles, Stored, Transaction, contended, not_allowed,
+    Address, AssetKind, Entity as _, KeptFiles, Stored, Transaction, not_allowed, retry_on_conflict,
 };
 
-use crate::files::{ATTEMPTS_MAX, record_id};
+use crate::files::record_id;
 use crate::model::{self, IMAGES_OWNER, SOUNDS_OWNER};
 use crate::stored::{File, Grant, Owner};
 use crate::{Attachments, MIB, content, settings};
@@ -37,7 +37,7 @@ impl Attachments {
         ticket_id: &str,
     ) -> Result<Option<File>, Refusal> {
         let store = &self.context.store;
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let found = store.get::<File>(cell, key).await?;
             let Some(found) = found.filter(|found| found.value.is_complete) else {
                 return Ok(None);
@@ -53,15 +53,14 @@ impl Attachments {
             if file == found.value || store.commit(cell, writes).await?.is_some() {
                 return Ok(Some(file));
             }
-        }
-        Err(contended())
+        })
     }
 
     /// Removes a ticket from a file, and deletes the file if none of its other tickets exists.
     async fn release_in(&self, cell: u32, key: &str, ticket_id: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
         let tickets = self.context.links.tickets.get()?;
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let Some(found) = store.get::<File>(cell, key).await? else {
                 return Ok(());
             };
@@ -80,8 +79,7 @@ impl Attachments {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 
     fn assets_cell(&self) -> Result<u32, Refusal> {

@@ -10,15 +10,13 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, internal};
-use service_kit::{agent_profile, contended, not_allowed, queue_config};
+use service_kit::{agent_profile, not_allowed, queue_config, retry_on_conflict};
 use toml_edit::{DocumentMut, InlineTable, Item, Table, Value, value};
 use types::routing_config::{AgentProfile, QueueConfig, Requirement, RoutingConfig};
 
 use crate::Auth;
 use crate::stored::User;
 
-/// How often an edit is applied while other changes keep overtaking it.
-const ATTEMPTS_MAX: usize = 5;
 const FIRST_QUEUE: &str = "support";
 const FIRST_ACCOUNT: &str = "website";
 
@@ -113,13 +111,12 @@ pub(crate) async fn apply(
     if edits.is_empty() {
         return Ok(());
     }
-    for _ in 0..ATTEMPTS_MAX {
+    retry_on_conflict!({
         match Box::pin(attempt(auth, call, edits.clone())).await {
             Err(refused) if refused.reason() == ErrorReason::RoutingConfigVersionStale => {}
             applied => return applied,
         }
-    }
-    Err(contended())
+    })
 }
 
 async fn attempt(auth: &Auth, call: &ForwardCall, edits: Vec<AgentEdit>) -> Result<(), Refusal> {

@@ -6,14 +6,12 @@ use std::sync::Arc;
 
 use proto_api::v1::{Principal, Refusal, Role};
 use service_kit::{
-    CONTROL_GROUP, Entity as _, People, Scan, ServiceContext, StaffDirectory, StaffUser, contended,
+    CONTROL_GROUP, Entity as _, People, Scan, ServiceContext, StaffDirectory, StaffUser,
+    retry_on_conflict,
 };
 
 use crate::stored::User;
 use crate::{Auth, people, users};
-
-/// How often an imported person is written before the import fails with `CONFLICT`.
-const WRITES_MAX: usize = 3;
 
 /// Returns the directory of the enabled staff users.
 pub fn staff_directory(context: &ServiceContext) -> Arc<dyn StaffDirectory> {
@@ -125,7 +123,7 @@ impl People for Auth {
             created_wall_ms: self.context.now_ms(),
             ..User::default()
         };
-        for _ in 0..WRITES_MAX {
+        retry_on_conflict!({
             if let Some(name) = self.find_imported(&person).await? {
                 return Ok(name);
             }
@@ -134,8 +132,7 @@ impl People for Auth {
             if self.context.store.commit(CONTROL_GROUP, transaction).await?.is_some() {
                 return Ok(person.name);
             }
-        }
-        Err(contended())
+        })
     }
 
     fn everyone(&self) -> Result<Vec<StaffUser>, Refusal> {

@@ -8,11 +8,13 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, internal, permission_denied, refusal, unauthenticated};
+use requests::errors::{field_invalid, internal, permission_denied, unauthenticated};
 use requests::{limits, normalize};
-use service_kit::{CONTROL_GROUP, ClusterNode, Stored, Transaction, not_allowed};
+use service_kit::{
+    CONTROL_GROUP, ClusterNode, Stored, Transaction, not_allowed, retry_on_conflict,
+};
 
 use crate::oidc::{Attempt, Identity, Provider};
 use crate::stored::User;
@@ -20,8 +22,6 @@ use crate::{Auth, LEADER_WAIT, jwt, people, secrets, users, v1};
 
 /// How long the user has to sign in at the provider.
 const ATTEMPT_MS: u64 = 10 * 60 * 1_000;
-/// How often the user's record is written before the sign-in fails with `CONFLICT`.
-const WRITES_MAX: usize = 3;
 const CLIENT_SECRET: &str = "oidc-client-secret";
 
 service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
@@ -129,7 +129,7 @@ async fn admit(auth: &Auth, issuer: &str, identity: &Identity) -> Result<Stored<
     let role = identity.role.ok_or_else(no_role)?;
     let store = &auth.context.store;
     let key = format!("sso/{}", jwt::sha256(format!("{issuer}\0{}", identity.subject)));
-    for _ in 0..WRITES_MAX {
+    retry_on_conflict!({
         let read = match tokio::time::timeout(LEADER_WAIT, store.find::<User>(CONTROL_GROUP, &key))
             .await
         {
@@ -178,9 +178,7 @@ async fn admit(auth: &Auth, issuer: &str, identity: &Identity) -> Result<Stored<
         if let Some(revision) = store.commit(CONTROL_GROUP, transaction).await? {
             return Ok(Stored { value: user, revision });
         }
-    }
-    let message = "the user was changed during the sign-in; sign in again";
-    Err(refusal(ErrorReason::Conflict, message))
+    })
 }
 
 /// Returns the person who was invited or imported with the identity's verified address, unless they

@@ -11,7 +11,7 @@ use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
 use service_kit::{
     Address, IdentityDoubt, OutboxMail, OutboxMessage, Thread, Transaction, agent_profile,
-    contended, has_ended, locales, locate_conversation, not_allowed, principal, require,
+    has_ended, locales, locate_conversation, not_allowed, principal, require, retry_on_conflict,
     sees_everything,
 };
 
@@ -22,8 +22,6 @@ use crate::tokens::{RESUME_TTL_MS, Resume, invalid_link, revocation_id};
 use crate::v1::{self, Route, RouteChange, RouteChangeCause};
 
 const TEMPLATE_BYTES_MAX: usize = 4 * 1024;
-/// How often a route is read and written before a change fails with `CONFLICT`.
-const ATTEMPTS_MAX: usize = 8;
 
 /// The fields of `GetTicketRequest` that an access check needs.
 #[derive(Clone, prost::Message)]
@@ -565,7 +563,7 @@ async fn redeem(
         // A repeated request for a link has the same nonce and a later expiry.
         expires_wall_ms: resume.expires_wall_ms + WEEK_MS,
     };
-    for _ in 0..ATTEMPTS_MAX {
+    retry_on_conflict!({
         if use_link(service, &id, &resume, &redeemed).await? {
             let (visitor_token, expires_wall_ms) = issuer.issue(&owner, &id)?;
             return Ok(v1::RedeemResumeLinkResponse {
@@ -576,6 +574,5 @@ async fn redeem(
                 widget_account: widget_account.unwrap_or_default(),
             });
         }
-    }
-    Err(contended())
+    })
 }

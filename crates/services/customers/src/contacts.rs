@@ -9,15 +9,13 @@ use proto_api::v1::{ConversationSummary, Refusal};
 use records::Record;
 use service_kit::{
     Address, DAY_MS, DataClass, Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction,
-    Worker, event_fact,
+    Worker, event_fact, retry_on_conflict,
 };
 
 use crate::Service;
-use crate::directory::{busy, pointer_to};
+use crate::directory::pointer_to;
 use crate::model::{cell_of, profile_id};
 use crate::stored::{Contact, Details, Profile};
-
-const ATTEMPTS_MAX: usize = 4;
 
 service_kit::entity!(|contact| Contact {
     kind: "customer_contact",
@@ -40,7 +38,7 @@ impl Service {
         let home = self.home_cell(&identity).ok();
         let expires_wall_ms = DataClass::Profiles.expiry(self.context.now_ms());
         let is_caller = self.context.is_phone_line(&identity.account);
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let found = self.lookup(&identity).await?;
             if let Some(profile) = found.profile {
                 if !conversation.outbound && !is_caller && profile.value.only_claims(&identity) {
@@ -82,8 +80,7 @@ impl Service {
             if self.context.store.commit(cell, writes).await?.is_some() {
                 return Ok(profile);
             }
-        }
-        Err(busy())
+        })
     }
 
     /// Removes an identity from a profile, unless the profile has changed since it was read.

@@ -2,14 +2,12 @@
 
 use futures::future::try_join_all;
 use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
-use service_kit::{Address, CustomerProfile, Customers, Stored, not_allowed};
+use service_kit::{Address, CustomerProfile, Customers, Stored, not_allowed, retry_on_conflict};
 
 use crate::Service;
-use crate::directory::{busy, pointer_to, within_lease};
+use crate::directory::{pointer_to, within_lease};
 use crate::model::{IDENTITIES_MAX, address, cell_of, check_count, hash_of, profile_id};
 use crate::stored::{Details, Member, Pointer, Profile};
-
-const ATTEMPTS_MAX: usize = 3;
 
 /// The change that makes a set of identities one verified person.
 pub(crate) struct Plan {
@@ -111,13 +109,12 @@ impl Service {
         details: &Details,
         verifies: bool,
     ) -> Result<bool, Refusal> {
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             match within_lease(self.try_link(identities, details, verifies)).await {
                 Err(refused) if is_race(&refused) => {}
                 done => return done,
             }
-        }
-        Err(busy())
+        })
     }
 
     async fn try_link(

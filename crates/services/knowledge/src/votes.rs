@@ -11,14 +11,13 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::exhausted;
 use requests::network::client_network;
 use ring::hmac;
-use service_kit::{CONTROL_GROUP, Transaction, principal};
+use service_kit::{CONTROL_GROUP, Transaction, principal, retry_on_conflict};
 
 use crate::stored::{Article, Votes};
 use crate::{Service, budget, read, v1};
 
 /// How many of an article's latest voters are recognized.
 const RECENT_MAX: usize = 250;
-const ATTEMPTS_MAX: usize = 4;
 
 service_kit::entity!(|votes| Votes { kind: "article_votes", id: votes.article_id.clone() });
 
@@ -86,7 +85,10 @@ impl Service {
         if (records.get::<Votes>(id)?).is_some_and(|stored| stored.value.recent.contains(&vote)) {
             return Ok(());
         }
-        for _ in (0..ATTEMPTS_MAX).take_while(|_| self.budgets.votes.charge(network, 1).is_ok()) {
+        retry_on_conflict!({
+            if self.budgets.votes.charge(network, 1).is_err() {
+                return Err(exhausted("votes", budget::BURST as usize));
+            }
             let article = store.existing::<Article>(CONTROL_GROUP, id).await?;
             let found = store.get::<Votes>(CONTROL_GROUP, id).await?;
             let mut votes = found.clone().map(|stored| stored.value).unwrap_or_default();
@@ -98,7 +100,6 @@ impl Service {
                 self.catch_up().await;
                 return Ok(());
             }
-        }
-        Err(exhausted("votes", budget::BURST as usize))
+        })
     }
 }

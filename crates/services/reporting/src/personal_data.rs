@@ -11,7 +11,7 @@ use proto_api::v1::Refusal;
 use records::Query;
 use service_kit::{
     DataSubject, Event, FeedEvent, PersonalData, TOPIC_FACT, Transaction, Worker as _, contended,
-    event_fact,
+    event_fact, retry_on_conflict,
 };
 use tokio::time::{Instant, sleep};
 
@@ -24,8 +24,6 @@ use crate::v1::ReportGrouping;
 pub(crate) const TOPIC_ERASED: &str = "conversation.topic_erased";
 /// The conversations that one transaction covers.
 const ERASED_PER_COMMIT: usize = 500;
-/// How often an erasure looks for the block of a conversation before it starts over.
-const LOOKUPS_MAX: usize = 4;
 /// How long an erasure waits for the worker before it starts over.
 const WORKER_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,7 +60,7 @@ impl Reporting {
         let directory_id = series.directory_id(number);
         let mut read_id = None;
         // A block that is divided between the two reads may have lost the facts to a new one.
-        for _ in 0..LOOKUPS_MAX {
+        retry_on_conflict!({
             let directory = store.get::<FactDirectory>(cell, &directory_id).await?;
             let directory = directory.map(|stored| stored.value).unwrap_or_default();
             let block_id = series.block_of(number, &directory);
@@ -77,8 +75,7 @@ impl Reporting {
                 }
             }
             read_id = Some(block_id);
-        }
-        Err(contended())
+        })
     }
 
     async fn erase_topics(&self, cell: u32, ids: &BTreeSet<String>) -> Result<(), Refusal> {

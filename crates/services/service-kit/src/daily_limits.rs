@@ -11,10 +11,9 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use ring::hmac;
 
-use crate::{DAY_MS, MINUTE_MS, ServiceContext, Transaction, contended, hex, principal};
+use crate::{DAY_MS, MINUTE_MS, ServiceContext, Transaction, hex, principal, retry_on_conflict};
 
 const PURPOSE: &str = "daily limits";
-const ATTEMPTS_MAX: usize = 8;
 /// For how long the repetition of a call is a retry, which does not count again.
 const RETRY_WINDOW_MS: u64 = 10 * MINUTE_MS;
 
@@ -108,7 +107,7 @@ impl ServiceContext {
             caller.name.as_bytes(),
             &call.payload[..],
         ]);
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let read = store.get::<DailyQuota>(cell, &id).await?;
             let now_ms = self.now_ms();
             let mut uses = read.as_ref().map(|read| read.value.uses.clone()).unwrap_or_default();
@@ -131,7 +130,6 @@ impl ServiceContext {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 }

@@ -20,6 +20,7 @@ mod cells;
 #[cfg(test)]
 mod cells_test;
 mod company;
+mod conflict;
 mod credential;
 mod cursor;
 pub mod daily_limits;
@@ -88,7 +89,7 @@ use keyring::Keyring;
 use platform::Env;
 use proto_api::v1::{ConversationState, ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, field_invalid, refusal};
+use requests::errors::{field_invalid, refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -96,6 +97,7 @@ pub use api::{ApiClient, Dispatcher};
 pub use breaker::CircuitBreaker;
 pub use cells::{Answers, CELL_WAIT, CELL_WAIT_MS, ask_groups, ask_groups_within};
 pub use company::Company;
+pub use conflict::{WRITE_ATTEMPTS_MAX, contended};
 pub use credential::Credential;
 pub use cursor::{FeedGap, WorkerBacklog};
 pub use data_export::{ExportRow, ExportTable};
@@ -268,12 +270,6 @@ pub fn require(is_valid: bool, field: &str, problem: impl Display) -> Result<(),
 /// Returns `NOT_ALLOWED`, for a valid request that a rule forbids.
 pub fn not_allowed(message: impl Into<String>) -> Refusal {
     refusal(ErrorReason::NotAllowed, message)
-}
-
-/// Returns `CONFLICT` with a retry hint, for a write whose preconditions other requests broke.
-pub fn contended() -> Refusal {
-    let message = "other requests kept changing the same records; retry after a short delay";
-    refusal(ErrorReason::Conflict, message).retry(requests::limits::RETRY_BUSY_MS)
 }
 
 /// Encodes bytes as lowercase hexadecimal digits.

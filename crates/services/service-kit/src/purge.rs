@@ -7,10 +7,7 @@
 use proto_api::v1::Refusal;
 use requests::CONTROL_GROUP;
 
-use crate::{Settings, Store, Transaction};
-
-/// How often a request is attempted while other requests change the record.
-const ATTEMPTS_MAX: usize = 8;
+use crate::{Settings, Store, Transaction, retry_on_conflict};
 
 /// The state of the cluster's purges: one record in the control group.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -52,7 +49,7 @@ impl Store {
     /// # Errors
     /// Returns a refusal with a retry hint if the control group has no leader.
     pub async fn request_purge(&self, now_ms: u64) -> Result<u64, Refusal> {
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let read = self.get::<Purges>(CONTROL_GROUP, Purges::ID).await?;
             let mut purges = read.as_ref().map(|read| read.value.clone()).unwrap_or_default();
             if purges.waiting_since_wall_ms != 0 {
@@ -64,8 +61,7 @@ impl Store {
             if self.commit(CONTROL_GROUP, writes).await?.is_some() {
                 return Ok(purges.started + 1);
             }
-        }
-        Err(crate::contended())
+        })
     }
 }
 

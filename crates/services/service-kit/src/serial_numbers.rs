@@ -13,9 +13,8 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 
-use crate::{Era, ServiceContext, Transaction, contended};
+use crate::{Era, ServiceContext, Transaction, retry_on_conflict};
 
-const ATTEMPTS_MAX: usize = 8;
 const FIRST_NUMBER: u64 = 1_001;
 const BLOCK_SIZE_MAX: u64 = 50;
 /// A block that is used up within this time is followed by a larger one.
@@ -117,7 +116,7 @@ impl SerialNumbers {
         size: u64,
     ) -> Result<Range<u64>, Refusal> {
         let store = &context.store;
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let read = store.get::<NumberCounter>(cell, self.series).await?;
             let counter = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
             let first = first_free(&counter, era);
@@ -132,8 +131,7 @@ impl SerialNumbers {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(first..advanced.next);
             }
-        }
-        Err(contended())
+        })
     }
 }
 

@@ -24,11 +24,9 @@ use ring::{digest, hmac};
 use tokio::sync::watch;
 
 use crate::entity::{Entity, Page, Snapshot, Stored};
-use crate::fence;
 use crate::transaction::Transaction;
+use crate::{fence, retry_on_conflict};
 
-/// How often a rule runs before a write fails with `CONFLICT`.
-const ATTEMPTS_MAX: usize = 8;
 /// The length of a request's fingerprint: the cluster key's ID and a truncated HMAC.
 const FINGERPRINT_BYTES: usize = 20;
 /// How long [`Store::get_or_local`] waits for the control leader.
@@ -242,13 +240,16 @@ impl Store {
         F: Future<Output = Result<(Transaction, R), Refusal>>,
     {
         let mut write = Write::begin(self, call, group, request_id).await?;
-        loop {
+        retry_on_conflict!({
+            if write.response.is_none() {
+                let decided =
+                    rule().await.map(|(writes, response)| (writes, response.encode_to_vec()));
+                write.attempt(decided).await?;
+            }
             if let Some(response) = &write.response {
                 return R::decode(response.as_slice()).map_err(|_| corrupt_response());
             }
-            let decided = rule().await.map(|(writes, response)| (writes, response.encode_to_vec()));
-            write.attempt(decided).await?;
-        }
+        })
     }
 
     /// Returns true if a [`Self::write`] of this request has committed in a cell. A local replica
@@ -365,7 +366,6 @@ struct Write<'a> {
     request_id: String,
     /// The call's audit entry.
     attached: Txn,
-    conflicts: usize,
     /// The encoded response, once this or an earlier attempt of the request has committed.
     response: Option<Vec<u8>>,
 }
@@ -385,8 +385,7 @@ impl<'a> Write<'a> {
                 true => Txn::default(),
                 false => store.records.decode_txn(&call.attached_txn)?,
             };
-            let mut write =
-                Self { store, call, group, request_id, attached, conflicts: 0, response: None };
+            let mut write = Self { store, call, group, request_id, attached, response: None };
             write.response = write.earlier_response().await?;
             Ok(write)
         })
@@ -433,11 +432,7 @@ impl<'a> Write<'a> {
                 None => Ok(Some(response)),
             };
         }
-        self.conflicts += 1;
-        if self.conflicts < ATTEMPTS_MAX {
-            return Ok(None);
-        }
-        Err(crate::contended())
+        Ok(None)
     }
 }
 

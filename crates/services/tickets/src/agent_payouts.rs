@@ -6,14 +6,12 @@
 //! too high, and never too low.
 
 use proto_api::v1::Refusal;
-use service_kit::{CONTROL_GROUP, DAY_MS, Store, Transaction};
+use service_kit::{CONTROL_GROUP, DAY_MS, Store, Transaction, retry_on_conflict};
 
 use crate::stored::{AgentPayout, AgentPayouts};
 
 /// The most compensations that one user grants without approval in 24 hours, however small.
 const PAYOUTS_MAX: usize = 200;
-/// How often a reservation is tried while the same user makes others.
-const ATTEMPTS_MAX: usize = 16;
 
 service_kit::entity!(|granted| AgentPayouts {
     kind: "ticket_agent_payouts",
@@ -46,18 +44,17 @@ fn with_payout(
     (total <= limit_minor && payouts.len() <= PAYOUTS_MAX).then_some(payouts)
 }
 
-/// Counts a payout toward a user's limit. Returns false if it does not fit, or if the user's other
-/// requests keep changing the total. This is idempotent.
+/// Counts a payout toward a user's limit. Returns false if it does not fit. This is idempotent.
 ///
 /// # Errors
-/// Fails if the control group cannot be reached.
+/// Fails if the control group cannot be reached, or if other requests keep changing the total.
 pub(crate) async fn reserve(
     store: &Store,
     user: &str,
     payout: &AgentPayout,
     limit_minor: u64,
 ) -> Result<bool, Refusal> {
-    for _ in 0..ATTEMPTS_MAX {
+    retry_on_conflict!({
         let read = store.get::<AgentPayouts>(CONTROL_GROUP, user).await?;
         let earlier = read.as_ref().map(|stored| stored.value.payouts.as_slice());
         let Some(payouts) = with_payout(earlier.unwrap_or_default(), payout, limit_minor) else {
@@ -68,8 +65,7 @@ pub(crate) async fn reserve(
         if store.commit(CONTROL_GROUP, writes).await?.is_some() {
             return Ok(true);
         }
-    }
-    Ok(false)
+    })
 }
 
 #[cfg(test)]

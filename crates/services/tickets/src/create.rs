@@ -5,8 +5,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use requests::{limits, normalize, validate};
 use service_kit::{
-    Address, CELL_WAIT, CustomerRequests as _, Entity as _, NewTicket, TicketOrigin, contended,
-    not_allowed, principal, require, truncate,
+    Address, CELL_WAIT, CustomerRequests as _, Entity as _, NewTicket, TicketOrigin, not_allowed,
+    principal, require, retry_on_conflict, truncate,
 };
 use text::is_blank;
 use tokio::time::timeout;
@@ -18,7 +18,7 @@ use crate::entities::cause_key;
 use crate::messages::Comment;
 use crate::model::{self, Policy, one_line};
 use crate::stored::TicketRecord;
-use crate::update::{self, ATTEMPTS_MAX};
+use crate::update;
 use crate::v1::{
     self, NotificationKind, Ticket, TicketChanges, TicketChannel, TicketPriority, TicketSource,
 };
@@ -318,7 +318,7 @@ impl Service {
         let store = &self.context.store;
         let cell = self.context.cluster.cell_for_customer(&ticket.account, &ticket.customer)?;
         let cause = cause_key(&new.customer, &format!("service/{}", new.key));
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             for cell in self.cells_of(&new.customer)? {
                 if let Some(found) = store.find::<TicketRecord>(cell, &cause).await? {
                     return Ok(found.value.id());
@@ -337,7 +337,6 @@ impl Service {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(created.ticket_id);
             }
-        }
-        Err(contended())
+        })
     }
 }

@@ -8,13 +8,14 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use service_kit::{
-    CELL_WAIT, Delivery, Entity as _, Stored, Transaction, contended, not_allowed, principal,
+    CELL_WAIT, Delivery, Entity as _, Stored, Transaction, not_allowed, principal,
+    retry_on_conflict,
 };
 
 use crate::edit::{Actor, Edit};
 use crate::model::one_line;
 use crate::stored::{EntryRecord, TicketRecord, Undo};
-use crate::update::{ATTEMPTS_MAX, CONCURRENT_UPDATES};
+use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{
     self, ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, TicketChannel,
     TicketEntry,
@@ -241,7 +242,7 @@ impl Service {
         sequence: u32,
         delivery: &Delivery,
     ) -> Result<(), Refusal> {
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let Some((cell, found)) = self.find(id).await? else {
                 return Ok(());
             };
@@ -274,8 +275,7 @@ impl Service {
             if self.context.store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
     Address, DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction, contended,
+    retry_on_conflict,
 };
 
 use crate::edit::{Actor, Edit};
@@ -22,7 +23,6 @@ use crate::stored::{
     EntryRecord, EnvelopeRecord, LatestTicket, MergeCursor, Notification, Payouts, ReplyAddress,
     TicketRecord,
 };
-use crate::update::ATTEMPTS_MAX;
 use crate::v1::Mailbox;
 use crate::{Service, Shared};
 
@@ -272,7 +272,7 @@ impl Service {
         let store = &self.context.store;
         let files = self.context.links.kept_files.get()?;
         let excerpt = mail.entry().excerpt();
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let Some(found) = store.get::<TicketRecord>(cell, &mail.ticket_id).await? else {
                 return Ok(());
             };
@@ -314,8 +314,7 @@ impl Service {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 }
 

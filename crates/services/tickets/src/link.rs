@@ -9,7 +9,7 @@ use service_kit::mail_fields::is_own;
 use service_kit::{
     Address, ChannelChange, ChatMention, DAY_MS, Delivery, Entity as _, Envelope, MINUTE_MS,
     MailAddress, MailEnvelope, MessageRelation, NewTicket, Scan, SenderDoubt, Stored, Thread,
-    TicketSummary, Tickets, Transaction, ask_groups, contended, truncate,
+    TicketSummary, Tickets, Transaction, ask_groups, retry_on_conflict, truncate,
 };
 
 use crate::Service;
@@ -21,7 +21,6 @@ use crate::notifications;
 use crate::stored::{
     EntryRecord, EnvelopeRecord, LatestTicket, MailParts, Notification, TicketRecord,
 };
-use crate::update::ATTEMPTS_MAX;
 use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, MailHeaders, Mailbox, Reach, Relation, RelationKind,
     ReplyState, SenderWarning, TicketAttachment, TicketChannel,
@@ -333,7 +332,7 @@ impl Service {
         }
         let id = found.value.id();
         let message_id = content.entry().message_id.clone();
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let (_, found) = self.read(&id).await?;
             if let Some(earlier) = self.message(cell, &id, actor.kind, &message_id).await? {
                 return Ok(earlier.entry().sequence);
@@ -349,8 +348,7 @@ impl Service {
             if self.context.store.commit(cell, writes).await?.is_some() {
                 return Ok(sequence);
             }
-        }
-        Err(contended())
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use service_kit::{
-    Entity as _, Mandate, Order, Scan, Stored, contended, not_allowed, principal, require,
+    Entity as _, Mandate, Order, Scan, Stored, not_allowed, principal, require, retry_on_conflict,
 };
 
 use crate::copy::{DEFAULT_SUBJECT, subject_of};
@@ -20,7 +20,6 @@ use crate::entities::{part_id, parts_prefix};
 use crate::link::REDIRECTS_MAX;
 use crate::model::{Policy, label};
 use crate::stored::{Attention, EntryRecord, MergeCursor, Owner, TicketRecord};
-use crate::update::ATTEMPTS_MAX;
 use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, ReplyState, Ticket, TicketChanges, TicketChannel,
     TicketStatus,
@@ -195,31 +194,31 @@ impl Service {
 
     /// Copies the entries of a merged ticket that the remaining one lacks.
     pub(crate) async fn copy_merged(&self, id: &str) -> Result<(), Refusal> {
-        let mut conflicts = 0;
-        while conflicts < ATTEMPTS_MAX {
-            let (cell, source) = self.read(id).await?;
-            if source.value.ticket().status() != TicketStatus::Merged {
-                return Ok(());
+        retry_on_conflict!({
+            loop {
+                let (cell, source) = self.read(id).await?;
+                if source.value.ticket().status() != TicketStatus::Merged {
+                    return Ok(());
+                }
+                // Two people can merge two tickets into each other, and a ticket can be deleted.
+                if !self.leads_to_ticket(source.value.ticket()).await? {
+                    let unmerge = |edit: &mut Edit| {
+                        let is_same = edit.record.merge_sequence == source.value.merge_sequence;
+                        if is_same {
+                            edit.restore_from_spam();
+                            edit.reopen();
+                        }
+                        Ok(is_same)
+                    };
+                    return self.change_as(Actor::system(), id, unmerge).await;
+                }
+                match self.copy_merged_batch(cell, &source.value).await? {
+                    Some(true) => return Ok(()),
+                    Some(false) => {}
+                    None => break,
+                }
             }
-            // Two people can merge two tickets into each other, and a ticket can be deleted.
-            if !self.leads_to_ticket(source.value.ticket()).await? {
-                let unmerge = |edit: &mut Edit| {
-                    let is_same = edit.record.merge_sequence == source.value.merge_sequence;
-                    if is_same {
-                        edit.restore_from_spam();
-                        edit.reopen();
-                    }
-                    Ok(is_same)
-                };
-                return self.change_as(Actor::system(), id, unmerge).await;
-            }
-            match self.copy_merged_batch(cell, &source.value).await? {
-                Some(true) => return Ok(()),
-                Some(false) => {}
-                None => conflicts += 1,
-            }
-        }
-        Err(contended())
+        })
     }
 
     /// Copies one batch. Returns whether it was the last, or `None` after a conflict.

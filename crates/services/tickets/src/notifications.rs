@@ -18,14 +18,13 @@ use futures::future::try_join_all;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::{
-    Answers, ChatMention, Entity as _, Order, Scan, Stored, Transaction, contended, is_unlimited,
-    principal,
+    Answers, ChatMention, Entity as _, Order, Scan, Stored, Transaction, is_unlimited, principal,
+    retry_on_conflict,
 };
 
 use crate::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
 use crate::model::is_supervisor;
 use crate::stored::{Audience, Notification};
-use crate::update::ATTEMPTS_MAX;
 use crate::{Service, Shared, v1};
 
 pub(crate) use digest::put;
@@ -97,7 +96,7 @@ async fn mark_in_cell(
     caller: &Principal,
     prefix: &str,
 ) -> Result<(), Refusal> {
-    for _ in 0..ATTEMPTS_MAX {
+    retry_on_conflict!({
         let mut writes = Transaction::default();
         for found in newest(service, cell, caller).await? {
             if found.value.id().starts_with(prefix) && !found.value.read_by.contains(&caller.name) {
@@ -109,8 +108,7 @@ async fn mark_in_cell(
         if writes.is_empty() || service.context.store.commit(cell, writes).await?.is_some() {
             return Ok(());
         }
-    }
-    Err(contended())
+    })
 }
 
 async fn mark_read(

@@ -18,7 +18,7 @@ use requests::errors::not_found;
 use service_kit::erasures::Tombstone;
 use service_kit::{
     Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Order, Scan, Stored, Timer,
-    Transaction, contended, event_fact, has_ended, locate_conversation, require,
+    Transaction, event_fact, has_ended, locate_conversation, require, retry_on_conflict,
 };
 
 use crate::copy::{Batch, DEFAULT_SUBJECT, Piece, copy};
@@ -28,7 +28,7 @@ use crate::entities::{cause_key, customer_key, envelope_id};
 use crate::jobs::RETRY;
 use crate::model::TICKET_THREAD;
 use crate::stored::{Attention, CopyCursor, EnvelopeRecord, LatestTicket, TicketRecord, Wake};
-use crate::update::{ATTEMPTS_MAX, CONCURRENT_UPDATES};
+use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{GetTicketRequest, TicketChanges, TicketChannel, TicketSource};
 use crate::{Service, Shared};
 
@@ -248,22 +248,20 @@ impl Service {
         mut options: Options<'a>,
     ) -> BoxFuture<'a, Result<Synced, Refusal>> {
         Box::pin(async move {
-            let mut conflicts = 0;
-            while conflicts < ATTEMPTS_MAX {
-                let position = self.position(id).await?;
-                let conversation = position.batch.conversation.clone();
-                match self.copy_batch(position, options).await? {
-                    Step::Done { ticket_id, has_deleted_wake } => {
-                        return Ok(Synced { conversation, ticket_id, has_deleted_wake });
-                    }
-                    Step::More => {}
-                    Step::Conflict => {
-                        conflicts += 1;
-                        options.wake = None;
+            retry_on_conflict!({
+                loop {
+                    let position = self.position(id).await?;
+                    let conversation = position.batch.conversation.clone();
+                    match self.copy_batch(position, options).await? {
+                        Step::Done { ticket_id, has_deleted_wake } => {
+                            return Ok(Synced { conversation, ticket_id, has_deleted_wake });
+                        }
+                        Step::More => {}
+                        Step::Conflict => break,
                     }
                 }
-            }
-            Err(contended())
+                options.wake = None;
+            })
         })
     }
 

@@ -15,7 +15,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{permission_denied, reason_text};
 use requests::validate;
 use service_kit::{
-    Entity as _, Transaction, check_revision, contended, not_allowed, principal, require,
+    Entity as _, Transaction, check_revision, not_allowed, principal, require, retry_on_conflict,
 };
 use tokio::sync::OnceCell;
 
@@ -32,8 +32,6 @@ use crate::v1::{
 };
 use crate::{Service, Shared};
 
-/// How often a write that no client requested is tried when other writes interfere.
-pub(crate) const ATTEMPTS_MAX: usize = 8;
 /// The number of tickets that a bulk update or a problem changes at the same time.
 pub(crate) const CONCURRENT_UPDATES: usize = 16;
 /// The number of mails that can wait to be repeated in a transcript.
@@ -196,7 +194,7 @@ impl Service {
         id: &str,
         change: impl Fn(&mut Edit) -> Result<bool, Refusal>,
     ) -> Result<(), Refusal> {
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let (cell, found) = self.read(id).await?;
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, actor.clone());
@@ -207,8 +205,7 @@ impl Service {
             if self.context.store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 
     /// Returns the entry that a stored response names. That has only the sequence number, because it

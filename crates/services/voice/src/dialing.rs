@@ -7,12 +7,13 @@ use std::time::Duration;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use service_kit::block_list::Blocked;
-use service_kit::{CONTROL_GROUP, MINUTE_MS, ServiceContext, Transaction, contended, not_allowed};
+use service_kit::{
+    CONTROL_GROUP, MINUTE_MS, ServiceContext, Transaction, not_allowed, retry_on_conflict,
+};
 
 use crate::stored::{CallBudget, CallsInMinute};
 use crate::{lines, numbers, settings};
 
-const ATTEMPTS_MAX: usize = 8;
 /// Maximum number of calls in an hour that ring one agent's phone.
 const AGENT_PHONE_CALLS_MAX: u32 = 120;
 /// How long a call waits for the count of the whole cluster.
@@ -174,7 +175,7 @@ async fn spend_in(context: &ServiceContext, group: u32, reason: Reason<'_>) -> R
         }
         Reason::Forward => vec![("forwards".to_owned(), "menu", cluster_max)],
     };
-    for _ in 0..ATTEMPTS_MAX {
+    retry_on_conflict!({
         let mut writes = Transaction::default();
         for (id, scope, calls_max) in &limits {
             let found = context.store.get::<CallBudget>(group, id).await?;
@@ -193,8 +194,7 @@ async fn spend_in(context: &ServiceContext, group: u32, reason: Reason<'_>) -> R
         if context.store.commit(group, writes).await?.is_some() {
             return Ok(());
         }
-    }
-    Err(contended())
+    })
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use requests::errors::refusal;
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, Entity as _, IdentityDoubt, Scan, Stored, Transaction, contended,
-    locate_conversation, one_line, short_hash,
+    locate_conversation, one_line, retry_on_conflict, short_hash,
 };
 use tokio::time::timeout;
 
@@ -26,8 +26,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long after the start of an attempt the timer takes over: the call, and time to store its result.
 pub(super) const TAKEOVER_MS: u64 = 12_000;
 const ATTEMPTS_MAX: u32 = 3;
-/// How often a write to a run is tried while another node also works on it.
-const WRITES_MAX: usize = 8;
 const PROBLEM_BYTES_MAX: usize = 240;
 
 service_kit::entity!(|run| Run {
@@ -144,7 +142,7 @@ impl Service {
     /// if the run does not exist.
     pub(crate) async fn finish_run(&self, cell: u32, run_id: &str) -> Result<Option<Run>, Refusal> {
         let store = &self.context.store;
-        for _ in 0..WRITES_MAX {
+        retry_on_conflict!({
             let Some(read) = store.get::<Run>(cell, run_id).await? else {
                 return Ok(None);
             };
@@ -163,8 +161,7 @@ impl Service {
             if store.commit(cell, writes).await?.is_some() {
                 return self.attempt(cell, &run).await;
             }
-        }
-        Err(contended())
+        })
     }
 
     async fn attempt(&self, cell: u32, run: &Run) -> Result<Option<Run>, Refusal> {
@@ -187,7 +184,7 @@ impl Service {
         attempt: Attempt,
     ) -> Result<Option<Run>, Refusal> {
         let store = &self.context.store;
-        for _ in 0..WRITES_MAX {
+        retry_on_conflict!({
             let Some(read) = store.get::<Run>(cell, run_id).await? else {
                 return Ok(None);
             };
@@ -201,8 +198,7 @@ impl Service {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(Some(run));
             }
-        }
-        Err(contended())
+        })
     }
 
     /// Returns true if a bot's change would exceed its daily limit for the customer. Makes `writes`

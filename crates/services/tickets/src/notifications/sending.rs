@@ -11,13 +11,12 @@ use records::Record;
 use requests::errors::internal;
 use service_kit::{
     Address, CONTROL_GROUP, Entity as _, HOUR_MS, MINUTE_MS, OutboxMail, OutboxMessage,
-    RetryPolicy, STAFF_THREAD_PREFIX, SealedValue, Stored, Timer, Transaction, contended,
+    RetryPolicy, STAFF_THREAD_PREFIX, SealedValue, Stored, Timer, Transaction, retry_on_conflict,
 };
 
 use super::digest::{self, AGE_MS_MAX, Recipient};
 use super::texts::Summary;
 use crate::stored::{Device, Digest, DigestMedium, NotificationProfile, UnsentNotification};
-use crate::update::ATTEMPTS_MAX;
 use crate::{Service, Shared};
 
 /// The name of the sealed value with the cluster's key for Web Push.
@@ -248,7 +247,7 @@ impl Service {
         let is_retried = !outcomes.contains(&Outcome::Accepted)
             && outcomes.iter().any(|outcome| matches!(outcome, Outcome::Unavailable(_)))
             && !PUSH_RETRY.is_exhausted(failures);
-        for _ in 0..ATTEMPTS_MAX {
+        retry_on_conflict!({
             let Some(read) = store.get::<Digest>(cell, &sent.id()).await? else {
                 return Ok(());
             };
@@ -265,7 +264,6 @@ impl Service {
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());
             }
-        }
-        Err(contended())
+        })
     }
 }
