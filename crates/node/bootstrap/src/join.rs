@@ -257,7 +257,7 @@ async fn join_with_retries(
                         wrong.insert(seed, problem);
                         continue;
                     }
-                    None if is_permanent(&status) => return Err(refused(&status)),
+                    None if is_refused_by_every_seed(&status) => return Err(refused(&status)),
                     None => format!("{seed}: {}", status.message()),
                 },
                 Err(_) => format!("{seed}: timed out"),
@@ -297,8 +297,8 @@ pub(crate) async fn send_join(
     Ok(joined.into_inner())
 }
 
-/// Returns true if the error is permanent, so that a retry would fail the same way at any seed.
-fn is_permanent(status: &Status) -> bool {
+/// Returns true if a retry would fail the same way at any seed.
+fn is_refused_by_every_seed(status: &Status) -> bool {
     reason(status) != WRONG_CLUSTER
         && matches!(
             status.code(),

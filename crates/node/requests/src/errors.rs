@@ -4,6 +4,7 @@
 //! clients never need to parse messages. A retry hint means that the request may be retried with
 //! the same request ID; the `client` crate does this automatically.
 
+mod classify;
 mod codes;
 mod customer;
 
@@ -19,6 +20,10 @@ use types::ids::{ConversationId, OfferId};
 
 use crate::limits;
 
+pub use classify::{
+    is_conversation_gone, is_conversation_over, is_leader_unavailable, is_permanent,
+    is_target_unavailable, is_transient,
+};
 pub use codes::code;
 pub use customer::for_customer;
 

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use platform::CLOCK_SKEW_MS_MAX;
 use prost::Message as _;
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::SpoolRecord;
 use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
-use requests::errors::internal;
+use requests::errors::{internal, is_permanent};
 
 use super::{Spool, store};
 
@@ -62,10 +62,7 @@ impl Spool {
                 Ok(found) => {
                     tombstones.extend(found.and_then(|value| Tombstone::decode(&*value).ok()))
                 }
-                Err(refused) if refused.retry_after_ms > 0 => return Err(refused),
-                Err(refused) if refused.reason() == ErrorReason::OutcomeUnknown => {
-                    return Err(refused);
-                }
+                Err(refused) if !is_permanent(&refused) => return Err(refused),
                 Err(_) => {}
             }
         }

@@ -33,7 +33,7 @@ use ports::{CallResult, LeaderClient, OpenedStream};
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, SendRequest};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, SpoolRecord, SpoolResponse};
 use requests::customer_access::CustomerAccess;
-use requests::errors::{self, RefusalExt};
+use requests::errors::{self, RefusalExt, is_leader_unavailable};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use types::ids::{CellId, ConversationId, NodeId, QueueId};
@@ -466,18 +466,6 @@ fn on_behalf_of(sender: &Principal, mut opening: OpenRequest) -> Option<OpenRequ
         opening.thread.clear();
     }
     access.bind_open(opening).ok()
-}
-
-/// Returns true if the message did not reach a working leader or its outcome is unknown. Spooling
-/// it is safe in both cases.
-fn is_leader_unavailable(refusal: &Refusal) -> bool {
-    matches!(
-        refusal.reason(),
-        ErrorReason::NotLeader
-            | ErrorReason::QuorumLost
-            | ErrorReason::OutcomeUnknown
-            | ErrorReason::ClusterForming
-    )
 }
 
 fn spooled_refusal(site: &str) -> Refusal {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{Attachment, ErrorReason, GetTranscriptRequest, Refusal};
-use requests::errors::{exhausted, field_invalid, no_routing_config, not_found, refusal};
+use requests::errors::{
+    exhausted, field_invalid, is_permanent, no_routing_config, not_found, refusal,
+};
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataClass, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan,
@@ -332,7 +334,7 @@ impl Attachments {
         loop {
             let page = match self.context.api.call_as_system(&request).await {
                 Ok(page) => page,
-                Err(refused) if service_kit::is_transient(&refused) => return Err(refused),
+                Err(refused) if !is_permanent(&refused) => return Err(refused),
                 Err(_) => return Ok(sent),
             };
             for item in page.items {

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use proto_api::v1::{ListConversationsRequest, Refusal};
 use records::Record;
+use requests::errors::is_permanent;
 use service_kit::{
     Address, DAY_MS, DataClass, Entity, FeedEvent, Registry, Retention, Snapshot, Stored, Timer,
-    Transaction, Worker, WorkerBacklog, is_transient,
+    Transaction, Worker, WorkerBacklog,
 };
 
 use crate::Attachments;
@@ -82,7 +83,7 @@ impl Timer for Claims {
         let context = &self.0.context;
         let found = match context.api.conversation_as_system(&due.value.id()).await {
             Ok(found) => Some(found),
-            Err(refused) if is_transient(&refused) => return Err(refused),
+            Err(refused) if !is_permanent(&refused) => return Err(refused),
             Err(_) => None,
         };
         if let Some(conversation) = found {
@@ -129,7 +130,7 @@ impl Expiry {
         };
         let open = match list.await {
             Ok(listed) => listed.conversations,
-            Err(refused) if is_transient(&refused) => return Err(refused),
+            Err(refused) if !is_permanent(&refused) => return Err(refused),
             Err(_) => return Ok(false),
         };
         for other in open {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{already_exists, field_invalid, not_found, refusal};
+use requests::errors::{already_exists, field_invalid, is_transient, not_found, refusal};
 use ring::hmac;
 use service_kit::{CONTROL_GROUP, Entity as _, Transaction};
 
@@ -146,7 +146,7 @@ async fn create(
         auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
     // The key exists now, so a retryable failure must not claim that nothing was applied.
     let revision = match add_secret(auth, (&key.name, &id), &hash).await {
-        Err(refused) if refused.retry_after_ms > 0 => Err(requests::errors::outcome_unknown()),
+        Err(refused) if is_transient(&refused) => Err(requests::errors::outcome_unknown()),
         result => result,
     }?;
     let encoded = jwt::encode([hint(auth, revision), secret.to_vec()].concat());

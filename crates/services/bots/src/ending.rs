@@ -21,15 +21,15 @@ use crate::intent::{self, Intent};
 use crate::model::INPUT_BYTES_MAX;
 use crate::stored::{Reason, Session, Stage};
 use crate::texts::{self, join};
-use crate::turn::is_permanent;
+use crate::turn::needs_fallback;
 
 /// How long a ticket may take before the conversation is queued instead.
 const TICKET_WAIT: Duration = Duration::from_secs(3);
 
 /// Ignores a refusal that must not stop a handoff, such as that of a full conversation.
-fn unless_permanent(result: Result<(), Refusal>) -> Result<(), Refusal> {
+fn skip_if_refused(result: Result<(), Refusal>) -> Result<(), Refusal> {
     match result {
-        Err(refused) if is_permanent(&refused) => Ok(()),
+        Err(refused) if needs_fallback(&refused) => Ok(()),
         other => other,
     }
 }
@@ -110,7 +110,7 @@ impl Service {
         };
         let writing = note.into_iter().chain(reply).map(|action| {
             let acting = act(action, Transaction::default());
-            async move { unless_permanent(acting.await) }
+            async move { skip_if_refused(acting.await) }
         });
         try_join_all(writing).await?;
         if stage == Stage::ToClosedQueue {
@@ -118,7 +118,7 @@ impl Service {
                 conversation_id: conversation.conversation_id.clone(),
                 request_id: "bot-keep-waiting".to_owned(),
             };
-            unless_permanent(self.context.api.call_as_system(&request).await.map(drop))?;
+            skip_if_refused(self.context.api.call_as_system(&request).await.map(drop))?;
         }
         let mut writes = Transaction::default();
         if let Some(event) = event(conversation, &session, &ticket) {

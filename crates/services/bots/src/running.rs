@@ -17,7 +17,7 @@ use crate::model::Dialogue;
 use crate::procedures::Denial;
 use crate::request::Offer;
 use crate::stored::{Proposal, Run, Session, Stage};
-use crate::turn::{Turn, is_overtaken, is_permanent};
+use crate::turn::{Turn, is_overtaken, needs_fallback};
 use crate::v1::Bot;
 
 /// How long after their message a customer is notified that the call is still running.
@@ -111,7 +111,7 @@ impl Service {
         match self.with_patience(cell, turn, &session.language, starting).await {
             Ok(run) => Ok(Ok(Some(run))),
             // A full store must not keep the customer from the queue.
-            Err(refused) if is_permanent(&refused) => {
+            Err(refused) if needs_fallback(&refused) => {
                 match self.context.store.get::<Run>(cell, &run_id).await? {
                     None => Ok(Err(Denial::Unavailable("the run cannot be stored"))),
                     Some(_) => Err(refused),

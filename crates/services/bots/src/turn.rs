@@ -13,7 +13,7 @@ use proto_api::v1::{
 use proto_internal::raft::v1::BotActionRequest;
 use proto_internal::raft::v1::bot_action_request::Action;
 use records::Record;
-use requests::errors::refusal;
+use requests::errors::{is_conversation_gone, is_transient, refusal};
 use service_kit::{Entity, RetryPolicy, Stored, Timer, Transaction};
 
 use crate::Service;
@@ -78,10 +78,10 @@ pub(crate) fn is_overtaken(refused: &Refusal) -> bool {
     matches!(refused.reason(), Conflict | ConversationClosed | StaleOwnerEpoch)
 }
 
-/// Returns true if a retry would be refused in the same way.
-pub(crate) fn is_permanent(refused: &Refusal) -> bool {
-    let is_unknown = refused.reason() == ErrorReason::OutcomeUnknown;
-    refused.retry_after_ms == 0 && !is_unknown && !is_overtaken(refused)
+/// Returns true if the bot must do without a refused action. A customer is waiting, so this includes
+/// a refusal that passes eventually, such as that of a full store.
+pub(crate) fn needs_fallback(refused: &Refusal) -> bool {
+    !is_transient(refused) && !is_overtaken(refused)
 }
 
 fn idle_at_ms(session: &Session) -> u64 {
@@ -105,16 +105,13 @@ impl Timer for Service {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        use ErrorReason::{ConversationLost, ConversationNotFound};
         let wakeup = Stored::<Wakeup>::decode(due)?;
         let id = &wakeup.value.conversation_id;
         let next_ms = match self.serve(cell, id).await {
             Ok(next_ms) => next_ms,
-            Err(refusal) if matches!(refusal.reason(), ConversationNotFound | ConversationLost) => {
-                None
-            }
+            Err(refusal) if is_conversation_gone(&refusal) => None,
             Err(refusal) if is_overtaken(&refusal) => Some(self.context.now_ms() + POLL_MS),
-            Err(refusal) if is_permanent(&refusal) => {
+            Err(refusal) if needs_fallback(&refusal) => {
                 let reason = refusal.reason().as_str_name();
                 tracing::warn!(conversation = id, reason, "a bot cannot act, and will retry");
                 Some(BLOCKED_RETRY.due_ms(1, self.context.now_ms()))
@@ -309,7 +306,7 @@ impl Service {
             let read = (&turn.conversation, turn.sequence);
             match self.act(cell, read, action, writes).await {
                 // The conversation or the store is full.
-                Err(refused) if is_permanent(&refused) => dialogue.leave(Reason::BotFailed),
+                Err(refused) if needs_fallback(&refused) => dialogue.leave(Reason::BotFailed),
                 sent => return sent.map(|()| self.metrics.count_reply()),
             };
         }

@@ -3,8 +3,9 @@
 //! Invariant: a callback has index keys and a timer while its conversation is open, and an expiry
 //! afterward.
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use records::Record;
+use requests::errors::is_conversation_gone;
 use serde_json::{Value, json};
 use service_kit::{
     DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, ServiceContext, Snapshot, Stored,
@@ -120,7 +121,7 @@ impl Timer for Lifecycle {
         let mut callback = read.value.clone();
         let is_over = match self.0.api.conversation_as_system(&callback.conversation_id).await {
             Ok(found) => has_ended(found.state()),
-            Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => true,
+            Err(refused) if is_conversation_gone(&refused) => true,
             Err(refused) => return Err(refused),
         };
         let now_ms = self.0.env.clock.now_ms();

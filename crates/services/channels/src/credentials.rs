@@ -14,9 +14,9 @@ use channel_adapter::{
 };
 use channel_mail::{SearchableMail, searchable};
 use proto_api::v1::Refusal;
+use requests::errors::is_permanent;
 use service_kit::{Credential, ServiceContext, locales};
 
-use crate::inbound::is_permanent;
 use crate::masking::mask_text;
 use crate::service::Service;
 use crate::stored::Outgoing;

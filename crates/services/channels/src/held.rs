@@ -15,14 +15,13 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::disk_room::headroom_step_bytes;
-use requests::errors::refusal;
+use requests::errors::{is_permanent, refusal};
 use service_kit::{
     Address, Entity as _, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer, Transaction,
     truncate,
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::inbound::is_permanent;
 use crate::inbound_files::{FileFailure, NOT_DOWNLOADED, NewFile, refusal_remark, shown_name};
 use crate::model::{hash, identity_id};
 use crate::rules::{RETRY, millis};

@@ -14,6 +14,7 @@ use channel_adapter::{Event, InboundMessage};
 use futures::StreamExt as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
+use requests::errors::{is_conversation_over, is_leader_unavailable, is_permanent};
 use requests::{normalize, validate};
 use service_kit::{
     Envelope, Headroom, IdentityDoubt, Thread, Transaction, locate_conversation, not_allowed,
@@ -31,36 +32,6 @@ use crate::tokens::answers_staff_mail;
 const LANES_IN_FLIGHT: usize = 32;
 /// The same for a mailbox. It is higher because a mail's files need no memory for a download.
 const MAIL_LANES_IN_FLIGHT: usize = 64;
-
-/// Returns true if repeating the call can never succeed.
-pub(crate) fn is_permanent(refused: &Refusal) -> bool {
-    use ErrorReason as R;
-    let is_about_the_message = matches!(
-        refused.reason(),
-        R::AccountNotFound
-            | R::ConversationClosed
-            | R::FieldInvalid
-            | R::MessageEmpty
-            | R::MessageMalformed
-            | R::MessageTooLarge
-            | R::NotAllowed
-            | R::WrongState
-    );
-    is_about_the_message && refused.retry_after_ms == 0
-}
-
-pub(crate) fn has_no_leader(refused: &Refusal) -> bool {
-    use ErrorReason as R;
-    matches!(refused.reason(), R::NotLeader | R::QuorumLost | R::OutcomeUnknown)
-}
-
-fn has_ended(refused: &Refusal) -> bool {
-    use ErrorReason as R;
-    matches!(
-        refused.reason(),
-        R::ConversationClosed | R::ConversationNotFound | R::ConversationLost | R::WrongState
-    )
-}
 
 /// Returns true if `Open` may succeed without the ticket's agent or queue.
 fn is_about_preference(refused: &Refusal) -> bool {
@@ -339,7 +310,7 @@ impl Service {
         }
         match self.submit(&request, for_spool.as_ref(), incoming, cell, records).await {
             Ok(()) => Ok(Some(cell)),
-            Err(refused) if has_ended(&refused) => Ok(None),
+            Err(refused) if is_conversation_over(&refused) => Ok(None),
             Err(refused) => Err(refused),
         }
     }
@@ -460,7 +431,7 @@ impl Service {
         let Err(refused) = api.call_as_system_with_writes(request, attached).await else {
             return Ok(());
         };
-        if !has_no_leader(&refused)
+        if !is_leader_unavailable(&refused)
             || self.casts_doubt(incoming)
             || self.connect(&incoming.account).await?.limits.polls
         {

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use channel_adapter::{FileContent, InboundFile, InboundMessage, ProviderError};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
+use requests::errors::{is_leader_unavailable, is_transient};
 use requests::limits::SHORT_BYTES_MAX;
-use service_kit::{Address, RetryPolicy, is_transient, truncate};
+use service_kit::{Address, RetryPolicy, truncate};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::compose::KEPT_BYTES_MAX;
-use crate::inbound::has_no_leader;
 use crate::relay::from_refusal;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
@@ -150,7 +150,7 @@ impl Service {
             let stored = files.put_mail(owner, name, bytes.clone()).await;
             failures += 1;
             match stored {
-                Err(refused) if has_no_leader(&refused) => return Err(refused),
+                Err(refused) if is_leader_unavailable(&refused) => return Err(refused),
                 Err(refused) if is_transient(&refused) && !ATTEMPTS.is_exhausted(failures) => {
                     sleep(ATTEMPTS.delay(failures)).await;
                 }

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::CONTROL_GROUP;
+use requests::errors::is_leader_unavailable;
 use service_kit::{
     Entity as _, Order, ProblemSource, Quota, Scan, Snapshot, Transaction, group_name,
 };
 use tokio::time::{Instant, sleep};
 
 use crate::held::{used_bytes, waiting_key};
-use crate::inbound::has_no_leader;
 use crate::model::pending_key;
 use crate::service::Service;
 use crate::stored::{Account, Held, InboundBacklog, Wake};
@@ -58,7 +58,9 @@ impl Service {
     pub(crate) fn note_inbound_result(&self, account: &str, result: &Result<(), Refusal>) {
         let refusal = match result {
             Ok(()) => None,
-            Err(refused) if has_no_leader(refused) || refused.reason() == ErrorReason::Conflict => {
+            Err(refused)
+                if is_leader_unavailable(refused) || refused.reason() == ErrorReason::Conflict =>
+            {
                 return;
             }
             Err(refused) => Some((refused.message.clone(), Instant::now())),

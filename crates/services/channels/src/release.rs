@@ -11,12 +11,11 @@ use channel_adapter::{Event, ProviderError};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use records::Record;
-use requests::errors::{internal, refusal};
+use requests::errors::{internal, is_permanent, refusal};
 use service_kit::{
     Address, Entity as _, RetryPolicy, Stored, Timer, Transaction, not_allowed, truncate,
 };
 
-use crate::inbound::is_permanent;
 use crate::inbound_files::ORIGINAL_NAME;
 use crate::model::identity;
 use crate::reports::REASON_BYTES_MAX;

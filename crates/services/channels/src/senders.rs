@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use channel_adapter::{Consent, InboundMessage, Mailbox};
 use proto_api::v1::Refusal;
+use requests::errors::is_transient;
 use requests::validate;
-use service_kit::{Address, Entity as _, Stored, Thread, Timer, Transaction, is_transient};
+use service_kit::{Address, Entity as _, Stored, Thread, Timer, Transaction};
 use tokio::time::timeout;
 
 use crate::failover::SKEW_MS;

@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use proto_api::v1::{ConversationState, PostNoticeRequest, Refusal};
 use records::Record;
-use service_kit::{
-    Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker, is_transient,
-};
+use requests::errors::is_transient;
+use service_kit::{Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker};
 
 use crate::stored::HoldingCheck;
 use crate::v1::RegionProfile;

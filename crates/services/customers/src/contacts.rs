@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use proto_api::v1::{ConversationSummary, Refusal};
 use records::Record;
+use requests::errors::is_transient;
 use service_kit::{
     Address, DAY_MS, DataClass, Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction,
     Worker, event_fact, retry_on_conflict,
@@ -213,9 +214,9 @@ impl Timer for ContactTimer {
             let conversation = self.0.context.api.conversation_as_system(&conversation_id).await?;
             self.0.profile_for(&conversation).await
         };
-        // After a permanent failure, such as a full store, `GetCustomer` creates the profile.
+        // After a lasting failure, such as a full store, `GetCustomer` creates the profile.
         if let Err(refused) = create.await
-            && refused.retry_after_ms > 0
+            && is_transient(&refused)
         {
             return Err(refused);
         }

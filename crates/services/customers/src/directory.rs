@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
-use requests::errors::{RefusalExt as _, already_exists, outcome_unknown, refusal};
+use requests::errors::{RefusalExt as _, already_exists, is_transient, outcome_unknown, refusal};
 use requests::{customer_records, limits};
 use service_kit::{Address, DAY_MS, Entity as _, Stored, Timer, Transaction};
 use tokio::time::timeout;
@@ -72,9 +72,7 @@ impl Service {
         let cell = cell_of(id)?;
         match store.get(cell, id).await {
             // The cell does not exist or was abandoned.
-            Err(refused) if refused.retry_after_ms == 0 && !store.groups().contains(&cell) => {
-                Ok(None)
-            }
+            Err(refused) if !is_transient(&refused) && !store.groups().contains(&cell) => Ok(None),
             found => found,
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use csv::StringRecord;
 use futures::stream::{self, StreamExt as _};
 use proto_api::v1::Refusal;
-use requests::errors::field_invalid;
+use requests::errors::{field_invalid, is_transient};
 use requests::validate;
 use service_kit::Address;
 
@@ -185,7 +185,7 @@ async fn import(
                     response.errors.push(error(row.line, message));
                 }
             },
-            Err(refused) if refused.retry_after_ms > 0 => return Err(refused),
+            Err(refused) if is_transient(&refused) => return Err(refused),
             Err(refused) => response.errors.push(error(row.line, refused.message)),
         }
     }

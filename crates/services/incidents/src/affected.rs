@@ -14,12 +14,12 @@ use proto_api::v1::{
     PostNoticeRequest, Refusal,
 };
 use records::Record;
-use requests::errors::outcome_unknown;
+use requests::errors::{is_transient, outcome_unknown};
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
     Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, HOUR_MS, MINUTE_MS,
-    PersonalData, Scan, Snapshot, Stored, Timer, Transaction, is_transient, locales,
+    PersonalData, Scan, Snapshot, Stored, Timer, Transaction, locales,
 };
 
 use crate::notices::{self, Shown};

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
-use requests::errors::{field_invalid, internal, not_found, permission_denied};
+use requests::errors::{field_invalid, internal, is_permanent, not_found, permission_denied};
 use service_kit::{
     Address, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage,
     Purpose, RetryPolicy, Scan, Stored, Timer, Transaction, is_unlimited, not_allowed, principal,
@@ -197,10 +197,6 @@ impl Reporting {
     }
 }
 
-fn is_final(refused: &Refusal) -> bool {
-    matches!(refused.reason(), ErrorReason::NotAllowed | ErrorReason::FieldInvalid)
-}
-
 async fn list(
     service: &Reporting,
     call: &ForwardCall,
@@ -328,7 +324,7 @@ impl Timer for Sender {
         let mut next = due.value.clone();
         let now_ms = self.0.context.now_ms();
         let is_recent = !RETRY.has_expired(next.period_end_wall_ms, now_ms);
-        match failure.as_ref().is_some_and(|refusal| !is_final(refusal)) && is_recent {
+        match failure.as_ref().is_some_and(|refusal| !is_permanent(refusal)) && is_recent {
             true => next.due_wall_ms = RETRY.due_ms(1, now_ms),
             // After a long outage, the periods that ended during it are skipped.
             false => {

@@ -142,7 +142,7 @@ pub use requests::visibility::{
     AgentVisibility, RequestFacts, account_config, agent_profile, allows, is_unlimited,
     manages_agent, may_see, queue_config, sees_everything,
 };
-pub use retry::{RetryPolicy, is_transient};
+pub use retry::RetryPolicy;
 pub use runner::{METRICS, Runner, Timer, Worker};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};

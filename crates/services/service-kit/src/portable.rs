@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::limits::TXN_BYTES_MAX;
+use requests::errors::{is_permanent, is_transient};
 use serde::{Deserialize, Serialize};
 
 use crate::{Address, Store, Transaction, contended};
@@ -363,20 +364,10 @@ impl Outcome {
 /// # Errors
 /// Returns any other refusal.
 pub fn permanent_problem(refused: Refusal) -> Result<String, Refusal> {
-    let is_about_item = matches!(
-        refused.reason(),
-        ErrorReason::AccountNotFound
-            | ErrorReason::FieldInvalid
-            | ErrorReason::MessageEmpty
-            | ErrorReason::MessageTooLarge
-            | ErrorReason::NotAllowed
-            | ErrorReason::NotFound
-            | ErrorReason::ResourceExhausted
-    );
-    match is_about_item && refused.retry_after_ms == 0 {
-        true => Ok(refused.message),
-        false => Err(refused),
-    }
+    // An import skips an item that exceeds a fixed limit, such as the number of canned replies.
+    let exceeds_limit =
+        refused.reason() == ErrorReason::ResourceExhausted && !is_transient(&refused);
+    if is_permanent(&refused) || exceeds_limit { Ok(refused.message) } else { Err(refused) }
 }
 
 /// The import that a batch of items belongs to.

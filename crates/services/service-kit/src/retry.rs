@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use proto_api::v1::{ErrorReason, Refusal};
-
 /// A retry schedule and its limits. Without a limit, work is retried until it succeeds.
 #[derive(Debug, Clone, Copy)]
 pub struct RetryPolicy {
@@ -80,11 +78,4 @@ impl RetryPolicy {
     pub fn has_expired(&self, started_ms: u64, now_ms: u64) -> bool {
         now_ms.saturating_sub(started_ms) >= self.window_ms
     }
-}
-
-/// Returns true if the refused call may succeed when it is repeated.
-pub fn is_transient(refused: &Refusal) -> bool {
-    use ErrorReason::{NodeUnreachable, OutcomeUnknown, QuorumLost};
-    refused.retry_after_ms > 0
-        || matches!(refused.reason(), NodeUnreachable | OutcomeUnknown | QuorumLost)
 }

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use proto_api::v1::ErrorReason;
-use requests::errors::{not_leader, refusal};
-
-use crate::{RetryPolicy, is_transient};
+use crate::RetryPolicy;
 
 const FAILURES: [u32; 6] = [0, 1, 2, 3, 4, u32::MAX];
 
@@ -41,11 +38,4 @@ fn work_is_given_up_only_at_a_limit() {
     let limited = unlimited.with_attempts(3).with_window_ms(50);
     assert_eq!([2, 3].map(|failures| limited.is_exhausted(failures)), [false, true]);
     assert_eq!([0, 149, 150].map(|now_ms| limited.has_expired(100, now_ms)), [false, false, true]);
-}
-
-#[test]
-fn refusal_is_transient_if_it_has_a_hint_or_the_cluster_did_not_answer() {
-    assert!(is_transient(&not_leader(None)));
-    assert!(is_transient(&refusal(ErrorReason::OutcomeUnknown, "no answer")));
-    assert!(!is_transient(&refusal(ErrorReason::NotAllowed, "never")));
 }

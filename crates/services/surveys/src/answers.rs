@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto_api::v1::{ConversationSummary, ErrorReason, RateRequest, Refusal, ServedBy};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
-use requests::errors::{RefusalExt as _, not_found, refusal};
+use requests::errors::{RefusalExt as _, is_conversation_gone, not_found, refusal};
 use requests::limits::RETRY_BUSY_MS;
 use service_kit::{Entity as _, Stored, Transaction, has_ended};
 
@@ -94,7 +94,7 @@ impl Surveys {
     ) -> Result<Option<Survey>, Refusal> {
         let found = match self.context.api.conversation_as_system(id).await {
             Ok(found) => Some(found),
-            Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => None,
+            Err(refused) if is_conversation_gone(&refused) => None,
             Err(refused) => return Err(refused),
         };
         let Some(found) = found.filter(|found| has_ended(found.state()) && !found.synthetic) else {

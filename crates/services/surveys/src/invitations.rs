@@ -3,9 +3,10 @@
 //! Invariant: a ticket has at most one invitation, however often it is resolved.
 
 use proto_api::v1::{ConversationSummary, Refusal};
+use requests::errors::is_transient;
 use service_kit::{
     DAY_MS, HOUR_MS, OutboxMessage, Purpose, TicketSummary, Transaction, has_ended, is_built_in,
-    is_transient, locales,
+    locales,
 };
 
 use crate::model::{self, OPEN_MS};

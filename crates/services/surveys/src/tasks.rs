@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use records::Record;
+use requests::errors::is_permanent;
 use service_kit::{
     Entity as _, FeedEvent, NewTicket, Registry, Snapshot, Stored, TicketOrigin, Timer,
     Transaction, Worker,
@@ -199,10 +200,8 @@ impl Surveys {
             let ticket_id = &survey.follow_up_ticket_id;
             let request_id = format!("survey/{ticket_id}");
             // A ticket that is merged or deleted takes no comment. The list of surveys still has it.
-            let is_final =
-                |reason| matches!(reason, ErrorReason::NotAllowed | ErrorReason::NotFound);
             match tickets.comment(&request_id, ticket_id, &text).await {
-                Err(refused) if !is_final(refused.reason()) => return Err(refused),
+                Err(refused) if !is_permanent(&refused) => return Err(refused),
                 _ => {}
             }
         }

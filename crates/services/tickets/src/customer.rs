@@ -10,14 +10,13 @@ use std::collections::BTreeSet;
 use futures::future::try_join_all;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::not_found;
+use requests::errors::{is_conversation_gone, not_found};
 use service_kit::{Address, Entity as _, Scan, ask_groups, principal, require};
 
 use crate::edit::{Actor, Edit};
 use crate::link::Located;
 use crate::list::{ENTRIES_PER_PAGE, Selection, merge};
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::sync::is_gone;
 use crate::v1::{self, TicketChannel, TicketStatus};
 use crate::{Service, Shared};
 
@@ -125,7 +124,7 @@ impl Service {
         caller: &Principal,
     ) -> Result<Option<Located>, Refusal> {
         let id = match self.sync(conversation_id).await {
-            Err(refused) if is_gone(&refused) => None,
+            Err(refused) if is_conversation_gone(&refused) => None,
             synced => synced?.ticket_id,
         };
         let Some(id) = id else {

@@ -15,14 +15,14 @@ use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
-    REASON_HEADER, exhausted, field_invalid, not_found, permission_denied, reason_text, refusal,
+    REASON_HEADER, exhausted, field_invalid, is_permanent, is_transient, not_found,
+    permission_denied, reason_text, refusal,
 };
 use serde_json::json;
 use service_kit::{Address, Entity as _, MINUTE_MS, not_allowed, principal, require};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::jobs::is_permanent;
 use crate::stored::{EntryRecord, Owner, UploadGrant};
 use crate::v1::{self, Ticket, TicketAttachment};
 use crate::{Service, Shared};
@@ -183,7 +183,7 @@ async fn upload(
         Err(refused) => refused,
     };
     let (status, code) = match refused.reason() {
-        _ if refused.retry_after_ms > 0 => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+        _ if is_transient(&refused) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
         ErrorReason::PermissionDenied => (StatusCode::FORBIDDEN, "permission_denied"),
         _ => (StatusCode::BAD_REQUEST, "invalid_argument"),
     };

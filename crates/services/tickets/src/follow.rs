@@ -11,11 +11,11 @@ use proto_api::v1::{
     SupervisorServiceTransferConversationRequest,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, refusal};
+use requests::errors::{internal, is_target_unavailable, is_transient, refusal};
 use requests::validate;
 use service_kit::{
-    CELL_WAIT, Entity as _, IdentityDoubt, Transaction, contended, is_transient,
-    locate_conversation, not_allowed, principal,
+    CELL_WAIT, Entity as _, IdentityDoubt, Transaction, contended, locate_conversation,
+    not_allowed, principal,
 };
 use types::ids::ATTACHMENTS_MAX;
 
@@ -45,14 +45,7 @@ impl Attention {
 
 /// Returns true if the engine has decided against a request, as opposed to not answering it.
 fn is_declined(refused: &Refusal) -> bool {
-    use ErrorReason::{
-        AgentAtCapacity, AgentNotReady, AgentUnreachable, QueueClosed, QueueFull, QueuePaused,
-    };
-    let is_unavailable = matches!(
-        refused.reason(),
-        AgentAtCapacity | AgentNotReady | AgentUnreachable | QueueClosed | QueueFull | QueuePaused
-    );
-    is_unavailable || !is_transient(refused)
+    is_target_unavailable(refused) || !is_transient(refused)
 }
 
 /// Returns whether the engine has accepted a request, or the failure to ask it.

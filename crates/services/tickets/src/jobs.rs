@@ -4,8 +4,9 @@
 //! jobs. A job's timer runs it until it succeeds, possibly more than once, so every job is idempotent.
 
 use futures::stream::{self, StreamExt as _};
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use records::Record;
+use requests::errors::is_permanent;
 use service_kit::{
     CONTROL_GROUP, Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, RetryPolicy, Scan, Snapshot,
     Stored, Timer, Transaction, Worker, event_fact,
@@ -26,20 +27,6 @@ use crate::v1::{
 use crate::{Shared, rescan, restate};
 
 pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
-
-/// Returns true if repeating the refused call cannot help.
-pub(crate) fn is_permanent(refused: &Refusal) -> bool {
-    use ErrorReason::*;
-    let reasons = [
-        NotFound,
-        NotAllowed,
-        FieldInvalid,
-        AccountNotFound,
-        ConversationNotFound,
-        ConversationLost,
-    ];
-    refused.retry_after_ms == 0 && reasons.contains(&refused.reason())
-}
 
 pub(crate) struct Jobs(pub(crate) Shared);
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use mutants::mutant;
 use proto_api::v1::Refusal;
 use records::Record;
+use requests::errors::is_permanent;
 use serde_json::{Value, json};
 use service_kit::erasures::IdentitySearch;
 use service_kit::{
@@ -17,7 +18,6 @@ use crate::edit::{Actor, Edit};
 use crate::entities::{
     Dimension, customer_key, envelope_id, owner_key, parts_prefix, recipient_key, sender_key,
 };
-use crate::jobs::is_permanent;
 use crate::model::label;
 use crate::stored::{
     EntryRecord, EnvelopeRecord, LatestTicket, MergeCursor, Notification, Payouts, ReplyAddress,

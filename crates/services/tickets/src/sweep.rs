@@ -9,12 +9,13 @@ use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use proto_api::v1::{Principal, Refusal};
 use records::Record;
+use requests::errors::is_permanent;
 use service_kit::{Entity as _, Order, Scan, Stored, Timer, Transaction};
 
 use crate::Shared;
 use crate::edit::{Actor, Edit};
 use crate::entities::{Dimension, spam_key};
-use crate::jobs::{RETRY, is_permanent};
+use crate::jobs::RETRY;
 use crate::model::ACTIVE;
 use crate::spam::can_be_spam;
 use crate::stored::{BlockRecord, BlockSweep, TicketRecord};

@@ -14,7 +14,7 @@ use proto_api::v1::{
 };
 use records::Record;
 use requests::customer_records::identity_id;
-use requests::errors::not_found;
+use requests::errors::{is_conversation_gone, not_found};
 use service_kit::erasures::Tombstone;
 use service_kit::{
     Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Order, Scan, Stored, Timer,
@@ -66,11 +66,6 @@ pub(crate) fn wake_for(entry: &FeedEvent) -> Option<Wake> {
     })
 }
 
-/// Returns true if a conversation is erased, has outlived its retention, or is lost.
-pub(crate) fn is_gone(refused: &Refusal) -> bool {
-    matches!(refused.reason(), ErrorReason::ConversationNotFound | ErrorReason::ConversationLost)
-}
-
 /// The timer of [`Wake`].
 pub(crate) struct Waker(pub(crate) Shared);
 
@@ -90,7 +85,7 @@ impl Timer for Waker {
         let mut writes = Transaction::default();
         match self.0.run_sync(id, Options { wake: Some(&due), ..Options::default() }).await {
             Ok(synced) if synced.has_deleted_wake => return Ok(()),
-            Err(refused) if !is_gone(&refused) => {
+            Err(refused) if !is_conversation_gone(&refused) => {
                 let now_ms = self.0.context.now_ms();
                 let due_wall_ms = RETRY.due_by_age_ms(due.value.woken_wall_ms, now_ms);
                 writes.update(&due, &Wake { due_wall_ms, ..due.value.clone() })
@@ -147,7 +142,7 @@ impl Service {
     /// Brings a conversation's ticket up to date.
     ///
     /// # Errors
-    /// Returns a refusal for which [`is_gone`] holds, or a failure to reach a cell.
+    /// Returns a refusal for which [`is_conversation_gone`] holds, or a failure to reach a cell.
     pub(crate) async fn sync(&self, conversation_id: &str) -> Result<Synced, Refusal> {
         self.run_sync(conversation_id, Options::default()).await
     }
@@ -158,7 +153,7 @@ impl Service {
         let options = Options { is_forced: true, ..Options::default() };
         match self.run_sync(conversation_id, options).await {
             Ok(synced) => Ok(synced.ticket_id),
-            Err(refused) if is_gone(&refused) => Ok(None),
+            Err(refused) if is_conversation_gone(&refused) => Ok(None),
             Err(refused) => Err(refused),
         }
     }
@@ -199,7 +194,7 @@ impl Service {
         require(request.ticket_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
         let missing = || not_found(TicketRecord::KIND, &request.conversation_id);
         let id = match self.requested_ticket(request).await {
-            Err(refused) if is_gone(&refused) => None,
+            Err(refused) if is_conversation_gone(&refused) => None,
             found => found?,
         };
         match self.visible(&id.ok_or_else(missing)?, caller).await {
@@ -234,7 +229,7 @@ impl Service {
         match self.sync(conversation_id).await {
             Ok(synced) if has_ended(synced.conversation.state()) => Ok(None),
             Ok(synced) => Ok(Some(synced.conversation)),
-            Err(refused) if is_gone(&refused) => {
+            Err(refused) if is_conversation_gone(&refused) => {
                 let forget = |edit: &mut Edit| Ok(edit.forget(conversation_id));
                 self.change_as(Actor::system(), ticket_id, forget).await.map(|()| None)
             }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
+use requests::errors::is_transient;
 use requests::limits::SHORT_BYTES_MAX;
 use service_kit::block_list::Blocked;
 use service_kit::{Headroom, ServiceContext, Transaction, one_line, short_hash};
@@ -75,7 +76,7 @@ pub(crate) async fn admit(
     writes.create(&call).use_headroom(Headroom::Traffic);
     match context.store.commit(home, writes).await {
         Ok(_) => Ok(ari.set_call_id(&channel.id, &call.id).await?),
-        Err(refused) if service_kit::is_transient(&refused) => Err(refused),
+        Err(refused) if is_transient(&refused) => Err(refused),
         Err(refused) => {
             // This lets the carrier try another site.
             ari.hang_up(&channel.id, Rejection::Congestion).await?;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use proto_api::v1::{OpenRequest, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::{ServiceContext, is_transient, principal, require, short_hash};
+use requests::errors::is_transient;
+use service_kit::{ServiceContext, principal, require, short_hash};
 use tokio::sync::OnceCell;
 
 use crate::call::cell_of;

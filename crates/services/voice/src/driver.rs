@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::requests::errors::is_conversation_gone;
 use parking_lot::Mutex;
-use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Refusal};
+use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
 use service_kit::{Entity as _, Order, Scan, ServiceContext, Stored, Transaction, has_ended};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -344,18 +345,15 @@ impl Driver {
 
     /// Reads a conversation. One that no longer exists counts as closed.
     async fn conversation(&self, id: &str) -> Result<ConversationSummary, Refusal> {
-        use ErrorReason::{ConversationLost, ConversationNotFound};
         if id.is_empty() {
             return Ok(ConversationSummary::default());
         }
         match self.context().api.conversation_as_system(id).await {
-            Err(refused) if matches!(refused.reason(), ConversationNotFound | ConversationLost) => {
-                Ok(ConversationSummary {
-                    conversation_id: id.to_owned(),
-                    state: ConversationState::Closed.into(),
-                    ..ConversationSummary::default()
-                })
-            }
+            Err(refused) if is_conversation_gone(&refused) => Ok(ConversationSummary {
+                conversation_id: id.to_owned(),
+                state: ConversationState::Closed.into(),
+                ..ConversationSummary::default()
+            }),
             read => read,
         }
     }

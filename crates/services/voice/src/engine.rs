@@ -1,13 +1,14 @@
 //! Sends a call's requests to the ACD, with the system's rights.
 
+use ::requests::errors::{is_conversation_over, is_transient};
 use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
 use proto_api::v1::{
     CloseConversationRequest, CloseRequest, ConversationState, ConversationSummary,
-    EndConversationRequest, ErrorReason, HoldConversationRequest, KeepWaitingRequest, OpenRequest,
+    EndConversationRequest, HoldConversationRequest, KeepWaitingRequest, OpenRequest,
     PickConversationRequest, Refusal, RequeueConversationRequest, ResumeConversationRequest,
     SupervisorServiceTransferConversationRequest,
 };
-use service_kit::{ServiceContext, is_transient, short_hash};
+use service_kit::{ServiceContext, short_hash};
 
 use crate::flow::Facts;
 use crate::flow::requests::{self, Request};
@@ -111,17 +112,16 @@ pub(crate) async fn pick(
 
 /// Ends a conversation that has served its purpose, unless it is over.
 pub(crate) async fn end(context: &ServiceContext, conversation_id: &str) -> Result<(), Refusal> {
-    use ErrorReason::{ConversationClosed, ConversationLost, ConversationNotFound, WrongState};
     let request = EndConversationRequest {
         conversation_id: conversation_id.to_owned(),
         request_id: context.env.random.uuid(),
         reason: "The call is over.".to_owned(),
         ..Default::default()
     };
-    context.api.call_as_system(&request).await.map(drop).or_else(|refused| match refused.reason() {
-        ConversationClosed | ConversationLost | ConversationNotFound | WrongState => Ok(()),
-        _ => Err(refused),
-    })
+    match context.api.call_as_system(&request).await {
+        Err(refused) if is_conversation_over(&refused) => Ok(()),
+        ended => ended.map(drop),
+    }
 }
 
 async fn close_as_agent(

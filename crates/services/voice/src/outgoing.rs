@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use proto_api::v1::{ConversationSummary, ErrorReason, OpenRequest, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, refusal};
+use requests::errors::{field_invalid, is_target_unavailable, is_transient, refusal};
 use requests::normalize;
 use service_kit::{
-    Address, Headroom, ServiceContext, Transaction, is_transient, not_allowed, principal,
-    short_hash,
+    Address, Headroom, ServiceContext, Transaction, not_allowed, principal, short_hash,
 };
 
 use crate::call::{call_id, call_of_consultation, current_key, owner};
@@ -150,18 +149,14 @@ async fn open(
     }
     call.source_conversation_id =
         source.map(|source| source.conversation_id.clone()).unwrap_or_default();
-    if taken.as_ref().is_err_and(|refused| !is_transient(refused) || is_unavailable(refused)) {
+    if taken.as_ref().is_err_and(|refused| !is_transient(refused) || is_target_unavailable(refused))
+    {
         engine::end(context, &call.conversation_id).await?;
         engine::resume_source(context, call).await;
     }
     // A retry with this request ID would find the conversation closed.
-    taken.map_err(|refused| match is_unavailable(&refused) {
+    taken.map_err(|refused| match is_target_unavailable(&refused) {
         true => Refusal { retry_after_ms: 0, ..refused },
         false => refused,
     })
-}
-
-fn is_unavailable(refused: &Refusal) -> bool {
-    use ErrorReason::{AgentAtCapacity, AgentNotReady, AgentUnreachable, QueuePaused};
-    matches!(refused.reason(), AgentAtCapacity | AgentNotReady | AgentUnreachable | QueuePaused)
 }

@@ -11,11 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto_api::v1::{Attachment, OpenRequest, Refusal};
 use records::Record;
-use requests::errors::internal;
+use requests::errors::{internal, is_transient};
 use service_kit::{
     Calls, DAY_MS, Entity as _, Envelope, MINUTE_MS, MessageFile, PersonalData, Registry,
-    RetryPolicy, ServiceContext, Stored, Timer, Transaction, caller_label, contended, is_transient,
-    short_hash,
+    RetryPolicy, ServiceContext, Stored, Timer, Transaction, caller_label, contended, short_hash,
 };
 
 use crate::ari::{Ari, RecordingState};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
-use requests::errors::{internal, refusal};
+use requests::errors::{internal, is_transient, refusal};
 use service_kit::{
     CONTROL_GROUP, DAY_MS, Entity as _, QueueNeed, Registry, RetryPolicy, Stored, Timer,
-    Transaction, is_transient, not_allowed,
+    Transaction, not_allowed,
 };
 use shift_planner::{Plan, Problem, Training};
 use tokio::sync::Semaphore;

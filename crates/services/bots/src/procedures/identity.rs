@@ -3,7 +3,8 @@
 //! The proof is stored when a conversation is opened. The rules here can only take it away: for an
 //! account whose senders can be forged, and for a conversation that has an [`IdentityDoubt`].
 
-use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
+use proto_api::v1::{ConversationSummary, Refusal};
+use requests::errors::is_conversation_gone;
 use service_kit::block_list::ANONYMOUS_PREFIX;
 use service_kit::{Address, IdentityDoubt, TicketSummary, locate_conversation};
 
@@ -41,11 +42,10 @@ impl Service {
 
     /// Returns true if the customer has written on a ticket, and only in verified conversations.
     pub(super) async fn is_ticket_verified(&self, ticket: &TicketSummary) -> Result<bool, Refusal> {
-        use ErrorReason::{ConversationLost, ConversationNotFound};
         let mut has_written = false;
         for id in &ticket.conversation_ids {
             let found = match self.context.api.conversation_as_system(id).await {
-                Err(gone) if matches!(gone.reason(), ConversationNotFound | ConversationLost) => {
+                Err(gone) if is_conversation_gone(&gone) => {
                     return Ok(false);
                 }
                 found => found?,

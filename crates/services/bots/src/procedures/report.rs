@@ -15,7 +15,7 @@ use telemetry::metrics::{IntCounterVec, MetricDesc, MetricKind, Registry, regist
 use super::runs::TAKEOVER_MS;
 use crate::stored::{Proof, Run};
 use crate::texts::shorten;
-use crate::turn::is_permanent;
+use crate::turn::needs_fallback;
 use crate::v1::RunState;
 use crate::{Service, fields};
 
@@ -128,7 +128,8 @@ impl Timer for Reporter {
             return self.service.finish_run(cell, &run.run_id).await.map(drop);
         }
         match self.add_to_timeline(run).await {
-            Err(refused) if is_permanent(&refused) => {
+            // The note is given up, because the audit entry must not wait for a full store.
+            Err(refused) if needs_fallback(&refused) => {
                 let reason = refused.reason().as_str_name();
                 tracing::warn!(run = run.run_id, reason, "a run cannot be added to its timeline");
             }

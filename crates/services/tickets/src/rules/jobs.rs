@@ -3,7 +3,8 @@
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use proto_api::v1::{PostNoticeRequest, Refusal};
-use service_kit::{Entity as _, Order, Purpose, Scan, Transaction, is_transient};
+use requests::errors::is_transient;
+use service_kit::{Entity as _, Order, Purpose, Scan, Transaction};
 
 use crate::Service;
 use crate::edit::{APPLIED_MAX, Actor, Edit, push_recent};

@@ -15,8 +15,9 @@ use platform::Env;
 use platform::real::Threads;
 use proto_api::v1::Refusal;
 use records::{Key, Query, Usage};
+use requests::errors::is_transient;
 use serde::{Deserialize, Serialize};
-use service_kit::{ServiceContext, Store, Transaction, is_transient};
+use service_kit::{ServiceContext, Store, Transaction};
 use tickets::testing::{ENTRY_KIND, TICKET_KIND};
 use tokio::time::{Instant, sleep, timeout};
 
