@@ -11,6 +11,7 @@ use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
 use requests::limits;
 use requests::staff_scope::StaffScope;
 use router::{AgentPlans, parse_hours};
+use time_units::HOUR_MS;
 use types::ids::AgentId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingConfig};
 
@@ -18,7 +19,6 @@ use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingC
 const WARNINGS_MAX: usize = 100;
 /// Number of weeks to check for warnings, starting with the current week.
 const WEEKS: u32 = 2;
-const HOUR_MS: u64 = 3_600_000;
 
 /// Returns warnings about too little rest between shifts and too many hours in a week. Reports only
 /// the first of each kind per shift.

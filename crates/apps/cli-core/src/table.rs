@@ -4,6 +4,7 @@
 //! rows.
 
 use comfy_table::{CellAlignment, presets};
+use time_units::DAY_MS;
 
 use crate::output::sanitize;
 
@@ -84,7 +85,7 @@ pub fn format_days_ago(day: u32, now_ms: u64) -> String {
     if day == 0 {
         return "-".to_owned();
     }
-    match (now_ms / 86_400_000).saturating_sub(u64::from(day)) {
+    match (now_ms / DAY_MS).saturating_sub(u64::from(day)) {
         0 => "today".to_owned(),
         1 => "1 day ago".to_owned(),
         days => format!("{days} days ago"),

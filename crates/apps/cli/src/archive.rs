@@ -6,7 +6,7 @@
 
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
-use cli_core::date::{self, DAY_MS};
+use cli_core::date;
 use cli_core::error::{self, CliError, Exit};
 use cli_core::json;
 use cli_core::labels::state_with_flags;
@@ -14,6 +14,7 @@ use cli_core::table::{format_duration, new_table, or_dash, pluralize, render_tab
 use client::api;
 use platform::WallClock;
 use platform::real::SystemClock;
+use time_units::DAY_MS;
 
 use crate::args::SearchArgs;
 

@@ -24,6 +24,7 @@ use client::api;
 use platform::WallClock;
 use platform::real::{SystemClock, Threads};
 use server::{DataDirectory, VerifyError};
+use time_units::HOUR_MS;
 use whatif::analysis::{
     QueueResults, RunSummary, WhatIfError, WhatIfReport, analyze_with_progress, routing_config,
 };
@@ -36,8 +37,6 @@ use crate::args::{SourceArgs, StoredBackupArgs, WhatifArgs};
 use crate::queue::format_service_level;
 use crate::{local, verify};
 
-/// One hour in milliseconds. Progress is reported once for each hour of recorded history.
-const HOUR_MS: u64 = 3_600_000;
 /// The headline above the differences between the baseline and the actual history.
 const UNRELIABLE: &str =
     "the unchanged replay is far from what really happened, so do not rely on this comparison";

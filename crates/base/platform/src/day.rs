@@ -5,8 +5,8 @@
 
 use jiff::SignedDuration;
 use jiff::civil::Date;
+use time_units::DAY_MS;
 
-const DAY_MS: u64 = 86_400_000;
 const EPOCH: Date = Date::constant(1970, 1, 1);
 
 /// Returns the UTC day that contains `wall_ms` (Unix time in milliseconds), or `None` if the day

@@ -12,6 +12,7 @@ use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use time_units::DAY_MS;
 
 use crate::trust::Admission;
 
@@ -19,8 +20,6 @@ use crate::trust::Admission;
 pub(crate) const NODE_EXTENSION: [u64; 3] = [2, 25, 7_308_619_542_871_096_443];
 /// What precedes the seed in the PKCS #8 encoding of an Ed25519 key (RFC 8410, section 7).
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
-/// The length of a day in milliseconds.
-const DAY_MS: u64 = 86_400_000;
 /// How long a CA certificate is valid, in days. It is never renewed.
 const AUTHORITY_DAYS: u32 = 100 * 365;
 /// How many days before its issue a certificate becomes valid, for peers whose clocks are behind.

@@ -5,11 +5,11 @@
 //! for the limits.
 
 use serde::Serialize;
+use time_units::MINUTE_MS;
 
 use super::agent::Agent;
 use types::ids::CellTime;
 
-const MINUTE_MS: u64 = 60_000;
 /// Number of minutes of history kept per agent: one hour plus the current minute.
 pub const MINUTES_MAX: usize = 61;
 

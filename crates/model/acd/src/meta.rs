@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::archive::ArchiveRecord;
 use super::checkpoint::{Checkpoint, Digest};
+use time_units::DAY_MS;
 use types::buckets::OwnedBuckets;
 use types::ids::{AccountId, CellId, CellTime, LogIndex, MachineVersion, RoutingConfigVersion};
 use types::routing_config::Residency;
@@ -24,7 +25,7 @@ pub const SERIES_UNSTABLE: u32 = 3;
 pub const EXTENSIONS_MAX: usize = 32;
 /// Maximum time in milliseconds by which cell time may advance to follow the wall clock after all
 /// voters restart.
-pub const RESTART_MS_MAX: u64 = 86_400_000;
+pub const RESTART_MS_MAX: u64 = DAY_MS;
 
 /// The state of a cell that does not belong to any one conversation, agent or queue.
 #[derive(Debug, Clone, PartialEq, Eq)]

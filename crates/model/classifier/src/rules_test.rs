@@ -4,6 +4,7 @@
 //! `intents_test`.
 
 use proptest::prelude::*;
+use time_units::HOUR_MS;
 
 use crate::{
     Contact, HistoryCondition, IntentPrediction, NormalizedText, PastConversation, Rule, RuleSet,
@@ -189,8 +190,6 @@ fn pattern_error_reports_column() {
     let empty = RuleSet::compile([keyword(" * ")]).unwrap_err().to_string();
     assert_eq!(empty, "rule 1: keyword \" * \" has 0 characters, expected 1 to 64");
 }
-
-const HOUR_MS: u64 = 3_600_000;
 
 /// Builds rules that match, in order: voice calls, repeat contacts, an intent and a keyword.
 fn ordered_rules() -> RuleSet {

@@ -1,9 +1,11 @@
 //! Durations that count only the time within opening hours.
 
+use time_units::DAY_MS;
+
 use crate::hours::{Hours, OpeningState};
 
 /// How far ahead [`Hours::at`] looks for the next opening or closing.
-const YEAR_MS: u64 = 365 * 86_400_000;
+const YEAR_MS: u64 = 365 * DAY_MS;
 /// The number of openings and closings that one calculation follows: more than five years with two
 /// periods a day.
 const TRANSITIONS_MAX: usize = 8_192;

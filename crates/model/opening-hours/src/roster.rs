@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use jiff::Span;
 use jiff::civil::Date;
+use time_units::HOUR_MS;
 
 use crate::hours::{Hours, OpeningState};
 use crate::zone::{add_days_to, monday_of};
@@ -23,8 +24,6 @@ const MERGED_SHIFTS_MAX: usize = 16;
 const WEEKS_MAX: u32 = 13;
 /// Number of days to search backward for the end of the previous shift.
 const LOOKBACK_DAYS: u32 = 8;
-
-const HOUR_MS: u64 = 3_600_000;
 
 /// The shift patterns assigned to each agent. `A` is the agent ID type.
 #[derive(Debug, Clone)]

@@ -7,11 +7,10 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
+use time_units::HOUR_MS;
 
 use crate::hours_test::{at, hours};
 use crate::{Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits, Zone};
-
-const HOUR_MS: u64 = 3_600_000;
 
 fn on(until: &str) -> ShiftStatus {
     ShiftStatus::On { until_ms: Some(at(until)) }

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::SignedDuration;
 use jiff::civil::{Date, Weekday};
+use time_units::MINUTE_MS;
 
-use crate::shift::{MINUTE_MS, local_date, takes_off, to_ms};
+use crate::shift::{local_date, takes_off, to_ms};
 use crate::{ActivityKind, Agent, Problem, Rule, Shift, Template, Violation};
 
 /// Returns the rules that `shifts` break, ordered by agent. The problem needs no queues.

@@ -5,10 +5,10 @@ use std::ops::Range;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
+use time_units::MINUTE_MS;
 
 use crate::{Activity, ActivityKind, BreakRule, Rules, Shift, Template};
 
-pub(crate) const MINUTE_MS: u64 = 60_000;
 /// The step between the possible starts of a break or of training, in minutes.
 pub(crate) const STEP_MINUTES: u32 = 15;
 /// The time in the night that makes a night shift, as in Article 2 of Directive 2003/88/EC.

@@ -9,6 +9,7 @@ use super::placement::{control_voters, desired_voters};
 use super::sites::Reachability;
 use super::state_test::{ControlFixture, operator, request, site};
 use super::{ControlCommand, SiteState};
+use time_units::HOUR_MS;
 use types::ids::{NodeId, SiteId};
 
 const FRA: NodeId = NodeId(1);
@@ -182,7 +183,6 @@ fn drained_within(spread_ms: u64) -> ControlFixture {
 
 #[test]
 fn absence_timer_starts_after_gradual_drain_completes() {
-    const HOUR_MS: u64 = 3_600_000;
     let (mut bench, no_nodes) = (drained_within(HOUR_MS), BTreeSet::new());
     let mut tracker = AbsenceTracker::default();
     let mut due = |now_ms| tracker.due(bench.control.state(), Some(&no_nodes), now_ms);

@@ -11,13 +11,14 @@ use super::placement::control_voters;
 use super::reply::{ControlEvent, ControlOutcome, ControlRefusal, RequestScope};
 use super::sites::{SiteFailover, SiteState};
 use super::state::{ControlState, DrainRecord, NodeRecord};
+use time_units::HOUR_MS;
 use types::fingerprint::Fingerprint;
 use types::ids::{NodeId, SiteId};
 
 /// Maximum length of a drain reason, in bytes.
 const REASON_BYTES_MAX: usize = 256;
 /// Maximum period over which clients are moved off a draining node, in milliseconds.
-const SPREAD_MS_MAX: u64 = 3_600_000;
+const SPREAD_MS_MAX: u64 = HOUR_MS;
 
 impl ControlState {
     /// Returns the drain that applies to a node, either its own or its site's.

@@ -9,6 +9,7 @@ use super::decide::ControlDecision;
 use super::placement::VOTING_SITES_MIN;
 use super::reply::{ControlEvent, ControlOutcome, ControlRefusal};
 use super::state::ControlState;
+use time_units::HOUR_MS;
 use types::ids::SiteId;
 
 /// The round-trip times from one site to each other site, in milliseconds.
@@ -19,7 +20,7 @@ pub type SiteRtts = BTreeMap<SiteId, u32>;
 const RTT_TOLERANCE_MS: u32 = 10;
 
 /// How long a changed RTT must persist before it is recorded, in milliseconds.
-const RTT_SETTLE_MS: u64 = 3_600_000;
+const RTT_SETTLE_MS: u64 = HOUR_MS;
 
 /// Returns true if `one_ms` is enough shorter than `other_ms` to justify moving a vote.
 pub fn is_much_shorter(one_ms: u32, other_ms: u32) -> bool {

@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::Serialize;
+use time_units::DAY_MS;
 
 use crate::expression::{Attribute, Expression, ValueType};
 use crate::ids::{
@@ -611,7 +612,7 @@ impl Default for QueueTimers {
             agent_lost_ms: 60_000,
             preferred_agent_wait_ms: 30_000,
             wrap_up_ms: 60_000,
-            hold_close_ms: 86_400_000,
+            hold_close_ms: DAY_MS,
         }
     }
 }

@@ -17,6 +17,7 @@ use node_admin::clock::ClusterClock;
 use parking_lot::Mutex;
 use platform::{Env, Listener, Throttle, WallClock};
 use telemetry::metrics::{MetricDesc, MetricKind, MetricsPage};
+use time_units::DAY_MS;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -32,7 +33,6 @@ const FILE_BYTES_MAX: usize = 256 * 1024;
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Minimum interval between warnings about files that cannot be used.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// How long before its expiry a certificate is reported, unless that is more than a quarter of its life.
 const NOTICE_MS: u64 = 14 * DAY_MS;
 

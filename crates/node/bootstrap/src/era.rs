@@ -12,10 +12,11 @@ use platform::Env;
 use raft::Member;
 use records::Era;
 use storage::{GroupId, NodeIdentity, SnapshotError, SnapshotStore, Table, Wal};
+use time_units::DAY_MS;
 use topology::ControlStateMachine;
 use types::ids::CellId;
 
-const DAY_US: u64 = 86_400_000_000;
+const DAY_US: u64 = DAY_MS * 1_000;
 
 /// Returns a new era for a cluster whose data is from `data_wall_ms`.
 ///

@@ -17,6 +17,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{JoinRequest, JoinResponse};
 use requests::errors;
 use storage::NodeIdentity;
+use time_units::HOUR_MS;
 use tls::{MemberTls, Pins};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -27,7 +28,7 @@ use crate::cluster_key;
 use crate::token::{self, JoinTokens};
 
 /// The interval at which a running node reissues its certificate.
-const RENEWAL_INTERVAL_MS: u64 = 3_600_000;
+const RENEWAL_INTERVAL_MS: u64 = HOUR_MS;
 /// How often the wall clock is read, so that a certificate is also renewed after the clock steps.
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

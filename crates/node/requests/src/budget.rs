@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use platform::Throttle;
 use proto_api::v1::{ErrorReason, Refusal};
+use time_units::DAY_MS;
 use tokio::time::Instant;
 
 use crate::errors::{RefusalExt as _, refusal};
 
 /// The period of the budgets that the node configuration sets.
-pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+pub const DAY: Duration = Duration::from_millis(DAY_MS);
 /// Maximum number of networks that a budget remembers. At the limit, it forgets the half that has
 /// used the least.
 const NETWORKS_MAX: usize = 65_536;

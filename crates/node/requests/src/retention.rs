@@ -11,10 +11,10 @@ use std::ops::Range;
 
 use prost::Message as _;
 use records::{Key, Query, QueryResult, Records};
+use time_units::DAY_MS;
 
 /// The position of the class in an expiry. The start of the period is below it.
 const CLASS_SHIFT: u32 = 56;
-const DAY_MS: u64 = 86_400_000;
 const DEFAULT_PURGE_HOURS: u32 = 24;
 
 /// Data that shares a retention period. The numbers are stored.

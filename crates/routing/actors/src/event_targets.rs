@@ -13,13 +13,14 @@ use acd::command::{Command, LeaseState};
 use acd::conversation::{Conversation, Phase};
 use acd::event::Event;
 use acd::transcript::{Author, Item};
+use time_units::HOUR_MS;
 use types::ids::{AgentId, CellTime, ConversationId, Sequence, Session, SiteId};
 
 use crate::leases::{LeaseTimeouts, SessionLease};
 
 /// Time without a heartbeat after which an agent's session ends, in milliseconds. It is the length
 /// of a long shift.
-const SESSION_TIMEOUT_MS: u64 = 12 * 3_600_000;
+const SESSION_TIMEOUT_MS: u64 = 12 * HOUR_MS;
 
 /// Returns the conversation that an event belongs to, if any.
 pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {

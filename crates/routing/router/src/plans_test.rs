@@ -7,14 +7,13 @@ use opening_hours::ShiftStatus;
 use prost::Message as _;
 use proto_internal::store::v1::{AgentDevelopment, AgentDuty, DutyPeriod};
 use records::{Key, Record, Records, Time, Txn};
+use time_units::{HOUR_MS, MINUTE_MS};
 use types::ids::AgentId;
 use types::routing_config::RoutingConfig;
 
 use crate::step_test::RouterFixture;
 use crate::{AgentPlans, roster};
 
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
 const ANNA: &str = "anna-becker";
 
 fn anna() -> AgentId {

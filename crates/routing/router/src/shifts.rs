@@ -13,6 +13,7 @@ use acd::State;
 use acd::agent::{Agent, Shift};
 use acd::command::SetShift;
 use opening_hours::{Roster, ShiftStatus};
+use time_units::HOUR_MS;
 use types::ids::{AgentId, QueueId, RoutingConfigVersion};
 use types::routing_config::{Pool, QueueConfig, RoutingConfig};
 
@@ -29,7 +30,7 @@ const GRACE_MS: u64 = 10 * 60 * 1_000;
 const DEFAULT_HANDLE_MS: u64 = 5 * 60 * 1_000;
 /// Cap on the expected handle time, in milliseconds. An agent never stops receiving work earlier
 /// than this before the shift ends.
-const HANDLE_MS_MAX: u64 = 60 * 60 * 1_000;
+const HANDLE_MS_MAX: u64 = HOUR_MS;
 
 /// Tracks agent shifts against the roster of the active routing configuration.
 #[derive(Debug, Default)]
@@ -199,9 +200,8 @@ mod tests {
     use super::*;
     use crate::hours::parse_hours;
 
-    const HOUR_MS: u64 = 3_600_000;
     /// Midnight UTC on Saturday, 2026-12-19.
-    const DAY_MS: u64 = 20_806 * 24 * HOUR_MS;
+    const MIDNIGHT_MS: u64 = 20_806 * 24 * HOUR_MS;
 
     /// Returns a roster with an early shift in Frankfurt, where 06:00 is 05:00 UTC.
     fn early(day_open: &str) -> Roster<AgentId> {
@@ -218,7 +218,7 @@ mod tests {
         let roster = early("daily 06:00-14:00");
         let [chats, cases] = ["chats", "cases"].map(|name| QueueId::new(name).unwrap());
         let at = |hours: f64| {
-            let now_ms = DAY_MS + (hours * HOUR_MS as f64) as u64;
+            let now_ms = MIDNIGHT_MS + (hours * HOUR_MS as f64) as u64;
             let work_ms = || vec![(&chats, HOUR_MS / 12), (&cases, HOUR_MS / 4)];
             let ana = AgentId::new("ana").unwrap();
             shift(|at_ms| roster.shift_status(&ana, at_ms), now_ms, work_ms)
@@ -238,7 +238,7 @@ mod tests {
     fn agent_without_roster_entry_is_always_on_shift() {
         let roster = early("daily 06:00-14:00");
         let ben = AgentId::new("ben").unwrap();
-        let unrestricted = shift(|at_ms| roster.shift_status(&ben, at_ms), DAY_MS, Vec::new);
+        let unrestricted = shift(|at_ms| roster.shift_status(&ben, at_ms), MIDNIGHT_MS, Vec::new);
         assert_eq!(unrestricted, (Shift::On, Vec::new()));
     }
 

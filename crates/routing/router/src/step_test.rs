@@ -12,6 +12,7 @@ use acd::cross_cell::{AgentSelector, ReservationReply};
 use acd::reply::CommandResult;
 use acd::{Cell, CellLoad};
 use records::{Key, Record, Txn};
+use time_units::HOUR_MS;
 use types::ids::*;
 use types::routing_config::{
     OverflowStep, OverflowTrigger, Pool, QUEUE_REINFORCEMENT, QueueConfig, Requirement,
@@ -613,7 +614,6 @@ impl RouterFixture {
 /// Anna's shift is from 02:00 to 10:00, and the test starts at midnight.
 #[test]
 fn called_in_reserve_agent_gets_work_until_next_shift_ends() {
-    const HOUR_MS: u64 = 3_600_000;
     let shift = "[hours.early]\ntime_zone = \"UTC\"\nopen = [\"daily 02:00-10:00\"]";
     let text = format!("{}\n{shift}\n", codec::routing_toml::SAMPLE);
     let anna = AgentId::new("anna-becker").unwrap();

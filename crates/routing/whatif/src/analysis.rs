@@ -16,11 +16,11 @@ use acd::event::Event;
 use acd::queue_stats::Totals;
 use acd::service_level::service_level_bp;
 use serde::Serialize;
+use time_units::DAY_MS;
 use types::ids::{AccountId, AgentId, QueueId, Sequence};
 use types::routing_config::{RoutingConfig, ServiceLevel};
 
 use crate::accuracy;
-use crate::arrival_profile::DAY_MS;
 use crate::benchmark::join_thread;
 use crate::metrics::{RunResult, fairness, on_duty_ms};
 use crate::new_agents::add_new_agents;

@@ -8,6 +8,7 @@
 //! That Have Cyclic Demands", 2001.
 
 use serde::Serialize;
+use time_units::HOUR_MS;
 
 use crate::metrics::LONG_WAIT_MS;
 use crate::workload::{DutyStatus, SimulatedCustomer, Workload};
@@ -43,7 +44,7 @@ impl ErlangEstimate {
             let agents = on_duty.iter().filter(|on_duty| **on_duty).count();
             let count = arrivals.len() as f64;
             let model = QueueModel {
-                arrivals_per_hour: count * 3_600_000.0 / STEP_MS as f64,
+                arrivals_per_hour: count * HOUR_MS as f64 / STEP_MS as f64,
                 handle_s: averages.handle_s,
                 agents: (agents * slots) as u32,
             };

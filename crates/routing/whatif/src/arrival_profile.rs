@@ -3,8 +3,8 @@
 //! A file is either parsed completely or rejected with a line number. Counts are finite and
 //! non-negative. `scenario` generates customers from a profile.
 
-/// The number of milliseconds in a day.
-pub const DAY_MS: u64 = 86_400_000;
+use time_units::{DAY_MS, HOUR_MS};
+
 /// The number of rows after which weekdays repeat. This holds whether a profile has every day or
 /// every second day.
 pub const DAYS_PER_WEEK: usize = 7;
@@ -127,7 +127,7 @@ impl ArrivalProfile {
         let count = (duration_ms / interval_ms).max(1) as usize;
         let parts =
             (first..first + count).map(|part| self.count(day, part % self.intervals_per_day()));
-        parts.sum::<f64>() / count as f64 * 3_600_000.0 / interval_ms as f64
+        parts.sum::<f64>() / count as f64 * HOUR_MS as f64 / interval_ms as f64
     }
 }
 

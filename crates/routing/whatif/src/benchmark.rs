@@ -8,10 +8,11 @@ use std::panic::resume_unwind;
 use std::thread::{self, ScopedJoinHandle};
 
 use serde::Serialize;
+use time_units::DAY_MS;
 
 use crate::SteadyState as _;
 use crate::analytic::ErlangEstimate;
-use crate::arrival_profile::{ArrivalProfile, DAY_MS};
+use crate::arrival_profile::ArrivalProfile;
 use crate::goals::{BenchmarkGoal, evaluate_goals};
 use crate::metrics::RunMetrics;
 use crate::progress::{ProgressCallback, ProgressTracker};

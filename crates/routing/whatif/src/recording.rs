@@ -23,6 +23,7 @@ use acd::command::{Entry, RoutingHookResult};
 use acd::{Applied, Cell};
 use router::intake_rules;
 use serde::Serialize;
+use time_units::HOUR_MS;
 use topology::ControlStateMachine;
 use types::ids::{AgentId, CellId};
 use types::routing_config::RoutingConfig;
@@ -40,10 +41,10 @@ use sampler::BehaviorSampler;
 
 /// How much time before the requested period is also replayed, in milliseconds, so that the period
 /// does not start with empty queues.
-pub const WARM_UP_MS: u64 = 3_600_000;
+pub const WARM_UP_MS: u64 = HOUR_MS;
 /// How much time after the requested period is also replayed, in milliseconds, so that customers
 /// who are still waiting compete with later arrivals.
-const COOL_DOWN_MS: u64 = 3_600_000;
+const COOL_DOWN_MS: u64 = HOUR_MS;
 
 /// Counts of the routing decisions that were recomputed while reading the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]

@@ -11,9 +11,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use platform::Random;
+use time_units::DAY_MS;
 use types::routing_config::RoutingConfig;
 
-use crate::arrival_profile::{ArrivalProfile, DAY_MS, DAYS_PER_WEEK};
+use crate::arrival_profile::{ArrivalProfile, DAYS_PER_WEEK};
 use crate::distributions::{exponential_ms, log_normal_ms, uniform_ms, weighted_index};
 use crate::reference::Eligibility;
 use crate::workload::{ContactProfile, SimulatedAgent, SimulatedCustomer, Workload};

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use platform::Random;
+use time_units::HOUR_MS;
 
 use crate::distributions::exponential_ms;
 use crate::reference::Eligibility;
@@ -53,7 +54,7 @@ impl SteadyState for QueueModel {
         let mut at_ms = 0.0;
         let patience_ms = patience_s.map_or(INFINITE_PATIENCE_MS, |mean_s| mean_s * 1_000.0);
         workload.customers.extend((0..customers).map(|_| {
-            at_ms += exponential_ms(&random, 3_600_000.0 / self.arrivals_per_hour);
+            at_ms += exponential_ms(&random, HOUR_MS as f64 / self.arrivals_per_hour);
             SimulatedCustomer {
                 at_ms: at_ms as u64,
                 contact: 0,

@@ -14,7 +14,7 @@ use proto_internal::raft::v1::BotActionRequest;
 use proto_internal::raft::v1::bot_action_request::Action;
 use records::Record;
 use requests::errors::{is_conversation_gone, is_transient, refusal};
-use service_kit::{Entity, RetryPolicy, Stored, Timer, Transaction};
+use service_kit::{DAY_MS, Entity, RetryPolicy, Stored, Timer, Transaction};
 
 use crate::Service;
 use crate::model::{Dialogue, INPUT_BYTES_MAX, Query, Step};
@@ -25,7 +25,7 @@ use crate::v1::Bot;
 use crate::wire::EarlierMessage;
 
 /// How long a conversation stays with a bot without a message from its customer.
-const IDLE_MS: u64 = 86_400_000;
+const IDLE_MS: u64 = DAY_MS;
 /// How long a handoff waits for the value of a field.
 const FIELD_WAIT_MS: u64 = 120_000;
 /// How often a conversation is checked without an event, in case one was lost.

@@ -11,8 +11,8 @@ use requests::bot_records::BOT_ACCOUNT;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    CONTROL_GROUP, DataSubject, Entity as _, FeedEvent, Order, PersonalData, Scan, ServiceContext,
-    Snapshot, Stored, Timer, Transaction, Worker,
+    CONTROL_GROUP, DAY_MS, DataSubject, Entity as _, FeedEvent, Order, PersonalData, Scan,
+    ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
 };
 
 use crate::Service;
@@ -21,7 +21,7 @@ use crate::stored::{Session, Sweep, Wakeup};
 const SWEEP_INTERVAL_MS: u64 = 60_000;
 /// The interval for one minute after a change, while replicas may disagree about it.
 const EAGER_SWEEP_INTERVAL_MS: u64 = 3_000;
-const SESSION_RETENTION_MS: u64 = 30 * 86_400_000;
+const SESSION_RETENTION_MS: u64 = 30 * DAY_MS;
 
 service_kit::entity!(|session| Session {
     kind: "bot_session",

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use channel_adapter::{Event, FileContent, Polled, ProviderError, Suspended, SuspensionCause};
 use platform::Env;
+use time_units::DAY_MS;
 use tokio::time::Instant;
 
 use crate::client::Contents;
@@ -33,7 +34,7 @@ const SEARCH_WINDOW: u32 = 1_000;
 pub(crate) const UNREADABLE_TIME_MAX: Duration = Duration::from_secs(600);
 /// The largest suspended mail that can be fetched as a whole.
 pub const DOWNLOAD_BYTES_MAX: usize = 64 * 1024 * 1024;
-const DAY_S: i64 = 86_400;
+const DAY_S: i64 = DAY_MS.cast_signed() / 1_000;
 
 /// A position in a mailbox.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -208,7 +209,7 @@ impl Mailbox {
 
 /// Returns the number of days since 1970.
 fn today(env: &Env) -> u32 {
-    u32::try_from(env.clock.now_ms() / 1000 / DAY_S.unsigned_abs()).unwrap_or(0)
+    u32::try_from(env.clock.now_ms() / DAY_MS).unwrap_or(0)
 }
 
 /// Counts the unseen mail, and returns the cursor at the end of the mailbox.

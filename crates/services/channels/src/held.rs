@@ -17,8 +17,8 @@ use records::Record;
 use requests::disk_room::headroom_step_bytes;
 use requests::errors::{is_permanent, refusal};
 use service_kit::{
-    Address, Entity as _, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer, Transaction,
-    truncate,
+    Address, Entity as _, HOUR_MS, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer,
+    Transaction, truncate,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -31,7 +31,7 @@ use crate::stored::{Download, FileReference, Held, HeldChunk, Incoming};
 const CHUNK_BYTES: usize = 192 * 1024;
 const _: () = assert!(CHUNK_BYTES < records::limits::RECORD_BYTES_MAX as usize);
 /// How long after a piece of a file was stored its `Held` must exist.
-const CHUNK_CHECK_MS: u64 = 3_600_000;
+const CHUNK_CHECK_MS: u64 = HOUR_MS;
 /// A held message takes a place in its queue within 16 seconds. The attempts span at least a week,
 /// and limit only the wait for an account that the routing configuration lacks.
 const MESSAGE_RETRY: RetryPolicy = RetryPolicy::growing(1_000, 16_000).with_attempts(40_000);

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use keyring::{Key, KeyId};
 use proto_api::v1::Refusal;
 use requests::{errors, validate};
-use service_kit::{Registry, ServiceContext};
+use service_kit::{HOUR_MS, Registry, ServiceContext};
 
 pub use rotation::active_key;
 
 service_kit::include_messages!("antiphon.keys");
 
 /// The default lifetime of a join token, in milliseconds.
-const TOKEN_TTL_MS: u64 = 3_600_000;
+const TOKEN_TTL_MS: u64 = HOUR_MS;
 /// The longest lifetime of a join token, in milliseconds.
 const TOKEN_TTL_MS_MAX: u64 = 24 * TOKEN_TTL_MS;
 

@@ -6,17 +6,18 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use service_kit::{
-    CONTROL_GROUP, Entity as _, Order, RetryPolicy, Scan, Stored, Timer, Transaction,
+    CONTROL_GROUP, DAY_MS, Entity as _, HOUR_MS, Order, RetryPolicy, Scan, Stored, Timer,
+    Transaction,
 };
 
 use crate::stored::{Estimates, Profile, RegionEstimate};
 use crate::{Service, model, v1};
 
 pub(crate) const ESTIMATES_ID: &str = "all";
-pub(crate) const REFRESH_INTERVAL_MS: u64 = 3_600_000;
+pub(crate) const REFRESH_INTERVAL_MS: u64 = HOUR_MS;
 const RETRY: RetryPolicy = RetryPolicy::fixed(60_000);
 /// The history that an estimate covers. Whole weeks give every weekday the same weight.
-const WINDOW_MS: u64 = 28 * 86_400_000;
+const WINDOW_MS: u64 = 28 * DAY_MS;
 
 service_kit::entity!(|estimates| Estimates {
     kind: "patience_estimates",

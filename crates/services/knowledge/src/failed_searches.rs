@@ -20,8 +20,8 @@ use requests::errors::no_routing_config;
 use requests::normalize;
 use serde_json::{Value, json};
 use service_kit::{
-    ArticleMatch, ArticleVerdict, DataSubject, Entity as _, Headroom, Order, PersonalData, Scan,
-    Transaction, principal,
+    ArticleMatch, ArticleVerdict, DAY_MS, DataSubject, Entity as _, Headroom, Order, PersonalData,
+    Scan, Transaction, principal,
 };
 use tokio::time::timeout;
 
@@ -32,7 +32,7 @@ use crate::{Service, grouping, language, v1};
 
 /// At about 300 bytes each, the slots of a cell take 5 MB.
 const SLOTS: u64 = 16_384;
-const RETENTION_MS: u64 = 30 * 86_400_000;
+const RETENTION_MS: u64 = 30 * DAY_MS;
 const QUERY_CHARS_MAX: usize = 200;
 const LISTED_MAX: usize = 1_000;
 /// Each group costs a search for its nearest article.

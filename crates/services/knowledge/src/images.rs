@@ -13,7 +13,8 @@ use requests::errors::{RefusalExt as _, field_invalid, message_too_large, not_fo
 use requests::limits;
 use ring::{digest, hmac};
 use service_kit::{
-    AssetKind, CONTROL_GROUP, Entity as _, ServiceContext, Stored, Timer, Transaction, hex,
+    AssetKind, CONTROL_GROUP, DAY_MS, Entity as _, HOUR_MS, ServiceContext, Stored, Timer,
+    Transaction, hex,
 };
 
 use crate::markdown::{IMAGE_PATH, image_id};
@@ -25,9 +26,9 @@ use crate::{Service, model};
 const IMAGE_BYTES_MAX: usize = 1_000_000;
 const _: () = assert!(IMAGE_BYTES_MAX < requests::limits::RECEIVE_BYTES_MAX);
 pub(crate) const IMAGES_MAX: u64 = 20_000;
-const CHECK_INTERVAL_MS: u64 = 7 * 86_400_000;
+const CHECK_INTERVAL_MS: u64 = 7 * DAY_MS;
 /// A signed path works until the end of the next period, so a browser can cache its image.
-const SIGNATURE_PERIOD_MS: u64 = 3_600_000;
+const SIGNATURE_PERIOD_MS: u64 = HOUR_MS;
 const SIGNATURE_PURPOSE: &str = "article image";
 
 service_kit::entity!(|image| Image {

@@ -9,10 +9,12 @@
 //!   their configured shift. An agent whose record has no shifts is off shift for the whole range.
 //! - [`AgentDevelopment`] holds an agent's concurrency cap, daily load limit and earned skills.
 
+use crate::DAY_MS;
+
 pub use proto_internal::store::v1::{AgentDevelopment, AgentDuty, DutyPeriod, EarnedSkill};
 
 /// How long an [`AgentDuty`] outlives its range. This exceeds the longest shift.
-const DUTY_RETENTION_MS: u64 = 2 * 24 * 60 * 60 * 1_000;
+const DUTY_RETENTION_MS: u64 = 2 * DAY_MS;
 
 /// Returns the ID of an agent's [`AgentDuty`] for the range that starts at `start_wall_ms`.
 pub fn duty_id(agent: &str, start_wall_ms: u64) -> String {

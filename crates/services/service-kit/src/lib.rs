@@ -147,6 +147,7 @@ pub use runner::{METRICS, Runner, Timer, Worker};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};
 pub use store::Store;
+pub use time_units::{DAY_MS, HOUR_MS, MINUTE_MS};
 pub use transaction::{Headroom, Transaction};
 pub use vault::{SealedValue, SecretPurpose, Vault};
 // For `declare_handlers!` and `record_kind!`.
@@ -157,13 +158,6 @@ pub use {inventory, proto_api::rpc::Rpc, requests::methods};
 pub const FILE_BYTES_MAX: usize = 25 << 20;
 /// The size of the largest mail, in bytes.
 pub const MAIL_BYTES_MAX: usize = 64 << 20;
-
-/// One minute, in milliseconds.
-pub const MINUTE_MS: u64 = 60_000;
-/// One hour, in milliseconds.
-pub const HOUR_MS: u64 = 60 * MINUTE_MS;
-/// 24 hours, in milliseconds.
-pub const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The days that are added to the archive's retention, which starts only when a conversation has
 /// ended and was evicted from memory.

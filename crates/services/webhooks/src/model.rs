@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use platform::Random;
-use service_kit::{Entity as _, RetryPolicy, Scan};
+use service_kit::{Entity as _, HOUR_MS, RetryPolicy, Scan};
 
 use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
 use crate::v1;
@@ -13,7 +13,7 @@ pub(crate) const ENDPOINTS_MAX: u32 = 16;
 /// The attempts of a delivery, which span about 24 hours. The longest delay applies before jitter,
 /// and also limits `Retry-After`.
 pub(crate) const RETRY: RetryPolicy =
-    RetryPolicy::growing(2_000, 7 * 3_600_000).with_factor(4).with_attempts(11);
+    RetryPolicy::growing(2_000, 7 * HOUR_MS).with_factor(4).with_attempts(11);
 /// The fraction by which a delay varies in each direction.
 const JITTER: f64 = 0.2;
 /// How long a failed delivery can be replayed, in milliseconds.

@@ -22,7 +22,7 @@ use crate::conversations::{addresses_leader_last, client_of, formed};
 use crate::recover::start_and_wait_ready;
 
 const START_MS: i64 = 1_767_225_600_000;
-const DAY_MS: i64 = 86_400_000;
+const DAY_MS: i64 = time_units::DAY_MS.cast_signed();
 const TWO_YEARS_MS: i64 = 730 * DAY_MS;
 /// Long enough for a node to compare the clocks, follow a step and run retention.
 const SETTLE_TIME: Duration = Duration::from_secs(40);

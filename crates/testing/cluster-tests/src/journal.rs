@@ -12,12 +12,12 @@ use platform::memory::{self, ManualClock, MemoryDisk};
 use proto_api::v1::{GetStatusRequest, JournalView};
 use server::{Node, run};
 use storage::{GroupId, GroupLog, LogRecord};
+use time_units::DAY_MS;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::credentials::admin_channel;
 
-const DAY_MS: u64 = 86_400_000;
 const MIB: u64 = 1 << 20;
 /// An extra group, unknown to the node, that the tests use to fill the shared log.
 const FILLER: GroupId = GroupId(77);

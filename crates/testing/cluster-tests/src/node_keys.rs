@@ -20,6 +20,7 @@ use rustls::time_provider::TimeProvider;
 use server::dev::{DevCluster, DevOptions, config};
 use server::run;
 use service_kit::{CONTROL_GROUP, SealedValue};
+use time_units::DAY_MS;
 use tls::GuestTls;
 use tokio::time::{interval, timeout};
 use tokio_rustls::TlsConnector;
@@ -190,7 +191,6 @@ async fn handshake(env: &Env, address: SocketAddr, wall_ms: u64) -> io::Result<(
 
 #[tokio::test(start_paused = true)]
 async fn api_certificate_is_renewed_before_it_expires() {
-    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
     let clock = ManualClock::default();
     let (env, dev) = cluster_with_clock(5, &clock).await;
     dev.shutdown().await;

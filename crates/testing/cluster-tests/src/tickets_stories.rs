@@ -9,12 +9,11 @@ use client::api::{OpenRequest, Role};
 use platform::WallClock as _;
 use platform::memory::{self, ManualClock};
 use tickets::v1::{self as api, EntryKind, NotificationKind, TicketStatus};
+use time_units::HOUR_MS;
 use tokio::time::{sleep, timeout};
 
 use crate::conversations::{WAIT, addresses_leader_last, client_of, formed};
 use crate::visitors::visitor;
-
-const HOUR_MS: u64 = 3_600_000;
 
 /// Returns a ticket with its timeline as soon as `is_ready` holds.
 async fn until(

@@ -7,9 +7,7 @@ use std::fmt;
 
 use platform::Random;
 use server::TimingProfile;
-
-/// Milliseconds per simulated hour.
-const HOUR_MS: f64 = 3_600_000.0;
+use time_units::HOUR_MS;
 
 /// Runs of at least this many hours use a night workload: distant regions, little traffic and
 /// infrequent faults. This lets timers of minutes or hours expire.
@@ -131,7 +129,7 @@ impl RunParams {
         };
         Self {
             seed: options.seed,
-            fault_phase_ms: (options.hours * HOUR_MS) as u64,
+            fault_phase_ms: (options.hours * HOUR_MS as f64) as u64,
             sites,
             one_cell,
             initial_cells: options.sites.unwrap_or(0),
@@ -166,7 +164,7 @@ impl RunParams {
             keep_entries: keep_entries.max(if snapshot_log_mib == 0 { 100 } else { 0 }),
             // Cap the interval so that short runs also get faults.
             fault_every_ms: (between(4_000, 40_000) * if night { 10 } else { 1 })
-                .min((options.hours * HOUR_MS) as u64 / 4)
+                .min((options.hours * HOUR_MS as f64) as u64 / 4)
                 .max(1),
             poll_ms: if night { 200 } else { 20 },
             clock_offsets_ms,

@@ -43,17 +43,17 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "types",
-        imports: &["mutants", "text"],
+        imports: &["mutants", "text", "time-units"],
         reason: "domain logic must not depend on encoding or I/O",
     },
     AllowedImports {
         name: "acd",
-        imports: &["mutants", "records", "text", "types"],
+        imports: &["mutants", "records", "text", "time-units", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
         name: "topology",
-        imports: &["mutants", "records", "text", "types"],
+        imports: &["mutants", "records", "text", "time-units", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
@@ -63,8 +63,8 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "opening-hours",
-        imports: &[],
-        reason: "several crates use time zones and schedules, so it must stay a leaf crate",
+        imports: &["time-units"],
+        reason: "several crates use time zones and schedules, so it must not depend on them",
     },
     AllowedImports {
         name: "classifier",
@@ -226,6 +226,7 @@ pub const PURE: &[PureCrates] = &[
             "text",
             "thiserror",
             "thiserror-impl",
+            "time-units",
             "tinyvec",
             "triomphe",
             "types",
@@ -268,6 +269,7 @@ pub const PURE: &[PureCrates] = &[
             "text",
             "thiserror",
             "thiserror-impl",
+            "time-units",
             "tinyvec",
             "toml",
             "toml_datetime", // parses dates but never reads the clock

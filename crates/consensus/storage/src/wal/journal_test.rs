@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::memory::{self, ManualClock, MemoryDisk, Unsynced};
 use platform::{CreateMode, Disk, DiskQueue, Env, OpenFileOptions};
+use time_units::DAY_MS;
 
 use super::wal_test::*;
 use super::*;
 
-const DAY_MS: u64 = 86_400_000;
 const OTHER: GroupId = GroupId(2);
 /// Journal limits large enough to retain every segment in these tests.
 const RETAIN_ALL: JournalOptions =

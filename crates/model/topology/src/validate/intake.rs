@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::reachability::{ReachableQueues, shadows};
 use super::{BOOST_MS_MAX, ErrorCollector, LABEL_BYTES_MAX, RoutingKeyPath, ValidationProblem};
 use text::normalize_tag;
+use time_units::DAY_MS;
 use types::expression::{AttributeRef, Expression};
 use types::ids::{AttributeId, ChannelId, IntentId, LanguageId, NAME_BYTES_MAX, QueueId, SiteId};
 use types::routing_config::{
@@ -20,7 +21,7 @@ use types::routing_config::{
 const VALUES_MAX: u64 = 256;
 /// Maximum period over which an intake rule can count a customer's past conversations, in
 /// milliseconds: ten years, the longest common archive retention.
-const RECENT_MS_MAX: u64 = 3_650 * 86_400_000;
+const RECENT_MS_MAX: u64 = 3_650 * DAY_MS;
 
 pub(super) fn check(
     config: &RoutingConfig,

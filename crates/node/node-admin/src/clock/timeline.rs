@@ -4,8 +4,8 @@
 //! of the members. A single node is its own majority, so it distrusts large corrections instead.
 //! The rules are pure, and all times are in milliseconds.
 
-const HOUR_MS: i64 = 3_600_000;
-const DAY_MS: i64 = 24 * HOUR_MS;
+use time_units::{DAY_MS, HOUR_MS};
+
 /// The largest error in the reading of a peer's clock.
 const READING_ERROR_MS: i64 = 1_000;
 /// The largest difference that is left uncorrected, so that rounding does not move the time.
@@ -17,16 +17,16 @@ const PROBATION_MS: i64 = 15_000;
 /// How long a node waits for a majority before it works by its own clock.
 const MAJORITY_WAIT_MS: i64 = 30_000;
 /// A single node holds deletion after a jump that is larger than this.
-const JUMP_MS_MAX: i64 = HOUR_MS;
+const JUMP_MS_MAX: i64 = HOUR_MS.cast_signed();
 /// A single node holds deletion after it seems to have been stopped for longer than this.
-const DOWNTIME_MS_MAX: i64 = DAY_MS;
+const DOWNTIME_MS_MAX: i64 = DAY_MS.cast_signed();
 /// The largest jump that a running single node follows, as it must after a suspension. After a larger
 /// one, it keeps its former time for as long as it holds deletion.
-const FOLLOWED_JUMP_MS_MAX: i64 = DAY_MS;
+const FOLLOWED_JUMP_MS_MAX: i64 = DAY_MS.cast_signed();
 /// The same for the time that a single node seems to have been stopped.
-const FOLLOWED_DOWNTIME_MS_MAX: i64 = 31 * DAY_MS;
+const FOLLOWED_DOWNTIME_MS_MAX: i64 = 31 * DAY_MS.cast_signed();
 /// The running time for which a single node holds deletion.
-const HOLD_MS: i64 = DAY_MS;
+const HOLD_MS: i64 = DAY_MS.cast_signed();
 
 // Each of two nodes can misread the agreed time, and prefer a clock of its own that is as far off again.
 const _: () = assert!(4 * READING_ERROR_MS.unsigned_abs() < platform::CLOCK_SKEW_MS_MAX);
@@ -199,7 +199,7 @@ impl Timeline {
     fn compare_without_majority(&mut self, reading: Reading, is_cut_off: bool) {
         let now_ms = self.now_ms(reading);
         let by_ms = reading.machine_ms - now_ms;
-        if !is_cut_off || by_ms.abs() <= DAY_MS {
+        if !is_cut_off || by_ms.abs() <= DAY_MS.cast_signed() {
             self.pending = None;
         } else if self.propose(reading, by_ms) >= MAJORITY_WAIT_MS {
             self.last_known_ms = Some(now_ms);

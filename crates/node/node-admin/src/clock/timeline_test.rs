@@ -3,8 +3,8 @@
 use super::timeline::{Reading, Saved, Timeline};
 
 const SECOND_MS: i64 = 1_000;
-const HOUR_MS: i64 = 3_600_000;
-const DAY_MS: i64 = 24 * HOUR_MS;
+const HOUR_MS: i64 = time_units::HOUR_MS.cast_signed();
+const DAY_MS: i64 = time_units::DAY_MS.cast_signed();
 const TWO_YEARS_MS: i64 = 730 * DAY_MS;
 const START_MS: i64 = 1_767_225_600_000;
 

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::{Mutex, OnceLock};
 
 use acd::command::{AgentAssignment, Entry, RoutingHookResult};
+use time_units::HOUR_MS;
 use types::ids::AttributeId;
 use types::routing_config::{
     AttributeConfig, CustomerAttribute, HoursConfig, IntakeCriteria, IntakeRule, Level,
@@ -26,7 +27,6 @@ mod last_agent_test;
 mod nodes_test;
 
 const LATENCY: CellLatency = CellLatency { round_trip_ms: 100, commit_ms: 100 };
-const HOUR_MS: u64 = 3_600_000;
 
 /// Returns one day at four sites, recorded from the second hour on. All tests share this recording.
 fn shared_recording() -> &'static (SimulationSetup, Recorder) {

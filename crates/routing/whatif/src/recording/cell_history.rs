@@ -15,6 +15,7 @@ use acd::event::{CounterDelta, Event};
 use acd::refusal::Refusal;
 use acd::{Applied, State};
 use router::intake_rules::EarlierConversation;
+use time_units::DAY_MS;
 use types::ids::{
     AccountId, AgentId, Body, CellId, CellTime, ConversationId, CustomerKey, LanguageId, LogIndex,
     QueueId, RoutingConfigVersion, Sequence, SiteId,
@@ -30,7 +31,7 @@ use crate::workload::{DutyStatus, PreviousAgent};
 
 /// How long before the recorded period a customer's previous agents and topics are tracked, in
 /// milliseconds (one week).
-pub(crate) const HISTORY_WINDOW_MS: u64 = 7 * 86_400_000;
+pub(crate) const HISTORY_WINDOW_MS: u64 = 7 * DAY_MS;
 
 /// The inputs that determine how a customer is routed. Customers with equal inputs share one
 /// `ContactProfile` in the workload.

@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 
 use acd::command::Command;
 use acd::cross_cell::ReservationReply;
+use time_units::MINUTE_MS;
 use topology::command::ClusterId;
 use topology::placement::cells_of_node;
 use topology::{ControlState, ControlStateMachine};
@@ -17,9 +18,6 @@ use types::ids::{CellId, LogIndex, NodeId};
 
 use super::Recorder;
 use super::cell_history::CellHistory;
-
-/// The granularity at which other cells' progress is tracked, in milliseconds (one minute).
-const MINUTE_MS: u64 = 60_000;
 
 /// For each other cell and minute, the highest log index that the cell is known to have reached,
 /// judging by IDs in this cell's log. It reveals logs that were read from a lagging replica.

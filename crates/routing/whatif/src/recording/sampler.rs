@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use platform::Random;
+use time_units::DAY_MS;
 use types::ids::QueueId;
 
 use super::cell_history::ContactRecord;
@@ -14,7 +15,7 @@ use crate::distributions::exponential_ms;
 use crate::workload::{ConversationScript, SimulatedCustomer};
 
 /// Upper bound on a customer's patience, in milliseconds (one day).
-const PATIENCE_MS_MAX: u64 = 86_400_000;
+const PATIENCE_MS_MAX: u64 = DAY_MS;
 /// Default conversation and wrap-up durations if the recorded logs have no samples, in
 /// milliseconds.
 const DEFAULT_WORK_MS: (u64, u64) = (300_000, 0);

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use time_units::DAY_MS;
 use types::routing_config::{
     AgentProfile, ChannelAccountConfig, ChannelConfig, Level, Pool, QueueConfig, QueueTimers,
     Requirement, RoutingConfig, RoutingPolicy, SiteRoutingConfig, Strategy, WrapUpMode,
 };
 
 use super::{SITES, ScenarioSite, name};
-use crate::arrival_profile::DAY_MS;
 use crate::reference::Eligibility;
 use crate::workload::Workload;
 

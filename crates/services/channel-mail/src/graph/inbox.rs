@@ -18,6 +18,7 @@ use bytes::Bytes;
 use channel_adapter::{Event, Polled, ProviderError, Suspended};
 use reqwest::{Method, StatusCode, Url};
 use serde_json::{Value, json};
+use time_units::DAY_MS;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Failure, Graph, failure};
@@ -31,7 +32,7 @@ use crate::mailbox::{
 /// The time between two requests for changes. A mailbox allows 10,000 requests in 10 minutes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const BATCH_MAILS_MAX: usize = 32;
-const DAY_S: u64 = 86_400;
+const DAY_S: u64 = DAY_MS / 1_000;
 const FIRST_QUERY: &str = "changeType=created&$select=isRead,receivedDateTime";
 const AHEAD_QUERY: &str = "$select=receivedDateTime&$orderby=receivedDateTime&$top=200";
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use channel_adapter::{FileContent, InboundFile, InboundMail, InboundMessage};
 use channel_mail::{ArchivedMail, read_archived_mail};
 use regex::bytes::Regex;
+use service_kit::DAY_MS;
 use service_kit::portable::{
     Author, File, Identity, Item, MBOX_ID_PREFIX, Mail, Mailbox, Message, Staff, Thread,
 };
@@ -22,7 +23,6 @@ use crate::v1::{ItemKind, SkipReason};
 const SEPARATOR_BYTES_MAX: usize = 4096;
 /// The start of 1990. An earlier date comes from a clock that was never set.
 const EARLIEST_MS: u64 = 631_152_000_000;
-const DAY_MS: u64 = 86_400_000;
 
 // Takeout writes Gmail's own labels in the account's language.
 const SENT_LABELS: &[&str] = &["Sent", "Gesendet", "已发送", "已发邮件", "寄件備份"];

@@ -7,10 +7,9 @@ use acd::conversation::{Closed, Ending, Phase};
 use acd::refusal::Refusal;
 use acd::reply::CommandResult;
 use acd::testing::*;
+use time_units::DAY_MS;
 use types::ids::*;
 use types::routing_config::{OverflowStep, OverflowTrigger, RoutingConfig};
-
-const DAY_MS: u64 = 86_400_000;
 
 fn mail(acd: &mut TestAcd, customer: &str) -> Open {
     Open { asynchronous: true, ..acd.open_command(customer) }

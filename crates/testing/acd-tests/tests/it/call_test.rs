@@ -10,10 +10,9 @@ use acd::refusal::Refusal;
 use acd::reply::Reply;
 use acd::routing_decisions::Exclusion;
 use acd::testing::*;
+use time_units::HOUR_MS;
 use types::ids::*;
 use types::routing_config::*;
-
-const HOUR_MS: u64 = 3_600_000;
 
 pub(super) fn add_email(config: &mut RoutingConfig) {
     let web = &config.channel_accounts[&account("web")];

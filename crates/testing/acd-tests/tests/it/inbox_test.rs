@@ -4,11 +4,9 @@ use acd::command::*;
 use acd::conversation::{Closed, Ending, Phase};
 use acd::testing::*;
 use acd::transcript::Author;
+use time_units::{DAY_MS, MINUTE_MS};
 use types::ids::*;
 use types::routing_config::*;
-
-const MINUTE_MS: u64 = 60_000;
-const DAY_MS: u64 = 86_400_000;
 
 /// Returns a cell with the account `mail`, whose channel has the defaults for email.
 fn inbox_with(change: impl FnOnce(&mut QueueConfig)) -> TestAcd {

@@ -1,16 +1,15 @@
 //! The demo's requests for time off, swaps and overtime. All are open, so no shift changes.
 
-use cli_core::date::DAY_MS;
 use client::Client;
 use jiff::Timestamp;
 use platform::WallClock as _;
 use platform::real::SystemClock;
+use time_units::{DAY_MS, HOUR_MS};
 use workforce::v1::{
     CreateShiftRequestRequest, GetAgentScheduleRequest, ListCoverCandidatesRequest,
     ShiftRequestKind as Kind,
 };
 
-const HOUR_MS: u64 = 3_600_000;
 /// The agent, the days from now, the number of days and the note of each request for time off.
 const TIME_OFF: [(&str, u64, u64, &str); 3] = [
     ("anna-becker", 4, 1, "Sample: moving house"),
