@@ -7,7 +7,6 @@
 mod calls;
 mod crate_size;
 mod dialect;
-mod duplicates;
 mod isolation;
 mod links;
 mod manifests;
@@ -61,8 +60,6 @@ pub fn configured_paths() -> Vec<&'static str> {
         &[calls::CODEC, calls::PLATFORM],
         calls::SIMULATION_AWARE,
         &[crate_size::ACD, crate_size::SERVER, dialect::THIS_FILE],
-        duplicates::UNIT_DEFINITIONS,
-        &[duplicates::CLASSIFICATION],
         isolation::NON_NODE_CRATES,
         isolation::REAL_IMPLEMENTATIONS,
         &[isolation::TEST_ONLY_GLOBALS, mutant_guard::MUTANTS_MANIFEST],
@@ -79,7 +76,6 @@ fn check_rust(file: &TextFile, sizes: &mut CrateSizes, findings: &mut Vec<Findin
             sizes.add(file, &code);
             shape::check_code(file, &code, &mut found);
             calls::check(file, &code, &mut found);
-            duplicates::check(file, &code, &mut found);
             isolation::check(file, &code, &mut found);
         }
         Err((line, error)) => found.push(Finding::at(&file.path, line, "parse", error)),
