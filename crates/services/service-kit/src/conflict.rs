@@ -5,7 +5,7 @@ use requests::errors::{RefusalExt as _, refusal};
 
 /// How often a write is attempted before it fails with `CONFLICT`. An attempt fails only because
 /// another write succeeded, so this many concurrent writes of one record all succeed.
-pub const WRITE_ATTEMPTS_MAX: usize = 8;
+pub const WRITE_ATTEMPTS_MAX: usize = 16;
 
 /// Returns `CONFLICT` with a retry hint, for a write whose preconditions other requests broke.
 pub fn contended() -> Refusal {

@@ -18,8 +18,8 @@ use crate::{TeamChat, v1};
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 const PAGE_MESSAGES_MAX: u32 = 100;
 const DIRECT_ROOMS_MAX: u32 = 100;
-/// How often a post starts over after the store's eight attempts. An attempt fails only because
-/// another write succeeded, so 64 concurrent posts to one room all succeed.
+/// How often a post starts over after the store's last attempt. An attempt fails only because
+/// another write succeeded, so 128 concurrent posts to one room all succeed.
 const POST_ROUNDS_MAX: usize = 8;
 /// The longest random pause between those rounds, in milliseconds.
 const POST_PAUSE_MS_MAX: u64 = 50;
