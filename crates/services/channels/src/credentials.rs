@@ -14,9 +14,9 @@ use channel_adapter::{
 };
 use channel_mail::{SearchableMail, searchable};
 use proto_api::v1::Refusal;
-use requests::errors::is_permanent;
 use service_kit::{Credential, ServiceContext, locales};
 
+use crate::inbound::is_undeliverable;
 use crate::masking::mask_text;
 use crate::service::Service;
 use crate::stored::Outgoing;
@@ -208,7 +208,7 @@ impl Service {
         };
         let message = self.masked(&self.own_words(message).await).await;
         let mut incoming = match self.identify(account, &message).await {
-            Err(refused) if is_permanent(&refused) => {
+            Err(refused) if is_undeliverable(&refused) => {
                 return self.suspend_senderless(account, &message, refused.message).await;
             }
             identified => identified?,

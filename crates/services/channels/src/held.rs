@@ -15,13 +15,14 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::disk_room::headroom_step_bytes;
-use requests::errors::{is_permanent, refusal};
+use requests::errors::refusal;
 use service_kit::{
     Address, Entity as _, HOUR_MS, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer,
     Transaction, truncate,
 };
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::inbound::is_undeliverable;
 use crate::inbound_files::{FileFailure, NOT_DOWNLOADED, NewFile, refusal_remark, shown_name};
 use crate::model::{hash, identity_id};
 use crate::rules::{RETRY, millis};
@@ -288,7 +289,7 @@ impl Service {
             {
                 Err(refused)
             }
-            Err(refused) if is_permanent(&refused) => {
+            Err(refused) if is_undeliverable(&refused) => {
                 self.suspend_incoming(&incoming, &refused.message).await
             }
             result => result,

@@ -14,7 +14,9 @@ use channel_adapter::{Event, InboundMessage};
 use futures::StreamExt as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, OpenRequest, Refusal, SendRequest};
-use requests::errors::{is_conversation_over, is_leader_unavailable, is_permanent};
+use requests::errors::{
+    is_conversation_gone, is_conversation_over, is_leader_unavailable, is_permanent,
+};
 use requests::{normalize, validate};
 use service_kit::{
     Envelope, Headroom, IdentityDoubt, Thread, Transaction, locate_conversation, not_allowed,
@@ -32,6 +34,12 @@ use crate::tokens::answers_staff_mail;
 const LANES_IN_FLIGHT: usize = 32;
 /// The same for a mailbox. It is higher because a mail's files need no memory for a download.
 const MAIL_LANES_IN_FLIGHT: usize = 64;
+
+/// Returns true if a refused message must be suspended, because waiting cannot help. A cell that is
+/// unknown or abandoned reports its conversations as gone, and a later attempt can use another cell.
+pub(crate) fn is_undeliverable(refused: &Refusal) -> bool {
+    (is_permanent(refused) || is_conversation_over(refused)) && !is_conversation_gone(refused)
+}
 
 /// Returns true if `Open` may succeed without the ticket's agent or queue.
 fn is_about_preference(refused: &Refusal) -> bool {
@@ -161,7 +169,7 @@ impl Service {
             Ok(incoming) => {
                 Box::pin(self.store_message(incoming, message, original, screening)).await
             }
-            Err(refused) if is_permanent(&refused) => {
+            Err(refused) if is_undeliverable(&refused) => {
                 Box::pin(self.suspend_senderless(account, message, refused.message)).await
             }
             Err(refused) => Err(refused),
@@ -213,7 +221,7 @@ impl Service {
                         self.metrics.count_inbound(&account, "accepted");
                         return Ok(());
                     }
-                    Err(refused) if is_permanent(&refused) => {
+                    Err(refused) if is_undeliverable(&refused) => {
                         return self.suspend_incoming(&incoming, &refused.message).await;
                     }
                     Err(refused) => refused.message,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use channel_adapter::{Event, FileContent, InboundFile, InboundMessage, Mailbox, Suspended};
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use requests::errors::refusal;
 use service_kit::{DAY_MS, DataSubject, SenderDoubt};
 
 use crate::fixture_test::{Fixture, MAIL, SALES, mail, wait};
@@ -335,6 +336,40 @@ async fn oversized_mail_is_downloaded_or_else_released_with_a_remark() {
         release(&node, &suspended(&node, false).await[0]).await.unwrap();
         assert!(node.texts("c2-1")[0].contains(expected));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_mail_is_held_or_suspended_and_arrives_once() {
+    for (reason, suspended_count) in [
+        (ErrorReason::ConversationLost, 0),
+        (ErrorReason::Internal, 0),
+        (ErrorReason::QueueClosed, 0),
+        (ErrorReason::NotFound, 1),
+        (ErrorReason::QueueNotFound, 1),
+        (ErrorReason::WrongState, 1),
+    ] {
+        let node = Fixture::start().await;
+        *node.world.queue_refusal.lock() = Some(refusal(reason, "refused"));
+        node.write(MAIL, ANN, "hello").await;
+        wait(5).await;
+        let entries = suspended(&node, false).await;
+        assert_eq!(entries.len(), suspended_count, "{reason:?}");
+
+        *node.world.queue_refusal.lock() = None;
+        for entry in &entries {
+            release(&node, entry).await.unwrap();
+        }
+        wait(30).await;
+        assert_eq!(node.texts("c2-1"), ["hello"], "{reason:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_doubtful_mail_is_listed_even_if_its_original_has_no_room() {
+    let node = Fixture::start().await;
+    *node.world.file_refusal.lock() = Some(refusal(ErrorReason::RecordQuotaExceeded, "full"));
+    node.deliver(MAIL, Event::Suspended(forged(&"x".repeat(300_000)))).await;
+    assert_eq!(suspended(&node, false).await.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

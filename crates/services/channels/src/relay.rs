@@ -9,7 +9,7 @@ use bytes::Bytes;
 use channel_adapter::{OutboundFile, OutboundMail, OutboundMessage, ProviderError, html};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
-use requests::errors::{is_permanent, message_malformed};
+use requests::errors::message_malformed;
 use service_kit::{Address, PeerHandler};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -37,13 +37,13 @@ const _: () = assert!(channel_mail::DOWNLOAD_BYTES_MAX <= MAIL_BYTES_MAX);
 
 /// Converts a failure inside the cluster. It does not count against the provider.
 pub(crate) fn from_refusal(refused: Refusal) -> ProviderError {
-    // A removed account can be added back, and a malformed relay call is not the message's fault.
-    let may_pass =
-        matches!(refused.reason(), ErrorReason::AccountNotFound | ErrorReason::MessageMalformed);
-    if is_permanent(&refused) && !may_pass {
-        ProviderError::Refused(refused.message)
-    } else {
-        ProviderError::Unavailable(refused.message)
+    match refused.reason() {
+        ErrorReason::MessageTooLarge
+        | ErrorReason::NotAllowed
+        | ErrorReason::NotFound
+        | ErrorReason::FieldInvalid
+        | ErrorReason::MessageEmpty => ProviderError::Refused(refused.message),
+        _ => ProviderError::Unavailable(refused.message),
     }
 }
 

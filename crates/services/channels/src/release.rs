@@ -11,11 +11,12 @@ use channel_adapter::{Event, ProviderError};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use records::Record;
-use requests::errors::{internal, is_permanent, refusal};
+use requests::errors::{internal, refusal};
 use service_kit::{
     Address, Entity as _, RetryPolicy, Stored, Timer, Transaction, not_allowed, truncate,
 };
 
+use crate::inbound::is_undeliverable;
 use crate::inbound_files::ORIGINAL_NAME;
 use crate::model::identity;
 use crate::reports::REASON_BYTES_MAX;
@@ -140,7 +141,9 @@ impl Timer for ReleaseTimer {
         writes.require_unchanged(&due).use_reserve();
         match delivered {
             Ok(()) => writes.delete::<SuspendedBody>(&body.id()),
-            Err(refused) if is_permanent(&refused) || RELEASE_RETRY.is_exhausted(body.attempts) => {
+            Err(refused)
+                if is_undeliverable(&refused) || RELEASE_RETRY.is_exhausted(body.attempts) =>
+            {
                 let reason = format!("it could not be released: {}", refused.message);
                 let reason = truncate(&reason, REASON_BYTES_MAX).to_owned();
                 let mut entry = SuspendedMessage { reason, ..body.entry() };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use channel_adapter::{InboundMessage, Suspended};
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{is_permanent, not_found, permission_denied};
+use requests::errors::{is_transient, not_found, permission_denied};
 use requests::{normalize, validate};
 use service_kit::{
     Answers, Entity as _, Headroom, Order, Scan, Stored, Transaction, check_time_token, merge_runs,
@@ -283,7 +283,7 @@ impl Service {
             let owner = identity(account, &entry.sender);
             match files.put_mail(&owner, ORIGINAL_NAME, data.raw.clone()).await {
                 Ok(file) => file_id = file.id,
-                Err(refused) if !is_permanent(&refused) && data.reference.is_empty() => {
+                Err(refused) if is_transient(&refused) && data.reference.is_empty() => {
                     return Err(refused);
                 }
                 // The provider keeps the rest, or it can never be stored.
