@@ -11,9 +11,7 @@
 mod accounts;
 mod agent_selection;
 mod agents;
-mod calls;
 mod context;
-mod event_router;
 mod player;
 mod stats;
 mod verify;
@@ -36,7 +34,6 @@ use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
 use cli_core::terminal::Terminal;
 use context::{ReplayClients, ReplayContext};
-use event_router::AgentEventRouter;
 use player::DialogueOutcome;
 use stats::{ReplayStats, ReplaySummary};
 
@@ -138,15 +135,12 @@ async fn set_up(
     for queue in queues.unserved(&agents) {
         eprintln!("none of the {} selected agents can serve queue {queue}", agents.len());
     }
-    let event_router = Arc::new(AgentEventRouter::default());
     let synthetic = !args.count_as_real;
-    let replay_agents =
-        ReplayAgents::open(&clients.agents, executor, &agents, &event_router, synthetic);
+    let replay_agents = ReplayAgents::open(&clients.agents, executor, &agents, synthetic);
     let run = clients.customers.request_id();
     Ok(ReplayContext {
         accounts,
         replay_agents,
-        event_router,
         speed: args.speed,
         synthetic,
         run_id: run.chars().take(8).collect(),

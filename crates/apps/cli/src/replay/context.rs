@@ -3,19 +3,19 @@
 //! Customers connect to the first node and agents to the second, and transcripts are read from the
 //! third. Each client fails over to the other nodes. `player` plays a single dialogue.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use cli_core::connection::{Target, host_and_port};
 use cli_core::error::CliError;
 use client::api::{self, ErrorReason};
-use client::{Client, Options, RETRY_FOR_MAX, Transcript};
+use client::{CallError, Client, Options, RETRY_FOR_MAX, Transcript};
 use indicatif::ProgressBar;
 use tokio::time::{Instant, sleep};
 
 use super::accounts::ChannelAccounts;
 use super::agents::{CUSTOMER_PREFIX, ReplayAgents};
-use super::event_router::AgentEventRouter;
 use super::player::{PROGRESS_TIMEOUT, RETRY_DELAY};
 use super::stats::ReplayStats;
 use crate::args::ReplaySpeed;
@@ -97,8 +97,6 @@ pub struct ReplayContext {
     pub accounts: ChannelAccounts,
     /// The simulated agents.
     pub replay_agents: ReplayAgents,
-    /// Routes agent events to the dialogues that they concern.
-    pub event_router: Arc<AgentEventRouter>,
     /// The playback speed.
     pub speed: ReplaySpeed,
     /// Whether the conversations are marked as test traffic.
@@ -122,37 +120,32 @@ impl ReplayContext {
         add(&mut self.stats.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Opens a conversation, retrying for up to `PROGRESS_TIMEOUT`. A full queue is also retried,
-    /// because it drains over time.
-    pub async fn open(&self, request: api::OpenRequest) -> anyhow::Result<api::OpenResponse> {
-        let began = Instant::now();
-        loop {
-            let error = match self.customers.customer().open(request.clone()).await {
-                Ok(opened) => return Ok(opened),
-                Err(error) => error,
-            };
-            let is_transient = error.is_retryable() || error.reason == ErrorReason::QueueFull;
-            if !is_transient || began.elapsed() >= PROGRESS_TIMEOUT {
-                anyhow::bail!("failed to open the conversation: {error} ({})", error.reason_name());
-            }
-            sleep(RETRY_DELAY).await;
-        }
-    }
-
     /// Reads a transcript through the `reader` client, which prefers a different node than the
     /// customers and agents. Retries for up to `PROGRESS_TIMEOUT`.
     pub async fn read_back(&self, conversation_id: &str) -> anyhow::Result<Transcript> {
-        let began = Instant::now();
-        loop {
-            let error = match self.reader.supervisor().transcript(conversation_id).await {
-                Ok(transcript) => return Ok(transcript),
-                Err(error) => error,
-            };
-            if !error.is_retryable() || began.elapsed() >= PROGRESS_TIMEOUT {
-                anyhow::bail!("failed to read the transcript: {error} ({})", error.reason_name());
-            }
-            sleep(RETRY_DELAY).await;
+        let supervisor = self.reader.supervisor();
+        let read = retry(|| supervisor.transcript(conversation_id)).await;
+        read.context("failed to read the transcript")
+    }
+}
+
+/// Repeats a call for up to `PROGRESS_TIMEOUT`. A full queue is also retried, because it drains
+/// over time.
+pub async fn retry<T, F>(call: impl Fn() -> F) -> anyhow::Result<T>
+where
+    F: Future<Output = Result<T, CallError>>,
+{
+    let began = Instant::now();
+    loop {
+        let error = match call().await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        let is_transient = error.is_retryable() || error.reason == ErrorReason::QueueFull;
+        if !is_transient || began.elapsed() >= PROGRESS_TIMEOUT {
+            anyhow::bail!("{error} ({})", error.reason_name());
         }
+        sleep(RETRY_DELAY).await;
     }
 }
 

@@ -3,21 +3,24 @@
 //! Each turn waits until the other party's client has received the previous one. After five minutes
 //! without progress, the dialogue fails with an error that names what it was waiting for.
 //!
-//! `agents` runs the agent sessions, `calls` makes and retries the API calls, and `verify` compares
-//! the transcripts.
+//! Retries reuse the request ID as long as the sender is the same. If the assignee changes while a
+//! reply's outcome is unknown, the transcript is checked before the new assignee resends it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, bail};
 use cli_core::dialogue::{Dialogue, Speaker, Turn};
+use client::CallError;
+use client::api::agent_session_request::Request;
+use client::api::transcript_item::Content;
 use client::api::{self, ErrorReason};
-use client::{CallError, Conversation, ConversationEvent};
-use platform::mailbox;
+use scripted::ScriptedCustomer;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::calls::AckedTurn;
-use super::context::{ReplayContext, pause_before};
-use super::event_router::{ReplayAgentEvent, ReplayAgentEventKind};
+use super::agents::{Assignee, log_failure};
+use super::context::{ReplayContext, pause_before, retry};
 use super::verify::SentMessage;
 
 /// How long a dialogue may go without progress. This is enough for two rolling restarts of three
@@ -40,38 +43,14 @@ pub struct DialogueOutcome {
     pub failure: Option<String>,
 }
 
-/// The agent assigned to the conversation, with the owner epoch (fencing token) that the agent's
-/// actions must carry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Assignee {
-    pub(super) agent_index: usize,
-    pub(super) epoch: u64,
-}
-
-/// Tracks the transcript items that one party's client has received.
-#[derive(Debug, Default)]
-struct ReceivedItems {
-    last: u64,
-    /// The sequence numbers and arrival times of items received since the current turn began.
-    arrivals: Vec<(u64, Instant)>,
-}
-
 /// The state of one dialogue while it is played.
-pub struct DialoguePlayer {
-    pub(super) context: Arc<ReplayContext>,
-    dialogue: Arc<Dialogue>,
-    pub(super) customer: String,
-    pub(super) conversation: Conversation,
-    pub(super) conversation_id: String,
-    agent_events: mailbox::Receiver<ReplayAgentEvent>,
-    pub(super) assignee: Option<Assignee>,
-    /// Whether the assignee's client has received the transcript.
-    agent_has_transcript: bool,
-    accepted_at: Option<Instant>,
-    by_customer: ReceivedItems,
-    by_agent: ReceivedItems,
+struct DialoguePlayer<'a> {
+    context: &'a ReplayContext,
+    customer_id: &'a str,
+    customer: ScriptedCustomer,
+    assignees: watch::Receiver<Option<Assignee>>,
     progress_at: Instant,
-    outcome: DialogueOutcome,
+    outcome: &'a mut DialogueOutcome,
 }
 
 /// Plays `dialogue` to the end. `number` is its index in the replay, from which the customer's ID
@@ -81,303 +60,265 @@ pub async fn play(
     dialogue: Arc<Dialogue>,
     number: usize,
 ) -> DialogueOutcome {
-    let customer = context.customer_key(number);
-    let agent_events = context.event_router.register(&customer);
-    let failed = |error: anyhow::Error| Some(format!("{error:#}"));
-    let outcome =
-        match DialoguePlayer::open(context.clone(), dialogue, customer.clone(), agent_events).await
-        {
-            Ok(mut play) => {
-                let ended = play.run(number).await;
-                play.outcome.failure = ended.err().and_then(failed);
-                play.outcome
-            }
-            Err(error) => DialogueOutcome { failure: failed(error), ..Default::default() },
-        };
-    context.event_router.unregister(&customer);
+    let customer_id = context.customer_key(number);
+    let score = 1 + (number % 5) as u32;
+    let mut outcome = DialogueOutcome::default();
+    let played = converse(&context, &dialogue, &customer_id, score, &mut outcome).await;
+    outcome.failure = played.err().map(|error| format!("{error:#}"));
+    context.replay_agents.unregister(&customer_id);
     outcome
 }
 
-impl DialoguePlayer {
-    /// Opens the conversation, records the opening message if the customer speaks first, and waits
-    /// for an agent.
-    async fn open(
-        context: Arc<ReplayContext>,
-        dialogue: Arc<Dialogue>,
-        customer: String,
-        agent_events: mailbox::Receiver<ReplayAgentEvent>,
-    ) -> anyhow::Result<Self> {
-        let began = Instant::now();
-        let request = api::OpenRequest {
-            request_id: context.customers.request_id(),
-            account: context.accounts.for_language(&dialogue.language).to_owned(),
-            customer: customer.clone(),
-            display_name: dialogue.id.clone(),
-            language: dialogue.language.clone(),
-            topics: dialogue.topics.clone(),
-            text: dialogue.opening().to_owned(),
-            synthetic: context.synthetic,
-            ..Default::default()
-        };
-        let acked = |sequence| AckedTurn {
-            name: customer.clone(),
-            request_id: request.request_id.clone(),
-            sequence,
-        };
-        let opened = context.open(request.clone()).await?;
-        let conversation_id = opened.conversation_id;
-        let mut play = Self {
-            conversation: context.customers.customer().stream_conversation(&conversation_id, 0),
-            conversation_id: conversation_id.clone(),
-            customer: customer.clone(),
-            dialogue: dialogue.clone(),
-            context,
-            agent_events,
-            assignee: None,
-            agent_has_transcript: false,
-            accepted_at: None,
-            by_customer: ReceivedItems::default(),
-            by_agent: ReceivedItems::default(),
-            progress_at: Instant::now(),
-            outcome: DialogueOutcome { conversation_id, ..Default::default() },
-        };
-        if !dialogue.opening().is_empty() {
-            play.record_sent(&dialogue.turns[0], acked(opened.sequence), began);
-        }
-        play.wait_for_agent(began).await;
-        Ok(play)
+async fn converse(
+    context: &ReplayContext,
+    dialogue: &Dialogue,
+    customer_id: &str,
+    score: u32,
+    outcome: &mut DialogueOutcome,
+) -> anyhow::Result<()> {
+    let assignees = context.replay_agents.register(customer_id);
+    let began = Instant::now();
+    let request = api::OpenRequest {
+        request_id: context.customers.request_id(),
+        account: context.accounts.for_language(&dialogue.language).to_owned(),
+        customer: customer_id.to_owned(),
+        display_name: dialogue.id.clone(),
+        language: dialogue.language.clone(),
+        topics: dialogue.topics.clone(),
+        text: dialogue.opening().to_owned(),
+        synthetic: context.synthetic,
+        ..Default::default()
+    };
+    let client = context.customers.customer();
+    let opened = retry(|| client.open(request.clone())).await;
+    let opened = opened.context("failed to open the conversation")?;
+    let customer = ScriptedCustomer::connect(&context.customers, &opened.conversation_id);
+    outcome.conversation_id = opened.conversation_id;
+    let progress_at = Instant::now();
+    let mut player =
+        DialoguePlayer { context, customer_id, customer, assignees, progress_at, outcome };
+    if !request.text.is_empty() {
+        let opening = message(&dialogue.turns[0], customer_id, request.request_id);
+        player.record_sent(SentMessage { sequence: opened.sequence, ..opening }, began);
     }
 
-    /// Waits for an agent and records the wait time. A timeout is ignored here, because the first
-    /// turn waits for the same condition and reports it.
-    async fn wait_for_agent(&mut self, began: Instant) {
-        let sent = self.outcome.sent.last().map_or(0, |sent| sent.sequence);
-        let waited = self.wait_until("an agent", |play| play.agent_has(sent)).await;
-        if let (Ok(()), Some(accepted_at)) = (waited, self.accepted_at) {
-            let wait = accepted_at.saturating_duration_since(began);
-            self.context.measure(|stats| stats.wait.record(wait));
-        }
+    let assigned_at = player.assignee().await?.assignment.state().received_at;
+    context.measure(|stats| stats.wait.record(assigned_at.saturating_duration_since(began)));
+    for turn in &dialogue.turns[player.outcome.sent.len()..] {
+        sleep(pause_before(&turn.text, context.speed)).await;
+        player.play_turn(turn).await?;
     }
+    player.finish(score).await
+}
 
-    async fn run(&mut self, number: usize) -> anyhow::Result<()> {
-        let dialogue = self.dialogue.clone();
-        self.assignee().await?;
-        for turn in dialogue.turns.iter().skip(self.outcome.sent.len()) {
-            sleep(pause_before(&turn.text, self.context.speed)).await;
-            self.by_customer.arrivals.clear();
-            self.by_agent.arrivals.clear();
-            self.turn(turn).await?;
-        }
-        self.close().await?;
-        let score = 1 + u32::try_from(number % 5)?;
-        self.rate(score).await?;
-        self.outcome.score = score;
-        self.finish_wrap_up().await;
-        Ok(())
-    }
-
+impl DialoguePlayer<'_> {
     /// Sends one turn and waits until the other party has received it.
-    async fn turn(&mut self, turn: &Turn) -> anyhow::Result<()> {
+    async fn play_turn(&mut self, turn: &Turn) -> anyhow::Result<()> {
         let began = Instant::now();
-        let acked = match turn.from {
-            Speaker::Customer => self.send_as_customer(&turn.text).await?,
-            Speaker::Agent => self.send_as_agent(&turn.text).await?,
-        };
-        let sequence = acked.sequence;
-        self.record_sent(turn, acked, began);
-        let received = match turn.from {
+        self.progress_at = began;
+        let received_at = match turn.from {
             Speaker::Customer => {
-                let has = |play: &Self| play.agent_has(sequence);
-                self.wait_until("delivery to the agent", has).await?;
-                &self.by_agent
+                let sent = self.send(turn).await.context("the customer's message")?;
+                self.record_sent(sent, began);
+                self.assignee().await?.assignment.state().received_at
             }
             Speaker::Agent => {
-                let has = |play: &Self| play.by_customer.last >= sequence;
-                self.wait_until("delivery to the customer", has).await?;
-                &self.by_customer
+                let sent = self.reply(turn).await.context("the agent's message")?;
+                let sequence = sent.sequence;
+                self.record_sent(sent, began);
+                while self.customer.cursor < sequence {
+                    self.receive_item().await.context("waiting for delivery to the customer")?;
+                }
+                self.customer.replied_at.unwrap_or_else(Instant::now)
             }
         };
-        let delivered = received.first_at(sequence).saturating_duration_since(began);
-        self.context.measure(|stats| stats.delivery.record(delivered));
+        let delivery = received_at.saturating_duration_since(began);
+        self.context.measure(|stats| stats.delivery.record(delivery));
         Ok(())
     }
 
-    fn record_sent(&mut self, turn: &Turn, acked: AckedTurn, began: Instant) {
-        let now = Instant::now();
-        self.progress_at = now;
+    fn record_sent(&mut self, sent: SentMessage, began: Instant) {
+        self.progress_at = Instant::now();
         self.context.measure(|stats| {
             stats.messages += 1;
-            stats.ack.record(now - began);
+            stats.ack.record(self.progress_at - began);
         });
         self.context.progress_bar.inc(1);
-        self.outcome.sent.push(SentMessage {
-            from: turn.from,
-            name: acked.name,
-            text: turn.text.clone(),
-            request_id: acked.request_id,
-            sequence: acked.sequence,
-        });
+        self.outcome.sent.push(sent);
     }
 
-    fn agent_has(&self, sequence: u64) -> bool {
-        self.assignee.is_some() && self.agent_has_transcript && self.by_agent.last >= sequence
+    /// Sends a turn as the customer.
+    async fn send(&mut self, turn: &Turn) -> anyhow::Result<SentMessage> {
+        let draft = message(turn, self.customer_id, self.context.customers.request_id());
+        let request = api::SendRequest {
+            request_id: draft.request_id.clone(),
+            text: turn.text.clone(),
+            ..Default::default()
+        };
+        loop {
+            let writer = self.customer.writer();
+            match self.listen_until(writer.resend(request.clone())).await? {
+                Ok(sent) => return Ok(SentMessage { sequence: sent.sequence, ..draft }),
+                Err(unsent) if unsent.error.is_retryable() => self.back_off(unsent.error).await?,
+                Err(unsent) => return Err(refused(&unsent.error)),
+            }
+        }
+    }
+
+    /// Sends a turn as the assignee.
+    async fn reply(&mut self, turn: &Turn) -> anyhow::Result<SentMessage> {
+        let mut assignee = self.assignee().await?;
+        loop {
+            let epoch = assignee.assignment.epoch();
+            let draft = message(turn, &assignee.name, self.context.agents.request_id());
+            let request = Request::Reply(api::ReplyRequest {
+                request_id: draft.request_id.clone(),
+                conversation_id: self.customer.id.clone(),
+                owner_epoch: epoch,
+                text: turn.text.clone(),
+                ..Default::default()
+            });
+            while assignee.name == draft.name && assignee.assignment.epoch() == epoch {
+                match self.listen_until(assignee.handle.perform(request.clone())).await? {
+                    Ok(done) => return Ok(SentMessage { sequence: done.sequence, ..draft }),
+                    Err(failed) if may_reply_later(&failed.error) => {
+                        self.back_off(failed.error).await?
+                    }
+                    Err(failed) => return Err(refused(&failed.error)),
+                }
+                assignee = self.assignee().await?;
+            }
+            if let Some(sequence) = self.find_message(&draft.request_id).await? {
+                return Ok(SentMessage { sequence, ..draft });
+            }
+        }
+    }
+
+    /// Returns the sequence number of the message with `request_id`, if the transcript contains it.
+    async fn find_message(&mut self, request_id: &str) -> anyhow::Result<Option<u64>> {
+        let context = self.context;
+        let id = self.customer.id.clone();
+        let transcript = self.listen_until(context.read_back(&id)).await??;
+        let found = transcript.items.iter().find(|item| match &item.content {
+            Some(Content::Message(message)) => message.request_id == request_id,
+            _ => false,
+        });
+        Ok(found.map(|item| item.sequence))
+    }
+
+    /// Closes and rates the conversation, and frees the agent before wrap-up times out.
+    async fn finish(&mut self, score: u32) -> anyhow::Result<()> {
+        let client = self.context.customers.customer();
+        let close = api::CloseRequest {
+            conversation_id: self.customer.id.clone(),
+            request_id: self.context.customers.request_id(),
+            reason: "the dialogue has ended".to_owned(),
+        };
+        let closing = retry(|| client.close(close.clone()));
+        self.listen_until(closing).await?.context("failed to close the conversation")?;
+        let rate = api::RateRequest {
+            conversation_id: self.customer.id.clone(),
+            request_id: self.context.customers.request_id(),
+            score,
+            comment: String::new(),
+        };
+        retry(|| client.rate(rate.clone())).await.context("failed to rate the conversation")?;
+        self.outcome.score = score;
+        let assignee = self.assignees.borrow().clone();
+        if let Some(Assignee { handle, assignment, .. }) = assignee {
+            let finished = handle.finish_wrap_up(&assignment.id, assignment.epoch()).await;
+            log_failure("wrap-up", finished.err());
+        }
+        Ok(())
     }
 
     /// Waits until an assigned agent has received every message so far, and returns that agent.
-    pub(super) async fn assignee(&mut self) -> anyhow::Result<Assignee> {
-        let sent = self.outcome.sent.last().map_or(0, |sent| sent.sequence);
-        self.wait_until("an assigned agent", |play| play.agent_has(sent)).await?;
-        self.assignee
-            .ok_or_else(|| anyhow::anyhow!("the conversation lost its assigned agent unexpectedly"))
-    }
-
-    /// Processes events from both clients until `reached` returns true. Fails after
-    /// `PROGRESS_TIMEOUT` without progress.
-    async fn wait_until(
-        &mut self,
-        what: &str,
-        reached: impl Fn(&Self) -> bool,
-    ) -> anyhow::Result<()> {
-        while !reached(self) {
-            let by = self.progress_at + PROGRESS_TIMEOUT;
-            match timeout_at(by, self.step()).await {
-                Ok(stepped) => stepped?,
-                Err(_) => anyhow::bail!(
-                    "no progress for {} s after turn {} while waiting for {what} (assignee {:?}, \
-                     agent received up to item {}, customer up to item {})",
-                    PROGRESS_TIMEOUT.as_secs(),
-                    self.outcome.sent.len(),
-                    self.assignee,
-                    self.by_agent.last,
-                    self.by_customer.last,
-                ),
+    async fn assignee(&mut self) -> anyhow::Result<Assignee> {
+        let sequence = self.outcome.sent.last().map_or(0, |sent| sent.sequence);
+        let mut assignees = self.assignees.clone();
+        loop {
+            let latest = assignees.borrow_and_update().clone();
+            tokio::select! {
+                biased;
+                changed = assignees.changed() => changed?,
+                Some(assignee) = wait_for_delivery(latest, sequence) => return Ok(assignee),
+                received = self.receive_item() => {
+                    received.context("waiting for delivery to an agent")?;
+                }
             }
         }
-        Ok(())
     }
 
-    /// Awaits `work` while processing events from both clients.
-    pub(super) async fn while_processing_events<T>(
-        &mut self,
-        work: impl Future<Output = T>,
-    ) -> anyhow::Result<T> {
+    async fn back_off(&mut self, error: CallError) -> anyhow::Result<()> {
+        tracing::debug!(conversation = self.customer.id, %error, "retrying call");
+        self.listen_until(sleep(RETRY_DELAY)).await.context(error)
+    }
+
+    /// Awaits `work` while the customer stays connected and the dialogue makes progress.
+    async fn listen_until<T>(&mut self, work: impl Future<Output = T>) -> anyhow::Result<T> {
         let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
                 biased;
                 done = &mut work => return Ok(done),
-                stepped = self.step() => stepped?,
+                received = self.receive_item() => received?,
             }
         }
     }
 
-    /// Waits before a retry, or fails if there has been no progress for `PROGRESS_TIMEOUT`.
-    pub(super) async fn wait_before_retry(
-        &mut self,
-        what: &str,
-        error: &CallError,
-    ) -> anyhow::Result<()> {
-        if self.progress_at.elapsed() >= PROGRESS_TIMEOUT {
-            anyhow::bail!("{what}: no progress for {} s: {error}", PROGRESS_TIMEOUT.as_secs());
-        }
-        tracing::debug!(conversation = self.conversation_id, what, %error, "retrying call");
-        self.while_processing_events(sleep(RETRY_DELAY)).await
-    }
-
-    /// Waits for the next event from either client and applies it.
-    async fn step(&mut self) -> anyhow::Result<()> {
-        tokio::select! {
-            biased;
-            agent_events = self.agent_events.recv() => match agent_events {
-                Some(event) => self.on_agent_event(event),
-                None => anyhow::bail!("the agent sessions have ended"),
-            },
-            event = self.conversation.next() => self.on_customer_event(event)?,
-        }
-        Ok(())
-    }
-
-    fn on_agent_event(&mut self, event: ReplayAgentEvent) {
-        let ReplayAgentEvent { agent_index, at, kind } = event;
-        let is_assignee =
-            |play: &Self| play.assignee.is_some_and(|assignee| assignee.agent_index == agent_index);
-        match kind {
-            ReplayAgentEventKind::Accepted { epoch } => {
-                self.accepted_at.get_or_insert(at);
-                self.set_assignee(Assignee { agent_index, epoch });
+    /// Waits for the customer's next item. Fails after `PROGRESS_TIMEOUT` without progress.
+    async fn receive_item(&mut self) -> anyhow::Result<()> {
+        let cursor = self.customer.cursor;
+        loop {
+            let receiving = self.customer.wait_until(|now| now.cursor > cursor);
+            let received = timeout_at(self.progress_at + PROGRESS_TIMEOUT, receiving).await;
+            let Ok(is_received) = received else {
+                let turns = self.outcome.sent.len();
+                bail!("no progress for {PROGRESS_TIMEOUT:?} after turn {turns} and item {cursor}");
+            };
+            if is_received {
+                self.progress_at = Instant::now();
+                return Ok(());
             }
-            ReplayAgentEventKind::Assigned { epoch, last_sequence } => {
-                // If the response to an accept was lost, the next snapshot still shows the
-                // assignment.
-                self.accepted_at.get_or_insert(at);
-                self.set_assignee(Assignee { agent_index, epoch });
-                if is_assignee(self) {
-                    self.agent_has_transcript = true;
-                    self.by_agent.up_to(last_sequence, at);
-                }
+            let error = self.customer.error.take().context("the customer's stream has ended")?;
+            if !error.is_retryable() && error.reason != ErrorReason::ConversationClosed {
+                bail!("the customer's stream was refused: {error}");
             }
-            ReplayAgentEventKind::Item { sequence } if is_assignee(self) => {
-                self.by_agent.up_to(sequence, at)
-            }
-            ReplayAgentEventKind::Unassigned if is_assignee(self) => self.clear_assignee(),
-            ReplayAgentEventKind::Item { .. } | ReplayAgentEventKind::Unassigned => {}
+            self.customer.reconnect();
         }
-        self.progress_at = self.progress_at.max(at);
-    }
-
-    fn set_assignee(&mut self, assignee: Assignee) {
-        match self.assignee {
-            Some(known) if known.epoch > assignee.epoch => {}
-            Some(known) if known.agent_index == assignee.agent_index => {
-                self.assignee = Some(assignee)
-            }
-            _ => {
-                self.clear_assignee();
-                self.assignee = Some(assignee);
-            }
-        }
-    }
-
-    pub(super) fn clear_assignee(&mut self) {
-        self.assignee = None;
-        self.agent_has_transcript = false;
-        self.by_agent.last = 0;
-    }
-
-    fn on_customer_event(&mut self, event: Option<ConversationEvent>) -> anyhow::Result<()> {
-        match event {
-            Some(ConversationEvent::Item(item)) => {
-                let now = Instant::now();
-                self.by_customer.up_to(item.sequence, now);
-                self.progress_at = now;
-            }
-            Some(ConversationEvent::Ended(error)) => self.reattach(&error)?,
-            None => anyhow::bail!("the customer's stream has ended"),
-            Some(_) => {}
-        }
-        Ok(())
-    }
-
-    fn reattach(&mut self, error: &CallError) -> anyhow::Result<()> {
-        let closed = error.reason == ErrorReason::ConversationClosed;
-        if !error.is_retryable() && !closed {
-            anyhow::bail!("the customer's stream was refused: {error}");
-        }
-        let customer = self.context.customers.customer();
-        self.conversation =
-            customer.stream_conversation(&self.conversation_id, self.by_customer.last);
-        Ok(())
     }
 }
 
-impl ReceivedItems {
-    fn up_to(&mut self, sequence: u64, at: Instant) {
-        self.last = self.last.max(sequence);
-        self.arrivals.push((sequence, at));
-    }
+/// Waits until the assignee has the message at `sequence`. Returns `None` if the assignment ends.
+async fn wait_for_delivery(assignee: Option<Assignee>, sequence: u64) -> Option<Assignee> {
+    let mut assignee = assignee?;
+    let delivered = assignee.assignment.wait_until(|state| {
+        state.summary.agent == assignee.name
+            && state.last_question.max(state.last_reply) >= sequence
+    });
+    let is_delivered = delivered.await;
+    is_delivered.then_some(assignee)
+}
 
-    fn first_at(&self, sequence: u64) -> Instant {
-        let arrived = self.arrivals.iter().find(|(seen, _)| *seen >= sequence);
-        arrived.map_or_else(Instant::now, |(_, at)| *at)
-    }
+/// Describes a message that has no sequence number yet.
+fn message(turn: &Turn, sender: &str, request_id: String) -> SentMessage {
+    let name = sender.to_owned();
+    SentMessage { from: turn.from, name, text: turn.text.clone(), request_id, sequence: 0 }
+}
+
+/// Returns true if this agent or the next assignee may still be able to send a reply that failed.
+fn may_reply_later(error: &CallError) -> bool {
+    error.is_retryable()
+        || matches!(
+            error.reason,
+            ErrorReason::AgentUnreachable
+                | ErrorReason::StaleOwnerEpoch
+                | ErrorReason::StaleSession
+                | ErrorReason::WrongState
+                | ErrorReason::AgentNotLoggedIn
+        )
+}
+
+fn refused(error: &CallError) -> anyhow::Error {
+    anyhow::anyhow!("refused: {error} ({})", error.reason_name())
 }

@@ -6,16 +6,16 @@
 
 use std::time::Duration;
 
-use client::{AgentLogin, AgentSessionEvent, AgentSessionHandle, Client, api};
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt as _, StreamExt as _};
+use cli_core::dialogue::Speaker;
+use client::{AgentLogin, AgentSessionHandle, Client, api};
 use platform::real::SystemClock;
 use platform::{Random, WallClock as _};
 use reporting::sample_company::{Activity, HANDLE_MS, Member, WRAP_UP_MS};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use scripted::{AgentScript, Assignment, ScriptedAgent};
+use tokio::time::{Instant, sleep};
 
 use super::customer;
-use super::sample::{DemoSpeaker, TRANSFERRED_VISITOR, Turn, farewell, late_answer};
+use super::sample::{TRANSFERRED_VISITOR, Turn, farewell, late_answer};
 
 /// The average time to accept an offer.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(3);
@@ -56,57 +56,32 @@ pub async fn work(client: &Client, member: &Member, random: &Random) {
 
 /// Works until the shift has ended and the last conversation is finished.
 async fn run_session(client: &Client, member: &Member, started: Instant, random: &Random) {
-    let mut session = client
-        .agent()
-        .start_session(AgentLogin { agent: member.agent.clone(), ..AgentLogin::default() });
-    let handle = session.handle();
-    // The agent's capacity bounds the number of tasks.
-    let mut tasks = FuturesUnordered::new();
-    let mut is_started = false;
+    let login = AgentLogin { agent: member.agent.clone(), ..AgentLogin::default() };
+    let mut session = client.agent().start_session(login);
+    let script = DemoAgent { client, handle: session.handle(), started, random };
+    let mut agent = ScriptedAgent::new(&script);
+    if let Err(error) = agent.work(&mut session, follow_shift(&script.handle, member)).await {
+        return tracing::info!(%error, "a simulated agent was signed out");
+    }
+    agent.finish(&mut session).await;
+    session.log_out().await.ok();
+}
+
+/// Sets the agent's status as their shift requires, until it has ended.
+async fn follow_shift(handle: &AgentSessionHandle, member: &Member) {
     let mut last_status = None;
-    let mut checks = interval(SHIFT_CHECK_INTERVAL);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let event = tokio::select! {
-            biased;
-            Some(()) = tasks.next() => continue,
-            event = session.next() => event,
-            _ = checks.tick(), if is_started => {
-                let now_ms = SystemClock.now_ms();
-                let activity = member.activity(now_ms);
-                if activity == Activity::Off && tasks.is_empty() {
-                    handle.log_out().await.ok();
-                    return;
-                }
-                let status = Some((activity, now_ms / STATUS_REPEAT_MS));
-                if status != last_status {
-                    last_status = status;
-                    tasks.push(set_status(&handle, activity).boxed());
-                }
-                continue;
-            }
-        };
-        match event {
-            Some(AgentSessionEvent::Ready) => is_started = true,
-            // The conversation is left over from an earlier session or run.
-            Some(AgentSessionEvent::Assigned(assigned)) if !is_started => {
-                let summary = assigned.conversation.unwrap_or_default();
-                let (id, epoch) = (summary.conversation_id, summary.owner_epoch);
-                tasks.push(finish(&handle, id, epoch, Duration::ZERO).boxed());
-            }
-            Some(AgentSessionEvent::Offer(offer)) => {
-                let time = match started.elapsed() < WARM_UP {
-                    true => random.jitter(DIALOGUE_TIME / 2, 1.0),
-                    false => DIALOGUE_TIME,
-                };
-                tasks.push(serve(client, &handle, offer, time, random).boxed());
-            }
-            Some(AgentSessionEvent::Ended(error)) => {
-                return tracing::info!(%error, "a simulated agent was signed out");
-            }
-            Some(_) => {}
-            None => return,
+        let now_ms = SystemClock.now_ms();
+        let activity = member.activity(now_ms);
+        let status = Some((activity, now_ms / STATUS_REPEAT_MS));
+        if status != last_status {
+            last_status = status;
+            set_status(handle, activity).await;
         }
+        if activity == Activity::Off {
+            return;
+        }
+        sleep(SHIFT_CHECK_INTERVAL).await;
     }
 }
 
@@ -138,10 +113,10 @@ fn remaining_turns(summary: &api::ConversationSummary) -> Option<Vec<Turn>> {
 }
 
 /// Returns the pause after a speaker's turn, as a multiple of the time that an agent takes to reply.
-fn pause_after(speaker: DemoSpeaker) -> u32 {
+fn pause_after(speaker: Speaker) -> u32 {
     match speaker {
-        DemoSpeaker::Agent => CUSTOMER_SLOWNESS,
-        DemoSpeaker::Customer => 1,
+        Speaker::Agent => CUSTOMER_SLOWNESS,
+        Speaker::Customer => 1,
     }
 }
 
@@ -152,56 +127,73 @@ fn reply_pause(turns: &[Turn], time: Duration) -> Duration {
     (time / (pauses + 1)).clamp(REPLY_PAUSE_MIN, REPLY_PAUSE_MAX)
 }
 
-/// Accepts an offer and plays both sides of the dialogue. A simulated customer's lasts about `time`.
-async fn serve(
-    client: &Client,
-    handle: &AgentSessionHandle,
-    offer: api::Offer,
-    time: Duration,
-    random: &Random,
-) {
-    let summary = offer.conversation.clone().unwrap_or_default();
-    let Some(turns) = remaining_turns(&summary) else {
-        return;
-    };
-    handle.ack_offer(&offer.offer_id);
-    sleep(random.jitter(ACCEPT_PAUSE, SPREAD)).await;
-    let Ok(accepted) = handle.accept(&offer).await else {
-        return; // The offer expired or was withdrawn.
-    };
-    let pause = match customer::dialogue_of(&summary.customer) {
-        Some(_) => reply_pause(&turns, time),
-        None => REPLY_PAUSE_MIN,
-    };
-    let (id, epoch) = (summary.conversation_id, accepted.owner_epoch);
-    sleep(random.jitter(pause, SPREAD)).await;
-    for (speaker, text) in turns {
-        let is_sent = match speaker {
-            DemoSpeaker::Agent => handle.reply(&id, epoch, text).await.is_ok(),
-            DemoSpeaker::Customer => {
-                let send = api::SendRequest {
-                    conversation_id: id.clone(),
-                    text: text.to_owned(),
-                    ..Default::default()
-                };
-                client.customer().send(send).await.is_ok()
-            }
+struct DemoAgent<'a> {
+    client: &'a Client,
+    handle: AgentSessionHandle,
+    /// When the demo started.
+    started: Instant,
+    random: &'a Random,
+}
+
+impl AgentScript for DemoAgent<'_> {
+    /// Accepts the offer and plays both sides of the dialogue.
+    async fn on_offer(&self, offer: api::Offer) {
+        let Self { client, handle, started, random } = self;
+        let time = if started.elapsed() < WARM_UP {
+            random.jitter(DIALOGUE_TIME / 2, 1.0)
+        } else {
+            DIALOGUE_TIME
         };
-        if !is_sent {
-            break;
+        let summary = offer.conversation.clone().unwrap_or_default();
+        let Some(turns) = remaining_turns(&summary) else {
+            return;
+        };
+        handle.ack_offer(&offer.offer_id);
+        sleep(random.jitter(ACCEPT_PAUSE, SPREAD)).await;
+        let Ok(accepted) = handle.accept(&offer).await else {
+            return; // The offer expired or was withdrawn.
+        };
+        let pause = match customer::dialogue_of(&summary.customer) {
+            Some(_) => reply_pause(&turns, time),
+            None => REPLY_PAUSE_MIN,
+        };
+        let (id, epoch) = (summary.conversation_id, accepted.owner_epoch);
+        sleep(random.jitter(pause, SPREAD)).await;
+        for (speaker, text) in turns {
+            let is_sent = match speaker {
+                Speaker::Agent => handle.reply(&id, epoch, text).await.is_ok(),
+                Speaker::Customer => {
+                    let send = api::SendRequest {
+                        conversation_id: id.clone(),
+                        text: text.to_owned(),
+                        ..Default::default()
+                    };
+                    client.customer().send(send).await.is_ok()
+                }
+            };
+            if !is_sent {
+                break;
+            }
+            sleep(random.jitter(pause * pause_after(speaker), SPREAD).max(REPLY_PAUSE_MIN)).await;
         }
-        sleep(random.jitter(pause * pause_after(speaker), SPREAD).max(REPLY_PAUSE_MIN)).await;
+        let wrap_up = random.jitter(Duration::from_millis(WRAP_UP_MS), SPREAD);
+        finish(handle, &id, epoch, wrap_up).await;
     }
-    finish(handle, id, epoch, random.jitter(Duration::from_millis(WRAP_UP_MS), SPREAD)).await;
+
+    async fn on_assigned(&self, assignment: Assignment) {
+        if assignment.is_left_over {
+            finish(&self.handle, &assignment.id, assignment.epoch(), Duration::ZERO).await;
+        }
+    }
 }
 
 /// Closes a conversation and ends its wrap-up. Refusals are ignored, because a supervisor or the
 /// customer may have ended or taken the conversation.
-async fn finish(handle: &AgentSessionHandle, id: String, epoch: u64, wrap_up: Duration) {
-    let closed = handle.close(&id, epoch, "answered").await;
+async fn finish(handle: &AgentSessionHandle, id: &str, epoch: u64, wrap_up: Duration) {
+    let closed = handle.close(id, epoch, "answered").await;
     let epoch = closed.map_or(epoch, |done| done.owner_epoch.max(epoch));
     sleep(wrap_up).await;
-    handle.finish_wrap_up(&id, epoch).await.ok();
+    handle.finish_wrap_up(id, epoch).await.ok();
 }
 
 #[cfg(test)]

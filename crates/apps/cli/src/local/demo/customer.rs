@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use client::api::{self, ConversationState};
-use client::{CallError, Client, Conversation, ConversationEvent};
+use client::{CallError, Client};
 use platform::Random;
 use reporting::sample_company::{Flow, HANDLE_MS, SURVEY_PERCENT, score};
+use scripted::ScriptedCustomer;
 use surveys::v1::{AnswerSurveyRequest, SurveyAnswers};
 use tokio::time::timeout;
 
@@ -44,9 +45,9 @@ pub async fn visit(
     };
     let customers = client.customer();
     let conversation_id = customers.open(request).await?.conversation_id;
-    let mut stream = customers.stream_conversation(&conversation_id, 0);
+    let mut customer = ScriptedCustomer::connect(client, &conversation_id);
     let patience = random.jitter(Duration::from_millis(flow.patience_ms), PATIENCE_SPREAD);
-    if !stays_to_the_end(&mut stream, patience).await {
+    if !stays_to_the_end(&mut customer, patience).await {
         let close = api::CloseRequest { conversation_id, ..Default::default() };
         customers.close(close).await?;
     } else if random.below(100) < SURVEY_PERCENT {
@@ -92,29 +93,15 @@ fn open_request(flow: &Flow, number: usize, random: &Random) -> Option<api::Open
 }
 
 /// Follows a conversation. Returns false if the customer gives up before it ends.
-async fn stays_to_the_end(stream: &mut Conversation, patience: Duration) -> bool {
+async fn stays_to_the_end(customer: &mut ScriptedCustomer, patience: Duration) -> bool {
     use ConversationState::{Abandoned, Active, Closed, OnHold, WrapUp};
     const ANSWERED: &[ConversationState] = &[Active, OnHold, WrapUp, Closed, Abandoned];
     const ENDED: &[ConversationState] = &[WrapUp, Closed, Abandoned];
-    match timeout(patience, wait_for(stream, ANSWERED)).await {
-        Ok(Some(Active | OnHold)) => timeout(STAY_MAX, wait_for(stream, ENDED)).await.is_ok(),
-        Ok(_) => true,
-        Err(_) => false,
+    let answered = customer.wait_until(|now| ANSWERED.contains(&now.state));
+    if timeout(patience, answered).await.is_err() {
+        return false;
     }
-}
-
-/// Waits until the conversation is in one of `states`. Returns `None` if the stream ends first.
-async fn wait_for(
-    stream: &mut Conversation,
-    states: &[ConversationState],
-) -> Option<ConversationState> {
-    loop {
-        if let ConversationEvent::Summary(summary) = stream.next().await?
-            && states.contains(&summary.state())
-        {
-            return Some(summary.state());
-        }
-    }
+    timeout(STAY_MAX, customer.wait_until(|now| ENDED.contains(&now.state))).await.is_ok()
 }
 
 #[cfg(test)]

@@ -2,15 +2,10 @@
 //!
 //! Their queues and topics match the sample routing configuration.
 
-/// The speaker of a turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DemoSpeaker {
-    Customer,
-    Agent,
-}
+use cli_core::dialogue::Speaker::{self, Agent, Customer};
 
 /// One message of a dialogue.
-pub type Turn = (DemoSpeaker, &'static str);
+pub type Turn = (Speaker, &'static str);
 
 /// A scripted conversation between a customer and an agent.
 pub struct DemoDialogue {
@@ -21,8 +16,6 @@ pub struct DemoDialogue {
     pub opening: &'static str,
     pub turns: &'static [Turn],
 }
-
-use DemoSpeaker::{Agent, Customer};
 
 /// The dialogues from which simulated customers choose.
 pub const DIALOGUES: &[DemoDialogue] = &[
