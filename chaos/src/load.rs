@@ -53,7 +53,7 @@ struct LoadSignals {
     /// A counter that is incremented on each injected fault, to wake the customers so that they
     /// call immediately.
     faults: watch::Receiver<u64>,
-    /// How often an agent writes to one of their customers without being asked, if at all.
+    /// How often an agent writes to each of their customers without being asked, if at all.
     follow_up: Option<Duration>,
     /// Set when the load stops.
     stop: watch::Receiver<bool>,
@@ -104,14 +104,13 @@ impl LoadGenerator {
     pub fn new(scenario: &Scenario, checker: &Checker, dialogues: &Dialogues) -> Self {
         let (pulse_tx, pulses) = watch::channel(0);
         let (stop, stops) = watch::channel(false);
-        let per_agent = scenario.load.per_agent.max(1) as u64;
         let follow_up_ms = scenario.channels.as_ref().map(|it| it.follow_up_ms);
         Self {
             shared: WorkloadState::new(checker, scenario.load.pause_ms),
             signals: LoadSignals {
                 scripts: Arc::new(Scripts::new(dialogues)),
                 faults: pulses,
-                follow_up: follow_up_ms.map(|ms| Duration::from_millis(ms / per_agent)),
+                follow_up: follow_up_ms.map(Duration::from_millis),
                 stop: stops,
             },
             signal_fault: pulse_tx,
@@ -307,12 +306,19 @@ impl LoadSignals {
         *self.stop.borrow()
     }
 
-    /// Waits until a new fault is signaled or the load stops.
-    async fn fault_or_stop(&mut self) {
+    /// Waits until the load stops.
+    async fn stopped(&self) {
+        // An error means that the generator was dropped, which also stops the load.
+        self.stop.clone().wait_for(|stop| *stop).await.ok();
+    }
+
+    /// Waits until `pause` completes, a new fault is signaled or the load stops.
+    async fn interrupt(&mut self, pause: impl Future<Output = ()>) {
         tokio::select! {
             biased;
             _ = self.stop.wait_for(|stop| *stop) => {}
             _ = self.faults.changed() => {}
+            () = pause => {}
         }
     }
 }

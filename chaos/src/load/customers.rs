@@ -7,14 +7,13 @@
 use std::time::Duration;
 
 use cli_core::dialogue::Speaker;
+use client::ConversationEvent;
 use client::api::customer_transcript_item::Content;
 use client::api::{ConversationState, OpenResponse, conversation_change};
-use client::{Conversation, ConversationEvent};
+use scripted::ScriptedCustomer;
 use serde_json::Value;
 use sim::checker::history::Outcome;
-use sim::load::customers::{
-    SendOutcome, StreamPosition, close, listen_until, open, open_request, send,
-};
+use sim::load::customers::{SendOutcome, close, connect, open, open_request, send};
 use sim::load::{ClientCtx, readers};
 use tokio::time::sleep;
 
@@ -42,40 +41,29 @@ enum Opening {
 
 /// Opens a conversation and sends messages until the load stops.
 pub async fn talk(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
-    let Some(opened) = opened(&ctx, &site, &mut signals).await else {
+    let Some(opened) = open_as(&ctx, &site, &ctx.name, Opening::Message, &signals).await else {
         return;
     };
-    let mut at = StreamPosition::start(&opened);
-    let mut conversation = ctx.client.customer().stream_conversation(&at.id, at.cursor);
+    let mut customer = connect(&ctx, &opened);
     while !signals.is_stopped() {
-        let pause = async {
-            tokio::select! {
-                biased;
-                () = signals.fault_or_stop() => {}
-                () = ctx.pause() => {}
-            }
-        };
-        listen_until(&ctx, (&mut conversation, &mut at), pause).await;
+        customer.listen_until(signals.interrupt(ctx.pause())).await;
         if signals.is_stopped() {
             return;
         }
         let text = next_message(&ctx, &signals, Speaker::Customer, &ctx.name);
-        let sent = send(&ctx, (&mut conversation, &mut at), &text).await;
-        if sent == SendOutcome::Ended {
-            // A refused stream ends permanently, so open a new one, as a person would by reopening
-            // the chat window.
-            conversation = ctx.client.customer().stream_conversation(&at.id, at.cursor);
+        if send(&ctx, &mut customer, &text).await == SendOutcome::Ended {
+            customer.reconnect();
         }
     }
 }
 
 /// Opens a conversation and polls its queue position until the load stops.
 pub async fn wait(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
-    let Some(opened) = opened(&ctx, &site, &mut signals).await else {
+    let Some(opened) = open_as(&ctx, &site, &ctx.name, Opening::Message, &signals).await else {
         return;
     };
     let id = opened.conversation_id;
-    let mut conversation = ctx.client.customer().stream_conversation(&id, 0);
+    let mut customer = ScriptedCustomer::connect(&ctx.client, &id);
     while !signals.is_stopped() {
         let mut attempts = 0;
         while !readers::read(&ctx, &id).await && !signals.is_stopped() {
@@ -84,31 +72,19 @@ pub async fn wait(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
                 ctx.pause().await;
             }
         }
-        let pause = async {
+        let pause = signals.interrupt(async {
             for _ in 0..PAUSES_PER_POLL {
                 ctx.pause().await;
             }
-        };
-        let pause = async {
-            tokio::select! {
-                biased;
-                () = signals.fault_or_stop() => {}
-                () = pause => {}
-            }
-        };
+        });
         tokio::pin!(pause);
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut pause => break,
-                event = conversation.next() => match event {
-                    Some(ConversationEvent::Ended(_)) | None => {
-                        conversation = ctx.client.customer().stream_conversation(&id, 0);
-                        pause.await;
-                        break;
-                    }
-                    Some(_) => {}
-                },
+        tokio::select! {
+            biased;
+            () = &mut pause => {}
+            // Replace an ended stream at once, so that the conversation is not abandoned.
+            _ = customer.wait_until(|_| false) => {
+                customer.reconnect();
+                pause.await;
             }
         }
     }
@@ -116,42 +92,35 @@ pub async fn wait(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
 
 /// Repeatedly opens a conversation, sends a few messages and closes it. Each visit uses a new
 /// customer ID, because one customer may only open a limited number of conversations.
-pub async fn visit_briefly(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
-    let mut visit = 0;
-    while !signals.is_stopped() {
+pub async fn visit_briefly(ctx: ClientCtx, site: String, signals: LoadSignals) {
+    let mut visit = 1;
+    while let Some(mut customer) = open_visit(&ctx, &site, visit, Opening::Message, &signals).await
+    {
         visit += 1;
-        let visit_opened = open_visit(&ctx, (&site, visit), Opening::Message, &mut signals).await;
-        let Some((mut conversation, mut at)) = visit_opened else {
-            return;
-        };
         for _ in 0..MESSAGES_PER_VISIT {
-            listen_until(&ctx, (&mut conversation, &mut at), ctx.pause()).await;
+            customer.listen_until(ctx.pause()).await;
             let text = next_message(&ctx, &signals, Speaker::Customer, &ctx.name);
-            send(&ctx, (&mut conversation, &mut at), &text).await;
+            send(&ctx, &mut customer, &text).await;
         }
-        close(&ctx, &at.id).await;
+        close(&ctx, &customer.id).await;
     }
 }
 
 /// Repeatedly joins the queue and disconnects. The time until the conversation is abandoned is
 /// recorded in the history. The customer writes nothing, because a message would keep waiting.
-pub async fn leave(ctx: ClientCtx, site: String, mut signals: LoadSignals) {
-    let mut stop = signals.stop.clone();
-    let mut visit = 0;
-    while !signals.is_stopped() {
+pub async fn leave(ctx: ClientCtx, site: String, signals: LoadSignals) {
+    let mut visit = 1;
+    while let Some(mut customer) = open_visit(&ctx, &site, visit, Opening::Silent, &signals).await {
         visit += 1;
-        let visit_opened = open_visit(&ctx, (&site, visit), Opening::Silent, &mut signals).await;
-        let Some((mut conversation, mut at)) = visit_opened else {
-            return;
-        };
         let stay = STAY_MIN + Duration::from_millis(ctx.random.below(STAY_JITTER_MS));
-        listen_until(&ctx, (&mut conversation, &mut at), sleep(stay)).await;
-        let gone = ctx.start_call("gone", &at.id, Value::Null);
-        drop(conversation);
+        customer.listen_until(sleep(stay)).await;
+        let id = customer.id.clone();
+        let gone = ctx.start_call("gone", &id, Value::Null);
+        drop(customer);
         tokio::select! {
             biased;
-            _ = stop.wait_for(|stop| *stop) => return,
-            () = wait_until_abandoned(&ctx, &at.id) => gone.finish((Outcome::Ok, Value::Null)),
+            () = signals.stopped() => return,
+            () = wait_until_abandoned(&ctx, &id) => gone.finish((Outcome::Ok, Value::Null)),
         }
     }
 }
@@ -183,30 +152,27 @@ fn is_abandoned(event: &ConversationEvent) -> bool {
     }
 }
 
-async fn opened(ctx: &ClientCtx, site: &str, signals: &mut LoadSignals) -> Option<OpenResponse> {
-    open_as(ctx, (site, &ctx.name), Opening::Message, signals).await
-}
-
 /// Opens a conversation under a fresh customer ID, made of the client's name and its next visit
 /// number.
 async fn open_visit(
     ctx: &ClientCtx,
-    (site, number): (&str, u32),
+    site: &str,
+    number: u32,
     opening: Opening,
-    signals: &mut LoadSignals,
-) -> Option<(Conversation, StreamPosition)> {
+    signals: &LoadSignals,
+) -> Option<ScriptedCustomer> {
     let customer = format!("{}{}{number}", ctx.name, script::VISIT_SEPARATOR);
-    let opened = open_as(ctx, (site, &customer), opening, signals).await?;
-    let at = StreamPosition::start(&opened);
-    let conversation = ctx.client.customer().stream_conversation(&at.id, at.cursor);
-    Some((conversation, at))
+    let opened = open_as(ctx, site, &customer, opening, signals).await?;
+    Some(connect(ctx, &opened))
 }
 
+/// Tries to open a conversation until it succeeds. Returns `None` if the load has stopped.
 async fn open_as(
     ctx: &ClientCtx,
-    (site, customer): (&str, &str),
+    site: &str,
+    customer: &str,
     opening: Opening,
-    signals: &mut LoadSignals,
+    signals: &LoadSignals,
 ) -> Option<OpenResponse> {
     while !signals.is_stopped() {
         let mut request = open_request(ctx, site);

@@ -8,10 +8,9 @@ use client::api::{
     CloseRequest, ConversationState, CustomerAttribute, ErrorReason, OpenRequest, OpenResponse,
     SendResponse,
 };
-use client::{
-    CallError, CallErrorKind, Conversation, ConversationEvent, ConversationWriter, UnsentMessage,
-};
-use futures::future::join;
+use client::{CallError, CallErrorKind, ConversationWriter, UnsentMessage};
+use futures::future::{join, ready};
+use scripted::ScriptedCustomer;
 use serde_json::{Value, json};
 
 use super::{ClientCtx, outcome_of, readers, single_attempt};
@@ -149,55 +148,23 @@ pub async fn open(ctx: &ClientCtx, request: OpenRequest) -> Option<OpenResponse>
     None
 }
 
-/// A customer's read position in a conversation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StreamPosition {
-    /// The ID of the conversation.
-    pub id: String,
-    /// The last sequence number received.
-    pub cursor: u64,
-    /// The most recently reported state of the conversation.
-    state: ConversationState,
-    /// Whether the conversation was asynchronous in that report.
-    is_asynchronous: bool,
-}
-
-impl StreamPosition {
-    /// Returns the position at the start of a newly opened conversation.
-    pub fn start(opened: &OpenResponse) -> Self {
-        Self {
-            id: opened.conversation_id.clone(),
-            cursor: 0,
-            state: ConversationState::Unspecified,
-            is_asynchronous: false,
-        }
-    }
-
-    fn follow(&mut self, ctx: &ClientCtx, event: ConversationEvent) {
-        match event {
-            ConversationEvent::Item(item) => {
-                self.cursor = readers::item(ctx, &self.id, self.cursor, &item)
-            }
-            ConversationEvent::Summary(summary) => {
-                self.state = summary.state();
-                self.is_asynchronous = summary.asynchronous;
-            }
-            _ => {}
-        }
-    }
+/// Connects a customer who reports every item that they receive to the checker.
+pub fn connect(ctx: &ClientCtx, opened: &OpenResponse) -> ScriptedCustomer {
+    let ctx = ctx.clone();
+    let id = opened.conversation_id.clone();
+    let customer = ScriptedCustomer::connect(&ctx.client, &id);
+    customer.with_check(move |cursor, item| readers::item(&ctx, &id, cursor, item))
 }
 
 async fn visit(ctx: &ClientCtx, opened: &OpenResponse) {
-    let mut position = StreamPosition::start(opened);
-    let mut conversation = ctx.client.customer().stream_conversation(&position.id, position.cursor);
+    let mut customer = connect(ctx, opened);
     for _ in 0..ctx.random.below(MESSAGES_MAX) + 1 {
-        listen_until(ctx, (&mut conversation, &mut position), ctx.pause()).await;
+        customer.listen_until(ctx.pause()).await;
         let text = format!("{} at {}", ctx.name, ctx.now_us());
-        let both = (&mut conversation, &mut position);
         let sent = match ctx.random.below(8) {
-            0 | 1 => send_two(ctx, both, &text).await,
-            2 => send_concurrently(ctx, both, &text).await,
-            _ => send(ctx, both, &text).await,
+            0 | 1 => send_two(ctx, &mut customer, &text).await,
+            2 => send_concurrently(ctx, &mut customer, &text).await,
+            _ => send(ctx, &mut customer, &text).await,
         };
         match sent {
             SendOutcome::Stored => {}
@@ -206,75 +173,43 @@ async fn visit(ctx: &ClientCtx, opened: &OpenResponse) {
         }
         if ctx.one_in(8) {
             // Close the browser window and reopen it, resuming from the cursor.
-            drop(conversation);
-            ctx.pause().await;
-            conversation = ctx.client.customer().stream_conversation(&position.id, position.cursor);
+            customer = customer.reconnect_after(ctx.pause()).await;
         }
         if ctx.one_in(6) {
-            readers::read(ctx, &position.id).await;
+            readers::read(ctx, &customer.id).await;
         }
         if ctx.one_in(3) {
-            single_attempt::send(ctx, &position.id).await;
+            single_attempt::send(ctx, &customer.id).await;
         }
     }
-    listen_until(ctx, (&mut conversation, &mut position), ctx.pause()).await;
+    customer.listen_until(ctx.pause()).await;
     let leaves = ctx.random.below(4);
     if leaves == 1 {
-        listen_until(ctx, (&mut conversation, &mut position), ctx.pause()).await;
+        customer.listen_until(ctx.pause()).await;
     }
     match leaves {
-        _ if ctx.winding_down() => {
-            drop(conversation);
-            wait_for_agent(ctx, position).await;
-        }
+        _ if ctx.winding_down() => wait_for_agent(ctx, customer).await,
         // Leave without closing the conversation.
         0 | 1 => {}
-        _ => close(ctx, &position.id).await,
+        _ => close(ctx, &customer.id).await,
     }
 }
 
 /// Waits in the queue until an agent accepts. Every customer does this after the fault phase, which
 /// exposes any that are never served.
-async fn wait_for_agent(ctx: &ClientCtx, mut position: StreamPosition) {
+async fn wait_for_agent(ctx: &ClientCtx, customer: ScriptedCustomer) {
     let _waiting = ctx.waiting();
+    let mut customer = customer.reconnect_after(ready(())).await;
     // Discard the earlier state, because the customer may have been disconnected since.
-    position.state = ConversationState::Unspecified;
-    let mut conversation = ctx.client.customer().stream_conversation(&position.id, position.cursor);
+    customer.state = ConversationState::Unspecified;
     let mut seen = CustomerWait::default();
-    while !seen.is_over(position.state, position.is_asynchronous) {
-        match conversation.next().await {
-            Some(event) => position.follow(ctx, event),
-            // A refused stream does not reconnect by itself, so reopen it as a person would.
-            None => {
-                ctx.pause().await;
-                conversation =
-                    ctx.client.customer().stream_conversation(&position.id, position.cursor);
-            }
-        }
+    while !customer.wait_until(|now| seen.is_over(now.state, now.is_asynchronous)).await {
+        ctx.pause().await;
+        customer.reconnect();
     }
     let calls =
-        ctx.checker().history(|history| history.count_calls(&ctx.name, "close", &position.id));
-    ctx.check(&position.id, seen.check(calls, position.state));
-}
-
-/// Processes stream events until the `pause` future completes.
-pub async fn listen_until(
-    ctx: &ClientCtx,
-    (conversation, position): (&mut Conversation, &mut StreamPosition),
-    pause: impl Future<Output = ()>,
-) {
-    tokio::pin!(pause);
-    loop {
-        let event = tokio::select! {
-            biased;
-            () = &mut pause => return,
-            event = conversation.next() => event,
-        };
-        match event {
-            Some(event) => position.follow(ctx, event),
-            None => return pause.await,
-        }
-    }
+        ctx.checker().history(|history| history.count_calls(&ctx.name, "close", &customer.id));
+    ctx.check(&customer.id, seen.check(calls, customer.state));
 }
 
 /// The outcome of sending a message.
@@ -289,33 +224,19 @@ pub enum SendOutcome {
 }
 
 /// Sends a message while continuing to read the stream. `text` must be unique within the run.
-pub async fn send(
-    ctx: &ClientCtx,
-    (conversation, position): (&mut Conversation, &mut StreamPosition),
-    text: &str,
-) -> SendOutcome {
-    let (writer, id) = (conversation.writer(), position.id.clone());
-    let mut sent = SendOutcome::Unknown;
-    let sending = async { sent = write(ctx, &writer, &id, text).await };
-    listen_until(ctx, (conversation, position), sending).await;
-    sent
+pub async fn send(ctx: &ClientCtx, customer: &mut ScriptedCustomer, text: &str) -> SendOutcome {
+    let writer = customer.writer();
+    let id = customer.id.clone();
+    customer.listen_until(write(ctx, &writer, &id, text)).await
 }
 
 /// Sends two messages, the second before the first is acknowledged.
-async fn send_two(
-    ctx: &ClientCtx,
-    (conversation, position): (&mut Conversation, &mut StreamPosition),
-    text: &str,
-) -> SendOutcome {
-    let (writer, id) = (conversation.writer(), position.id.clone());
+async fn send_two(ctx: &ClientCtx, customer: &mut ScriptedCustomer, text: &str) -> SendOutcome {
+    let writer = customer.writer();
+    let id = customer.id.clone();
     let next = format!("{text}, and more");
-    let mut sent = (SendOutcome::Unknown, SendOutcome::Unknown);
-    let sending = async {
-        let (first, second) = (write(ctx, &writer, &id, text), write(ctx, &writer, &id, &next));
-        sent = join(first, second).await;
-    };
-    listen_until(ctx, (conversation, position), sending).await;
-    match sent {
+    let sending = join(write(ctx, &writer, &id, text), write(ctx, &writer, &id, &next));
+    match customer.listen_until(sending).await {
         (SendOutcome::Stored, SendOutcome::Stored) => SendOutcome::Stored,
         (SendOutcome::Ended, _) | (_, SendOutcome::Ended) => SendOutcome::Ended,
         _ => SendOutcome::Unknown,
@@ -326,11 +247,11 @@ async fn send_two(
 /// may be stored first.
 async fn send_concurrently(
     ctx: &ClientCtx,
-    (conversation, position): (&mut Conversation, &mut StreamPosition),
+    customer: &mut ScriptedCustomer,
     text: &str,
 ) -> SendOutcome {
-    let id = position.id.clone();
-    let sending = send(ctx, (conversation, position), text);
+    let id = customer.id.clone();
+    let sending = send(ctx, customer, text);
     let (sent, ()) = join(sending, single_attempt::send(ctx, &id)).await;
     sent
 }

@@ -177,8 +177,8 @@ fn check_no_duplicates(ctx: &ClientCtx, id: &str, items: &[TranscriptItem]) {
     ctx.check(id, no_duplicates::check(texts));
 }
 
-/// Checks a stream item that should directly follow `cursor`, and returns the new cursor.
-pub(super) fn item(ctx: &ClientCtx, id: &str, cursor: u64, item: &CustomerTranscriptItem) -> u64 {
+/// Checks a stream item that should directly follow `cursor`.
+pub(super) fn item(ctx: &ClientCtx, id: &str, cursor: u64, item: &CustomerTranscriptItem) {
     ctx.check(id, stream_contiguous::check(&ctx.name, cursor, item.sequence));
     if let Some(customer_transcript_item::Content::Message(message)) = &item.content
         && !message.request_id.is_empty()
@@ -186,7 +186,6 @@ pub(super) fn item(ctx: &ClientCtx, id: &str, cursor: u64, item: &CustomerTransc
     {
         observed_message(ctx, id, item.sequence, &message.request_id);
     }
-    item.sequence
 }
 
 /// Reports the messages among `items` to the checker.
