@@ -9,6 +9,9 @@
 //! reached their usual length and archiving has begun, so its trend is taken from the second half
 //! of the run.
 //!
+//! The streams do not use the SDK, whose retries would hide the errors, and whose health probes
+//! would reconnect to a node that is merely saturated.
+//!
 //! `state` selects the sender of each message, `customer` and `agent` run the streams, and
 //! `side_load` drives the bots, tickets, webhooks and wallboards.
 

@@ -10,16 +10,17 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::api::AgentSessionResponse;
 use client::api::agent_session_request::Request;
 use client::api::agent_session_response::Response;
 use client::api::author::Kind;
 use client::api::transcript_item::Content;
-use client::api::{self, AgentSessionResponse};
 use futures::future::join3;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use platform::WallClock as _;
 use platform::real::SystemClock;
+use scripted::ScriptedAgent;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -141,12 +142,10 @@ impl Desk {
     async fn keep_session(&self) {
         let soak = &self.page.company.soak;
         loop {
-            let (requests, queue) = mpsc::channel(ACTIONS_MAX);
-            let mut agent = SoakAgent::new(soak, requests);
             let failure = match self.log_in().await {
                 Ok(messages) => {
                     soak.state().agents.now += 1;
-                    let failure = self.serve(messages, &mut agent, queue).await;
+                    let failure = self.serve(messages).await;
                     soak.state().agents.remove_one();
                     failure
                 }
@@ -156,7 +155,6 @@ impl Desk {
                 }
             };
             soak.count_failure("agent stream", failure);
-            agent.end();
             sleep(RETRY_DELAY).await;
         }
     }
@@ -173,20 +171,19 @@ impl Desk {
     }
 
     /// Handles the session's responses and the agent's actions until the stream fails.
-    async fn serve(
-        &self,
-        mut messages: Messages,
-        agent: &mut SoakAgent<'_>,
-        actions: mpsc::Receiver<api::AgentSessionRequest>,
-    ) -> Failure {
+    async fn serve(&self, mut messages: Messages) -> Failure {
+        let (requests, actions) = mpsc::channel(ACTIONS_MAX);
+        let chats = SoakAgent::new(&self.page.company.soak, requests);
+        let mut agent = ScriptedAgent::new(&chats);
         let (seen, mut unread) = mpsc::channel(ACTIONS_MAX);
         let reading = async {
             loop {
-                let Some(response) = next_response(&mut messages).await? else { continue };
+                let next = agent.act_until(next_response(&mut messages)).await?;
+                let Some(response) = next else { continue };
                 if let Some(chat) = self.note(&response) {
                     seen.try_send(chat).ok();
                 }
-                agent.on_response(response);
+                chats.on_response(response, &mut agent);
             }
         };
         let acting = ReceiverStream::new(actions)

@@ -4,16 +4,17 @@
 //! finishes wrap-up immediately. It signs in again if the stream fails. The schedule in `state`
 //! sends the agent's replies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::AgentSessionEvent;
 use client::api::agent_session_request::Request;
 use client::api::agent_session_response::Response;
 use client::api::author::Kind;
 use client::api::transcript_item::Content;
 use client::api::{self, ConversationState};
 use grpc::api::v1::agent_service_client::AgentServiceClient;
+use scripted::{AgentScript, Assignment, ScriptedAgent};
 use testkit::bearer::AuthChannel;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
@@ -21,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::routing_config;
-use super::state::{CALL_TIMEOUT, Failure, RETRY_DELAY, Soak, slot_of};
+use super::state::{CALL_TIMEOUT, Failure, RETRY_DELAY, Soak};
 
 type Responses = Streaming<api::AgentSessionResponse>;
 
@@ -31,7 +32,7 @@ pub async fn run(soak: Arc<Soak>, channel: AuthChannel, index: usize, capacity: 
     loop {
         // Each conversation can queue an acknowledgment, an accept, a reply and a wrap-up.
         let (requests, queue) = mpsc::channel(4 * capacity + 16);
-        let mut session = SoakAgent::new(&soak, requests);
+        let session = SoakAgent::new(&soak, requests);
         let permit = soak.connecting.acquire().await;
         let signed_in = timeout(CALL_TIMEOUT, session.sign_in(&mut stub, index, queue)).await;
         drop(permit);
@@ -44,7 +45,7 @@ pub async fn run(soak: Arc<Soak>, channel: AuthChannel, index: usize, capacity: 
             }
             Err(failure) => soak.count_failure("sign-in", failure),
         }
-        session.end();
+        drop(session);
         sleep(RETRY_DELAY).await;
     }
 }
@@ -53,21 +54,12 @@ pub async fn run(soak: Arc<Soak>, channel: AuthChannel, index: usize, capacity: 
 pub struct SoakAgent<'a> {
     soak: &'a Soak,
     requests: mpsc::Sender<api::AgentSessionRequest>,
-    /// The slots of the agent's conversations, by conversation ID.
-    slots: BTreeMap<String, usize>,
 }
 
 impl<'a> SoakAgent<'a> {
     /// Creates an agent who queues their actions and their scheduled replies in `requests`.
     pub fn new(soak: &'a Soak, requests: mpsc::Sender<api::AgentSessionRequest>) -> Self {
-        Self { soak, requests, slots: BTreeMap::new() }
-    }
-
-    /// Stops replying in all conversations, because the stream has ended.
-    pub fn end(self) {
-        for (id, slot) in &self.slots {
-            self.soak.state().release(*slot, id, &self.requests);
-        }
+        Self { soak, requests }
     }
 
     /// Queues a request. The queue is full or closed only if the stream has stalled or failed.
@@ -110,14 +102,15 @@ impl<'a> SoakAgent<'a> {
     }
 
     /// Handles responses and sends heartbeats until the stream fails.
-    async fn read(&mut self, mut responses: Responses, index: usize, heartbeat_ms: u64) -> Failure {
+    async fn read(&self, mut responses: Responses, index: usize, heartbeat_ms: u64) -> Failure {
         let first = Instant::now() + Duration::from_millis(index as u64 % heartbeat_ms);
         let mut heartbeats = interval_at(first, Duration::from_millis(heartbeat_ms));
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut agent = ScriptedAgent::new(self);
         loop {
             let next = tokio::select! {
                 biased;
-                next = responses.message() => next,
+                next = agent.act_until(responses.message()) => next,
                 _ = heartbeats.tick() => {
                     self.send(Request::Heartbeat(api::HeartbeatRequest::default()));
                     continue;
@@ -125,7 +118,7 @@ impl<'a> SoakAgent<'a> {
             };
             match next.map(|next| next.map(|next| next.response)) {
                 Ok(Some(Some(Response::Ended(ended)))) => return Failure::ended(Some(&ended)),
-                Ok(Some(Some(response))) => self.on_response(response),
+                Ok(Some(Some(response))) => self.on_response(response, &mut agent),
                 Ok(Some(None)) => {}
                 Ok(None) => return Failure::ended(None),
                 Err(status) => return status.into(),
@@ -133,32 +126,19 @@ impl<'a> SoakAgent<'a> {
         }
     }
 
-    /// Records deliveries and assignments, and queues the actions that a response calls for.
-    pub fn on_response(&mut self, response: Response) {
+    /// Records deliveries and results, and passes offers and assignments to `agent`.
+    pub fn on_response(&self, response: Response, agent: &mut ScriptedAgent<'_, Self>) {
         match response {
-            Response::Offer(offer) => {
-                self.send(Request::AckOffer(api::AckOfferRequest {
-                    offer_id: offer.offer_id.clone(),
-                    ..Default::default()
-                }));
-                self.send(Request::Accept(api::AcceptOfferRequest {
-                    request_id: self.soak.request_id(),
-                    offer_id: offer.offer_id,
-                    owner_epoch: offer.owner_epoch,
-                    ..Default::default()
-                }));
-            }
-            Response::Conversation(assigned) => {
-                for item in assigned.items {
+            Response::Offer(offer) => agent.on_event(AgentSessionEvent::Offer(offer)),
+            Response::Conversation(mut assigned) => {
+                for item in assigned.items.drain(..) {
                     self.on_item(item);
                 }
-                self.on_summary(assigned.conversation.unwrap_or_default(), true);
+                agent.on_event(AgentSessionEvent::Assigned(assigned));
             }
-            Response::Summary(summary) => self.on_summary(summary, false),
+            Response::Summary(summary) => agent.on_event(AgentSessionEvent::Summary(summary)),
+            Response::Removed(removed) => agent.on_event(AgentSessionEvent::Removed(removed)),
             Response::Item(added) => self.on_item(added.item.unwrap_or_default()),
-            Response::Removed(removed) => {
-                self.release(&removed.conversation_id);
-            }
             Response::Done(done) => self.soak.state().on_acknowledgment(&done.request_id),
             Response::Refused(refused) => {
                 let failure = Failure::refused(refused.refusal);
@@ -175,43 +155,39 @@ impl<'a> SoakAgent<'a> {
             self.soak.state().on_delivery(&message.request_id);
         }
     }
+}
 
-    /// Handles a conversation's state. `is_new` is true when this stream first reports it.
-    fn on_summary(&mut self, summary: api::ConversationSummary, is_new: bool) {
-        if summary.state() == ConversationState::Active {
-            let has_customer = self.soak.state().assign(&summary, &self.requests);
-            if has_customer {
-                let slot = slot_of(&summary.customer);
-                let entry = slot.map(|slot| (summary.conversation_id, slot));
-                self.slots.extend(entry);
-            } else if is_new {
-                self.send(Request::Close(api::CloseConversationRequest {
-                    request_id: self.soak.request_id(),
-                    conversation_id: summary.conversation_id,
-                    owner_epoch: summary.owner_epoch,
-                    ..Default::default()
-                }));
-            }
-            return;
-        }
-        // Several summaries can report the same wrap-up.
-        let is_first = self.release(&summary.conversation_id) || is_new;
-        if is_first && summary.state() == ConversationState::WrapUp {
-            self.send(Request::FinishWrapUp(api::FinishWrapUpRequest {
+impl AgentScript for SoakAgent<'_> {
+    async fn on_offer(&self, offer: api::Offer) {
+        self.send(Request::AckOffer(api::AckOfferRequest {
+            offer_id: offer.offer_id.clone(),
+            ..Default::default()
+        }));
+        self.send(Request::Accept(api::AcceptOfferRequest {
+            request_id: self.soak.request_id(),
+            offer_id: offer.offer_id,
+            owner_epoch: offer.owner_epoch,
+            ..Default::default()
+        }));
+    }
+
+    async fn on_assigned(&self, mut assignment: Assignment) {
+        let has_customer = self.soak.state().assign(&assignment, &self.requests);
+        if !has_customer && assignment.is_active() {
+            self.send(Request::Close(api::CloseConversationRequest {
                 request_id: self.soak.request_id(),
-                conversation_id: summary.conversation_id,
-                owner_epoch: summary.owner_epoch,
+                conversation_id: assignment.id.clone(),
+                owner_epoch: assignment.epoch(),
                 ..Default::default()
             }));
         }
-    }
-
-    /// Stops replying in a conversation. Returns true if the agent was handling it.
-    fn release(&mut self, id: &str) -> bool {
-        let Some(slot) = self.slots.remove(id) else {
-            return false;
-        };
-        self.soak.state().release(slot, id, &self.requests);
-        true
+        if assignment.wait_until(|state| state.summary.state() == ConversationState::WrapUp).await {
+            self.send(Request::FinishWrapUp(api::FinishWrapUpRequest {
+                request_id: self.soak.request_id(),
+                owner_epoch: assignment.epoch(),
+                conversation_id: assignment.id,
+                ..Default::default()
+            }));
+        }
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use cli_core::latency::LatencyHistogram;
 use client::CallError;
 use client::api::{self, agent_session_request, stream_conversation_request};
+use scripted::Assignment;
 use serde::Serialize;
 use testkit::cluster::SITES;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -122,11 +123,11 @@ pub struct CustomerStream {
     pub _stay: oneshot::Sender<()>,
 }
 
-/// The agent who handles a conversation.
+/// The agent who was last assigned to a conversation.
 struct Owner {
-    requests: mpsc::Sender<api::AgentSessionRequest>,
-    conversation_id: String,
-    epoch: u64,
+    /// Weak, so that it does not keep a failed stream open.
+    requests: mpsc::WeakSender<api::AgentSessionRequest>,
+    assignment: Assignment,
 }
 
 /// One customer and their conversation.
@@ -137,6 +138,14 @@ pub struct Slot {
     owner: Option<Owner>,
     messages_left: usize,
     last_message: Option<u64>,
+}
+
+impl Slot {
+    /// Returns true if the customer is connected and has an agent.
+    fn is_assigned(&self) -> bool {
+        self.stream.is_some()
+            && self.owner.as_ref().is_some_and(|owner| owner.assignment.is_active())
+    }
 }
 
 /// The shared part of the benchmark.
@@ -214,7 +223,7 @@ pub struct SoakState {
 }
 
 /// Returns the slot of a customer ID from [`SoakState::new_customer`].
-pub fn slot_of(customer: &str) -> Option<usize> {
+fn slot_of(customer: &str) -> Option<usize> {
     customer.strip_prefix('c')?.split_once('-')?.0.parse().ok()
 }
 
@@ -242,21 +251,19 @@ impl SoakState {
         customer
     }
 
-    /// Records the agent of an active conversation. Returns false if its customer was replaced.
+    /// Records the agent of a conversation. Returns false if its customer was replaced.
     pub fn assign(
         &mut self,
-        conversation: &api::ConversationSummary,
+        assignment: &Assignment,
         requests: &mpsc::Sender<api::AgentSessionRequest>,
     ) -> bool {
+        let conversation = &assignment.state().summary;
         let slot = slot_of(&conversation.customer).and_then(|slot| self.slots.get_mut(slot));
         let Some(slot) = slot.filter(|slot| slot.customer == conversation.customer) else {
             return false;
         };
-        let previous = slot.owner.replace(Owner {
-            requests: requests.clone(),
-            conversation_id: conversation.conversation_id.clone(),
-            epoch: conversation.owner_epoch,
-        });
+        let owner = Owner { requests: requests.downgrade(), assignment: assignment.clone() };
+        let previous = slot.owner.replace(owner);
         let is_first = previous.is_none() && slot.last_message.is_none();
         if is_first && conversation.account.starts_with(BOT_ACCOUNT_PREFIX) {
             self.activity.bot_handoffs += 1;
@@ -264,22 +271,9 @@ impl SoakState {
         true
     }
 
-    /// Records that the agent with the stream `requests` no longer handles a conversation.
-    pub fn release(
-        &mut self,
-        slot: usize,
-        conversation_id: &str,
-        requests: &mpsc::Sender<api::AgentSessionRequest>,
-    ) {
-        self.slots[slot].owner.take_if(|owner| {
-            owner.conversation_id == conversation_id && owner.requests.same_channel(requests)
-        });
-    }
-
     /// Returns the number of connected customers who have an agent.
     pub fn assigned(&self) -> usize {
-        let is_assigned = |slot: &&Slot| slot.stream.is_some() && slot.owner.is_some();
-        self.slots.iter().filter(is_assigned).count()
+        self.slots.iter().filter(|slot| slot.is_assigned()).count()
     }
 
     /// Returns the number of messages that were sent and have not arrived.
@@ -304,7 +298,7 @@ impl SoakState {
             self.next_slot = (slot + 1) % self.slots.len();
             if self.slots[slot].messages_left == 0 {
                 self.end_conversation(slot);
-            } else if self.try_send(slot, number) {
+            } else if self.slots[slot].is_assigned() && self.try_send(slot, number) {
                 return;
             }
         }
@@ -331,13 +325,14 @@ impl SoakState {
         let (is_sent, count) = if slot.messages_left.is_multiple_of(2) {
             let request = Some(agent_session_request::Request::Reply(api::ReplyRequest {
                 request_id,
-                conversation_id: owner.conversation_id.clone(),
-                owner_epoch: owner.epoch,
+                conversation_id: owner.assignment.id.clone(),
+                owner_epoch: owner.assignment.epoch(),
                 text,
                 ..Default::default()
             }));
             let request = api::AgentSessionRequest { request };
-            let is_sent = owner.requests.try_send(request).is_ok();
+            let requests = owner.requests.upgrade();
+            let is_sent = requests.is_some_and(|requests| requests.try_send(request).is_ok());
             (is_sent, &mut self.activity.agent_messages)
         } else {
             let request = customer_message(request_id, text);
