@@ -75,8 +75,10 @@ async fn follow_shift(handle: &AgentSessionHandle, member: &Member) {
         let activity = member.activity(now_ms);
         let status = Some((activity, now_ms / STATUS_REPEAT_MS));
         if status != last_status {
-            last_status = status;
-            set_status(handle, activity).await;
+            match handle.set_status(status_during(activity)).await {
+                Ok(_) => last_status = status,
+                Err(error) => tracing::info!(%error, "cannot set the status of a simulated agent"),
+            }
         }
         if activity == Activity::Off {
             return;
@@ -85,13 +87,10 @@ async fn follow_shift(handle: &AgentSessionHandle, member: &Member) {
     }
 }
 
-async fn set_status(handle: &AgentSessionHandle, activity: Activity) {
-    let status = api::AgentStatus {
+fn status_during(activity: Activity) -> api::AgentStatus {
+    api::AgentStatus {
         ready: activity == Activity::Ready,
         reason: if activity == Activity::Break { "break" } else { "" }.to_owned(),
-    };
-    if let Err(error) = handle.set_status(status).await {
-        tracing::info!(%error, "cannot set the status of a simulated agent");
     }
 }
 
