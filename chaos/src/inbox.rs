@@ -142,7 +142,7 @@ impl InboxLoad {
         let began_us = self.checker.now_us();
         let settings = json!({
             "adapter": "email",
-            "options": self.server.options(),
+            "options": self.server.options,
             "allowPrivateHost": true,
             "requestsPerHour": u32::MAX,
         });
@@ -153,7 +153,7 @@ impl InboxLoad {
         let mut next_report = Instant::now() + PROGRESS_INTERVAL;
         let last_customer = log::address(backlog - 1);
         while tickets::of_customer(&self.admin, &last_customer).await?.is_empty() {
-            let seen = self.server.log.lock().seen;
+            let seen = self.server.seen();
             let progress = format!("{seen} of {backlog} mails read");
             ensure!(Instant::now() < deadline, "tickets are missing after {limit:?}: {progress}");
             if Instant::now() >= next_report {
@@ -214,7 +214,8 @@ impl InboxLoad {
     /// # Errors
     /// Fails if the cluster does not answer.
     pub async fn audit(self, fault_us: u64, report: &mut ScenarioReport) -> anyhow::Result<()> {
-        settle(async || Ok(self.server.log.lock().is_drained()), |is_drained| *is_drained).await?;
+        let is_drained = || self.server.log.lock().is_drained(self.server.seen());
+        settle(async || Ok(is_drained()), |is_drained| *is_drained).await?;
         let mut findings = self.compare().await?;
         // One comparison can outlast `settle`, and tickets may still have been changing meanwhile.
         if !findings.is_clean() {

@@ -48,8 +48,6 @@ pub(super) struct Received {
 pub(super) struct Log {
     /// A mail's UID is its number plus one.
     pub(super) mails: Vec<Mail>,
-    /// The number of mails that the cluster has marked as seen.
-    pub(super) seen: usize,
     pub(super) replies: Vec<Reply>,
     pub(super) received: Vec<Received>,
     /// The mails that an agent had read before they tried to put their ticket aside.
@@ -141,11 +139,11 @@ impl Log {
         Some(Mail { thread, in_reply_to })
     }
 
-    /// Returns true if every mail has been read, and every acknowledged reply has arrived.
-    pub(super) fn is_drained(&self) -> bool {
+    /// Returns true if `seen` covers every mail, and every acknowledged reply has arrived.
+    pub(super) fn is_drained(&self, seen: usize) -> bool {
         let arrived = BTreeSet::from_iter(self.received.iter().map(|received| received.reply));
         let mut replies = self.replies.iter().enumerate();
-        self.seen == self.mails.len()
+        seen == self.mails.len()
             && replies.all(|(number, reply)| !reply.is_acknowledged || arrived.contains(&number))
     }
 }

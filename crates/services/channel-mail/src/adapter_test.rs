@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use channel_adapter::{
     Adapter, Event, OptionError, Options, OutboundMessage, ProviderError, SuspensionCause,
 };
+use fake_mail::{Listeners, MailServer};
 use platform::{Env, Network as _};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::fakes_test::Servers;
 
 const BASE: [(&str, &str); 6] = [
     ("address", "help@acme.test"),
@@ -21,6 +22,20 @@ const BASE: [(&str, &str); 6] = [
     ("smtp_security", "none"),
 ];
 
+/// Starts the servers on their default ports.
+async fn serve(env: &Env) -> MailServer {
+    let imap = env.network.listen(([127, 0, 0, 1], 143).into()).await.unwrap();
+    let smtp = env.network.listen(([127, 0, 0, 1], 587).into()).await.unwrap();
+    let servers = MailServer::default();
+    let serving = servers.clone().serve(Listeners { imap, smtp }, Box::new(|_| ()));
+    env.edge.spawn("mail server", serving).detach();
+    servers
+}
+
+fn deliver(servers: &MailServer, text: &str, is_seen: bool) {
+    servers.deliver(format!("From: ann@example.org\r\n\r\n{text}"), is_seen);
+}
+
 async fn build(env: &Env, extra: &[(&str, &str)]) -> Result<Arc<dyn Adapter>, OptionError> {
     let factory = crate::factories().remove(0);
     let options = Options::new(factory.spec().options, BASE.iter().chain(extra).copied())?;
@@ -30,7 +45,7 @@ async fn build(env: &Env, extra: &[(&str, &str)]) -> Result<Arc<dyn Adapter>, Op
 #[tokio::test(start_paused = true)]
 async fn private_server_is_not_dialed_without_an_allowance() {
     let env = platform::memory::env(1);
-    let _servers = Servers::start(&env).await;
+    let _servers = serve(&env).await;
     let factory = crate::factories().remove(0);
     let options = Options::new(factory.spec().options, BASE).unwrap();
     let adapter = factory.build("mail", &options, &env).await.unwrap();
@@ -38,9 +53,9 @@ async fn private_server_is_not_dialed_without_an_allowance() {
     assert!(error.contains("no public address"), "{error}");
 }
 
-async fn start(extra: &[(&str, &str)]) -> (Servers, Arc<dyn Adapter>) {
+async fn start(extra: &[(&str, &str)]) -> (MailServer, Arc<dyn Adapter>) {
     let env = platform::memory::env(1);
-    (Servers::start(&env).await, build(&env, extra).await.unwrap())
+    (serve(&env).await, build(&env, extra).await.unwrap())
 }
 
 /// Polls once, advances the cursor, and returns the texts and the reasons for suspensions.
@@ -68,11 +83,11 @@ fn reply() -> OutboundMessage {
 #[tokio::test(start_paused = true)]
 async fn first_poll_reads_only_unseen_mail_and_later_polls_read_all() {
     let (servers, adapter) = start(&[]).await;
-    servers.deliver("unseen", false);
-    servers.deliver("old", true);
+    deliver(&servers, "unseen", false);
+    deliver(&servers, "old", true);
     let mut cursor = String::new();
     assert_eq!(poll(&adapter, &mut cursor).await, ["unseen"]);
-    servers.deliver("opened by a person", true);
+    deliver(&servers, "opened by a person", true);
     assert_eq!(poll(&adapter, &mut cursor).await, ["opened by a person"]);
     assert_eq!(servers.state().connections, 1);
 }
@@ -80,18 +95,18 @@ async fn first_poll_reads_only_unseen_mail_and_later_polls_read_all() {
 #[tokio::test(start_paused = true)]
 async fn mail_is_repeated_and_stays_unseen_until_its_cursor_is_passed() {
     let (servers, adapter) = start(&[]).await;
-    (0..69).for_each(|number| servers.deliver(&number.to_string(), false));
+    (0..69).for_each(|number| deliver(&servers, &number.to_string(), false));
     let first = adapter.poll("").await.unwrap();
     assert_eq!(adapter.poll("").await.unwrap(), first);
-    assert!(servers.state().mails.iter().all(|(_, seen)| !seen));
+    assert!(servers.state().mails.iter().all(|mail| !mail.is_seen));
     assert_eq!(adapter.poll(&first.cursor).await.unwrap().events.len(), 5);
-    assert_eq!(servers.state().mails.iter().filter(|(_, seen)| *seen).count(), 64);
+    assert_eq!(servers.state().mails.iter().filter(|mail| mail.is_seen).count(), 64);
 }
 
 #[tokio::test(start_paused = true)]
 async fn batch_of_a_backlog_takes_one_short_search_and_one_fetch() {
     let (servers, adapter) = start(&[]).await;
-    (0..3_000).for_each(|number| servers.deliver(&number.to_string(), false));
+    (0..3_000).for_each(|number| deliver(&servers, &number.to_string(), false));
     assert_eq!(adapter.poll("").await.unwrap().events.len(), 64);
     assert!(servers.has_received("UID 1:1000 UNSEEN"));
     assert_eq!(servers.state().received.iter().filter(|line| line.contains(" UID ")).count(), 2);
@@ -100,9 +115,9 @@ async fn batch_of_a_backlog_takes_one_short_search_and_one_fetch() {
 #[tokio::test(start_paused = true)]
 async fn large_mail_far_beyond_the_cursor_is_found_and_read_whole() {
     let (servers, adapter) = start(&[]).await;
-    (0..3_000).for_each(|_| servers.deliver("old", true));
+    (0..3_000).for_each(|_| deliver(&servers, "old", true));
     let text = "x".repeat(100_000);
-    servers.deliver(&text, false);
+    deliver(&servers, &text, false);
     assert_eq!(poll(&adapter, &mut String::new()).await, [text]);
 }
 
@@ -115,11 +130,11 @@ async fn waiting_poll_wakes_with_and_without_idle() {
         assert!(poll(&adapter, &mut cursor).await.is_empty());
         assert!(poll(&adapter, &mut cursor).await.is_empty());
         let started = Instant::now();
-        let deliver = async {
+        let delivery = async {
             sleep(Duration::from_secs(1)).await;
-            servers.deliver("new", false);
+            deliver(&servers, "new", false);
         };
-        assert_eq!(tokio::join!(poll(&adapter, &mut cursor), deliver).0, ["new"]);
+        assert_eq!(tokio::join!(poll(&adapter, &mut cursor), delivery).0, ["new"]);
         assert_eq!(started.elapsed().as_secs(), expected_s);
         assert_eq!(servers.state().connections, 1);
     }
@@ -131,7 +146,7 @@ async fn canceled_poll_loses_nothing() {
     let mut cursor = String::new();
     poll(&adapter, &mut cursor).await;
     assert!(timeout(Duration::from_secs(1), adapter.poll(&cursor)).await.is_err());
-    servers.deliver("new", false);
+    deliver(&servers, "new", false);
     assert_eq!(poll(&adapter, &mut cursor).await, ["new"]);
 }
 
@@ -140,11 +155,11 @@ async fn renumbered_mailbox_is_read_again_with_the_same_ids() {
     let (servers, adapter) = start(&[]).await;
     let mut cursor = String::new();
     poll(&adapter, &mut cursor).await;
-    servers.deliver("first", false);
+    deliver(&servers, "first", false);
     let before = adapter.poll(&cursor).await.unwrap();
-    servers.deliver("opened by a person", true);
+    deliver(&servers, "opened by a person", true);
     servers.state().mails.reverse();
-    servers.state().validity = 2;
+    servers.state().renumberings += 1;
     let after = adapter.poll(&before.cursor).await.unwrap();
     assert_eq!(after.events.len(), 2);
     let (Event::Message(first), Event::Message(again)) = (&before.events[0], &after.events[1])
@@ -159,18 +174,18 @@ async fn renumbered_mailbox_is_read_again_with_the_same_ids() {
 async fn file_can_be_downloaded_again_while_its_mail_is_in_the_mailbox() {
     let (servers, adapter) = start(&[]).await;
     let mail = "From: ann@example.org\r\nContent-Type: application/pdf\r\n\r\n%PDF";
-    servers.state().mails.push((mail.into(), false));
+    servers.deliver(mail.into(), false);
     let polled = adapter.poll("").await.unwrap();
     let Event::Message(message) = &polled.events[0] else {
         panic!("the mail was suspended");
     };
     let reference = format!("{}/0", message.files_reference);
     assert_eq!(adapter.download(&reference, 100).await.unwrap(), "%PDF");
-    servers.state().mails[0].0 = mail.replace("ann@", "bob@");
+    servers.state().mails[0].text = mail.replace("ann@", "bob@");
     let replaced = adapter.download(&reference, 100).await;
     assert!(matches!(replaced, Err(ProviderError::Refused(_))));
-    servers.state().mails[0].0 = mail.into();
-    servers.state().validity += 1;
+    servers.state().mails[0].text = mail.into();
+    servers.state().renumberings += 1;
     let gone = adapter.download(&reference, 100).await;
     assert!(matches!(gone, Err(ProviderError::Refused(_))));
 }
@@ -179,7 +194,7 @@ async fn file_can_be_downloaded_again_while_its_mail_is_in_the_mailbox() {
 async fn oversized_mail_is_fetched_only_for_its_release() {
     let (servers, adapter) = start(&[("size_max_mib", "1")]).await;
     let head = "From: ann@example.org\r\nContent-Type: video/mp4\r\n\r\n";
-    servers.state().mails.push((head.to_owned() + &"x".repeat(1 << 20), false));
+    servers.deliver(head.to_owned() + &"x".repeat(1 << 20), false);
     let polled = adapter.poll("").await.unwrap();
     let Event::Suspended(suspended) = &polled.events[0] else {
         panic!("the mail was not suspended");
@@ -200,7 +215,7 @@ async fn oversized_mail_is_fetched_only_for_its_release() {
 #[tokio::test(start_paused = true)]
 async fn mail_cannot_disturb_the_protocol() {
     let (servers, adapter) = start(&[]).await;
-    servers.deliver("a\0b {9}\r\nA1 NO\r\n* BYE", false);
+    deliver(&servers, "a\0b {9}\r\nA1 NO\r\n* BYE", false);
     let events = poll(&adapter, &mut String::new()).await;
     assert_eq!(events, ["a b {9}\nA1 NO\n* BYE"]);
 }
@@ -208,8 +223,8 @@ async fn mail_cannot_disturb_the_protocol() {
 #[tokio::test(start_paused = true)]
 async fn failed_commands_skip_no_mail_until_one_mail_stays_unreadable() {
     let (servers, adapter) = start(&[]).await;
-    servers.deliver("broken", false);
-    servers.deliver("fine", false);
+    deliver(&servers, "broken", false);
+    deliver(&servers, "fine", false);
     servers.state().refusal = Some(("SEARCH", "NO failed"));
     let failed = adapter.poll("").await;
     assert!(matches!(failed, Err(ProviderError::Unavailable(_))));
@@ -230,7 +245,7 @@ async fn sent_mail_has_its_token_and_is_no_request_if_it_comes_back() {
     assert_eq!(id, format!("antiphon.{}.c1-7-signed@acme.test", message.idempotency_key));
     let sent = servers.state().received.join("\r\n");
     assert!(sent.contains("\r\n..\r\n"));
-    servers.state().mails.push((sent.split_once("DATA\r\n").unwrap().1.to_owned(), false));
+    servers.deliver(sent.split_once("DATA\r\n").unwrap().1.to_owned(), false);
     let events = poll(&adapter, &mut String::new()).await;
     assert_eq!(events, ["help@acme.test: a mail from this mailbox has come back to it"]);
 }
@@ -314,15 +329,16 @@ async fn access_token_is_cached_until_a_server_refuses_it() {
             connection.shutdown().await.unwrap();
         }
     };
+    let second_token = STANDARD.encode("user=help@acme.test\x01auth=Bearer t2\x01\x01");
     let sign_in = async {
         adapter.probe().await.unwrap();
         adapter.poll("").await.unwrap();
-        assert!(!servers.has_received_encoded("user=help@acme.test\x01auth=Bearer t2\x01\x01"));
+        assert!(!servers.has_received(&second_token));
         servers.state().refusal = Some(("AUTH", "535 expired"));
         adapter.send(&reply()).await.unwrap_err();
         servers.state().refusal = None;
         adapter.send(&reply()).await.unwrap();
-        assert!(servers.has_received_encoded("user=help@acme.test\x01auth=Bearer t2\x01\x01"));
+        assert!(servers.has_received(&second_token));
     };
     tokio::join!(issue, sign_in);
 }
@@ -348,17 +364,17 @@ async fn bad_options_are_named() {
 #[tokio::test(start_paused = true)]
 async fn existing_mail_can_be_left_unseen() {
     let env = platform::memory::env(1);
-    let servers = Servers::start(&env).await;
-    servers.deliver("old", false);
+    let servers = serve(&env).await;
+    deliver(&servers, "old", false);
     let options = Options::new(crate::SPEC.options, BASE).unwrap().with_private_host(true);
     let client = crate::MailClient::new(&options, &env, "").await.unwrap();
     let contents = client.inspect().await.unwrap();
     assert_eq!(contents.unread_count, 1);
-    servers.deliver("new", false);
+    deliver(&servers, "new", false);
     let adapter: Arc<dyn Adapter> = Arc::new(client);
     let mut cursor = contents.end_cursor;
     assert_eq!(poll(&adapter, &mut cursor).await, ["new"]);
     assert!(poll(&adapter, &mut cursor).await.is_empty());
-    let seen = Vec::from_iter(servers.state().mails.iter().map(|(_, seen)| *seen));
+    let seen = Vec::from_iter(servers.state().mails.iter().map(|mail| mail.is_seen));
     assert_eq!(seen, [false, true]);
 }

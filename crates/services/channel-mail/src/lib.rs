@@ -41,8 +41,6 @@ mod compose_test;
 #[cfg(test)]
 mod content_test;
 #[cfg(test)]
-mod fakes_test;
-#[cfg(test)]
 mod graph_fake_test;
 #[cfg(test)]
 mod graph_test;

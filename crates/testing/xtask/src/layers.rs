@@ -16,8 +16,8 @@ pub use graph::Graph;
 /// The groups in layer order. A crate may depend only on its own group and on earlier groups.
 pub const GROUPS: &[&str] =
     &["base", "protocol", "model", "consensus", "routing", "node", "services", "apps", "testing"];
-/// The one crate that any other may list as a dev-dependency, regardless of group.
-pub const TESTKIT: &str = "testkit";
+/// The crates that any other may list as a dev-dependency, regardless of group.
+pub const TESTKITS: &[&str] = &["testkit", "service-testkit", "fake-mail"];
 /// The crate through which services use each other.
 pub const SERVICE_KIT: &str = "service-kit";
 /// The crates in `services` that the other services may depend on.

@@ -38,7 +38,7 @@ enum Missing {
 /// Checks every mail. Fails if the cluster does not answer.
 pub async fn run(cluster: &LocalCluster, mailbox: &Mailbox) -> anyhow::Result<Audited> {
     let client = setup::admin_client(cluster, 0)?;
-    let mails = *mailbox.count.borrow();
+    let mails = mailbox.server.state().mails.len();
     let mut unsettled = Vec::from_iter((0..mails).map(|mail| (mail, Missing::Mail)));
     let mut replies = 0;
     let mut progressed = Instant::now();

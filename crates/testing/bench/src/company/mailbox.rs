@@ -1,24 +1,19 @@
-//! The company's mail server, which speaks as much IMAP and SMTP as the `email` adapter uses.
+//! The company's mailbox on the fake mail server.
 //!
 //! Mails are numbered from 0, and a mail's UID is its number plus one. Each comes from a new customer.
 //! Its subject, its text and its reply all contain its number.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::ops::RangeInclusive;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt as _, StreamExt as _};
+use fake_mail::{Listeners, MailServer, SentMail};
 use parking_lot::Mutex;
 use platform::real::Tcp;
-use platform::{AbortOnDrop, BoxConn, Executor, Listener, Network as _};
+use platform::{AbortOnDrop, Executor};
 use serde_json::json;
 use testkit::cluster::LocalCluster;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, WriteHalf};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Company, page};
@@ -36,16 +31,13 @@ const HTML_ONE_IN: usize = 2;
 /// The mails and what has become of them.
 #[derive(Default)]
 pub struct Mailbox {
-    /// The number of mails.
-    pub count: watch::Sender<usize>,
+    pub server: MailServer,
     pub log: Mutex<Log>,
 }
 
 /// What the cluster and the desks have done with the mails.
 #[derive(Default)]
 pub struct Log {
-    /// The number of mails that the cluster has marked as seen.
-    seen: usize,
     /// The mails that a desk has begun to answer.
     claimed: BTreeSet<usize>,
     /// The mails whose reply the cluster has acknowledged.
@@ -93,22 +85,14 @@ pub async fn connect(
     company: &Arc<Company>,
     executor: &Executor,
 ) -> anyhow::Result<AbortOnDrop<()>> {
-    let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let (imap, smtp) = (Tcp.listen(loopback).await?, Tcp.listen(loopback).await?);
-    let options = json!({
-        "address": ADDRESS,
-        "password": "any",
-        "allow_plaintext": "true",
-        "imap_host": loopback.ip().to_string(),
-        "imap_port": imap.local_addr()?.port().to_string(),
-        "imap_security": "none",
-        "smtp_host": loopback.ip().to_string(),
-        "smtp_port": smtp.local_addr()?.port().to_string(),
-        "smtp_security": "none",
-        "smtp_auth": "false",
-    });
-    let serving = executor.spawn("mail server", serve(company.clone(), imap, smtp));
-    let serving = serving.abort_on_drop();
+    let listeners = Listeners::bind(&Tcp, Ipv4Addr::LOCALHOST.into()).await?;
+    let options = listeners.adapter_options(ADDRESS)?;
+    let receiver = company.clone();
+    let on_sent = move |sent: SentMail| {
+        receiver.mailbox.log.lock().answered.extend(answered_mail(&sent.recipients, &sent.text));
+    };
+    let serving = company.mailbox.server.clone().serve(listeners, Box::new(on_sent));
+    let serving = executor.spawn("mail server", serving).abort_on_drop();
     let settings = json!({
         "adapter": "email",
         "options": options,
@@ -121,31 +105,14 @@ pub async fn connect(
     Ok(serving)
 }
 
-async fn serve(company: Arc<Company>, mut imap: Box<dyn Listener>, mut smtp: Box<dyn Listener>) {
-    let mut sessions = FuturesUnordered::new();
-    loop {
-        tokio::select! {
-            biased;
-            accepted = imap.accept() => {
-                let Ok((connection, _)) = accepted else { continue };
-                sessions.push(company.mailbox.serve_imap(connection).boxed());
-            }
-            accepted = smtp.accept() => {
-                let Ok((connection, _)) = accepted else { continue };
-                sessions.push(company.mailbox.serve_smtp(connection).boxed());
-            }
-            Some(_closed) = sessions.next() => {}
-        }
-    }
-}
-
 impl Mailbox {
     /// Adds mails on a fixed schedule.
     pub async fn deliver(&self, per_second: u32, seconds: u32) {
         let began = Instant::now();
         for mail in 0..u64::from(per_second) * u64::from(seconds) {
             sleep_until(began + Duration::from_secs(mail) / per_second).await;
-            self.count.send_modify(|count| *count += 1);
+            let number = self.server.state().mails.len();
+            self.server.deliver(render(number), false);
         }
     }
 
@@ -153,107 +120,13 @@ impl Mailbox {
     pub fn claim(&self, mail: usize) -> bool {
         self.log.lock().claimed.insert(mail)
     }
-
-    async fn serve_imap(&self, connection: BoxConn) -> anyhow::Result<()> {
-        let (reader, mut writer) = tokio::io::split(connection);
-        let mut lines = BufReader::new(reader).lines();
-        let mut deliveries = self.count.subscribe();
-        respond(&mut writer, "* OK ready\r\n").await?;
-        while let Some(line) = lines.next_line().await? {
-            let (tag, command) = line.split_once(' ').context("the command has no tag")?;
-            if command == "IDLE" {
-                respond(&mut writer, "+ idling\r\n").await?;
-                loop {
-                    tokio::select! {
-                        biased;
-                        _done = lines.next_line() => break,
-                        _ = deliveries.changed() => {}
-                    }
-                    let count = *deliveries.borrow();
-                    respond(&mut writer, &format!("* {count} EXISTS\r\n")).await?;
-                }
-            }
-            let data = self.execute(command)?;
-            respond(&mut writer, &format!("{data}{tag} OK done\r\n")).await?;
-        }
-        Ok(())
-    }
-
-    /// Runs an IMAP command, and returns its untagged responses.
-    fn execute(&self, command: &str) -> anyhow::Result<String> {
-        let count = *self.count.borrow();
-        let mut log = self.log.lock();
-        let mut data = String::new();
-        match Vec::from_iter(command.split(' '))[..] {
-            ["CAPABILITY"] => data += "* CAPABILITY IMAP4rev1 IDLE\r\n",
-            ["SELECT", _] => {
-                data += &format!("* OK [UIDVALIDITY 1] ok\r\n* OK [UIDNEXT {}] ok\r\n", count + 1);
-            }
-            ["UID", "SEARCH", "UID", range, ..] => {
-                let skipped = if command.ends_with(" UNSEEN") { log.seen } else { 0 };
-                data += "* SEARCH";
-                for uid in uids(range, count)?.filter(|uid| *uid > skipped) {
-                    data += &format!(" {uid}");
-                }
-                data += "\r\n";
-            }
-            ["UID", "STORE", range, ..] => log.seen = log.seen.max(*uids(range, count)?.end()),
-            ["UID", "FETCH", set, _] => {
-                for range in set.split(',') {
-                    for uid in uids(range, count)? {
-                        let mail = render(uid - 1);
-                        let size = mail.len();
-                        data += &format!(
-                            "* {uid} FETCH (UID {uid} RFC822.SIZE {size} BODY[]<0> {{{size}}}\r\n{mail})\r\n"
-                        );
-                    }
-                }
-            }
-            _ => {}
-        }
-        Ok(data)
-    }
-
-    async fn serve_smtp(&self, connection: BoxConn) -> anyhow::Result<()> {
-        let (reader, mut writer) = tokio::io::split(connection);
-        let mut lines = BufReader::new(reader).lines();
-        let mut recipient = String::new();
-        respond(&mut writer, "220 ready\r\n").await?;
-        while let Some(line) = lines.next_line().await? {
-            if line == "DATA" {
-                respond(&mut writer, "354 continue\r\n").await?;
-                let mut text = String::new();
-                while !text.ends_with("\n.\n") {
-                    text += &lines.next_line().await?.context("the mail is incomplete")?;
-                    text.push('\n');
-                }
-                self.log.lock().answered.extend(answered_mail(&recipient, &text));
-            } else if line.starts_with("RCPT TO:") {
-                recipient = line;
-            }
-            respond(&mut writer, "250 done\r\n").await?;
-        }
-        Ok(())
-    }
 }
 
-/// Returns the mail that `text` answers, if the `RCPT` command `recipient` names that mail's sender.
-fn answered_mail(recipient: &str, text: &str) -> Option<usize> {
+/// Returns the mail that `text` answers, if it goes only to that mail's sender.
+fn answered_mail(recipients: &[String], text: &str) -> Option<usize> {
     let mut numbers = text.lines().filter_map(|line| line.strip_prefix(REPLY_PREFIX));
     let mail = numbers.next()?.split_once('.')?.0.parse().ok()?;
-    recipient.contains(&format!("<{}>", address(mail))).then_some(mail)
-}
-
-async fn respond(writer: &mut WriteHalf<BoxConn>, lines: &str) -> std::io::Result<()> {
-    writer.write_all(lines.as_bytes()).await?;
-    writer.flush().await
-}
-
-/// Returns the existing UIDs in a range such as `7`, `7:9` or `7:*`.
-fn uids(range: &str, count: usize) -> anyhow::Result<RangeInclusive<usize>> {
-    let (first, last) = range.split_once(':').unwrap_or((range, range));
-    let last = if last == "*" { count } else { last.parse()? };
-    Ok(first.parse::<usize>()?.max(1)..=last.min(count))
+    (recipients == [address(mail)]).then_some(mail)
 }
 
 #[cfg(test)]
@@ -263,7 +136,7 @@ mod tests {
     #[test]
     fn reply_to_the_wrong_customer_does_not_count() {
         let text = format!("Subject: Re\n\n{}\n.\n", reply_text(7));
-        assert_eq!(answered_mail(&format!("RCPT TO:<{}>", address(7)), &text), Some(7));
-        assert_eq!(answered_mail(&format!("RCPT TO:<{}>", address(8)), &text), None);
+        assert_eq!(answered_mail(&[address(7)], &text), Some(7));
+        assert_eq!(answered_mail(&[address(8)], &text), None);
     }
 }

@@ -6,7 +6,7 @@
 use super::graph::{DependencyKind, Graph, Package};
 use super::{
     ALLOWED_IMPORTS, CONFINED_PACKAGES, FORBIDDEN_DEPS, GROUPS, PURE, SERVICE_KIT,
-    SERVICE_LIBRARIES, Sections, TESTKIT,
+    SERVICE_LIBRARIES, Sections, TESTKITS,
 };
 use crate::finding::Finding;
 
@@ -43,7 +43,7 @@ fn check_order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
         return;
     };
     for (to, kind) in graph.direct(package) {
-        let exempt = kind == DependencyKind::Dev && to.name == TESTKIT;
+        let exempt = kind == DependencyKind::Dev && to.is_in(TESTKITS);
         if !exempt && layer_index(to).is_some_and(|index| index > own_index) {
             let text = format!(
                 "`{name}` depends on `{}`, which is in a later group: move the shared code to an \
