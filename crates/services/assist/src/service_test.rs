@@ -6,23 +6,20 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::author::Kind;
 use proto_api::v1::transcript_item::Content;
-use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{self as api, ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::refusal;
 use requests::methods::Handlers;
 use serde_json::{Value, json};
-use service_kit::testing::{self, FixedCluster};
 use service_kit::{
     ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
-    Dialogue, Dialogues, Dispatcher, Knowledge, Models as _, PersonalData as _, SecretPurpose,
-    Transaction,
+    Dialogue, Dialogues, Knowledge, Models as _, PersonalData as _, SecretPurpose, Transaction,
 };
+use service_testkit::{SAMPLE_ROUTING, TestNode, agent_principal, parse_routing, provide};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use types::ids::{AccountId, SiteId};
-use types::routing_config::Residency;
 
 use crate::client::CONCURRENT_REQUESTS_MAX;
 use crate::{Assist, model, v1};
@@ -154,50 +151,44 @@ fn transcript(
     })
 }
 
+fn engine(handlers: &mut Handlers<Arc<Server>>) {
+    handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|server, request, call| {
+        Box::pin(ready(transcript(server, request, call)))
+    });
+}
+
 struct Fixture {
+    node: TestNode,
     assist: Arc<Assist>,
     server: Arc<Server>,
     url: String,
-    _engine: Arc<dyn Dispatcher>,
 }
 
 impl Fixture {
     /// Starts the service. The data of `web-de` must stay in Frankfurt and Shanghai.
     #[allow(clippy::disallowed_types, reason = "models are called over real sockets")]
     async fn new() -> Self {
-        let (mut context, _) = testing::context(platform::memory::env(1), Default::default());
-        let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let account = (config.channel_accounts).get_mut(&AccountId::new("web-de").unwrap());
-        let sites = ["fra", "sha"].map(|site| SiteId::new(site).unwrap());
-        account.unwrap().residency = Residency::restricted_to(sites.into());
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        node.restrict_account("web-de", &["fra", "sha"]);
 
         let server = Arc::new(Server::default());
         server.say("Hallo", "stop");
-        (context.links.knowledge).set(&(server.clone() as Arc<dyn Knowledge>));
-        context.links.dialogues.set(&(server.clone() as Arc<dyn Dialogues>));
+        provide!(node, server, [knowledge, dialogues]);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let serving = server.clone();
-        let edge = context.env.edge.clone();
+        let edge = node.context.env.edge.clone();
         let serve = async move {
             while let Ok((stream, _)) = listener.accept().await {
                 edge.spawn("request", serving.clone().respond(stream)).detach();
             }
         };
-        context.env.edge.spawn("model server", serve).detach();
+        node.context.env.edge.spawn("model server", serve).detach();
 
-        let engine = Handlers::<Arc<Server>>::new(&[|handlers| {
-            handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|server, request, call| {
-                Box::pin(ready(transcript(server, request, call)))
-            });
-        }]);
-        Self {
-            _engine: testing::serve_api(&context, engine, server.clone()),
-            assist: Assist::start(&context, &Default::default()),
-            server,
-            url,
-        }
+        node.serve_engine(&[engine], server.clone());
+        let assist = Assist::start(&node.context, &Default::default());
+        node.serve(crate::HANDLERS, assist.clone());
+        Self { node, assist, server, url }
     }
 
     /// Starts the service with every feature and one endpoint.
@@ -234,12 +225,7 @@ impl Fixture {
     }
 
     async fn call<R: Rpc>(&self, agent: &str, request: &R) -> Result<R::Response, ErrorReason> {
-        let principal =
-            Principal { role: Role::Agent.into(), agent: agent.to_owned(), ..Principal::default() };
-        let call =
-            ForwardCall { principal: Some(Box::new(principal)), ..ForwardCall::new(request) };
-        decode_response(Handlers::new(crate::HANDLERS).call(&self.assist, &call).await)
-            .map_err(|refusal| refusal.reason())
+        self.node.try_as(agent_principal(agent), request.clone()).await
     }
 
     async fn chat(&self, account: &str) -> Result<ChatReply, ErrorReason> {
@@ -550,7 +536,7 @@ async fn a_message_keeps_a_translation_for_each_language_until_its_customer_is_e
 
 #[test]
 fn an_agent_reads_their_best_language_and_knows_its_variants() {
-    let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let config = parse_routing(SAMPLE_ROUTING);
     let agent = service_kit::agent_profile(&config, GUEST).unwrap();
     let lacks = ["de", "en-GB", "ZH-Hant"].map(|tag| model::lacks_language(agent, tag));
     assert_eq!(lacks, [true, false, false]);

@@ -14,25 +14,24 @@ use axum::http::{Request, Response};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{
-    Attachment, ConversationSummary, ErrorReason, GetConversationRequest, GetConversationResponse,
-    GetTranscriptRequest, GetTranscriptResponse, Principal, Refusal, Role,
+    Attachment, ConversationSummary, ErrorReason, GetConversationRequest, GetTranscriptRequest,
+    GetTranscriptResponse, Principal, Refusal, Role,
 };
-use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_leader, refusal};
 use requests::methods::Handlers;
-use service_kit::testing::{self, MemoryStore};
+use service_kit::testing::{self, MemoryTickets, reachable_node};
 use service_kit::{
-    Address, AssetKind, CONTROL_GROUP, ChannelChange, ClusterNode, ClusterView, DAY_MS,
-    DataSubject, Delivery, Dispatcher, Envelope, Event, Files, KeptFiles, NewTicket, OutboundPause,
-    PeerHandler, Peers, PersonalData, Registry, Retention, Runner, Thread, TicketSummary, Tickets,
+    Address, AssetKind, CONTROL_GROUP, DAY_MS, DataSubject, Event, Files, KeptFiles, OutboundPause,
+    PeerHandler, Peers, PersonalData, Registry, Retention, Runner, TicketSummary, Tickets,
     Transaction, principal,
+};
+use service_testkit::{
+    SAMPLE_ROUTING, TestNode, conversation_response, customer_principal, deref_to_node,
 };
 use tokio::time::sleep;
 use tower::ServiceExt as _;
-use types::ids::{AccountId, SiteId};
-use types::routing_config::{Residency, RoutingConfig};
 
 use crate::files::UNCLAIMED_MS;
 use crate::stored::{File, Removal, WriteChunk};
@@ -43,35 +42,12 @@ const ACCOUNT: &str = "web-us";
 /// The conversation of the customer `ann`.
 const CONVERSATION: &str = "c1-7";
 
-/// The cluster's state. Each node is named after its site.
+/// The network between the nodes. Each node is named after its site.
+#[derive(Default)]
 struct World {
-    config: Mutex<Arc<RoutingConfig>>,
-    nodes: Mutex<Vec<ClusterNode>>,
     running: Mutex<BTreeMap<String, Arc<Attachments>>>,
     /// The bandwidth for requests, if it is limited. A request holds the lock while it travels.
     link_bytes_per_s: tokio::sync::Mutex<Option<u64>>,
-}
-
-impl ClusterView for World {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        Some(self.config.lock().clone())
-    }
-
-    fn first_cell(&self) -> Option<u32> {
-        Some(1)
-    }
-
-    fn cell_for_customer(&self, _: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(1)
-    }
-
-    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        Ok(vec![self.cell_for_customer(account, "")?])
-    }
-
-    fn nodes(&self) -> Vec<ClusterNode> {
-        self.nodes.lock().clone()
-    }
 }
 
 #[async_trait::async_trait]
@@ -99,12 +75,12 @@ impl Peers for World {
 }
 
 struct Cluster {
+    node: TestNode,
     world: Arc<World>,
     nodes: Vec<Arc<Attachments>>,
-    memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    _engine: Arc<dyn Dispatcher>,
 }
+
+deref_to_node!(Cluster);
 
 /// Returns the transcript of `CONVERSATION`, whose only message has a file with the text `receipt`.
 fn transcript() -> GetTranscriptResponse {
@@ -131,15 +107,11 @@ fn engine(handlers: &mut Handlers<()>) {
         Box::pin(async { Ok(proto_api::v1::ListConversationsResponse::default()) })
     });
     handlers.add::<GetConversationRequest>(|(), _, _| {
-        let found = GetConversationResponse {
-            conversation: Some(ConversationSummary {
-                account: ACCOUNT.to_owned(),
-                customer: "ann".to_owned(),
-                ..Default::default()
-            }),
+        conversation_response(Some(ConversationSummary {
+            account: ACCOUNT.to_owned(),
+            customer: "ann".to_owned(),
             ..Default::default()
-        };
-        Box::pin(async { Ok(found) })
+        }))
     });
 }
 
@@ -148,12 +120,7 @@ fn owner(customer: &str) -> Address {
 }
 
 fn caller((role, name): (Role, &str)) -> Principal {
-    Principal {
-        role: role.into(),
-        name: name.to_owned(),
-        account: ACCOUNT.to_owned(),
-        ..Principal::default()
-    }
+    Principal { role: role.into(), ..customer_principal(ACCOUNT, name) }
 }
 
 /// Returns a PNG file that takes several chunks.
@@ -179,31 +146,17 @@ impl Cluster {
     }
 
     fn with(config: config::Config) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        Self::on(env, clock, config)
+        Self::on(TestNode::new(platform::memory::env(1), config))
     }
 
-    fn on(env: platform::Env, clock: ManualClock, config: config::Config) -> Self {
-        let (shared, memory) = testing::context(env, config);
-        let routing = codec::routing_toml::parse(include_str!("../../../../deploy/routing.toml"));
-        let node = |site: &str| ClusterNode {
-            name: site.to_owned(),
-            site: site.to_owned(),
-            is_reachable: true,
-            ..ClusterNode::default()
-        };
-        let world = Arc::new(World {
-            config: Mutex::new(Arc::new(routing.unwrap())),
-            nodes: Mutex::new(SITES.map(node).into()),
-            running: Mutex::default(),
-            link_bytes_per_s: tokio::sync::Mutex::default(),
-        });
+    fn on(mut node: TestNode) -> Self {
+        node.set_routing(SAMPLE_ROUTING);
+        *node.cluster.nodes.lock() = SITES.map(|site| reachable_node(site, site)).into();
+        let world = Arc::<World>::default();
         let start = |site: &str| {
-            let mut context = shared.clone();
+            let mut context = node.context.clone();
             (context.node_name, context.site) = (site.to_owned(), site.to_owned());
-            (context.cluster, context.peers) = (world.clone(), world.clone());
+            context.peers = world.clone();
             context.data_dir = format!("/{site}").into();
             context.problems = Default::default();
             let mut registry = Registry::default();
@@ -214,13 +167,10 @@ impl Cluster {
             (world.running.lock()).insert(site.to_owned(), service.clone());
             service
         };
-        Self {
-            nodes: SITES.map(start).into(),
-            _engine: testing::serve_api(&shared, Handlers::new(&[engine]), ()),
-            world,
-            memory,
-            clock,
-        }
+        let nodes = Vec::from(SITES.map(start));
+        node.serve(&[handlers::declare, crate::lost::declare, settings::declare], nodes[0].clone());
+        node.serve_engine(&[engine], ());
+        Self { node, world, nodes }
     }
 
     /// Sets the retention periods of files and tickets.
@@ -231,22 +181,12 @@ impl Cluster {
 
     /// Restricts the account to these sites.
     fn restrict(&self, sites: &[&str]) {
-        let mut config = self.world.config.lock();
-        let accounts = &mut Arc::make_mut(&mut config).channel_accounts;
-        let account = accounts.get_mut(&AccountId::new(ACCOUNT).unwrap()).unwrap();
-        let sites = sites.iter().map(|site| SiteId::new(site).unwrap());
-        account.residency = Residency::restricted_to(sites.collect());
+        self.restrict_account(ACCOUNT, sites);
     }
 
     /// Makes these nodes the cluster's members.
     fn set_members(&self, names: &[&str]) {
-        let node = |name: &&str| ClusterNode {
-            name: (*name).to_owned(),
-            site: (*name).to_owned(),
-            is_reachable: true,
-            ..ClusterNode::default()
-        };
-        *self.world.nodes.lock() = names.iter().map(node).collect();
+        *self.cluster.nodes.lock() = names.iter().map(|name| reachable_node(name, name)).collect();
     }
 
     fn problems(&self, node: usize) -> Vec<String> {
@@ -268,13 +208,6 @@ impl Cluster {
 
     async fn call<R: Rpc>(&self, who: (Role, &str), request: R) -> Result<R::Response, Refusal> {
         self.call_as(caller(who), request).await
-    }
-
-    async fn call_as<R: Rpc>(&self, who: Principal, request: R) -> Result<R::Response, Refusal> {
-        let mut call = ForwardCall::new(&request);
-        call.principal = Some(Box::new(who));
-        let handlers = Handlers::new(&[handlers::declare, crate::lost::declare, settings::declare]);
-        decode_response(handlers.call(&self.nodes[0], &call).await)
     }
 
     /// Returns the path for an upload by a visitor who names no conversation.
@@ -414,7 +347,7 @@ async fn small_disk_takes_files_and_says_when_it_has_no_room() {
     let disk = platform::memory::MemoryDisk::default();
     env.disk = Arc::new(disk.clone());
     disk.faults(|faults| faults.capacity_bytes = Some(700 << 20));
-    let cluster = Cluster::on(env, ManualClock::default(), config::Config::default());
+    let cluster = Cluster::on(TestNode::new(env, config::Config::default()));
     cluster.put(0).await.unwrap();
     let lacks_room = || cluster.problems(0).concat().contains("no room for files");
     assert!(!lacks_room());
@@ -452,7 +385,7 @@ async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
     assert_eq!(cluster.copies().await, [1, 1, 0]);
 
     cluster.restrict(&[]);
-    cluster.world.nodes.lock().retain(|node| node.name != "iad");
+    cluster.node.cluster.nodes.lock().retain(|node| node.name != "iad");
     fra.sweep().await.unwrap();
     assert_eq!(cluster.copies().await[2], 1);
 }
@@ -725,56 +658,11 @@ async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
     assert_eq!(cluster.copies().await, [0, 0, 0]);
 }
 
-/// Tickets of which only `open` exists.
-struct OneTicket;
-
-#[async_trait::async_trait]
-impl Tickets for OneTicket {
-    async fn create(&self, _: &NewTicket) -> Result<String, Refusal> {
-        Ok(String::new())
-    }
-
-    async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal> {
-        Ok((id == "open").then(TicketSummary::default))
-    }
-
-    async fn comment(&self, _: &str, _: &str, _: &str) -> Result<(), Refusal> {
-        Ok(())
-    }
-
-    async fn thread(&self, _: &str) -> Result<Option<Thread>, Refusal> {
-        Ok(None)
-    }
-
-    async fn thread_of_conversation(&self, _: &str) -> Result<Option<Thread>, Refusal> {
-        Ok(None)
-    }
-
-    async fn latest_thread(&self, _: &Address) -> Result<Option<Thread>, Refusal> {
-        Ok(None)
-    }
-
-    async fn thread_of_mail(&self, _: &Address, _: &[String]) -> Result<Option<Thread>, Refusal> {
-        Ok(None)
-    }
-
-    fn attach_envelope(&self, _: &mut Transaction, _: &Address, _: &Envelope) {}
-
-    async fn add_quietly(&self, _: &str, _: &Envelope) -> Result<(), Refusal> {
-        Ok(())
-    }
-
-    async fn add_sent(&self, _: &str, _: &str, _: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(0)
-    }
-
-    async fn report_delivery(&self, _: &str, _: u32, _: &Delivery) -> Result<(), Refusal> {
-        Ok(())
-    }
-
-    async fn change_channel(&self, _: &str, _: &ChannelChange) -> Result<(), Refusal> {
-        Ok(())
-    }
+/// Returns tickets of which only `open` exists.
+fn one_ticket() -> Arc<dyn Tickets> {
+    let tickets = MemoryTickets::default();
+    tickets.0.lock().tickets.insert("open".to_owned(), TicketSummary::default());
+    Arc::new(tickets)
 }
 
 #[tokio::test(start_paused = true)]
@@ -783,7 +671,7 @@ async fn file_stays_with_its_ticket_unless_files_have_the_shorter_period() {
     for (ticket_id, file_days, ticket_days, is_kept) in cases {
         let cluster = Cluster::start();
         let node = &cluster.nodes[0];
-        let tickets: Arc<dyn Tickets> = Arc::new(OneTicket);
+        let tickets = one_ticket();
         node.context.links.tickets.set(&tickets);
         let id = cluster.put(0).await.unwrap().id;
         assert!(node.keep(&owner("eve"), &id, ticket_id).await.is_err());
@@ -799,7 +687,7 @@ async fn file_stays_with_its_ticket_unless_files_have_the_shorter_period() {
 async fn released_file_is_deleted_unless_another_ticket_keeps_it() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
-    let tickets: Arc<dyn Tickets> = Arc::new(OneTicket);
+    let tickets = one_ticket();
     node.context.links.tickets.set(&tickets);
     let id = cluster.put(0).await.unwrap().id;
     for ticket_id in ["deleted", "open", "other"] {
@@ -815,7 +703,7 @@ async fn released_file_is_deleted_unless_another_ticket_keeps_it() {
 async fn file_waits_days_for_its_tickets_and_stays_with_either() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
-    let tickets: Arc<dyn Tickets> = Arc::new(OneTicket);
+    let tickets = one_ticket();
     node.context.links.tickets.set(&tickets);
     cluster.retain(1, 1).await;
     let id = cluster.put(0).await.unwrap().id;
@@ -885,7 +773,7 @@ async fn leaving_node_may_be_removed_only_once_its_files_are_elsewhere() {
 
     let iad = cluster.world.running.lock().remove("iad").unwrap();
     cluster.set_members(&["fra", "iad"]);
-    cluster.world.nodes.lock()[0].is_leaving = true;
+    cluster.node.cluster.nodes.lock()[0].is_leaving = true;
     sleep(Duration::from_secs(5)).await;
     assert_eq!(has_handed_over().await, Some(false));
     cluster.world.running.lock().insert("iad".to_owned(), iad);
@@ -926,7 +814,7 @@ async fn file_whose_holders_have_all_left_is_reported() {
 #[tokio::test(start_paused = true)]
 async fn only_site_of_a_residency_stores_a_file_on_two_nodes() {
     let cluster = Cluster::start();
-    cluster.world.nodes.lock()[1].site = "fra".to_owned();
+    cluster.node.cluster.nodes.lock()[1].site = "fra".to_owned();
     cluster.restrict(&["fra"]);
     cluster.put(0).await.unwrap();
     assert_eq!(cluster.copies().await, [1, 1, 0]);
@@ -959,7 +847,7 @@ async fn no_file_expires_while_the_date_is_in_doubt() {
     let mut env = platform::memory::env(1);
     let clock = ManualClock::default();
     env.clock = Arc::new(Doubted(clock.clone()));
-    let cluster = Cluster::on(env, clock, config::Config::default());
+    let cluster = Cluster::on(TestNode::with_clock(env, clock, config::Config::default()));
     let stored = cluster.put(0).await.unwrap();
     cluster.retain(365, 0).await;
     cluster.clock.advance_ms(730 * DAY_MS);

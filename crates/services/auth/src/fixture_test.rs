@@ -5,35 +5,32 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::Config;
 use parking_lot::Mutex;
-use platform::memory::ManualClock;
 use ports::Authenticator;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{
     ApplyRoutingConfigRequest, ApplyRoutingConfigResponse, ErrorReason, GetRoutingConfigRequest,
     GetRoutingConfigResponse, Refusal, Role, ValidationError,
 };
-use proto_internal::raft::v1::ForwardCall;
-use requests::methods::{Dispatch, Handlers};
-use service_kit::testing::{MemoryAuditLog, MemoryStore, admin_call, serve_api};
-use service_kit::{Dispatcher, Registry, ServiceContext};
+use requests::methods::Handlers;
+use service_kit::Registry;
+use service_kit::testing::MemoryAuditLog;
+use service_testkit::{TestNode, deref_to_node, root_as};
 
 use crate::{Auth, AuthDeps, password, throttle, v1};
 
 pub(crate) const PASSWORD: &str = "correct horse";
 
 pub(crate) struct Node {
-    pub(crate) context: ServiceContext,
-    pub(crate) memory: Arc<MemoryStore>,
-    pub(crate) clock: Arc<ManualClock>,
+    node: TestNode,
     pub(crate) audit: Arc<MemoryAuditLog>,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) is_leaving: Arc<AtomicBool>,
     pub(crate) routing: Routing,
     /// The address from which calls come.
     pub(crate) address: Mutex<String>,
-    registry: Registry,
-    _api: Arc<dyn Dispatcher>,
 }
+
+deref_to_node!(Node);
 
 /// The active routing configuration. At first, there is none.
 type Routing = Arc<Mutex<GetRoutingConfigResponse>>;
@@ -61,43 +58,19 @@ fn declare_routing(handlers: &mut Handlers<Routing>) {
 impl Node {
     /// Starts a cluster. Nodes with the same seed share the cluster key and ID, but no records.
     pub(crate) async fn start(seed: u64, dev_credentials: bool) -> Self {
-        Self::start_with(seed, dev_credentials, |_| {}).await
-    }
-
-    /// Like [`Self::start`], and lets `prepare` change the context first.
-    pub(crate) async fn start_with(
-        seed: u64,
-        dev_credentials: bool,
-        prepare: impl FnOnce(&mut ServiceContext),
-    ) -> Self {
-        let clock = Arc::new(ManualClock::default());
-        let env = platform::Env { clock: clock.clone(), ..platform::memory::env(seed) };
-        let (mut context, memory) = service_kit::testing::context(env, Config::default());
-        prepare(&mut context);
-        let mut registry = Registry::default();
+        let mut node = TestNode::new(platform::memory::env(seed), Config::default());
         let audit = Arc::new(MemoryAuditLog::default());
         let routing = Routing::default();
         let is_leaving = Arc::new(AtomicBool::new(false));
-        let api = serve_api(&context, Handlers::new(&[declare_routing]), routing.clone());
+        node.serve_engine(&[declare_routing], routing.clone());
         let flag = is_leaving.clone();
         let deps = AuthDeps {
             audit: audit.clone(),
             is_staying: Arc::new(move || !flag.load(Ordering::Relaxed)),
             dev_credentials,
         };
-        let authenticator = crate::register(&context, &mut registry, deps).await.unwrap();
-        Self {
-            context,
-            memory,
-            clock,
-            audit,
-            authenticator,
-            is_leaving,
-            routing,
-            address: Mutex::default(),
-            registry,
-            _api: api,
-        }
+        let authenticator = crate::register(&node.context, &mut node.registry, deps).await.unwrap();
+        Self { node, audit, authenticator, is_leaving, routing, address: Mutex::default() }
     }
 
     /// Restarts the service, which then shares only the records with its earlier self, as another
@@ -108,9 +81,9 @@ impl Node {
             is_staying: Arc::new(|| true),
             dev_credentials: false,
         };
-        self.registry = Registry::default();
+        self.node.registry = Registry::default();
         self.authenticator =
-            crate::register(&self.context, &mut self.registry, deps).await.unwrap();
+            crate::register(&self.node.context, &mut self.node.registry, deps).await.unwrap();
     }
 
     /// Returns another instance of the service on the same records, for tests of its functions.
@@ -133,21 +106,15 @@ impl Node {
     pub(crate) async fn call_as<R: Rpc>(
         &self,
         token: Option<&str>,
-        mut request: R,
+        request: R,
     ) -> Result<R::Response, Refusal> {
-        if let Some(id) = request.request_id_mut().filter(|id| id.is_empty()) {
-            *id = self.context.env.random.uuid();
-        }
-        let mut call: ForwardCall = admin_call(&request);
-        if let Some(token) = token {
-            call.principal = Some(Box::new(self.authenticator.authenticate(token)?));
-        }
-        call.client_address = self.address.lock().clone();
-        let Dispatch::Local(handlers) = &self.registry.methods.get(R::PATH).unwrap().dispatch
-        else {
-            panic!("the method is not local");
+        let caller = match token {
+            Some(token) => self.authenticator.authenticate(token)?,
+            None => root_as(Role::Admin),
         };
-        decode_response(handlers.call(&call).await)
+        let mut call = self.build_call(caller, request);
+        call.client_address = self.address.lock().clone();
+        decode_response(self.dispatch(&call).await)
     }
 
     pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {

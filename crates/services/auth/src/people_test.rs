@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto_api::v1::ErrorReason::{FieldInvalid, NotAllowed, SecondFactorRequired, Unauthenticated};
 use proto_api::v1::{Refusal, Role};
-use service_kit::testing::{FixedCluster, MemoryChannels};
+use service_kit::testing::MemoryChannels;
 use service_kit::{ChannelInfo, Channels, DAY_MS};
 
 use crate::fixture_test::{Node, PASSWORD, reason};
@@ -39,11 +39,8 @@ skills = { billing = 3 }
 
 /// Starts a cluster with [`ROUTING`] and a mailbox, which works for as long as it is kept.
 async fn start_with_mailbox() -> (Node, Arc<dyn Channels>) {
-    let config = Arc::new(codec::routing_toml::parse(ROUTING).unwrap());
-    let node = Node::start_with(1, false, |context| {
-        context.cluster = Arc::new(FixedCluster(Some(config)))
-    })
-    .await;
+    let node = Node::start(1, false).await;
+    node.set_routing(ROUTING);
     node.routing.lock().toml = ROUTING.to_owned();
     let memory = MemoryChannels::default();
     let mailbox = ChannelInfo { is_email: true, sends_staff_mail: true, ..ChannelInfo::default() };

@@ -13,14 +13,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::memory::{self, ManualClock, MemoryDisk};
 use proto_api::rpc::Rpc;
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::{ErrorReason, Refusal, Role};
+use service_kit::testing::reachable_node;
 use service_kit::{
-    CONTROL_GROUP, ClusterNode, ClusterView, HOUR_MS, OutboundPause, PeerHandler, Peers, Registry,
-    Runner, ServiceContext, Snapshot, StoredFile, StoredFiles, Timer, Transaction, testing,
+    CONTROL_GROUP, HOUR_MS, OutboundPause, PeerHandler, Peers, Registry, Runner, ServiceContext,
+    Snapshot, StoredFile, StoredFiles, Transaction,
 };
+use service_testkit::{TestNode, deref_to_node, provide, root_as};
 use tokio::time::sleep;
 use types::ids::{MachineVersion, SiteId};
-use types::routing_config::{Residency, RoutingConfig};
+use types::routing_config::Residency;
 use types::version::NEWEST_VERSION;
 
 use crate::mark::MARK_FILE;
@@ -111,33 +113,6 @@ impl StoredFiles for World {
 #[derive(Default)]
 struct Network(Mutex<Vec<Arc<dyn PeerHandler>>>);
 
-impl ClusterView for Network {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        None
-    }
-
-    fn first_cell(&self) -> Option<u32> {
-        Some(1)
-    }
-
-    fn cell_for_customer(&self, _: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(1)
-    }
-
-    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        Ok(vec![self.cell_for_customer(account, "")?])
-    }
-
-    fn nodes(&self) -> Vec<ClusterNode> {
-        let node = |name: &str| ClusterNode {
-            name: name.to_owned(),
-            is_reachable: true,
-            ..ClusterNode::default()
-        };
-        NODES.map(node).into()
-    }
-}
-
 #[async_trait::async_trait]
 impl Peers for Network {
     fn serve(&self, _: &'static str, handler: &Arc<dyn PeerHandler>) {
@@ -157,14 +132,13 @@ impl Peers for Network {
 }
 
 struct Fixture {
-    context: ServiceContext,
+    node: TestNode,
     service: Arc<Service>,
     world: Arc<World>,
     disk: MemoryDisk,
-    clock: ManualClock,
-    timers: Vec<Arc<dyn Timer>>,
-    metrics: telemetry::metrics::Registry,
 }
+
+deref_to_node!(Fixture);
 
 fn directory(url: &str) -> v1::Destination {
     v1::Destination { url: url.to_owned(), ..Default::default() }
@@ -185,20 +159,24 @@ impl Fixture {
         Self::adjusted(|_| {})
     }
 
-    fn adjusted(adjust: impl FnOnce(&mut ServiceContext)) -> Self {
+    fn adjusted(adjust: impl FnOnce(&mut TestNode)) -> Self {
         let mut env = memory::env(39);
-        let clock = ManualClock::default();
         let disk = MemoryDisk::default();
-        (env.clock, env.disk) = (Arc::new(clock.clone()), Arc::new(disk.clone()));
-        let (mut context, _) = testing::context(env, config::Config::default());
-        adjust(&mut context);
+        env.disk = Arc::new(disk.clone());
+        let mut node = TestNode::new(env, config::Config::default());
+        adjust(&mut node);
         let world = Arc::<World>::default();
-        let mut registry = Registry::default();
-        context.links.stored_files.set(&(world.clone() as _));
-        let service = crate::start(&context, &mut registry, world.clone());
-        let timers = registry.timers;
-        let metrics = registry.metrics;
-        Self { context, service, world, disk, clock, timers, metrics }
+        provide!(node, world, [stored_files]);
+        let service = crate::start(&node.context, &mut node.registry, world.clone());
+        Self { node, service, world, disk }
+    }
+
+    /// Creates the first of [`NODES`], which reaches the service that starts next as the second.
+    fn first_of_two() -> Self {
+        Self::adjusted(|node| {
+            *node.cluster.nodes.lock() = NODES.map(|name| reachable_node(name, "")).into();
+            node.context.peers = Arc::new(Network::default());
+        })
     }
 
     async fn with(settings: v1::BackupSettings) -> Self {
@@ -212,22 +190,12 @@ impl Fixture {
     fn lead(&self) -> ServiceContext {
         let context =
             ServiceContext { stop: self.context.stop.child_token(), ..self.context.clone() };
-        Runner::start(&context, Vec::new(), self.timers.clone());
+        Runner::start(&context, Vec::new(), self.registry.timers.clone());
         context
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
-        let handlers = requests::methods::Handlers::new(&[
-            crate::handlers::declare,
-            crate::data_export::declare,
-        ]);
-        let call = testing::admin_call(&request);
-        let response = handlers.call(&self.service, &call).await;
-        proto_api::rpc::decode_response(response).map_err(|refused| refused.reason())
-    }
-
-    fn id(&self) -> String {
-        self.context.env.random.uuid()
+        self.try_as(root_as(Role::Admin), request).await
     }
 
     async fn configure(&self, settings: v1::BackupSettings) -> Result<(), ErrorReason> {
@@ -319,7 +287,7 @@ impl Fixture {
     }
 
     fn has_sample(&self, sample: &str) -> bool {
-        let page = telemetry::metrics::MetricsPage::gather(&self.metrics).into_text();
+        let page = telemetry::metrics::MetricsPage::gather(&self.registry.metrics).into_text();
         page.lines().any(|line| line == sample)
     }
 }
@@ -660,9 +628,7 @@ async fn invalid_settings_change_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn node_that_has_dropped_the_least_history_writes_and_the_rest_is_reported() {
-    let network = Arc::<Network>::default();
-    let node =
-        Fixture::adjusted(|context| (context.cluster, context.peers) = (network.clone(), network));
+    let node = Fixture::first_of_two();
     let mut context = node.context.clone();
     let other = Arc::<World>::default();
     context.node_name = NODES[1].to_owned();
@@ -805,9 +771,7 @@ async fn replaced_destination_is_used_only_once_it_is_adopted() {
 
 #[tokio::test(start_paused = true)]
 async fn node_that_lacks_a_shared_destination_reports_it_and_never_writes() {
-    let network = Arc::<Network>::default();
-    let node =
-        Fixture::adjusted(|context| (context.cluster, context.peers) = (network.clone(), network));
+    let node = Fixture::first_of_two();
     let mut other = node.context.clone();
     let own_disk = MemoryDisk::default();
     other.node_name = NODES[1].to_owned();
@@ -885,7 +849,7 @@ impl platform::WallClock for Doubted {
 #[tokio::test(start_paused = true)]
 async fn daily_retention_waits_while_the_date_is_in_doubt() {
     let clock = ManualClock::default();
-    let node = Fixture::adjusted(|context| context.env.clock = Arc::new(Doubted(clock.clone())));
+    let node = Fixture::adjusted(|node| node.context.env.clock = Arc::new(Doubted(clock.clone())));
     let daily = v1::BackupSettings { keep_last: 1, keep_daily: 1, ..settings() };
     node.configure(daily).await.unwrap();
     node.lead();

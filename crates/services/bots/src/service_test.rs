@@ -10,19 +10,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use platform::memory::ManualClock;
 use ports::RecordStore as _;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::ConversationState::{self, Closed, Queued};
-use proto_api::v1::{self as api, ErrorReason, Refusal, author};
+use proto_api::v1::{self as api, ErrorReason, Refusal, Role, author};
 use proto_internal::raft::v1::bot_action_request::Action;
 use proto_internal::raft::v1::{BotActionRequest, BotActionResponse, ForwardCall};
 use requests::errors::refusal;
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{self, FixedCluster, MemoryStore, MemoryTickets};
+use requests::methods::Handlers;
+use service_kit::testing::{MemoryAuditLog, MemoryStore, MemoryTickets};
 use service_kit::{
-    Address, ArticleMatch, ArticleQuery, ChatReply, ChatRequest, Crm, CrmOrder, Dispatcher,
-    Embeddings, Event, Knowledge, Models, Registry, Runner, ServiceContext, Tickets, Transaction,
+    Address, ArticleMatch, ArticleQuery, ChatReply, ChatRequest, Crm, CrmOrder, Embeddings,
+    Knowledge, Models, Transaction,
+};
+use service_testkit::{
+    SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide, root_as,
 };
 use tokio::time::{Instant, sleep};
 
@@ -135,12 +137,8 @@ impl World {
 fn engine(handlers: &mut Handlers<Arc<World>>) {
     handlers.add::<BotActionRequest>(|world, request, call| Box::pin(world.act(request, call)));
     handlers.add::<api::GetConversationRequest>(|world, request, _| {
-        Box::pin(ready(Ok(api::GetConversationResponse {
-            conversation: Some(
-                world.with(&request.conversation_id, |conversation| conversation.summary.clone()),
-            ),
-            ..Default::default()
-        })))
+        let id = &request.conversation_id;
+        conversation_response(Some(world.with(id, |conversation| conversation.summary.clone())))
     });
     handlers.add::<api::GetTranscriptRequest>(|world, request, _| {
         let items = world.with(&request.conversation_id, |conversation| conversation.items.clone());
@@ -225,13 +223,11 @@ impl Crm for World {
 }
 
 struct Fixture {
-    context: ServiceContext,
+    node: TestNode,
     world: Arc<World>,
-    clock: Arc<ManualClock>,
-    methods: MethodTable,
-    metrics: telemetry::metrics::Registry,
-    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
+
+deref_to_node!(Fixture);
 
 fn enabled(kind: v1::BotKind) -> v1::Bot {
     v1::Bot { enabled: true, kind: kind.into(), ..v1::Bot::default() }
@@ -239,48 +235,28 @@ fn enabled(kind: v1::BotKind) -> v1::Bot {
 
 impl Fixture {
     async fn new(bot: v1::Bot) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = Arc::new(ManualClock::default());
-        clock.advance_ms(1_000);
-        env.clock = clock.clone();
-        let (mut context, memory) = testing::context(env, config::Config::default());
-        let config = format!("{}{CONFIG}", codec::routing_toml::SAMPLE);
-        let config = codec::routing_toml::parse(&config).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
+        let mut node = TestNode::with_routing(&format!("{SAMPLE_ROUTING}{CONFIG}"));
+        node.clock.advance_ms(1_000);
         let world = Arc::new(World {
-            memory,
+            memory: node.memory.clone(),
             conversations: Mutex::default(),
             prompts: Mutex::default(),
             misses: Mutex::default(),
             rejected: Mutex::default(),
             tickets: Arc::default(),
         });
-        (context.links.knowledge).set(&(world.clone() as Arc<dyn Knowledge>));
-        (context.links.models).set(&(world.clone() as Arc<dyn Models>));
-        (context.links.crm).set(&(world.clone() as Arc<dyn Crm>));
-        (context.links.tickets).set(&(world.tickets.clone() as Arc<dyn Tickets>));
-        let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
-        let mut registry = Registry::default();
-        register(&context, &mut registry, Arc::new(testing::MemoryAuditLog::default()));
-        let runner = Runner::start(&context, registry.workers, registry.timers);
-        let fixture = Self {
-            context,
-            world,
-            clock,
-            methods: registry.methods,
-            metrics: registry.metrics,
-            _running: (engine, runner),
-        };
+        provide!(node, world, [knowledge, models, crm]);
+        provide!(node, world.tickets, [tickets]);
+        node.serve_engine(&[engine], world.clone());
+        register(&node.context, &mut node.registry, Arc::new(MemoryAuditLog::default()));
+        node.start_runner();
+        let fixture = Self { node, world };
         fixture.set(bot, 0).await.unwrap();
         fixture
     }
 
     async fn call<R: Rpc>(&self, request: &R) -> Result<R::Response, ErrorReason> {
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("the method is not local");
-        };
-        decode_response(handlers.call(&testing::admin_call(request)).await)
-            .map_err(|refused| refused.reason())
+        self.try_as(root_as(Role::Admin), request.clone()).await
     }
 
     async fn set(&self, bot: v1::Bot, revision: u64) -> Result<(), ErrorReason> {
@@ -318,14 +294,7 @@ impl Fixture {
                 _ => "message.created",
             }
         });
-        let data = [("account", ACCOUNT), ("author", "customer")];
-        let event = Event {
-            kind: kind.to_owned(),
-            subject: id.to_owned(),
-            data: data.map(|pair| (pair.0.to_owned(), pair.1.to_owned())).to_vec(),
-            ..Event::default()
-        };
-        self.world.memory.groups[1].append_event(event, now_ms);
+        self.append_event(1, kind, id, &[("account", ACCOUNT), ("author", "customer")]);
     }
 
     /// Returns a conversation after the 5 s that a bot may cost.
@@ -341,7 +310,7 @@ impl Fixture {
 
     /// Returns the number of turns of each outcome, in alphabetical order.
     fn turns(&self) -> Vec<String> {
-        let family = self.metrics.gather().remove(0);
+        let family = self.registry.metrics.gather().remove(0);
         let counts = family.get_metric().iter().map(|metric| {
             let outcome = metric.get_label()[0].value();
             format!("{outcome} {}", metric.get_counter().get_value())

@@ -6,18 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Record, Txn};
 use requests::errors::refusal;
 use requests::methods::Handlers;
 use service_kit::block_list::{BLOCK_KIND, Blocked};
-use service_kit::testing::{self, FixedCluster, MemoryStore};
-use service_kit::{
-    DataSubject, Dispatcher, Event, Incidents, RegionFacts, Regions, Registry, Runner,
-    ServiceContext,
+use service_kit::testing;
+use service_kit::{DataSubject, Event, Incidents, RegionFacts, Regions};
+use service_testkit::{
+    SAMPLE_ROUTING, TestNode, customer_principal, deref_to_node, provide, root_as,
 };
 
 use crate::request::ANONYMOUS_PER_NUMBER_MAX;
@@ -111,24 +110,14 @@ impl Regions for World {
 }
 
 struct Fixture {
-    context: ServiceContext,
+    node: TestNode,
     world: Arc<World>,
-    memory: Arc<MemoryStore>,
-    clock: Arc<ManualClock>,
-    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
+
+deref_to_node!(Fixture);
 
 fn visitor(name: &str) -> Principal {
-    Principal {
-        role: Role::Customer.into(),
-        name: name.to_owned(),
-        account: ACCOUNT.to_owned(),
-        ..Principal::default()
-    }
-}
-
-fn staff(role: Role) -> Principal {
-    Principal { role: role.into(), ..Principal::default() }
+    customer_principal(ACCOUNT, name)
 }
 
 fn call_me(conversation_id: &str) -> v1::RequestCallbackRequest {
@@ -144,27 +133,18 @@ fn call_me(conversation_id: &str) -> v1::RequestCallbackRequest {
 impl Fixture {
     /// Starts the service during an incident, so that phone callbacks are offered.
     fn new() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = Arc::new(ManualClock::default());
-        env.clock = clock.clone();
-        let (mut context, memory) = testing::context(env, config::Config::default());
-        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         let world = Arc::new(World::default());
         world.has_incident.store(true, Relaxed);
-        (context.links.incidents).set(&(world.clone() as Arc<dyn Incidents>));
-        (context.links.regions).set(&(world.clone() as Arc<dyn Regions>));
-        let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
-        let mut registry = Registry::default();
-        register(&context, &mut registry);
-        let runner = Runner::start(&context, registry.workers, registry.timers);
-        Self { context, world, memory, clock, _running: (engine, runner) }
+        provide!(node, world, [incidents, regions]);
+        node.serve_engine(&[engine], world.clone());
+        register(&node.context, &mut node.registry);
+        node.start_runner();
+        Self { node, world }
     }
 
     async fn call<R: Rpc>(&self, by: Principal, request: &R) -> Result<R::Response, ErrorReason> {
-        let call = ForwardCall { principal: Some(Box::new(by)), ..ForwardCall::new(request) };
-        decode_response(Handlers::new(crate::HANDLERS).call(&self.context, &call).await)
-            .map_err(|refusal| refusal.reason())
+        self.try_as(by, request.clone()).await
     }
 
     async fn listed(&self, by: Principal) -> Vec<v1::Callback> {
@@ -188,8 +168,8 @@ async fn only_its_customer_turns_a_waiting_conversation_into_a_callback() {
     }
     let found = fixture.world.conversations.lock()[0].clone();
     assert_eq!((found.asynchronous, found.last_sequence), (true, 1));
-    assert_eq!(fixture.listed(staff(Role::Admin)).await[0].phone, "+49691234567");
-    let limited = Principal { queues: vec!["other".to_owned()], ..staff(Role::Supervisor) };
+    assert_eq!(fixture.listed(root_as(Role::Admin)).await[0].phone, "+49691234567");
+    let limited = Principal { queues: vec!["other".to_owned()], ..root_as(Role::Supervisor) };
     assert_eq!(fixture.listed(limited).await, []);
 }
 
@@ -217,7 +197,7 @@ async fn region_suggests_a_callback_after_its_wait() {
         settings: Some(v1::CallbackSettings { phone: true }),
         revision: 0,
     };
-    fixture.call(staff(Role::Admin), &set).await.unwrap();
+    fixture.call(root_as(Role::Admin), &set).await.unwrap();
     let opened = fixture.world.open(&api::OpenRequest {
         account: ACCOUNT.to_owned(),
         customer: "ann".to_owned(),
@@ -298,7 +278,7 @@ async fn timer_notices_a_missed_end_and_erasure_deletes_the_callback() {
     fixture.world.conversations.lock()[0].set_state(api::ConversationState::Closed);
     fixture.clock.advance_ms(61_000);
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(fixture.listed(staff(Role::Admin)).await, []);
+    assert_eq!(fixture.listed(root_as(Role::Admin)).await, []);
     let service = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
     let subject =
         DataSubject { conversation_ids: vec!["c1-1".to_owned()], ..DataSubject::default() };
@@ -313,7 +293,7 @@ async fn list_names_a_cell_that_does_not_respond() {
     fixture.memory.groups[2].set_quorum(false);
     let start = tokio::time::Instant::now();
     let request = v1::ListCallbacksRequest {};
-    let listed = fixture.call(staff(Role::Admin), &request).await;
+    let listed = fixture.call(root_as(Role::Admin), &request).await;
     assert_eq!(listed.unwrap().missing_cells.len(), 1);
     assert!(start.elapsed() <= service_kit::CELL_WAIT);
 }
@@ -328,7 +308,7 @@ async fn callback_in_a_customers_name_is_not_verified_and_their_own_is() {
         customer: "bob".to_owned(),
         ..call_me("")
     };
-    fixture.call(staff(Role::Admin), &for_bob).await.unwrap();
+    fixture.call(root_as(Role::Admin), &for_bob).await.unwrap();
     for (id, verified) in [("c1-1", true), ("c1-2", false)] {
         let opened = fixture.context.api.conversation_as_system(id).await.unwrap();
         assert_eq!(opened.verified, verified, "{id}");

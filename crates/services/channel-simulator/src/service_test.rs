@@ -7,8 +7,8 @@ use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::ErrorReason;
 use proto_internal::raft::v1::ForwardCall;
 use requests::methods::Handlers;
-use service_kit::testing::{self, FixedCluster};
 use service_kit::{Address, CONTROL_GROUP, DataSubject, PersonalData as _, Registry, Transaction};
+use service_testkit::{SAMPLE_ROUTING, TestNode};
 use tokio::time::Instant;
 
 use crate::adapter::Factory;
@@ -20,10 +20,7 @@ use crate::{register, v1};
 const ACCOUNT: &str = "app-us";
 
 fn simulator(is_dev: bool) -> Simulator {
-    let (mut context, _) = testing::context(platform::memory::env(1), config::Config::default());
-    let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-    context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
-    Simulator { context, is_dev }
+    Simulator { context: TestNode::with_routing(SAMPLE_ROUTING).context, is_dev }
 }
 
 impl Simulator {

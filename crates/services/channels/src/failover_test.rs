@@ -48,7 +48,7 @@ async fn conversation_moves_to_a_verified_identity_and_returns_after_recovery() 
     node.reply("T1-1", "two").await;
     wait(5).await;
     assert_eq!(node.events(0), ["channel.down"]);
-    let page = telemetry::metrics::MetricsPage::gather(&node.metrics).into_text();
+    let page = telemetry::metrics::MetricsPage::gather(&node.registry.metrics).into_text();
     assert!(page.contains("antiphon_channel_up{account=\"app-cn\"} 0"), "{page}");
     let sent = node.sent(MAIL);
     assert_eq!(sent[1..], ["one", "two"]);

@@ -7,21 +7,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use channel_adapter::*;
 use parking_lot::Mutex;
+use platform::WallClock;
+use platform::memory::ManualClock;
 use ports::RecordStore as _;
-use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::customer_transcript_item::Content;
-use proto_api::v1::{self as api, ConversationState, ErrorReason, Principal, Refusal, author};
+use proto_api::v1::{self as api, ConversationState, ErrorReason, Refusal, author};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, quorum_lost, refusal};
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{self, MemoryStore, admin_call};
+use requests::methods::Handlers;
+use service_kit::testing::{self, MemoryCluster, MemoryStore, reachable_node};
 use service_kit::{
-    Address, ClusterNode, CustomerProfile, Delivery, Envelope, OutboxMessage, PeerHandler,
-    PeerHandlers, Registry, Runner, ServiceContext, Transaction, locate_conversation,
+    Address, CustomerProfile, Delivery, Envelope, OutboxMessage, PeerHandler, PeerHandlers,
+    ServiceContext, Transaction, locate_conversation,
 };
+use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
-use types::routing_config::{Residency, RoutingConfig};
 
 use crate::delivery::GetTicketRequest;
 use crate::model::{identity, ticket_cell};
@@ -79,6 +80,7 @@ pub(crate) struct Conversation {
 }
 
 /// Everything outside the service.
+#[derive(Default)]
 pub(crate) struct World {
     pub(crate) memory: std::sync::OnceLock<Arc<MemoryStore>>,
     pub(crate) providers: Mutex<BTreeMap<String, Provider>>,
@@ -99,48 +101,27 @@ pub(crate) struct World {
     pub(crate) send_refusals: Mutex<Vec<Refusal>>,
     /// The answer to every request to store a file.
     pub(crate) file_refusal: Mutex<Option<Refusal>>,
-    pub(crate) skipped_ms: Mutex<u64>,
-    /// The cells of the accounts that have moved, starting with the latest.
-    pub(crate) moved: Mutex<BTreeMap<&'static str, Vec<u32>>>,
-    config: Arc<RoutingConfig>,
+    cluster: Arc<MemoryCluster>,
+    clock: RunningClock,
     peers: [PeerHandlers; 2],
+}
+
+/// A wall clock that follows Tokio's, and that a test can also advance.
+#[derive(Clone)]
+struct RunningClock {
+    manual: ManualClock,
     start: Instant,
 }
 
-impl platform::WallClock for World {
-    fn now_ms(&self) -> u64 {
-        1_767_225_600_000 + self.start.elapsed().as_millis() as u64 + *self.skipped_ms.lock()
+impl Default for RunningClock {
+    fn default() -> Self {
+        Self { manual: ManualClock::default(), start: Instant::now() }
     }
 }
 
-impl service_kit::ClusterView for World {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        Some(self.config.clone())
-    }
-
-    fn first_cell(&self) -> Option<u32> {
-        Some(1)
-    }
-
-    fn cell_for_customer(&self, account: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(self.account_cells(account)?[0])
-    }
-
-    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        let first = if account == MAIL { 2 } else { 1 };
-        Ok(self.moved.lock().get(account).cloned().unwrap_or(vec![first]))
-    }
-
-    fn nodes(&self) -> Vec<ClusterNode> {
-        let node = |site: &str| ClusterNode {
-            name: site.to_owned(),
-            site: site.to_owned(),
-            public_url: format!("https://{site}.example.com"),
-            is_reachable: true,
-            is_drained: false,
-            is_leaving: false,
-        };
-        SITES.map(node).to_vec()
+impl WallClock for RunningClock {
+    fn now_ms(&self) -> u64 {
+        self.manual.now_ms() + self.start.elapsed().as_millis() as u64
     }
 }
 
@@ -365,7 +346,7 @@ impl World {
     fn append(&self, id: &str, content: Content) {
         let append = |conversation: &mut Conversation| {
             conversation.items.push(content);
-            conversation.times.push(platform::WallClock::now_ms(self));
+            conversation.times.push(self.clock.now_ms());
             conversation.summary.last_sequence += 1;
         };
         self.with(id, append).unwrap();
@@ -412,7 +393,8 @@ impl World {
             self.queue_refusal.lock().clone().map_or(Ok(()), Err)?;
         }
         requests::validate::text_or_empty(&request.text)?;
-        let cell = service_kit::ClusterView::cell_for_customer(self, &request.account, "")?;
+        let cell =
+            service_kit::ClusterView::cell_for_customer(&*self.cluster, &request.account, "")?;
         self.attach(cell, call).await?;
         let mut all = self.conversations.lock();
         let mut open = all
@@ -440,7 +422,7 @@ impl World {
                 verified: request.verified,
                 attributes: request.attributes.clone(),
                 asynchronous: request.asynchronous,
-                opened_wall_ms: platform::WallClock::now_ms(self),
+                opened_wall_ms: self.clock.now_ms(),
                 ..Default::default()
             };
             all.push(Conversation { summary, skips_bot: request.skip_bot, ..Default::default() });
@@ -501,8 +483,7 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     handlers
         .add::<api::GetTranscriptRequest>(|world, request, _| Box::pin(world.transcript(request)));
     handlers.add::<api::GetConversationRequest>(|world, request, _| {
-        let conversation = Some(world.summary(&request.conversation_id));
-        Box::pin(async { Ok(api::GetConversationResponse { conversation, ..Default::default() }) })
+        conversation_response(Some(world.summary(&request.conversation_id)))
     });
     handlers.add::<GetTicketRequest>(|_, request, call| {
         let is_stranger = call.principal.as_ref().is_some_and(|caller| caller.agent == "eve");
@@ -519,13 +500,13 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
 }
 
 pub(crate) struct Fixture {
+    node: TestNode,
     pub(crate) world: Arc<World>,
-    pub(crate) context: ServiceContext,
-    pub(crate) metrics: telemetry::metrics::Registry,
-    methods: MethodTable,
     router: axum::Router,
-    _alive: (Registry, Arc<dyn service_kit::Dispatcher>),
+    _second: TestNode,
 }
+
+deref_to_node!(Fixture);
 
 pub(crate) fn written(sender: &str, text: &str) -> InboundMessage {
     InboundMessage {
@@ -546,14 +527,6 @@ pub(crate) fn mail(sender: &str, subject: &str, text: &str) -> InboundMessage {
     InboundMessage { mail: Some(Box::new(mail)), ..written(sender, text) }
 }
 
-fn routing_config() -> RoutingConfig {
-    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-    let mut accounts = config.channel_accounts.iter_mut();
-    let (_, account) = accounts.find(|(name, _)| name.as_str() == RESIDENT).unwrap();
-    account.residency = Residency::restricted_to([account.site.clone()].into());
-    config
-}
-
 pub(crate) async fn wait(seconds: u64) {
     sleep(Duration::from_secs(seconds)).await;
 }
@@ -565,68 +538,44 @@ impl Fixture {
     }
 
     pub(crate) async fn with(config: config::Config) -> Self {
+        let clock = RunningClock::default();
+        let env = platform::Env { clock: Arc::new(clock.clone()), ..platform::memory::env(1) };
+        let mut base = TestNode::with_clock(env, clock.manual.clone(), config);
+        base.set_routing(SAMPLE_ROUTING);
+        base.restrict_account(RESIDENT, &["iad"]);
+        base.cluster.place_accounts(MAIL, &[2]);
+        *base.cluster.nodes.lock() = SITES.map(|site| reachable_node(site, site)).into();
         let world = Arc::new(World {
-            memory: Default::default(),
-            providers: Mutex::default(),
-            conversations: Mutex::default(),
-            tickets: Mutex::default(),
-            hides_tickets: Mutex::default(),
-            envelopes: Mutex::default(),
-            mail_files: Mutex::default(),
-            people: Mutex::default(),
-            refusals: Mutex::default(),
-            queue_refusal: Mutex::default(),
-            send_refusals: Mutex::default(),
-            file_refusal: Mutex::default(),
-            skipped_ms: Mutex::default(),
-            moved: Mutex::default(),
-            config: Arc::new(routing_config()),
-            peers: Default::default(),
-            start: Instant::now(),
+            memory: base.memory.clone().into(),
+            cluster: base.cluster.clone(),
+            clock,
+            ..World::default()
         });
-        let env = platform::Env { clock: world.clone(), ..platform::memory::env(1) };
-        let (base, memory) = testing::context(env, config);
-        world.memory.set(memory).ok();
-        let dispatcher = testing::serve_api(&base, Handlers::new(&[engine]), world.clone());
-        let [(context, first), (_, second)] = [0, 1].map(|index| {
+        base.serve_engine(&[engine], world.clone());
+        let [node, second] = [0, 1].map(|index| {
             let site =
                 Arc::new(Site { world: world.clone(), index, account: String::new(), spec: &SPEC });
-            let context = ServiceContext {
+            let mut node = base.sibling(ServiceContext {
                 node_name: SITES[index].to_owned(),
                 site: SITES[index].to_owned(),
-                cluster: world.clone(),
                 peers: site.clone(),
                 links: Default::default(),
-                ..base.clone()
-            };
-            context.links.files.set(&(world.clone() as Arc<dyn service_kit::Files>));
-            context.links.tickets.set(&(world.clone() as Arc<dyn service_kit::Tickets>));
-            context.links.customers.set(&(world.clone() as Arc<dyn service_kit::Customers>));
-            context
-                .links
-                .visitor_tokens
-                .set(&(world.clone() as Arc<dyn service_kit::VisitorTokens>));
-            let mut registry = Registry::default();
+                ..base.context.clone()
+            });
+            provide!(node, world, [files, tickets, customers, visitor_tokens]);
             let mut factories = channel_mail::factories();
             factories.push(Arc::new(Site { spec: &SMS_SPEC, ..Site::clone(&site) }));
             factories.push(site);
-            crate::register(&context, &mut registry, factories);
-            (context, registry)
+            crate::register(&node.context, &mut node.registry, factories);
+            node
         });
-        Runner::start(&context, first.workers, first.timers);
-        let router = first.routes[0].clone();
-        let methods = first.methods;
-        let metrics = first.metrics;
-        let fixture =
-            Self { world, context, metrics, methods, router, _alive: (second, dispatcher) };
+        node.start_runner();
+        let router = node.registry.routes[0].clone();
+        let fixture = Self { node, world, router, _second: second };
         fixture.call(fixture.setting(CHAT, &[MAIL, WEB])).await.unwrap();
         fixture.call(fixture.setting(MAIL, &[])).await.unwrap();
         wait(1).await;
         fixture
-    }
-
-    pub(crate) fn id(&self) -> String {
-        self.context.env.random.uuid()
     }
 
     pub(crate) fn setting(&self, account: &str, fallbacks: &[&str]) -> v1::SetChannelRequest {
@@ -651,23 +600,6 @@ impl Fixture {
             settings: Some(settings),
             revision: 0,
         }
-    }
-
-    pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
-        let admin = admin_call(&request).principal.unwrap();
-        self.call_as(*admin, request).await
-    }
-
-    pub(crate) async fn call_as<R: Rpc>(
-        &self,
-        caller: Principal,
-        request: R,
-    ) -> Result<R::Response, Refusal> {
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await)
     }
 
     /// Calls the webhook, and returns the status.
@@ -796,8 +728,7 @@ impl Fixture {
 
     /// Moves the wall clock forward, and lets the timers run.
     pub(crate) async fn skip(&self, ms: u64) {
-        *self.world.skipped_ms.lock() += ms;
-        wait(2).await;
+        self.pass(ms).await;
     }
 }
 

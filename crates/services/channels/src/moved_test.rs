@@ -11,7 +11,7 @@ use crate::stored::{OptOut, Origin};
 use crate::v1::ListSuspendedMessagesRequest;
 
 fn move_chat(node: &Fixture) {
-    node.world.moved.lock().insert(CHAT, vec![2, 1]);
+    node.cluster.place_accounts(CHAT, &[2, 1]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,19 +1,17 @@
 //! Tests of `CoachingService`, with fake history, reviews and schedules.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
-use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDevelopment;
-use service_kit::testing::{self, FixedCluster, FixedStaff};
+use service_kit::testing::FixedStaff;
 use service_kit::{
-    DAY_MS, History, HistoryRows, MeasureQuery, MeasureRow, Quality, QueueDemand, RegionWaits,
-    Registry, Schedules, ServiceContext, Settings as _, StatusPeriod, TrainingTask,
+    DAY_MS, Dimension, HistoryRows, MeasureRow, Quality, Schedules, Settings as _, TrainingTask,
+};
+use service_testkit::{
+    MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing, provide,
 };
 
 use crate::v1::{self, TrainingState};
@@ -29,50 +27,12 @@ const STAFF: FixedStaff = FixedStaff(&[
 
 type Rows<T> = Result<HistoryRows<T>, Refusal>;
 
-#[derive(Default)]
-struct World {
-    scans: AtomicU32,
-    /// Replaces the usual history.
-    rows: OnceLock<Vec<MeasureRow>>,
-}
+struct World;
 
-fn measures(agent: &str, values: &[(&str, f64)]) -> MeasureRow {
-    MeasureRow {
-        names: vec![agent.to_owned()],
-        values: values.iter().map(|(id, value)| ((*id).to_owned(), *value)).collect(),
-        ..MeasureRow::default()
-    }
-}
-
-#[async_trait::async_trait]
-impl History for World {
-    async fn demand(&self, _: &str, _: Range<u64>) -> Rows<QueueDemand> {
-        unreachable!()
-    }
-
-    async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
-        unreachable!()
-    }
-
-    async fn measures(&self, _: &MeasureQuery) -> Rows<MeasureRow> {
-        self.scans.fetch_add(1, Ordering::Relaxed);
-        let row =
-            |(agent, csat): (&str, f64)| measures(agent, &[("handled", 30.0), ("csat", csat)]);
-        let usual = || [(LI, 0.85), (ANNA, 0.68)].map(row).into();
-        Ok(HistoryRows {
-            rows: self.rows.get().cloned().unwrap_or_else(usual),
-            missing_sites: vec!["iad".to_owned()],
-            has_sample: false,
-        })
-    }
-
-    async fn overdue(&self, _: &[service_kit::Dimension]) -> Rows<MeasureRow> {
-        unreachable!()
-    }
-
-    async fn statuses(&self, _: Option<&str>, _: Range<u64>) -> Rows<StatusPeriod> {
-        unreachable!()
-    }
+fn measures(agent: &str, values: &[(&str, f64)]) -> (Vec<Dimension>, MeasureRow) {
+    let values = values.iter().map(|(id, value)| ((*id).to_owned(), *value)).collect();
+    let row = MeasureRow { names: vec![agent.to_owned()], values, ..MeasureRow::default() };
+    (vec![Dimension::Agent], row)
 }
 
 #[async_trait::async_trait]
@@ -90,11 +50,11 @@ impl Schedules for World {
 }
 
 struct Fixture {
-    context: ServiceContext,
-    clock: ManualClock,
-    methods: MethodTable,
-    world: Arc<World>,
+    node: TestNode,
+    history: Arc<MemoryHistory>,
 }
+
+deref_to_node!(Fixture);
 
 fn supervisor_of(site: &str) -> Principal {
     Principal { sites: vec![site.to_owned()], ..STAFF.principal("sue") }
@@ -102,39 +62,21 @@ fn supervisor_of(site: &str) -> Principal {
 
 impl Fixture {
     fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        clock.advance_ms(DAY_MS);
-        env.clock = Arc::new(clock.clone());
-        let (mut context, _) = testing::context(env, config::Config::default());
-        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let world = Arc::<World>::default();
-        let mut registry = Registry::default();
-        context.links.history.set(&(world.clone() as _));
-        context.links.quality.set(&(world.clone() as _));
-        context.links.schedules.set(&(world.clone() as _));
-        crate::register(&context, &mut registry);
-        Self { context, clock, methods: registry.methods, world }
-    }
-
-    async fn call_as<R: Rpc>(
-        &self,
-        caller: Principal,
-        mut request: R,
-    ) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.context.env.random.uuid();
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        node.clock.advance_ms(DAY_MS);
+        let history = Arc::<MemoryHistory>::default();
+        for (agent, csat) in [(LI, 0.85), (ANNA, 0.68)] {
+            history.rows.lock().push(measures(agent, &[("handled", 30.0), ("csat", csat)]));
         }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+        history.missing_sites.lock().push("iad".to_owned());
+        provide!(node, history, [history]);
+        provide!(node, Arc::new(World), [quality, schedules]);
+        crate::register(&node.context, &mut node.registry);
+        Self { node, history }
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, ErrorReason> {
-        self.call_as(STAFF.principal(user), request).await
+        self.try_as(STAFF.principal(user), request).await
     }
 
     fn record(&self, agent: &str) -> Option<AgentDevelopment> {
@@ -171,7 +113,7 @@ async fn agent_sees_the_board_but_only_their_own_figures() {
     assert_eq!(Vec::from_iter(seen.board.iter().map(|entry| &entry.agent)), [LI, ANNA]);
     assert!(!seen.csv.contains(LI));
     assert_eq!(seen.missing_sites, ["iad"]);
-    let seen = fixture.call_as(supervisor_of("sha"), request()).await.unwrap();
+    let seen = fixture.try_as(supervisor_of("sha"), request()).await.unwrap();
     assert_eq!(Vec::from_iter(seen.scorecards.iter().map(|card| &card.agent)), [LI]);
     let plans = fixture.call(ANNA, v1::ListDevelopmentPlansRequest {}).await;
     assert_eq!(plans.unwrap().plans.len(), 1);
@@ -186,7 +128,7 @@ async fn each_agent_of_a_transfer_has_the_figures_of_their_own_segment() {
         measures(LI, &[("handled", 1.0), ("aht", 1.0)]),
         measures("idle", &[("handled", 0.0), ("occupancy", 0.0)]),
     ];
-    fixture.world.rows.set(rows).unwrap();
+    *fixture.history.rows.lock() = rows;
     let seen = fixture.call("root", v1::GetScorecardsRequest::default()).await.unwrap();
     let figures = |agent: &str| {
         let card = seen.scorecards.iter().find(|card| card.agent == agent).unwrap();
@@ -219,10 +161,10 @@ async fn weights_change_the_score_and_are_validated() {
     assert_eq!(set(1, 85.0, 0).await, Err(ErrorReason::Conflict));
     let seen = fixture.call(ANNA, v1::GetScorecardsRequest::default()).await;
     assert_eq!(seen.unwrap().scorecards[0].score, Some(80.0));
-    assert_eq!(fixture.world.scans.load(Ordering::Relaxed), 1);
+    assert_eq!(fixture.history.asked.lock().len(), 1);
     fixture.clock.advance_ms(crate::scorecards::CACHE_MS);
     fixture.call(ANNA, request()).await.unwrap();
-    assert_eq!(fixture.world.scans.load(Ordering::Relaxed), 2);
+    assert_eq!(fixture.history.asked.lock().len(), 2);
 }
 
 #[tokio::test]
@@ -251,7 +193,7 @@ async fn invalid_or_foreign_training_is_refused() {
     for wrong in [training("juggling", 3), training("account", 6)] {
         assert_eq!(fixture.call("sue", wrong).await, Err(ErrorReason::FieldInvalid));
     }
-    let foreign = fixture.call_as(supervisor_of("fra"), training("account", 3));
+    let foreign = fixture.try_as(supervisor_of("fra"), training("account", 3));
     assert_eq!(foreign.await, Err(ErrorReason::PermissionDenied));
 }
 
@@ -295,7 +237,7 @@ async fn cap_ends_with_onboarding_and_the_daily_limit_stays() {
 
 #[test]
 fn late_overflow_step_does_not_extend_a_supervisors_reach() {
-    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let mut config = parse_routing(SAMPLE_ROUTING);
     let queue = config.queues.get_mut(&"city-zh".parse().unwrap()).unwrap();
     queue.overflow.last_mut().unwrap().requires.clear();
     config.channel_accounts.clear();

@@ -2,21 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use platform::WallClock as _;
-use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{self as api, ConversationState, ErrorReason, Refusal};
+use proto_api::rpc::Rpc;
+use proto_api::v1::{self as api, ConversationState, ErrorReason, Principal, Role};
 use requests::errors::outcome_unknown;
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{self, FixedCluster, MemoryStore};
-use service_kit::{
-    Dispatcher, Event, History, HistoryRows, MeasureQuery, MeasureRow, QueueDemand, RegionWaits,
-    Registry, Runner, ServiceContext, StatusPeriod,
+use requests::methods::Handlers;
+use service_kit::HistoryRows;
+use service_testkit::{
+    MemoryHistory, SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide, root_as,
 };
 
 use crate::model_test::{profile, waits};
@@ -31,15 +27,11 @@ struct World {
     conversation: Mutex<api::ConversationSummary>,
     /// The notices by idempotency key.
     notices: Mutex<BTreeMap<String, String>>,
-    waits: Mutex<HistoryRows<RegionWaits>>,
 }
 
 fn engine(handlers: &mut Handlers<Arc<World>>) {
     handlers.add::<api::GetConversationRequest>(|world, _, _| {
-        Box::pin(ready(Ok(api::GetConversationResponse {
-            conversation: Some(world.conversation.lock().clone()),
-            ..Default::default()
-        })))
+        conversation_response(Some(world.conversation.lock().clone()))
     });
     // The response to the first attempt is lost.
     handlers.add::<api::PostNoticeRequest>(|world, request, _| {
@@ -51,64 +43,26 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     });
 }
 
-type Rows<T> = Result<HistoryRows<T>, Refusal>;
-
-#[async_trait::async_trait]
-impl History for World {
-    async fn demand(&self, _: &str, _: Range<u64>) -> Rows<QueueDemand> {
-        Ok(HistoryRows::default())
-    }
-
-    async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
-        Ok(self.waits.lock().clone())
-    }
-
-    async fn measures(&self, _: &MeasureQuery) -> Rows<MeasureRow> {
-        Ok(HistoryRows::default())
-    }
-
-    async fn overdue(&self, _: &[service_kit::Dimension]) -> Rows<MeasureRow> {
-        unreachable!()
-    }
-
-    async fn statuses(&self, _: Option<&str>, _: Range<u64>) -> Rows<StatusPeriod> {
-        Ok(HistoryRows::default())
-    }
-}
-
 struct Fixture {
-    context: ServiceContext,
+    node: TestNode,
     world: Arc<World>,
-    memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    methods: MethodTable,
-    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
+    history: Arc<MemoryHistory>,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     /// Starts the service with a history in which the region `sha` has a patience of 400 s.
     fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        let (mut context, memory) = testing::context(env, config::Config::default());
-        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
         let world = Arc::<World>::default();
-        let mut registry = Registry::default();
-        world.waits.lock().rows = vec![waits("sha", 30, 12_000)];
-        context.links.history.set(&(world.clone() as _));
-        crate::register(&context, &mut registry);
-        let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
-        let runner = Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            context,
-            world,
-            memory,
-            clock,
-            methods: registry.methods,
-            _running: (engine, runner),
-        }
+        let history = Arc::<MemoryHistory>::default();
+        history.waits.lock().rows = vec![waits("sha", 30, 12_000)];
+        provide!(node, history, [history]);
+        crate::register(&node.context, &mut node.registry);
+        node.serve_engine(&[engine], world.clone());
+        node.start_runner();
+        Self { node, world, history }
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
@@ -117,19 +71,10 @@ impl Fixture {
 
     async fn call_limited<R: Rpc>(
         &self,
-        mut request: R,
+        request: R,
         sites: Vec<String>,
     ) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.context.env.random.uuid();
-        }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let mut call = testing::admin_call(&request);
-        call.principal.as_mut().unwrap().sites = sites;
-        let response = handlers.call(&call).await;
-        decode_response(response).map_err(|refused| refused.reason())
+        self.try_as(Principal { sites, ..root_as(Role::Admin) }, request).await
     }
 
     /// Creates a region's profile, and lets the first estimate run.
@@ -155,13 +100,7 @@ impl Fixture {
     }
 
     async fn open(&self) {
-        let event = Event {
-            kind: "conversation.opened".to_owned(),
-            subject: "c1-1".to_owned(),
-            data: [("account".to_owned(), ACCOUNT.to_owned())].into(),
-            ..Event::default()
-        };
-        self.memory.groups[1].append_event(event, self.clock.now_ms());
+        self.append_event(1, "conversation.opened", "c1-1", &[("account", ACCOUNT)]);
         self.pass(0).await;
     }
 
@@ -233,15 +172,15 @@ async fn estimate_is_refreshed_hourly_and_survives_a_missing_site() {
     let request = v1::EstimatePatienceRequest::default();
     fixture.call(request).await.unwrap();
     assert_eq!(fixture.target_s(), Some(21.0));
-    fixture.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
+    fixture.history.waits.lock().rows = vec![waits("sha", 30, 24_000)];
     fixture.pass(REFRESH_INTERVAL_MS).await;
     assert_eq!(fixture.target_s(), Some(21.0), "no profile exists");
-    fixture.world.waits.lock().rows = vec![waits("sha", 30, 12_000)];
+    fixture.history.waits.lock().rows = vec![waits("sha", 30, 12_000)];
     fixture.create("sha", false).await.unwrap();
-    fixture.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
+    fixture.history.waits.lock().rows = vec![waits("sha", 30, 24_000)];
     fixture.pass(REFRESH_INTERVAL_MS).await;
     assert_eq!(fixture.target_s(), Some(41.0));
-    *fixture.world.waits.lock() =
+    *fixture.history.waits.lock() =
         HistoryRows { missing_sites: vec!["sha".to_owned()], ..HistoryRows::default() };
     fixture.pass(REFRESH_INTERVAL_MS).await;
     let listed = fixture.call(v1::ListRegionsRequest {}).await.unwrap();

@@ -11,18 +11,17 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
-use platform::memory::ManualClock;
 use prost::Message as _;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{self as engine, ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
 use requests::customer_records::{RoutingFacts, Tombstone};
-use requests::methods::{Dispatch, Handlers, MethodTable};
+use requests::methods::Handlers;
 use service_kit::erasures::RestoredErasures;
-use service_kit::testing::{FixedCluster, MemoryStore, context, serve_api};
 use service_kit::*;
+use service_testkit::{
+    SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node, provide,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use types::routing_config::{Residency, RoutingConfig};
 
 use crate::model::{cell_of, hash_of};
 use crate::stored::{ErasureJob, Pointer};
@@ -33,27 +32,6 @@ const CONVERSATIONS: [&str; 3] = ["app-us:ann", "mail-de:ann@example.com", "web-
 const MAIL: &str = CONVERSATIONS[1];
 /// The identity of `c1-4`, the only conversation with a name.
 const SIGNED_IN: &str = "web-us:u-4711";
-
-/// Puts the German accounts in cell 2, and the others in cell 1.
-struct TwoCells(FixedCluster);
-
-impl ClusterView for TwoCells {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        self.0.routing_config()
-    }
-    fn first_cell(&self) -> Option<u32> {
-        Some(1)
-    }
-    fn cell_for_customer(&self, account: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(1 + u32::from(account.ends_with("-de")))
-    }
-    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        Ok(vec![self.cell_for_customer(account, "")?])
-    }
-    fn nodes(&self) -> Vec<ClusterNode> {
-        self.0.nodes()
-    }
-}
 
 /// The other services. They record the texts that were sent and the conversations that were erased.
 /// The flags say that an API key has connected every account, that it has disconnected them, and that
@@ -163,11 +141,8 @@ fn declare_engine(handlers: &mut Handlers<EngineState>) {
         Box::pin(std::future::ready(Ok(value)))
     }
     handlers.add::<engine::GetConversationRequest>(|_, request, _| {
-        ready(engine::GetConversationResponse {
-            conversation: conversations()
-                .find(|conversation| conversation.conversation_id == request.conversation_id),
-            ..Default::default()
-        })
+        let id = &request.conversation_id;
+        conversation_response(conversations().find(|found| found.conversation_id == *id))
     });
     handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|state, request, _| {
         ready(engine::SupervisorServiceGetTranscriptResponse {
@@ -207,77 +182,37 @@ fn declare_engine(handlers: &mut Handlers<EngineState>) {
 }
 
 struct Fixture {
-    context: ServiceContext,
-    clock: ManualClock,
-    memory: Arc<MemoryStore>,
-    methods: MethodTable,
+    node: TestNode,
     others: Arc<Others>,
     items: Items,
     open: Open,
-    timers: Vec<Arc<dyn Timer>>,
-    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     fn new() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        let (mut context, memory) = context(env, config::Config::default());
-        let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let china = routing
-            .channel_accounts
-            .get_mut(&"web-cn".parse::<types::ids::AccountId>().unwrap())
-            .unwrap();
-        china.residency = Residency::restricted_to([china.site.clone()].into());
-        let web = "web-us".parse::<types::ids::AccountId>().unwrap();
-        for (name, channel) in [("line-us", "voice"), ("sms-us", "sms")] {
-            let mut account = routing.channel_accounts[&web].clone();
-            account.channel = channel.parse().unwrap();
-            routing.channel_accounts.insert(name.parse().unwrap(), account);
-        }
-        context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        node.restrict_account("web-cn", &["sha"]);
+        node.add_account("line-us", "voice", "web-us");
+        node.add_account("sms-us", "sms", "web-us");
+        node.cluster.place_accounts("-de", &[2]);
         let others = Arc::new(Others::default());
-        context.links.customer_requests.set(&(others.clone() as Arc<dyn CustomerRequests>));
-        context.links.channels.set(&(others.clone() as Arc<dyn Channels>));
+        provide!(node, others, [customer_requests, channels]);
         let data = Arc::downgrade(&(others.clone() as Arc<dyn PersonalData>));
-        context.links.personal_data.lock().push(data);
-        let mut registry = Registry::default();
-        crate::register(&context, &mut registry);
+        node.context.links.personal_data.lock().push(data);
+        crate::register(&node.context, &mut node.registry);
         let items = Items::default();
         let open = Open::default();
         let state = EngineState { items: items.clone(), open: open.clone() };
-        let engine = serve_api(&context, Handlers::new(&[declare_engine]), state);
-        let runner = Runner::start(&context, registry.workers, registry.timers.clone());
-        Self {
-            context,
-            clock,
-            memory,
-            methods: registry.methods,
-            others,
-            items,
-            open,
-            timers: registry.timers,
-            _running: (engine, runner),
-        }
-    }
-
-    fn id(&self) -> String {
-        self.context.env.random.uuid()
+        node.serve_engine(&[declare_engine], state);
+        node.start_runner();
+        Self { node, others, items, open }
     }
 
     async fn call_as<R: Rpc>(&self, role: Role, request: R) -> Result<R::Response, Refusal> {
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let caller = Principal {
-            role: role.into(),
-            name: "li-wei".to_owned(),
-            agent: "li-wei".to_owned(),
-            ..Principal::default()
-        };
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await)
+        let caller = Principal { role: role.into(), ..agent_principal("li-wei") };
+        self.node.call_as(caller, request).await
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {

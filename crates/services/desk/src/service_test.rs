@@ -4,19 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
-use platform::memory::ManualClock;
 use ports::RecordReplica as _;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1 as engine;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{quorum_lost, refusal};
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
-use service_kit::{ConversationTags, DAY_MS, Dispatcher, Registry, Snapshot, Store};
-use types::ids::AccountId;
-use types::routing_config::Residency;
+use requests::methods::Handlers;
+use service_kit::testing::FixedStaff;
+use service_kit::{ConversationTags, DAY_MS, Snapshot, Store};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::stored::Grant;
 use crate::v1::*;
@@ -127,42 +124,19 @@ impl ConversationTags for TicketTags {
 }
 
 struct Fixture {
-    memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    methods: MethodTable,
-    _engine: Arc<dyn Dispatcher>,
-    _tags: Arc<dyn ConversationTags>,
+    node: TestNode,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        let (mut context, memory) = context(env, Config::default());
-        let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let china = routing.channel_accounts.get_mut(&AccountId::new(ACCOUNT).unwrap()).unwrap();
-        china.residency = Residency::restricted_to([china.site.clone()].into());
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let tags: Arc<dyn ConversationTags> = Arc::new(TicketTags::default());
-        context.links.conversation_tags.set(&tags);
-        let mut registry = Registry::default();
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        Self {
-            memory,
-            clock,
-            methods: registry.methods,
-            _engine: serve_api(&context, Handlers::new(&[declare_engine]), context.store.clone()),
-            _tags: tags,
-        }
-    }
-
-    async fn call_as<R: Rpc>(&self, caller: Principal, request: R) -> Result<R::Response, Refusal> {
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await)
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        node.restrict_account(ACCOUNT, &["sha"]);
+        provide!(node, Arc::new(TicketTags::default()), [conversation_tags]);
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        node.serve_engine(&[declare_engine], node.context.store.clone());
+        Self { node }
     }
 
     async fn ok<R: Rpc>(&self, user: &str, request: R) -> R::Response {

@@ -3,17 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-use platform::WallClock as _;
-use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{ErrorReason, Refusal};
-use requests::methods::{Dispatch, MethodTable};
-use service_kit::testing::{self, FixedCluster, MemoryTickets};
-use service_kit::{
-    DAY_MS, History, HistoryRows, MeasureQuery, MeasureRow, QueueDemand, RegionFacts, RegionWaits,
-    Regions, Registry, ServiceContext, StatusPeriod,
-};
+use proto_api::rpc::Rpc;
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use service_kit::testing::MemoryTickets;
+use service_kit::{DAY_MS, QueueDemand, RegionFacts, Regions};
+use service_testkit::{MemoryHistory, SAMPLE_ROUTING, TestNode, deref_to_node, provide, root_as};
 
 use crate::series::SLOT_MS;
 use crate::v1::{self, ForecastSettings};
@@ -37,37 +31,9 @@ queue.account-de = { languages = { en = 3 }, hours = "office", service_level = {
 agent.ann = { name = "Ann", site = "fra", languages = { en = 5 } }
 "#;
 
-type Rows<T> = Result<HistoryRows<T>, Refusal>;
+struct TwoRegions;
 
-#[derive(Default)]
-struct World(Mutex<HistoryRows<QueueDemand>>);
-
-#[async_trait::async_trait]
-impl History for World {
-    async fn demand(&self, queue: &str, _: Range<u64>) -> Rows<QueueDemand> {
-        let mut found = self.0.lock().clone();
-        found.rows.retain(|row| row.queue == queue);
-        Ok(found)
-    }
-
-    async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
-        Ok(HistoryRows::default())
-    }
-
-    async fn measures(&self, _: &MeasureQuery) -> Rows<MeasureRow> {
-        Ok(HistoryRows::default())
-    }
-
-    async fn overdue(&self, _: &[service_kit::Dimension]) -> Rows<MeasureRow> {
-        unreachable!()
-    }
-
-    async fn statuses(&self, _: Option<&str>, _: Range<u64>) -> Rows<StatusPeriod> {
-        Ok(HistoryRows::default())
-    }
-}
-
-impl Regions for World {
+impl Regions for TwoRegions {
     fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
         let region = |region: &str, within_s| RegionFacts {
             region: region.to_owned(),
@@ -85,34 +51,28 @@ impl Regions for World {
 }
 
 struct Fixture {
-    clock: ManualClock,
-    context: ServiceContext,
-    world: Arc<World>,
-    methods: MethodTable,
+    node: TestNode,
+    history: Arc<MemoryHistory>,
     tickets: Arc<MemoryTickets>,
 }
 
+deref_to_node!(Fixture);
+
 impl Fixture {
     fn start() -> Self {
-        Self::with_routing(codec::routing_toml::SAMPLE)
+        Self::with_routing(SAMPLE_ROUTING)
     }
 
     fn with_routing(routing: &str) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        clock.advance_ms(NOW_MS - clock.now_ms());
-        env.clock = Arc::new(clock.clone());
-        let (mut context, _) = testing::context(env, config::Config::default());
-        let routing = codec::routing_toml::parse(routing).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let world = Arc::<World>::default();
-        let mut registry = Registry::default();
-        context.links.history.set(&(world.clone() as _));
-        context.links.regions.set(&(world.clone() as _));
+        let mut node = TestNode::with_routing(routing);
+        node.clock.set_ms(NOW_MS);
+        let history = Arc::<MemoryHistory>::default();
+        provide!(node, history, [history]);
+        provide!(node, Arc::new(TwoRegions), [regions]);
         let tickets = Arc::<MemoryTickets>::default();
-        context.links.tickets.set(&(tickets.clone() as _));
-        crate::register(&context, &mut registry);
-        Self { context, clock, world, methods: registry.methods, tickets }
+        provide!(node, tickets, [tickets]);
+        crate::register(&node.context, &mut node.registry);
+        Self { node, history, tickets }
     }
 
     /// Starts with four weeks of the textbook load: 100 conversations of 180 s in every half hour.
@@ -133,7 +93,7 @@ impl Fixture {
             ..QueueDemand::default()
         };
         let rows = wall_ms.step_by(SLOT_MS as usize).map(row);
-        self.world.0.lock().rows.extend(rows);
+        self.history.demand.lock().rows.extend(rows);
     }
 
     /// Records four weeks of mail of 270 s, of which an agent answers 6 in a half hour at 90%.
@@ -147,24 +107,12 @@ impl Fixture {
             ..QueueDemand::default()
         };
         let rows = (TODAY_MS - 28 * DAY_MS..NOW_MS).step_by(SLOT_MS as usize).map(row);
-        self.world.0.lock().rows.extend(rows);
+        self.history.demand.lock().rows.extend(rows);
     }
 
-    async fn call<R: Rpc>(
-        &self,
-        queues: &[&str],
-        mut request: R,
-    ) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.context.env.random.uuid();
-        }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let mut call = testing::admin_call(&request);
-        call.principal.as_mut().unwrap().queues =
-            queues.iter().map(|queue| (*queue).into()).collect();
-        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    async fn call<R: Rpc>(&self, queues: &[&str], request: R) -> Result<R::Response, ErrorReason> {
+        let queues = queues.iter().map(|queue| (*queue).to_owned()).collect();
+        self.try_as(Principal { queues, ..root_as(Role::Admin) }, request).await
     }
 
     async fn day(&self, date: &str) -> v1::GetForecastResponse {
@@ -256,14 +204,14 @@ async fn campaigns_and_overrides_change_their_days() {
 #[tokio::test]
 async fn a_busy_morning_raises_the_rest_of_today_unless_a_site_is_missing() {
     let fixture = Fixture::with_history(150);
-    fixture.world.0.lock().missing_sites = vec!["sha".to_owned()];
+    fixture.history.demand.lock().missing_sites = vec!["sha".to_owned()];
     let partial = fixture.day("").await;
     assert_eq!(partial.missing_sites, ["sha"]);
     assert_eq!(partial.reforecast_factor, None);
     let link = fixture.context.links.forecasts.get().unwrap();
     let refused = link.requirements(NOW_MS..NOW_MS + DAY_MS).await.err();
     assert!(refused.unwrap().message.contains("(sha)"));
-    fixture.world.0.lock().missing_sites.clear();
+    fixture.history.demand.lock().missing_sites.clear();
     let today = fixture.day("").await.intervals;
     assert_eq!((today[23].actual, today[23].reforecast), (Some(150.0), None));
     assert!(today[24].reforecast.unwrap() > 140.0 && today[24].agents > today[23].agents);
@@ -330,14 +278,8 @@ async fn invalid_stale_and_unauthorized_requests_are_refused() {
 #[tokio::test]
 async fn site_limited_supervisor_cannot_write() {
     async fn refused<R: Rpc>(request: R) -> Option<ErrorReason> {
-        let fixture = Fixture::start();
-        let Dispatch::Local(handlers) = &fixture.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let mut call = testing::admin_call(&request);
-        call.principal.as_mut().unwrap().sites = vec!["sha".to_owned()];
-        let response = decode_response::<R::Response>(handlers.call(&call).await);
-        response.err().map(|refused| refused.reason())
+        let caller = Principal { sites: vec!["sha".to_owned()], ..root_as(Role::Admin) };
+        Fixture::start().try_as(caller, request).await.err()
     }
     let denied = Some(ErrorReason::PermissionDenied);
     let set = v1::SetForecastSettingsRequest {
@@ -383,7 +325,7 @@ async fn mail_is_staffed_in_opening_hours_by_its_deadline() {
 async fn mail_uses_the_idle_time_of_the_same_agents_in_another_queue() {
     let fixture = Fixture::with_routing(MAIL_ROUTING);
     fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
-    for row in &mut fixture.world.0.lock().rows {
+    for row in &mut fixture.history.demand.lock().rows {
         row.queue = "chat".to_owned();
     }
     fixture.record_mail(3);
@@ -396,7 +338,7 @@ async fn mail_uses_the_idle_time_of_the_same_agents_in_another_queue() {
 async fn a_backlog_adds_agents_beside_the_chats_until_it_is_due() {
     let fixture = Fixture::with_history(100);
     fixture.record_mail(3);
-    fixture.world.0.lock().rows[0].deferred_open = 3_000;
+    fixture.history.demand.lock().rows[0].deferred_open = 3_000;
     let today = fixture.day("").await;
     assert_eq!((today.deferred_only, today.backlog), (false, 3_000));
     assert_eq!(today.reply_within_s, Some(86_400.0));

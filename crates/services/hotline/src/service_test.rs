@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Refusal};
-use requests::methods::Handlers;
-use service_kit::testing::{self, MemoryStore};
-use service_kit::{ClusterNode, ClusterView, Incidents};
-use types::routing_config::RoutingConfig;
+use service_kit::testing::reachable_node;
+use service_kit::{ClusterNode, Incidents};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::{Hotlines, settings, v1};
 
@@ -18,37 +17,9 @@ const FRA: &str = "sip:fra@10.0.0.1";
 const SHA: &str = "sip:sha@10.0.0.2:5062";
 
 /// The surroundings of the service, which a test can change.
+#[derive(Default)]
 struct World {
-    config: Mutex<Arc<RoutingConfig>>,
-    drained_site: Mutex<&'static str>,
     announcement: Mutex<Option<String>>,
-}
-
-impl ClusterView for World {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        Some(self.config.lock().clone())
-    }
-
-    fn first_cell(&self) -> Option<u32> {
-        None
-    }
-
-    fn cell_for_customer(&self, _: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(1)
-    }
-
-    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        Ok(vec![self.cell_for_customer(account, "")?])
-    }
-
-    fn nodes(&self) -> Vec<ClusterNode> {
-        vec![ClusterNode {
-            site: (*self.drained_site.lock()).to_owned(),
-            is_drained: true,
-            is_leaving: false,
-            ..ClusterNode::default()
-        }]
-    }
 }
 
 impl Incidents for World {
@@ -62,10 +33,12 @@ impl Incidents for World {
 }
 
 struct Fixture {
+    node: TestNode,
     service: Hotlines,
     world: Arc<World>,
-    memory: Arc<MemoryStore>,
 }
+
+deref_to_node!(Fixture);
 
 fn set_request(account: &str) -> v1::SetHotlineRequest {
     let target = |site: &str, uri: &str, weight, queue: &str| v1::HotlineTarget {
@@ -97,27 +70,18 @@ fn request(method: &str, call: u32) -> String {
 
 impl Fixture {
     async fn new() -> Self {
-        let env = platform::memory::env(1);
-        let (mut context, memory) = testing::context(env, config::Config::default());
-        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let world = Arc::new(World {
-            config: Mutex::new(Arc::new(config)),
-            drained_site: Mutex::default(),
-            announcement: Mutex::default(),
-        });
-        context.cluster = world.clone();
-        let incidents: Arc<dyn Incidents> = world.clone();
-        context.links.incidents.set(&incidents);
-        let fixture =
-            Self { service: Hotlines::new(&context, "10.0.0.9:5060".parse().ok()), world, memory };
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        let world = Arc::<World>::default();
+        provide!(node, world, [incidents]);
+        let service = Hotlines::new(&node.context, "10.0.0.9:5060".parse().ok());
+        node.serve(&[settings::declare], service.clone());
+        let fixture = Self { node, service, world };
         fixture.call(&set_request("web-de")).await.unwrap();
         fixture
     }
 
     async fn call<R: Rpc>(&self, request: &R) -> Result<R::Response, Refusal> {
-        let handlers = Handlers::new(&[settings::declare]);
-        let call = testing::admin_call(request);
-        decode_response(handlers.call(&self.service, &call).await)
+        self.node.call(request.clone()).await
     }
 
     fn send(&self, datagram: impl AsRef<[u8]>, source: &str) -> Option<(SocketAddr, String)> {
@@ -221,13 +185,14 @@ async fn pbx_leaves_after_three_failed_probes_and_returns_after_two_answers() {
 #[tokio::test]
 async fn closed_and_drained_sites_get_no_calls_and_an_announcement_gets_all() {
     let fixture = Fixture::new().await;
-    let mut config = RoutingConfig::clone(&fixture.world.config.lock());
-    for hours in config.hours.values_mut() {
-        hours.open = vec!["2001-01-01 08:00-09:00".to_owned()];
-    }
-    *fixture.world.config.lock() = Arc::new(config);
+    fixture.edit_routing(|config| {
+        for hours in config.hours.values_mut() {
+            hours.open = vec!["2001-01-01 08:00-09:00".to_owned()];
+        }
+    });
     assert_eq!(fixture.dial(1), [SHA]);
-    *fixture.world.drained_site.lock() = "sha";
+    let drained = ClusterNode { is_drained: true, ..reachable_node("sha-n1", "sha") };
+    fixture.cluster.nodes.lock().push(drained);
     let refused = fixture.answer(&request("INVITE", 2));
     assert!(refused.starts_with("SIP/2.0 503 ") && refused.contains("Retry-After: 5\r\n"));
     *fixture.world.announcement.lock() = Some("sip:outage@media.example".to_owned());

@@ -4,23 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Config;
 use parking_lot::Mutex;
-use platform::memory::ManualClock;
 use ports::RecordReplica as _;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1 as engine;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
 use requests::errors::refusal;
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{FixedStaff, MemoryChannels, MemoryStore, context, serve_api};
+use requests::methods::Handlers;
+use service_kit::testing::{FixedStaff, MemoryChannels};
 use service_kit::{
-    Address, ChannelInfo, Channels, ClusterNode, ClusterView, CustomerProfile, Customers, DAY_MS,
-    DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext, Snapshot,
+    Address, ChannelInfo, ClusterNode, CustomerProfile, Customers, DAY_MS, DataSubject, Event,
+    Snapshot,
 };
+use service_testkit::{SAMPLE_ROUTING, TestNode, conversation_response, deref_to_node, provide};
 use tokio::time::{Instant, sleep};
-use types::routing_config::{Pool, Requirement, RoutingConfig};
+use types::routing_config::{Pool, Requirement};
 
 use crate::stored::{EntryRecord, ReinforcementRecord};
 use crate::texts::Texts;
@@ -33,16 +31,15 @@ const STAFF: FixedStaff = FixedStaff(&[
 ]);
 const QUEUE: &str = "travel-en";
 
-/// The engine and the nodes, as a test arranges and observes them.
+/// The engine, as a test arranges and observes it.
 #[derive(Default)]
 struct World {
     conversations: Vec<engine::ConversationSummary>,
     pauses: BTreeMap<String, engine::QueueOverride>,
     notices: Vec<(String, String)>,
-    nodes: Vec<ClusterNode>,
 }
 
-struct Fake(Mutex<World>, Arc<RoutingConfig>);
+struct Fake(Mutex<World>);
 
 fn address(account: &str, customer: &str) -> Address {
     Address { account: account.to_owned(), customer: customer.to_owned() }
@@ -59,28 +56,6 @@ impl Customers for Fake {
     }
 }
 
-impl ClusterView for Fake {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        Some(self.1.clone())
-    }
-
-    fn first_cell(&self) -> Option<u32> {
-        Some(1)
-    }
-
-    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<u32, Refusal> {
-        Ok(1)
-    }
-
-    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        Ok(vec![self.cell_for_customer(account, "")?])
-    }
-
-    fn nodes(&self) -> Vec<ClusterNode> {
-        self.0.lock().nodes.clone()
-    }
-}
-
 fn declare_conversations(handlers: &mut Handlers<Arc<Fake>>) {
     handlers.add::<engine::ListConversationsRequest>(|fake, _, _| {
         Box::pin(std::future::ready(Ok(engine::ListConversationsResponse {
@@ -90,11 +65,7 @@ fn declare_conversations(handlers: &mut Handlers<Arc<Fake>>) {
     });
     handlers.add::<engine::GetConversationRequest>(|fake, request, _| {
         let mut all = fake.0.lock().conversations.clone().into_iter();
-        Box::pin(std::future::ready(Ok(engine::GetConversationResponse {
-            conversation: all
-                .find(|conversation| conversation.conversation_id == request.conversation_id),
-            ..Default::default()
-        })))
+        conversation_response(all.find(|found| found.conversation_id == request.conversation_id))
     });
     handlers.add::<engine::PostNoticeRequest>(|fake, request, _| {
         let notice = (request.conversation_id.clone(), request.text.clone());
@@ -139,28 +110,24 @@ fn declare_queues(handlers: &mut Handlers<Arc<Fake>>) {
 }
 
 struct Fixture {
-    context: ServiceContext,
-    memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    methods: MethodTable,
+    node: TestNode,
     fake: Arc<Fake>,
     channels: Arc<MemoryChannels>,
-    _engine: Arc<dyn Dispatcher>,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        let (mut context, memory) = context(env, Config::default());
-        let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let (_, rules) =
-            (routing.queues.iter_mut().find(|queue| queue.0.as_str() == QUEUE)).unwrap();
-        rules.overflow[1].requires =
-            vec![Requirement::Pools([Pool::Frontline, Pool::Reserve].into())];
-        let fake = Arc::new(Fake(Mutex::default(), Arc::new(routing)));
-        context.cluster = fake.clone();
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        node.cluster.nodes.lock().clear();
+        node.edit_routing(|routing| {
+            let (_, rules) =
+                (routing.queues.iter_mut().find(|queue| queue.0.as_str() == QUEUE)).unwrap();
+            rules.overflow[1].requires =
+                vec![Requirement::Pools([Pool::Frontline, Pool::Reserve].into())];
+        });
+        let fake = Arc::new(Fake(Mutex::default()));
         let channels = Arc::<MemoryChannels>::default();
         for account in ["mail-us", "mail-de"] {
             let mailbox = ChannelInfo {
@@ -172,22 +139,12 @@ impl Fixture {
             };
             channels.accounts.lock().insert(account.to_owned(), mailbox);
         }
-        let customers: Arc<dyn Customers> = fake.clone();
-        context.links.channels.set(&(channels.clone() as Arc<dyn Channels>));
-        context.links.customers.set(&customers);
-        let mut registry = Registry::default();
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        Runner::start(&context, registry.workers, registry.timers);
-        let handlers = Handlers::new(&[declare_conversations, declare_queues]);
-        Self {
-            _engine: serve_api(&context, handlers, fake.clone()),
-            context,
-            memory,
-            clock,
-            methods: registry.methods,
-            fake,
-            channels,
-        }
+        provide!(node, channels, [channels]);
+        provide!(node, fake, [customers]);
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        node.start_runner();
+        node.serve_engine(&[declare_conversations, declare_queues], fake.clone());
+        Self { node, fake, channels }
     }
 
     fn take_down(&self, account: &str) {
@@ -212,21 +169,6 @@ impl Fixture {
             self.clock.advance_ms(1_000);
             sleep(Duration::from_secs(1)).await;
         }
-    }
-
-    async fn call_as<R: Rpc>(
-        &self,
-        caller: Principal,
-        mut request: R,
-    ) -> Result<R::Response, Refusal> {
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        if let Some(request_id) = request.request_id_mut() {
-            *request_id = self.context.env.random.uuid();
-        }
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await)
     }
 
     async fn ok<R: Rpc>(&self, request: R) -> R::Response {
@@ -520,15 +462,15 @@ async fn unreachable_site_has_an_incident_unless_it_is_drained() {
         ..Default::default()
     };
     let healthy = [node("fra", true, false), node("fra", false, false), node("iad", false, true)];
-    fixture.fake.0.lock().nodes = healthy.into();
+    *fixture.cluster.nodes.lock() = healthy.into();
     fixture.run_for(20).await;
     assert_eq!(fixture.memory.groups[0].records().revision(), 0);
-    fixture.fake.0.lock().nodes[0].is_reachable = false;
+    fixture.cluster.nodes.lock()[0].is_reachable = false;
     fixture.run_for(9).await;
     assert_eq!(fixture.states().await, []);
     fixture.run_for(4).await;
     assert_eq!(fixture.incidents().await[0].down_site, "fra");
-    fixture.fake.0.lock().nodes[1].is_reachable = true;
+    fixture.cluster.nodes.lock()[1].is_reachable = true;
     fixture.run_for(13).await;
     assert_eq!(fixture.states().await, [IncidentState::Resolved]);
 }

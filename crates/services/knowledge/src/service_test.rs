@@ -1,6 +1,5 @@
 //! Tests for `KnowledgeService` and the help center, with fake files and embeddings.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -8,19 +7,16 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
-use bytes::Bytes;
 use parking_lot::Mutex;
-use platform::memory;
-use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, not_found};
-use requests::methods::Handlers;
-use service_kit::testing::{self, FixedStaff, MemoryStore};
+use proto_api::rpc::Rpc;
+use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use requests::errors::internal;
+use service_kit::testing::FixedStaff;
 use service_kit::{
-    Address, ArticleQuery, AssetKind, ChatReply, ChatRequest, Embeddings, Entity as _, HelpWidget,
-    HelpWidgets, KeptFiles, Knowledge as _, Models, Timer as _,
+    Address, ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, HelpWidget,
+    HelpWidgets, Knowledge as _, Models, Timer as _,
 };
+use service_testkit::{MemoryAssets, TestNode, deref_to_node, provide};
 use tower::ServiceExt as _;
 
 use crate::stored::{Image, Text};
@@ -33,42 +29,9 @@ const STAFF: FixedStaff =
 /// The other services.
 #[derive(Default)]
 struct World {
-    images: Mutex<BTreeMap<String, Bytes>>,
-    are_images_stuck: AtomicBool,
     has_model: AtomicBool,
     is_model_down: AtomicBool,
     embedded: Mutex<Vec<String>>,
-}
-
-#[async_trait::async_trait]
-impl KeptFiles for World {
-    async fn keep(&self, _: &Address, _: &str, _: &str) -> Result<Attachment, Refusal> {
-        Err(internal("unused"))
-    }
-
-    async fn release(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
-        Err(internal("unused"))
-    }
-
-    async fn put_asset(&self, _: AssetKind, bytes: Bytes) -> Result<Attachment, Refusal> {
-        let hash = ring::digest::digest(&ring::digest::SHA256, &bytes);
-        let id = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-        self.images.lock().insert(id, bytes);
-        Ok(Attachment::default())
-    }
-
-    async fn get_asset(&self, _: AssetKind, id: &str) -> Result<(Attachment, Bytes), Refusal> {
-        if self.are_images_stuck.load(Relaxed) {
-            std::future::pending::<()>().await;
-        }
-        let bytes = self.images.lock().get(id).cloned();
-        Ok((Attachment::default(), bytes.ok_or(not_found("file", id))?))
-    }
-
-    async fn delete_asset(&self, _: AssetKind, id: &str) -> Result<(), Refusal> {
-        self.images.lock().remove(id);
-        Ok(())
-    }
 }
 
 #[async_trait::async_trait]
@@ -108,18 +71,23 @@ impl HelpWidgets for World {
 }
 
 struct Fixture {
+    node: TestNode,
     service: Arc<Service>,
     world: Arc<World>,
-    stores: Arc<MemoryStore>,
+    images: Arc<MemoryAssets>,
 }
 
+deref_to_node!(Fixture);
+
 fn fixture() -> Fixture {
-    let env = memory::env(1);
-    let (context, stores) = testing::context(env, config::Config::default());
+    let mut node = TestNode::default();
     let world = Arc::new(World::default());
-    (context.links.kept_files).set(&(world.clone() as Arc<dyn KeptFiles>));
-    (context.links.models).set(&(world.clone() as Arc<dyn Models>));
-    Fixture { service: Service::new(&context, Arc::new(STAFF)), world, stores }
+    provide!(node, world, [models]);
+    let images = Arc::<MemoryAssets>::default();
+    provide!(node, images, [kept_files]);
+    let service = Service::new(&node.context, Arc::new(STAFF));
+    node.serve(crate::HANDLERS, service.clone());
+    Fixture { node, service, world, images }
 }
 
 fn content(title: &str, body: &str) -> v1::ArticleContent {
@@ -127,11 +95,6 @@ fn content(title: &str, body: &str) -> v1::ArticleContent {
 }
 
 impl Fixture {
-    async fn call_as<R: Rpc>(&self, caller: Principal, request: R) -> Result<R::Response, Refusal> {
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(Handlers::new(crate::HANDLERS).call(&self.service, &call).await)
-    }
-
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {
         self.call_as(STAFF.principal(user), request).await
     }
@@ -321,7 +284,7 @@ async fn customers_never_see_internal_articles_and_search_needs_no_quorum() {
     assert_eq!(fixture.find("voucher").await.len(), 2);
     secret.internal = true;
     (fixture.save(("sam", Action::Publish), &leaked, secret).await).unwrap();
-    (fixture.stores.groups.iter()).for_each(|group| group.set_quorum(false));
+    (fixture.memory.groups.iter()).for_each(|group| group.set_quorum(false));
 
     assert_eq!(fixture.find("secret voucher limits").await, ["Voucher terms"]);
     assert_eq!(fixture.page("/help/en/limits").await.0, 404);
@@ -517,7 +480,7 @@ async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted()
             images::Sweeper(context.clone()).fire(0, &due).await.unwrap();
         }
     }
-    assert_eq!(Vec::from_iter(fixture.world.images.lock().values()), ["used"]);
+    assert_eq!(Vec::from_iter(fixture.images.stored.lock().values()), ["used"]);
     assert_eq!(fixture.count(Image::KIND), 1);
 }
 
@@ -566,7 +529,7 @@ async fn slow_images_do_not_delay_pages() {
     let upload = v1::UploadArticleImageRequest { data: "map".into() };
     let path = fixture.call("mia", upload).await.unwrap().path;
     fixture.publish("a.en", content("A", &format!("![map]({path})"))).await;
-    fixture.world.are_images_stuck.store(true, Relaxed);
+    fixture.images.is_stuck.store(true, Relaxed);
     let images = futures::future::join_all((0..budget::READS_MAX).map(|_| fixture.page(&path)));
     let page = async {
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -2,20 +2,14 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
-use platform::WallClock as _;
-use platform::memory::ManualClock;
 use ports::RecordReplica as _;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{self, FixedStaff, MemoryStore};
-use service_kit::{
-    Address, Coaching, DAY_MS, DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext,
-    TrainingTask,
-};
+use requests::methods::Handlers;
+use service_kit::testing::FixedStaff;
+use service_kit::{Address, Coaching, DAY_MS, DataSubject, TrainingTask};
+use service_testkit::{TestNode, conversation_response, deref_to_node, provide};
 
 use crate::v1::ReviewAnswer::{self, No, Partly, Yes};
 use crate::v1::{self, QualityReview, QualitySettings, ReviewReason, ReviewState};
@@ -64,10 +58,7 @@ fn engine(handlers: &mut Handlers<()>) {
         Box::pin(ready(Ok(layout)))
     });
     handlers.add::<api::GetConversationRequest>(|(), request, _| {
-        Box::pin(ready(Ok(api::GetConversationResponse {
-            conversation: conversation(&request.conversation_id),
-            ..Default::default()
-        })))
+        conversation_response(conversation(&request.conversation_id))
     });
     handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|(), request, _| {
         let item = |(sequence, name): (u64, &str)| api::TranscriptItem {
@@ -108,12 +99,10 @@ impl Coaching for FakeCoaching {
 }
 
 struct Fixture {
-    context: ServiceContext,
-    memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    methods: MethodTable,
-    _running: (Arc<dyn Dispatcher>, Arc<Runner>, Arc<dyn Coaching>),
+    node: TestNode,
 }
+
+deref_to_node!(Fixture);
 
 /// Returns the principal of a user. `ben+` is a supervisor who works as `ben`, and `sue@q` is
 /// limited to the queue `q`.
@@ -148,36 +137,17 @@ fn response(appeal: Option<&str>) -> v1::RespondToReviewRequest {
 
 impl Fixture {
     fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        clock.advance_ms(DAY_MS);
-        env.clock = Arc::new(clock.clone());
-        let (context, memory) = testing::context(env, config::Config::default());
-        let coaching = Arc::new(FakeCoaching) as _;
-        let mut registry = Registry::default();
-        context.links.coaching.set(&coaching);
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        let engine = testing::serve_api(&context, Handlers::new(&[engine]), ());
-        let runner = Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            context,
-            memory,
-            clock,
-            methods: registry.methods,
-            _running: (engine, runner, coaching),
-        }
+        let mut node = TestNode::default();
+        node.clock.advance_ms(DAY_MS);
+        provide!(node, Arc::new(FakeCoaching), [coaching]);
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        node.serve_engine(&[engine], ());
+        node.start_runner();
+        Self { node }
     }
 
-    async fn call<R: Rpc>(&self, name: &str, mut request: R) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.context.env.random.uuid();
-        }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let call =
-            ForwardCall { principal: Some(Box::new(user(name))), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    async fn call<R: Rpc>(&self, name: &str, request: R) -> Result<R::Response, ErrorReason> {
+        self.try_as(user(name), request).await
     }
 
     async fn refusal<R: Rpc>(&self, name: &str, request: R) -> ErrorReason {
@@ -236,26 +206,14 @@ impl Fixture {
 
     /// Appends an event about a conversation of `ada`, unless `facts` name another agent.
     fn emit(&self, kind: &str, (cell, number): (usize, u32), facts: &[(&str, &str)]) {
-        let data = facts.iter().chain(&[("agent", "ada")]);
-        let event = Event {
-            kind: kind.to_owned(),
-            subject: format!("c{cell}-{number}"),
-            data: (data.map(|(name, value)| (name.to_string(), value.to_string()))).collect(),
-            ..Event::default()
-        };
-        self.memory.groups[cell].append_event(event, self.clock.now_ms());
+        let facts = [facts, &[("agent", "ada")]].concat();
+        self.append_event(cell, kind, &format!("c{cell}-{number}"), &facts);
     }
 
     /// Ends a conversation in which `ada` wrote last, unless `facts` name another writer.
     fn end(&self, conversation: (usize, u32), facts: &[(&str, &str)]) {
         let last = [("outcome", "closed"), ("last", "true"), ("lastWriter", "ada")];
         self.emit("segment.updated", conversation, &[facts, &last].concat());
-    }
-
-    /// Advances the clock, and lets the worker and the retention run.
-    async fn pass(&self, ms: u64) {
-        self.clock.advance_ms(ms);
-        tokio::time::sleep(Duration::from_secs(2)).await;
     }
 
     async fn scores(&self) -> Vec<(String, f64)> {

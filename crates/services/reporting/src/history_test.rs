@@ -4,12 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::WallClock as _;
-use platform::memory::ManualClock;
-use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryChannels, MemoryTickets};
-use service_kit::{
-    DAY_MS, Dimension, Event, HOUR_MS, History as _, MeasureQuery, Registry, Runner,
-};
+use service_kit::testing::{FixedStaff, MemoryChannels, MemoryTickets};
+use service_kit::{DAY_MS, Dimension, Event, HOUR_MS, History as _, MeasureQuery};
+use service_testkit::{SAMPLE_ROUTING, TestNode, provide};
 
 use crate::Reporting;
 
@@ -69,39 +66,31 @@ fn event(kind: &str, subject: &str, facts: &str) -> Event {
     }
 }
 
-/// Returns the service after it has recorded [`EVENTS`], and the tickets that it needs.
-async fn recorded() -> (Arc<Reporting>, Arc<MemoryTickets>) {
-    let mut env = platform::memory::env(1);
-    let clock = ManualClock::default();
-    clock.advance_ms(START_MS + 600_000 - clock.now_ms());
-    env.clock = Arc::new(clock);
-    let (mut context, memory) = testing::context(env, config::Config::default());
-    let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-    context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-    let channels = Arc::<MemoryChannels>::default();
-    context.links.channels.set(&(channels.clone() as _));
-    let tickets = Arc::<MemoryTickets>::default();
-    context.links.tickets.set(&(tickets.clone() as _));
-    let mut registry = Registry::default();
+/// Returns the service after it has recorded [`EVENTS`], and the node that it needs.
+async fn recorded() -> (Arc<Reporting>, TestNode) {
+    let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+    node.clock.set_ms(START_MS + 600_000);
+    provide!(node, Arc::<MemoryChannels>::default(), [channels]);
+    provide!(node, Arc::<MemoryTickets>::default(), [tickets]);
     let staff = Arc::new(FixedStaff(&[]));
-    let service = crate::install(&context, &mut registry, staff, Arc::new(OneSite));
-    let _runner = Runner::start(&context, registry.workers, registry.timers);
+    let service = crate::install(&node.context, &mut node.registry, staff, Arc::new(OneSite));
+    node.start_runner();
     for (id, started_s, at_s, facts) in EVENTS {
         let started_ms = START_MS + started_s * 1_000;
         let facts =
             format!("{facts} startedWallMs={started_ms} region=fra thresholdMs=20000 definition=4");
         let updated = event("segment.updated", id, &facts);
-        memory.groups[1].append_event(updated, START_MS + at_s * 1_000);
+        node.memory.groups[1].append_event(updated, START_MS + at_s * 1_000);
     }
     let scored = event("survey.scored", "c1-1", "agent=ann queue=triage score=1");
-    memory.groups[1].append_event(scored, START_MS + 500_000);
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    (service, tickets)
+    node.memory.groups[1].append_event(scored, START_MS + 500_000);
+    node.pass(0).await;
+    (service, node)
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_queue_of_a_transfer_has_its_own_demand_and_mail_is_deferred() {
-    let (service, _tickets) = recorded().await;
+    let (service, _node) = recorded().await;
     let triage = service.demand("triage", PERIOD).await.unwrap().rows.remove(0);
     assert_eq!((triage.offered, triage.answered, triage.handle_ms), (1, 1, 10_000));
     let billing = service.demand("billing", PERIOD).await.unwrap().rows.remove(0);
@@ -132,7 +121,7 @@ async fn agent_who_wrote_keeps_their_handle_time_and_the_rating() {
 
 #[tokio::test(start_paused = true)]
 async fn overdue_has_what_is_late_now_whenever_it_arrived() {
-    let (service, _tickets) = recorded().await;
+    let (service, _node) = recorded().await;
     let late =
         "segment=1 queue=triage channel=email asynchronous=true origin=opened startedWallMs=1";
     let mut writes = service_kit::Transaction::default();

@@ -489,7 +489,7 @@ mod tests {
 
     #[test]
     fn history_has_transfers_handoffs_overnight_mail_and_reopened_tickets() {
-        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let config = service_testkit::parse_routing(service_testkit::SAMPLE_ROUTING);
         let company = Company::new(&config).unwrap();
         let period = 20_800 * DAY_MS..20_807 * DAY_MS;
         let Traffic { segments, tickets, conversations } = traffic(&config, &company, &period);

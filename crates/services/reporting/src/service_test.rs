@@ -4,18 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::WallClock as _;
-use platform::memory::ManualClock;
 use ports::RecordReplica as _;
 use prost::Message as _;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Role};
-use requests::methods::{Dispatch, MethodTable};
-use service_kit::testing::{
-    self, FixedCluster, FixedStaff, MemoryChannels, MemoryStore, MemoryTickets,
-};
-use service_kit::{
-    ChannelInfo, DAY_MS, Entity as _, Event, HOUR_MS, MINUTE_MS, Registry, Runner, ServiceContext,
-};
+use service_kit::testing::{self, FixedStaff, MemoryChannels, MemoryTickets};
+use service_kit::{ChannelInfo, DAY_MS, Entity as _, HOUR_MS, MINUTE_MS};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::facts::{Entry, Names, Series, pack_all};
 use crate::stored::{CellRows, CellScan, Fact, FactBlock, Subscription};
@@ -41,15 +36,14 @@ impl crate::Placement for TwoSites {
 }
 
 pub(crate) struct Fixture {
-    pub(crate) context: ServiceContext,
+    node: TestNode,
     service: Arc<crate::Reporting>,
     channels: Arc<MemoryChannels>,
     pub(crate) tickets: Arc<MemoryTickets>,
-    pub(crate) memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    methods: MethodTable,
     caller: Principal,
 }
+
+deref_to_node!(Fixture);
 
 fn query(group_by: By, interval: ReportInterval) -> ReportQuery {
     ReportQuery { group_by: group_by.into(), interval: interval.into(), ..ReportQuery::default() }
@@ -57,39 +51,22 @@ fn query(group_by: By, interval: ReportInterval) -> ReportQuery {
 
 impl Fixture {
     pub(crate) fn start(cell_quota_mib: u32) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        clock.advance_ms(NOW_MS - clock.now_ms());
-        env.clock = Arc::new(clock.clone());
         let mut config = config::Config::default();
         config.records.cell_quota_mib = cell_quota_mib;
-        let (mut context, memory) = testing::context(env, config);
-        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let mut node = TestNode::new(platform::memory::env(1), config);
+        node.clock.set_ms(NOW_MS);
+        node.set_routing(SAMPLE_ROUTING);
         let channels = Arc::<MemoryChannels>::default();
         let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
         channels.accounts.lock().insert("mail-de".to_owned(), mailbox);
-        let mut registry = Registry::default();
-        context.links.channels.set(&(channels.clone() as _));
+        provide!(node, channels, [channels]);
         let tickets = Arc::<MemoryTickets>::default();
-        context.links.tickets.set(&(tickets.clone() as _));
-        let service = crate::install(
-            &context,
-            &mut registry,
-            Arc::new(FixedStaff(&[("sue", Role::Supervisor)])),
-            Arc::new(TwoSites),
-        );
-        Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            context,
-            service,
-            channels,
-            tickets,
-            memory,
-            clock,
-            methods: registry.methods,
-            caller: FixedStaff(&[("sue", Role::Supervisor)]).principal("sue"),
-        }
+        provide!(node, tickets, [tickets]);
+        let staff = Arc::new(FixedStaff(&[("sue", Role::Supervisor)]));
+        let caller = staff.principal("sue");
+        let service = crate::install(&node.context, &mut node.registry, staff, Arc::new(TwoSites));
+        node.start_runner();
+        Self { node, service, channels, tickets, caller }
     }
 
     /// Returns a fixture with five conversations and a ticket from an hour ago, in two cells.
@@ -120,16 +97,8 @@ impl Fixture {
         fixture
     }
 
-    async fn call<R: Rpc>(&self, mut request: R) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.context.env.random.uuid();
-        }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let mut call = testing::admin_call(&request);
-        call.principal = Some(Box::new(self.caller.clone()));
-        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
+        self.try_as(self.caller.clone(), request).await
     }
 
     pub(crate) async fn report(&self, query: ReportQuery) -> RunReportResponse {
@@ -143,21 +112,9 @@ impl Fixture {
         total.values.get(measure).copied()
     }
 
-    /// Advances the clock, and lets the worker and the timers run.
-    pub(crate) async fn pass(&self, ms: u64) {
-        self.clock.advance_ms(ms);
-        tokio::time::sleep(Duration::from_secs(2)).await;
-    }
-
     pub(crate) fn emit(&self, cell: usize, kind: &str, subject: &str, facts: &str) {
         let facts = facts.split_whitespace().map(|fact| fact.split_once('=').unwrap());
-        let event = Event {
-            kind: kind.to_owned(),
-            subject: subject.to_owned(),
-            data: facts.map(|pair| (pair.0.to_owned(), pair.1.to_owned())).collect(),
-            ..Event::default()
-        };
-        self.memory.groups[cell].append_event(event, self.clock.now_ms());
+        self.append_event(cell, kind, subject, &Vec::from_iter(facts));
     }
 
     /// Reports the end of a conversation's segment. The first of two facts with one name counts.

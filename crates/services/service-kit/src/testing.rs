@@ -10,20 +10,17 @@ use config::Config;
 use keyring::Keyring;
 use parking_lot::Mutex;
 use platform::{Env, WallClock};
-use ports::{AuditEvent, AuditLog, CallResult, RecordReplica, RecordStore};
+use ports::{AuditEvent, AuditLog, RecordReplica, RecordStore};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Event, Query, QueryResult, Records, Time, Txn, TxnResult};
 use requests::errors::quorum_lost;
-use requests::methods::Handlers;
 use tokio::sync::watch;
 use types::ids::AccountId;
 use types::routing_config::{Residency, RoutingConfig};
 
-use crate::{
-    ApiClient, ClusterView, Dispatcher, ServiceContext, StaffDirectory, StaffUser, Store, Vault,
-};
+use crate::{ApiClient, ClusterView, ServiceContext, StaffDirectory, StaffUser, Store, Vault};
 
 pub use links::{Enqueued, MemoryChannels, MemoryTickets, TicketState};
 
@@ -169,35 +166,66 @@ impl RecordStore for MemoryStore {
     }
 }
 
-/// A cluster with this routing configuration, one node `fra-n1`, and every customer in cell 1.
-pub struct FixedCluster(pub Option<Arc<RoutingConfig>>);
+/// A view of the cluster that a test can change. By default, it has no routing configuration, one
+/// node `fra-n1`, and every customer in cell 1.
+pub struct MemoryCluster {
+    /// The active routing configuration.
+    pub routing: Mutex<Option<Arc<RoutingConfig>>>,
+    /// The cluster's nodes.
+    pub nodes: Mutex<Vec<crate::ClusterNode>>,
+    cells_by_suffix: Mutex<BTreeMap<&'static str, Vec<u32>>>,
+}
 
-impl ClusterView for FixedCluster {
+impl Default for MemoryCluster {
+    fn default() -> Self {
+        let node = reachable_node("fra-n1", "fra");
+        Self {
+            routing: Mutex::default(),
+            nodes: Mutex::new(vec![node]),
+            cells_by_suffix: Mutex::default(),
+        }
+    }
+}
+
+impl MemoryCluster {
+    /// Sets the cells, starting with the latest, of the accounts whose names end with `suffix`.
+    pub fn place_accounts(&self, suffix: &'static str, cells: &[u32]) {
+        self.cells_by_suffix.lock().insert(suffix, cells.to_vec());
+    }
+}
+
+/// Returns a healthy node whose public URL is `https://SITE.example.com`.
+pub fn reachable_node(name: &str, site: &str) -> crate::ClusterNode {
+    crate::ClusterNode {
+        name: name.to_owned(),
+        site: site.to_owned(),
+        public_url: format!("https://{site}.example.com"),
+        is_reachable: true,
+        ..crate::ClusterNode::default()
+    }
+}
+
+impl ClusterView for MemoryCluster {
     fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        self.0.clone()
+        self.routing.lock().clone()
     }
 
     fn first_cell(&self) -> Option<u32> {
         Some(1)
     }
 
-    fn cell_for_customer(&self, _account: &str, _customer: &str) -> Result<u32, Refusal> {
-        Ok(1)
+    fn cell_for_customer(&self, account: &str, _customer: &str) -> Result<u32, Refusal> {
+        Ok(self.account_cells(account)?[0])
     }
 
     fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        Ok(vec![self.cell_for_customer(account, "")?])
+        let placed = self.cells_by_suffix.lock();
+        let found = placed.iter().find(|(suffix, _)| account.ends_with(**suffix));
+        Ok(found.map_or_else(|| vec![1], |(_, cells)| cells.clone()))
     }
 
     fn nodes(&self) -> Vec<crate::ClusterNode> {
-        vec![crate::ClusterNode {
-            name: "fra-n1".to_owned(),
-            site: "fra".to_owned(),
-            public_url: "https://fra.example.com".to_owned(),
-            is_reachable: true,
-            is_drained: false,
-            is_leaving: false,
-        }]
+        self.nodes.lock().clone()
     }
 }
 
@@ -310,7 +338,7 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),
         api: ApiClient::default(),
         cluster_id: env.random.uuid(),
-        cluster: Arc::new(FixedCluster(None)),
+        cluster: Arc::new(MemoryCluster::default()),
         node_name: "fra-n1".to_owned(),
         site: "fra".to_owned(),
         links: crate::Links::default(),
@@ -425,27 +453,6 @@ pub fn admin_call(request: &impl Rpc) -> ForwardCall {
     let principal =
         Principal { role: Role::Admin.into(), name: "root".to_owned(), ..Principal::default() };
     ForwardCall { principal: Some(Box::new(principal)), ..ForwardCall::new(request) }
-}
-
-/// Answers the calls of `context.api` with `handlers`, for as long as the result is kept.
-#[must_use]
-pub fn serve_api<C: Send + Sync + 'static>(
-    context: &ServiceContext,
-    handlers: Handlers<C>,
-    state: C,
-) -> Arc<dyn Dispatcher> {
-    let dispatcher: Arc<dyn Dispatcher> = Arc::new(HandlerDispatcher(handlers, state));
-    context.api.connect(&dispatcher);
-    dispatcher
-}
-
-struct HandlerDispatcher<C>(Handlers<C>, C);
-
-#[async_trait::async_trait]
-impl<C: Send + Sync + 'static> Dispatcher for HandlerDispatcher<C> {
-    async fn dispatch(&self, call: ForwardCall) -> CallResult {
-        self.0.call(&self.1, &call).await
-    }
 }
 
 /// An audit log that collects its events.

@@ -3,24 +3,19 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use platform::WallClock as _;
-use platform::memory::ManualClock;
 use ports::RecordReplica as _;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{quorum_lost, refusal};
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::testing::{
-    self, FixedCluster, FixedStaff, MemoryChannels, MemoryStore, MemoryTickets,
-};
+use requests::methods::Handlers;
+use service_kit::testing::{FixedStaff, MemoryChannels, MemoryTickets};
 use service_kit::{
-    Address, ChannelInfo, DAY_MS, DataSubject, Dispatcher, Event, NewTicket, Registry, Runner,
-    ServiceContext, TicketSummary, Transaction,
+    Address, ChannelInfo, DAY_MS, DataSubject, Event, NewTicket, TicketSummary, Transaction,
 };
+use service_testkit::{SAMPLE_ROUTING, TestNode, customer_principal, deref_to_node, provide};
 
 use crate::invitations::{INVITATION_DELAY_MS, UNDO_MS};
 use crate::model::OPEN_MS;
@@ -74,23 +69,15 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
 }
 
 struct Fixture {
-    context: ServiceContext,
+    node: TestNode,
     world: Arc<World>,
     tickets: Arc<MemoryTickets>,
-    _channels: Arc<MemoryChannels>,
-    memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    methods: MethodTable,
-    _running: (Arc<dyn Dispatcher>, Arc<Runner>),
 }
 
+deref_to_node!(Fixture);
+
 fn visitor(name: &str) -> Option<Principal> {
-    Some(Principal {
-        role: Role::Customer.into(),
-        name: name.to_owned(),
-        account: ACCOUNT.to_owned(),
-        ..Principal::default()
-    })
+    Some(customer_principal(ACCOUNT, name))
 }
 
 fn answers([score, speed]: [u32; 2], comment: &str) -> SurveyAnswers {
@@ -99,55 +86,29 @@ fn answers([score, speed]: [u32; 2], comment: &str) -> SurveyAnswers {
 
 impl Fixture {
     fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        clock.advance_ms(DAY_MS);
-        env.clock = Arc::new(clock.clone());
-        let (mut context, memory) = testing::context(env, config::Config::default());
-        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        node.clock.advance_ms(DAY_MS);
         let world = Arc::<World>::default();
-        let mut registry = Registry::default();
         let tickets = Arc::<MemoryTickets>::default();
         let channels = Arc::<MemoryChannels>::default();
         let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
         channels.accounts.lock().insert(ACCOUNT.to_owned(), mailbox);
-        context.links.tickets.set(&(tickets.clone() as _));
-        context.links.channels.set(&(channels.clone() as _));
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        let engine = testing::serve_api(&context, Handlers::new(&[engine]), world.clone());
-        let runner = Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            context,
-            world,
-            tickets,
-            _channels: channels,
-            memory,
-            clock,
-            methods: registry.methods,
-            _running: (engine, runner),
-        }
+        provide!(node, tickets, [tickets]);
+        provide!(node, channels, [channels]);
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        node.serve_engine(&[engine], world.clone());
+        node.start_runner();
+        Self { node, world, tickets }
     }
 
     async fn call<R: Rpc>(
         &self,
         caller: Option<Principal>,
-        mut request: R,
+        request: R,
     ) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.context.env.random.uuid();
-        }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let call = ForwardCall { principal: caller.map(Box::new), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
-    }
-
-    /// Advances the clock, and lets the worker and the timers run.
-    async fn pass(&self, ms: u64) {
-        self.clock.advance_ms(ms);
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        let mut call = self.build_call(Principal::default(), request);
+        call.principal = caller.map(Box::new);
+        decode_response(self.dispatch(&call).await).map_err(|refused| refused.reason())
     }
 
     async fn emit(&self, kind: &str, subject: &str, flags: &str) {
@@ -156,14 +117,7 @@ impl Fixture {
     }
 
     async fn emit_facts(&self, kind: &str, subject: &str, facts: &[(&str, &str)]) {
-        let data = facts.iter().copied().chain([("account", ACCOUNT)]);
-        let event = Event {
-            kind: kind.to_owned(),
-            subject: subject.to_owned(),
-            data: data.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-            ..Event::default()
-        };
-        self.memory.groups[1].append_event(event, self.clock.now_ms());
+        self.append_event(1, kind, subject, &[facts, &[("account", ACCOUNT)]].concat());
         self.pass(0).await;
     }
 

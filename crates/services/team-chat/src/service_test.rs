@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use config::Config;
-use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Query};
-use requests::methods::Dispatch;
-use service_kit::testing::{FixedCluster, FixedStaff, context};
-use service_kit::{DAY_MS, Entity as _, Registry, ServiceContext};
+use service_kit::testing::FixedStaff;
+use service_kit::{DAY_MS, Entity as _};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node};
 
 use crate::stored::RoomHead;
 use crate::v1::*;
@@ -23,34 +20,20 @@ const STAFF: FixedStaff =
     FixedStaff(&[(FELIX, Role::Agent), (LI, Role::Agent), ("sue", Role::Supervisor)]);
 
 struct Fixture {
-    context: ServiceContext,
-    clock: ManualClock,
-    registry: Registry,
+    node: TestNode,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        let (mut context, _) = context(env, Config::default());
-        let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let mut registry = Registry::default();
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        Self { context, clock, registry }
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        Self { node }
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {
-        let Dispatch::Local(handlers) = &self.registry.methods.get(R::PATH).unwrap().dispatch
-        else {
-            panic!("services run on the edge");
-        };
-        let call = ForwardCall {
-            principal: Some(Box::new(STAFF.principal(user))),
-            ..ForwardCall::new(&request)
-        };
-        decode_response(handlers.call(&call).await)
+        self.call_as(STAFF.principal(user), request).await
     }
 
     async fn post(&self, user: &str, room: &str, text: &str) -> Result<u64, ErrorReason> {
@@ -181,13 +164,9 @@ fn numbers_that_a_restore_skipped_are_not_unread() {
 
 #[tokio::test(start_paused = true)]
 async fn supervisors_still_read_the_room_of_a_renamed_team() {
-    let mut chat = Fixture::start();
+    let chat = Fixture::start();
     chat.post(LI, "team:asia", "hi").await.unwrap();
-    let renamed = codec::routing_toml::SAMPLE.replace("\"asia\"", "\"pacific\"");
-    let routing = codec::routing_toml::parse(&renamed).unwrap();
-    chat.context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-    chat.registry = Registry::default();
-    crate::register(&chat.context, &mut chat.registry, Arc::new(STAFF));
+    chat.set_routing(&SAMPLE_ROUTING.replace("\"asia\"", "\"pacific\""));
     assert!(chat.unread("sue").await.contains("team:asia=1"));
     assert_eq!(chat.page("sue", "team:asia", (0, 0)).await, Ok((vec![1], false)));
     assert_eq!(chat.post("sue", "team:asia", "hi").await, Err(ErrorReason::NotFound));

@@ -6,7 +6,7 @@ use proto_api::v1::author::Kind as By;
 use proto_api::v1::conversation_change::Kind as Change;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState};
-use service_kit::testing::{FixedCluster, FixedStaff};
+use service_kit::testing::{FixedStaff, MemoryCluster};
 use service_kit::{DAY_MS, Era, MINUTE_MS};
 
 use crate::copy::{Batch, copy};
@@ -56,7 +56,7 @@ fn with_copy<T>(page: api::SupervisorServiceGetTranscriptResponse, then: fn(Edit
     let policy = Policy {
         settings: crate::settings::defaults(),
         routing: None,
-        cluster: Arc::new(FixedCluster(None)),
+        cluster: Arc::new(MemoryCluster::default()),
         control: service_kit::Snapshot::default(),
         staff: Arc::new(FixedStaff(&[])),
         channels: None,

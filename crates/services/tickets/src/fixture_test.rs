@@ -2,26 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use platform::memory::ManualClock;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use requests::methods::Handlers;
-use service_kit::testing::{
-    FixedCluster, FixedStaff, MemoryStore, WithoutAccount, context, serve_api,
-};
+use service_kit::testing::{FixedStaff, WithoutAccount};
 use service_kit::{
-    Address, AssetKind, CallFacts, Calls, ChannelInfo, Channels, ClusterNode, ClusterView,
-    CustomerProfile, Customers, Dispatcher, Event, Files, KeptFiles, MINUTE_MS, OutboxMessage,
-    Registry, Runner, Snapshot, Transaction,
+    Address, AssetKind, CallFacts, Calls, ChannelInfo, Channels, CustomerProfile, Customers, Event,
+    Files, KeptFiles, MINUTE_MS, OutboxMessage, Snapshot, Transaction,
 };
-use types::ids::{AccountId, HoursId};
-use types::routing_config::{HoursConfig, Residency, RoutingConfig};
+pub(crate) use service_testkit::customer_principal as customer;
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
+use types::ids::HoursId;
+use types::routing_config::HoursConfig;
 
 use crate::edit::Actor;
 use crate::engine_test::{Engine, declare_reads, declare_writes};
@@ -51,27 +47,6 @@ const STAFF: FixedStaff = FixedStaff(&[
     ("sue", Role::Supervisor),
     ("root", Role::Admin),
 ]);
-
-/// Puts the customers of German accounts in cell 2.
-struct TwoCells(FixedCluster);
-
-impl ClusterView for TwoCells {
-    fn routing_config(&self) -> Option<Arc<RoutingConfig>> {
-        self.0.routing_config()
-    }
-    fn first_cell(&self) -> Option<u32> {
-        Some(1)
-    }
-    fn cell_for_customer(&self, account: &str, _: &str) -> Result<u32, Refusal> {
-        Ok(1 + u32::from(account.ends_with("-de")))
-    }
-    fn account_cells(&self, account: &str) -> Result<Vec<u32>, Refusal> {
-        Ok(vec![self.cell_for_customer(account, "")?])
-    }
-    fn nodes(&self) -> Vec<ClusterNode> {
-        self.0.nodes()
-    }
-}
 
 /// The other services. The accounts `mail-*` and [`MESSENGER`] have adapters. `mail-us` is a verified
 /// identity of Ann on `web-us`, and Zoe has a merged profile.
@@ -211,24 +186,14 @@ impl KeptFiles for Others {
 
 pub(crate) struct Fixture {
     pub(crate) service: Shared,
-    pub(crate) memory: Arc<MemoryStore>,
     pub(crate) others: Arc<Others>,
     pub(crate) engine: Arc<Engine>,
     /// The same node, for its inbox streams.
     pub(crate) node: Node,
-    clock: ManualClock,
     handlers: Handlers<Shared>,
-    _api: Arc<dyn Dispatcher>,
 }
 
-pub(crate) fn customer(account: &str, name: &str) -> Principal {
-    Principal {
-        role: Role::Customer.into(),
-        account: account.to_owned(),
-        name: name.to_owned(),
-        ..Principal::default()
-    }
-}
+deref_to_node!(Fixture);
 
 pub(crate) fn staff(name: &str) -> Principal {
     STAFF.principal(name)
@@ -242,56 +207,37 @@ impl Fixture {
     }
 
     pub(crate) fn with(config: config::Config) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        let (mut context, memory) = context(env, config);
-        let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let mut node = TestNode::new(platform::memory::env(1), config);
+        node.set_routing(SAMPLE_ROUTING);
         let office = HoursConfig {
             time_zone: "UTC".to_owned(),
             open: vec!["mon-fri 09:00-17:00".to_owned()],
         };
-        for (name, queue) in &mut routing.queues {
-            if name.as_str() != FOREIGN_QUEUE {
-                queue.requires = Default::default();
-                queue.overflow.clear();
+        node.edit_routing(|routing| {
+            for (name, queue) in &mut routing.queues {
+                if name.as_str() != FOREIGN_QUEUE {
+                    queue.requires = Default::default();
+                    queue.overflow.clear();
+                }
             }
-        }
-        routing.hours.insert(HoursId::new("office").unwrap(), office);
-        let account =
-            routing.channel_accounts.get_mut(&AccountId::new("mail-de").unwrap()).unwrap();
-        account.residency = Residency::restricted_to([account.site.clone()].into());
-        let mut line = routing.channel_accounts[&AccountId::new("web-us").unwrap()].clone();
-        line.channel = "voice".parse().unwrap();
-        routing.channel_accounts.insert(AccountId::new(LINE).unwrap(), line);
-        let mailbox = routing.channel_accounts[&AccountId::new("mail-us").unwrap()].clone();
-        routing.channel_accounts.insert(AccountId::new("mail-vip").unwrap(), mailbox);
-        context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
+            routing.hours.insert(HoursId::new("office").unwrap(), office);
+        });
+        node.restrict_account("mail-de", &["fra"]);
+        node.add_account(LINE, "voice", "web-us");
+        node.add_account("mail-vip", "email", "mail-us");
+        node.cluster.place_accounts("-de", &[2]);
         let others = Arc::new(Others::default());
-        let links = &context.links;
-        links.calls.set(&(others.clone() as Arc<dyn Calls>));
-        links.channels.set(&(others.clone() as Arc<dyn Channels>));
-        links.customers.set(&(others.clone() as Arc<dyn Customers>));
-        links.files.set(&(others.clone() as Arc<dyn Files>));
-        links.kept_files.set(&(others.clone() as Arc<dyn KeptFiles>));
-        let mut registry = Registry::default();
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        Runner::start(&context, registry.workers, registry.timers);
-        let engine = Arc::new(Engine::new(memory.clone(), context.env.clock.clone()));
-        let engine_handlers = Handlers::new(&[declare_reads, declare_writes]);
+        provide!(node, others, [calls, channels, customers, files, kept_files]);
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        node.start_runner();
+        let engine = Arc::new(Engine::new(node.memory.clone(), node.context.env.clock.clone()));
+        node.serve_engine(&[declare_reads, declare_writes], engine.clone());
         Self {
-            _api: serve_api(&context, engine_handlers, engine.clone()),
-            node: Node {
-                context: context.clone(),
-                memory: memory.clone(),
-                methods: registry.methods,
-            },
-            service: Arc::new(Service::new(context, Arc::new(STAFF))),
+            service: Arc::new(Service::new(node.context.clone(), Arc::new(STAFF))),
+            node: Node { node },
             engine,
             handlers: Handlers::new(crate::HANDLERS),
-            memory,
             others,
-            clock,
         }
     }
 
@@ -305,12 +251,9 @@ impl Fixture {
     pub(crate) async fn call_as<R: Rpc>(
         &self,
         caller: Principal,
-        mut request: R,
+        request: R,
     ) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut().filter(|id| id.is_empty()) {
-            *id = self.service.context.env.random.uuid();
-        }
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
+        let call = self.build_call(caller, request);
         let result = decode_response(self.handlers.call(&self.service, &call).await);
         result.map_err(|refused: Refusal| refused.reason())
     }
@@ -325,9 +268,7 @@ impl Fixture {
 
     /// Advances the wall clock, and lets the worker and the timers catch up.
     pub(crate) async fn pass(&self, minutes: u64) {
-        self.clock.advance_ms(minutes * MINUTE_MS);
-        // tidy: allow(sleep) every test that uses the fixture pauses the clock.
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        self.node.pass(minutes * MINUTE_MS).await;
     }
 
     pub(crate) async fn configure(

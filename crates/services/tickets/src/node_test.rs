@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use proto_api::rpc::{Rpc, StreamRpc as _, decode_response};
-use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_api::v1::{ErrorReason, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::{Dispatch, MethodTable};
-use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, second_node};
-use service_kit::{CONTROL_GROUP, Entity, Registry, Responses, ServiceContext, Transaction};
+use service_kit::testing::{FixedStaff, second_node};
+use service_kit::{CONTROL_GROUP, Entity, Responses, Transaction};
+use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing};
 use tokio::time::{Instant, timeout_at};
 use types::ids::AccountId;
 use types::routing_config::{Residency, RoutingConfig};
@@ -40,7 +40,7 @@ const STAFF: FixedStaff = FixedStaff(&[
 /// Returns a configuration in which only `account-en` overflows to every agent, no agent serves
 /// `city-zh`, and only the site `fra` may serve the account `mail-de`.
 pub(crate) fn routing() -> Arc<RoutingConfig> {
-    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let mut config = parse_routing(SAMPLE_ROUTING);
     config.agents.retain(|id, _| [GRACE, FELIX, OLIVIA].contains(&id.as_str()));
     for (name, queue) in &mut config.queues {
         if name.as_str() != "account-en" {
@@ -86,27 +86,27 @@ pub(crate) fn number_of(ticket_id: &str) -> u64 {
 }
 
 pub(crate) struct Node {
-    pub(crate) context: ServiceContext,
-    pub(crate) memory: Arc<MemoryStore>,
-    pub(crate) methods: MethodTable,
+    pub(crate) node: TestNode,
 }
+
+deref_to_node!(Node);
 
 impl Node {
     pub(crate) fn start() -> Self {
-        let (mut context, memory) = context(platform::memory::env(1), config::Config::default());
-        context.cluster = Arc::new(FixedCluster(Some(routing())));
-        Self::with(context, memory)
+        let node = TestNode::default();
+        *node.cluster.routing.lock() = Some(routing());
+        Self::with(node)
     }
 
     /// Starts another node, which has no replica of any cell.
     pub(crate) fn start_second(&self) -> Self {
-        Self::with(second_node(&self.context, &self.memory), self.memory.clone())
+        Self::with(self.sibling(second_node(&self.context, &self.memory)))
     }
 
-    fn with(context: ServiceContext, memory: Arc<MemoryStore>) -> Self {
-        let mut registry = Registry::default();
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        Self { context, memory, methods: registry.methods }
+    /// Registers the service on `node`.
+    fn with(mut node: TestNode) -> Self {
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        Self { node }
     }
 
     /// Writes records to a group, at most 250 in one transaction.
@@ -140,12 +140,7 @@ impl Node {
         user: &str,
         request: R,
     ) -> Result<R::Response, ErrorReason> {
-        let principal = Some(Box::new(STAFF.principal(user)));
-        let call = ForwardCall { principal, ..ForwardCall::new(&request) };
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("a service's handlers are local");
-        };
-        decode_response(handlers.call(&call).await).map_err(|refused: Refusal| refused.reason())
+        self.try_as(STAFF.principal(user), request).await
     }
 
     /// Returns the numbers on the first page of a view that `filter` narrows.
@@ -172,7 +167,7 @@ impl Node {
 
     /// Opens a stream, and reads it until its views have arrived.
     pub(crate) async fn watch(&self, user: &str) -> Watch {
-        let mut streams = self.methods.streams();
+        let mut streams = self.registry.methods.streams();
         let (_, open) = streams.find(|(path, _)| *path == WatchInboxRequest::PATH).unwrap();
         let principal = Some(Box::new(STAFF.principal(user)));
         let responses = open(&ForwardCall { principal, ..ForwardCall::default() }).unwrap();

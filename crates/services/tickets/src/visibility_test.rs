@@ -3,6 +3,7 @@
 use proto_api::v1::{ErrorReason, Principal, Role};
 use requests::staff_scope::StaffScope;
 use service_kit::{AgentVisibility, RequestFacts, agent_profile, manages_agent, may_see};
+use service_testkit::{SAMPLE_ROUTING, parse_routing};
 use types::ids::AccountId;
 use types::routing_config::{Residency, RoutingConfig};
 
@@ -10,7 +11,7 @@ use crate::fixture_test::{FELIX, Fixture, GRACE};
 
 /// Returns the sample configuration, in which only the site `fra` may serve `mail-de`.
 fn config() -> RoutingConfig {
-    let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+    let mut config = parse_routing(SAMPLE_ROUTING);
     let account = config.channel_accounts.get_mut(&AccountId::new("mail-de").unwrap()).unwrap();
     account.residency = Residency::restricted_to([account.site.clone()].into());
     config

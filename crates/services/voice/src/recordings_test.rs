@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use proto_api::v1::{Attachment, OpenRequest, OpenResponse, Refusal};
 use requests::errors::{not_found, quorum_lost};
 use requests::methods::Handlers;
-use service_kit::testing::{MemoryTickets, context, serve_api};
+use service_kit::testing::MemoryTickets;
 use service_kit::{
-    Address, ChatReply, ChatRequest, DataSubject, Dispatcher, Embeddings, Entity as _, Files,
-    Models, PersonalData as _, ServiceContext, SpokenSegment, TicketSummary, Tickets, Timer as _,
-    Transaction, Transcription,
+    Address, ChatReply, ChatRequest, DataSubject, Embeddings, Entity as _, Files, Models,
+    PersonalData as _, SpokenSegment, TicketSummary, Timer as _, Transaction, Transcription,
 };
+use service_testkit::{TestNode, deref_to_node, provide};
 
 use crate::audio;
 use crate::notes::CallRecords;
@@ -122,26 +122,26 @@ fn declare_engine(handlers: &mut Handlers<Arc<World>>) {
 }
 
 struct Fixture {
-    context: ServiceContext,
+    node: TestNode,
     world: Arc<World>,
     tickets: Arc<MemoryTickets>,
     recorder: Recorder,
     call: Call,
-    _api: Arc<dyn Dispatcher>,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     /// Stores a call that has ended, with two seconds at each level. One level is a voicemail.
     async fn start(levels: &[i16]) -> Self {
-        let (context, _) = context(platform::memory::env(1), config::Config::default());
+        let mut node = TestNode::default();
         let world = Arc::new(World::default());
         let tickets = Arc::new(MemoryTickets::default());
         let conversation_ids = vec![CONVERSATION.to_owned()];
         let ticket = TicketSummary { conversation_ids, ..TicketSummary::default() };
         tickets.0.lock().tickets.insert("T1-1".to_owned(), ticket);
-        context.links.tickets.set(&(tickets.clone() as Arc<dyn Tickets>));
-        context.links.files.set(&(world.clone() as Arc<dyn Files>));
-        context.links.models.set(&(world.clone() as Arc<dyn Models>));
+        provide!(node, tickets, [tickets]);
+        provide!(node, world, [files, models]);
         for (name, level) in ["in", "out"].into_iter().zip(levels) {
             let wav = audio::encode(&[vec![*level; 16_000]]).unwrap();
             world.0.lock().on_asterisk.insert(name.to_owned(), wav.into());
@@ -162,14 +162,14 @@ impl Fixture {
             call_id: call.id.clone(),
             customer_name: "in".to_owned(),
             agent_name: if is_voicemail { "" } else { "out" }.to_owned(),
-            started_wall_ms: context.now_ms(),
-            ended_wall_ms: context.now_ms() + 60_000,
+            started_wall_ms: node.context.now_ms(),
+            ended_wall_ms: node.context.now_ms() + 60_000,
             ..Recording::default()
         });
-        context.store.commit(1, writes).await.unwrap();
-        let api = serve_api(&context, Handlers::new(&[declare_engine]), world.clone());
-        let recorder = Recorder::new(&context, world.clone());
-        Self { context, world, tickets, recorder, call, _api: api }
+        node.context.store.commit(1, writes).await.unwrap();
+        node.serve_engine(&[declare_engine], world.clone());
+        let recorder = Recorder::new(&node.context, world.clone());
+        Self { node, world, tickets, recorder, call }
     }
 
     /// Fires the timer up to ten times, and returns true if the recording is done.

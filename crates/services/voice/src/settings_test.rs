@@ -1,17 +1,12 @@
 //! Tests for the Asterisks, the lines, their prompts and the rules for dialing, on stores in memory.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use parking_lot::Mutex;
-use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal};
+use proto_api::v1::{ErrorReason, Principal, Refusal};
 use records::Key;
-use requests::errors::{internal, not_found};
-use service_kit::testing::{self, FixedCluster, admin_call};
-use service_kit::{
-    Address, AssetKind, CONTROL_GROUP, Entity as _, KeptFiles, ServiceContext, Timer as _, hex,
-};
+use service_kit::testing::admin_call;
+use service_kit::{CONTROL_GROUP, Entity as _, Timer as _};
+use service_testkit::{MemoryAssets, SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::health::Health;
 use crate::prompt_wav::tests::tone;
@@ -22,58 +17,22 @@ use crate::{dialing, line_rules, lines, prompts, servers, settings, v1};
 const US: &str = "phone-us";
 const DE: &str = "phone-de";
 
-#[derive(Default)]
-struct Sounds(Mutex<BTreeMap<String, Bytes>>);
-
-#[async_trait::async_trait]
-impl KeptFiles for Sounds {
-    async fn keep(&self, _: &Address, _: &str, _: &str) -> Result<Attachment, Refusal> {
-        Err(internal("unused"))
-    }
-
-    async fn release(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
-        Err(internal("unused"))
-    }
-
-    async fn put_asset(&self, _: AssetKind, bytes: Bytes) -> Result<Attachment, Refusal> {
-        let id = hex(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
-        self.0.lock().insert(id, bytes);
-        Ok(Attachment::default())
-    }
-
-    async fn get_asset(&self, _: AssetKind, id: &str) -> Result<(Attachment, Bytes), Refusal> {
-        let bytes = self.0.lock().get(id).cloned();
-        Ok((Attachment::default(), bytes.ok_or_else(|| not_found("file", id))?))
-    }
-
-    async fn delete_asset(&self, _: AssetKind, id: &str) -> Result<(), Refusal> {
-        self.0.lock().remove(id);
-        Ok(())
-    }
-}
-
 struct Fixture {
-    context: ServiceContext,
-    sounds: Arc<Sounds>,
+    node: TestNode,
+    sounds: Arc<MemoryAssets>,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     /// Adds the line `phone-de` to the sample. Its data, and that of `web-de`, must stay in `fra`.
     fn new() -> Self {
-        let (mut context, _) =
-            testing::context(platform::memory::env(1), config::Config::default());
-        let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let id = |name: &str| types::ids::AccountId::new(name).unwrap();
-        let accounts = &mut config.channel_accounts;
-        let channel = accounts[&id(US)].channel.clone();
-        let mut web = accounts[&id("web-de")].clone();
-        web.residency = types::routing_config::Residency::restricted_to([web.site.clone()].into());
-        accounts.insert(id("web-de"), web.clone());
-        accounts.insert(id(DE), types::routing_config::ChannelAccountConfig { channel, ..web });
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
-        let sounds = Arc::new(Sounds::default());
-        context.links.kept_files.set(&(sounds.clone() as Arc<dyn KeptFiles>));
-        Self { context, sounds }
+        let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+        node.restrict_account("web-de", &["fra"]);
+        node.add_account(DE, "voice", "web-de");
+        let sounds = Arc::<MemoryAssets>::default();
+        provide!(node, sounds, [kept_files]);
+        Self { node, sounds }
     }
 
     async fn set_line(&self, account: &str, line: v1::Line) -> Result<(), Refusal> {
@@ -320,7 +279,7 @@ async fn only_unused_audio_is_deleted() {
         let record = fixture.context.store.local_control().0.get(&key).unwrap();
         sweeper.fire(CONTROL_GROUP, &record).await.unwrap();
     }
-    assert_eq!(Vec::from_iter(fixture.sounds.0.lock().keys().cloned()), [used.as_str()]);
+    assert_eq!(Vec::from_iter(fixture.sounds.stored.lock().keys().cloned()), [used.as_str()]);
     let uri = prompts::media_uri(&fixture.context, "iad", &used).unwrap();
     assert_eq!(uri, format!("sound:https://fra.example.com/voice/prompts/{used}.wav"));
 }

@@ -1,37 +1,28 @@
 //! Tests of `WallboardService`, the worker and the timer, on in-memory stores.
 
-use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use config::Config;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use platform::WallClock as _;
-use platform::memory::ManualClock;
 use ports::RecordReplica as _;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{
     CellStats, ErrorReason, GetStatusRequest, GetStatusResponse, QueueView, RealtimeStats,
     RecentStats, Refusal, Role, SiteView,
 };
-use records::Event;
-use requests::methods::{Dispatch, Handlers, MethodTable};
-use service_kit::Dimension::{self, Queue, Region, Site};
-use service_kit::testing::{MemoryStore, admin_call, context, serve_api};
-use service_kit::{
-    Dispatcher, HOUR_MS, History, HistoryRows, MINUTE_MS, MeasureQuery, MeasureRow, QueueDemand,
-    RegionWaits, Registry, Runner, StatusPeriod, Store, Transaction,
-};
+use requests::methods::Handlers;
+use service_kit::Dimension::{Queue, Region, Site};
+use service_kit::{HOUR_MS, MINUTE_MS, MeasureRow, Registry, Transaction};
+use service_testkit::{MemoryHistory, TestNode, deref_to_node, provide, root_as};
 
 use crate::model::SAMPLE_INTERVAL_MS;
 use crate::stored::Sampling;
 use crate::v1::*;
 
 type SharedStats = Arc<Mutex<RealtimeStats>>;
-
-type Rows<T> = Result<HistoryRows<T>, Refusal>;
 
 pub(crate) fn row(names: &[&str], measures: &[(&str, f64)]) -> MeasureRow {
     MeasureRow {
@@ -41,57 +32,20 @@ pub(crate) fn row(names: &[&str], measures: &[(&str, f64)]) -> MeasureRow {
     }
 }
 
-#[derive(Default)]
-struct FakeHistory {
-    /// Each row, with the grouping that returns it.
-    rows: Mutex<Vec<(Vec<Dimension>, MeasureRow)>>,
-    missing_sites: Mutex<Vec<String>>,
-    is_silent: AtomicBool,
-    asked: Mutex<Vec<MeasureQuery>>,
-}
-
-#[async_trait::async_trait]
-impl History for FakeHistory {
-    async fn demand(&self, _: &str, _: Range<u64>) -> Rows<QueueDemand> {
-        unreachable!()
-    }
-
-    async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
-        unreachable!()
-    }
-
-    async fn measures(&self, query: &MeasureQuery) -> Rows<MeasureRow> {
-        if self.is_silent.load(Ordering::Relaxed) {
-            std::future::pending::<()>().await;
-        }
-        self.asked.lock().push(query.clone());
-        let all = self.rows.lock().clone();
-        let grouped = all.into_iter().filter(|(group_by, _)| *group_by == query.group_by);
-        let rows = grouped.map(|(_, row)| row).collect();
-        let missing_sites = self.missing_sites.lock().clone();
-        Ok(HistoryRows { rows, missing_sites, has_sample: false })
-    }
-
-    async fn overdue(&self, group_by: &[Dimension]) -> Rows<MeasureRow> {
-        let all = self.rows.lock().clone();
-        let grouped = all.into_iter().filter(|(dimensions, _)| dimensions == group_by);
-        Ok(HistoryRows { rows: grouped.map(|(_, row)| row).collect(), ..HistoryRows::default() })
-    }
-
-    async fn statuses(&self, _: Option<&str>, _: Range<u64>) -> Rows<StatusPeriod> {
-        unreachable!()
-    }
+fn engine(handlers: &mut Handlers<SharedStats>) {
+    handlers.add::<GetStatusRequest>(|stats, _, _| {
+        let status = GetStatusResponse { stats: Some(stats.lock().clone()), ..Default::default() };
+        Box::pin(async move { Ok(status) })
+    });
 }
 
 struct Fixture {
-    history: Arc<FakeHistory>,
-    memory: Arc<MemoryStore>,
-    clock: ManualClock,
-    methods: MethodTable,
+    node: TestNode,
+    history: Arc<MemoryHistory>,
     stats: SharedStats,
-    store: Store,
-    _api: Arc<dyn Dispatcher>,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     fn start() -> Self {
@@ -99,37 +53,16 @@ impl Fixture {
     }
 
     fn start_with(change: fn(&mut Registry)) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
-        clock.advance_ms(24 * HOUR_MS - clock.now_ms() % HOUR_MS);
-        let (context, memory) = context(env, Config::default());
-        let engine = Handlers::<SharedStats>::new(&[|handlers| {
-            handlers.add::<GetStatusRequest>(|stats, _, _| {
-                let status = GetStatusResponse {
-                    stats: Some(stats.lock().clone()),
-                    ..GetStatusResponse::default()
-                };
-                Box::pin(async move { Ok(status) })
-            });
-        }]);
+        let mut node = TestNode::default();
+        node.clock.advance_ms(24 * HOUR_MS - node.clock.now_ms() % HOUR_MS);
         let stats = SharedStats::default();
-        let history = Arc::new(FakeHistory::default());
-        let link: Arc<dyn History> = history.clone();
-        context.links.history.set(&link);
-        let mut registry = Registry::default();
-        crate::register(&context, &mut registry);
-        change(&mut registry);
-        Runner::start(&context, registry.workers, registry.timers);
-        let fixture = Self {
-            _api: serve_api(&context, engine, stats.clone()),
-            history,
-            memory,
-            clock,
-            methods: registry.methods,
-            stats,
-            store: context.store.clone(),
-        };
+        node.serve_engine(&[engine], stats.clone());
+        let history = Arc::<MemoryHistory>::default();
+        provide!(node, history, [history]);
+        crate::register(&node.context, &mut node.registry);
+        change(&mut node.registry);
+        node.start_runner();
+        let fixture = Self { node, history, stats };
         fixture.set_waiting(0);
         fixture
     }
@@ -153,15 +86,10 @@ impl Fixture {
         request: R,
         (sites, queues): (&[&str], &[&str]),
     ) -> Result<R::Response, Refusal> {
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let mut call = admin_call(&request);
-        let caller = call.principal.as_mut().unwrap();
-        caller.role = Role::Supervisor.into();
+        let mut caller = root_as(Role::Supervisor);
         caller.sites = sites.iter().map(|name| (*name).to_owned()).collect();
         caller.queues = queues.iter().map(|name| (*name).to_owned()).collect();
-        decode_response(handlers.call(&call).await)
+        self.call_as(caller, request).await
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
@@ -169,8 +97,7 @@ impl Fixture {
     }
 
     fn emit(&self, cell: usize, kind: &str) {
-        let event = Event { kind: kind.to_owned(), ..Event::default() };
-        self.memory.groups[cell].append_event(event, self.clock.now_ms());
+        self.append_event(cell, kind, "", &[]);
     }
 
     /// Advances the wall clock, and then the paused clock so that the background loops run.
@@ -329,7 +256,7 @@ async fn trend_continues_while_the_worker_is_stalled() {
     let now_ms = fixture.clock.now_ms();
     let mut writes = Transaction::default();
     writes.put(&Sampling { due_wall_ms: now_ms + 1, active_until_wall_ms: now_ms });
-    fixture.store.commit(1, writes).await.unwrap();
+    fixture.context.store.commit(1, writes).await.unwrap();
     fixture.emit(1, "conversation.opened");
     fixture.intervals(6).await;
     assert_eq!(fixture.waiting_trend().await, [(0, false); 6]);

@@ -6,15 +6,11 @@ use std::time::Duration;
 
 use config::Config;
 use parking_lot::Mutex;
-use platform::WallClock as _;
-use platform::memory::ManualClock;
 use ports::RecordReplica as _;
-use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{ErrorReason, Refusal, Role};
-use records::{Event, Records};
-use requests::methods::{Dispatch, MethodTable};
-use service_kit::testing::{MemoryStore, admin_call, context};
-use service_kit::{Entity, HOUR_MS, Registry, Runner};
+use proto_api::v1::{ErrorReason, Role};
+use records::Records;
+use service_kit::{Entity, HOUR_MS};
+use service_testkit::{TestNode, deref_to_node, root_as};
 
 use crate::model::{ENDPOINTS_MAX, RETRY};
 use crate::sender::{Outcome, Sender, Target};
@@ -51,55 +47,28 @@ impl Sender for Receiver {
 }
 
 pub(crate) struct Fixture {
-    pub(crate) memory: Arc<MemoryStore>,
-    context: service_kit::ServiceContext,
-    clock: ManualClock,
-    methods: MethodTable,
-    metrics: telemetry::metrics::Registry,
+    node: TestNode,
     receiver: Arc<Receiver>,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     /// Starts the service with a quota that allows 100 pending and 100 failed deliveries.
     pub(crate) fn start() -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        env.clock = Arc::new(clock.clone());
         let mut config = Config::default();
         config.records.cell_quota_mib = 8;
-        let (context, memory) = context(env, config);
+        let mut node = TestNode::new(platform::memory::env(1), config);
         let receiver =
             Arc::new(Receiver { status: AtomicU16::new(204), received: Mutex::default() });
-        let mut registry = Registry::default();
-        crate::register_with(&context, &mut registry, receiver.clone());
-        Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            memory,
-            context,
-            clock,
-            methods: registry.methods,
-            metrics: registry.metrics,
-            receiver,
-        }
-    }
-
-    pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
-        self.call_as(Role::Admin, request).await
-    }
-
-    async fn call_as<R: Rpc>(&self, role: Role, request: R) -> Result<R::Response, Refusal> {
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let mut call = admin_call(&request);
-        call.principal.as_mut().unwrap().set_role(role);
-        decode_response(handlers.call(&call).await)
+        crate::register_with(&node.context, &mut node.registry, receiver.clone());
+        node.start_runner();
+        Self { node, receiver }
     }
 
     pub(crate) fn emit(&self, group: usize, kind: &str, count: usize) {
-        let event = Event { kind: kind.to_owned(), ..Event::default() };
         for _ in 0..count {
-            self.memory.groups[group].append_event(event.clone(), self.clock.now_ms());
+            self.append_event(group, kind, "", &[]);
         }
     }
 
@@ -178,10 +147,11 @@ async fn only_an_admin_allows_a_private_host() {
         (Role::Admin, true, None),
     ] {
         let request = AddWebhookRequest { allow_private_host, ..adding("a", "http://10.0.0.1/") };
-        let refused = fixture.call_as(role, request).await.err().map(|refusal| refusal.reason());
+        let refused =
+            fixture.call_as(root_as(role), request).await.err().map(|refusal| refusal.reason());
         assert_eq!(refused, expected, "{role:?}, {allow_private_host}");
     }
-    fixture.call_as(Role::Integration, adding("b", URL)).await.unwrap();
+    fixture.call_as(root_as(Role::Integration), adding("b", URL)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,7 +205,7 @@ async fn full_backlog_overflows_into_the_failure_list_and_then_drops() {
     fixture.emit(1, "conversation.opened", 230);
     fixture.advance(0).await;
     assert_eq!(fixture.backlog().await, (100, 100));
-    let page = telemetry::metrics::MetricsPage::gather(&fixture.metrics).into_text();
+    let page = telemetry::metrics::MetricsPage::gather(&fixture.registry.metrics).into_text();
     assert!(page.contains("antiphon_webhook_overflows_total{outcome=\"dropped\"} 30\n"));
 
     fixture.respond_with(200);

@@ -4,28 +4,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{self as api, ErrorReason, Refusal};
+use proto_api::rpc::Rpc;
+use proto_api::v1::{self as api, ErrorReason, Refusal, Role};
 use requests::errors::{quorum_lost, refusal};
 use requests::methods::Handlers;
-use service_kit::{
-    DataSubject, Dispatcher, HelpWidgets as _, PersonalData as _, Registry, testing,
-};
+use service_kit::{DataSubject, HelpWidgets as _, PersonalData as _};
+use service_testkit::{SAMPLE_ROUTING, TestNode, parse_routing, root_as};
 use tokio::sync::watch;
 use types::ids::RoutingConfigVersion;
 use types::routing_config::VersionedRoutingConfig;
 
 use crate::availability::with_default_title;
 use crate::pre_chat_test::{appearance, form};
-use crate::{Widgets, declare, register, v1};
+use crate::{Widgets, register, v1};
 
 const ACCOUNT: &str = "web-de";
 /// The only conversation that the caller may read.
 const OWN: &str = "c1-1";
 
 struct Fixture {
+    node: TestNode,
     widgets: Arc<Widgets>,
-    _engine: Arc<dyn Dispatcher>,
 }
 
 /// Declares an engine that lists the queues once, and then loses its quorum.
@@ -59,24 +58,19 @@ async fn read<R: Default>(id: &str) -> Result<R, Refusal> {
 
 impl Fixture {
     fn new() -> Self {
-        let (context, _) = testing::context(platform::memory::env(1), config::Config::default());
-        let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
+        let mut node = TestNode::default();
+        let config = parse_routing(SAMPLE_ROUTING);
         let (_, configs) = watch::channel(Some(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
             config: Arc::new(config),
         }));
-        Self {
-            _engine: testing::serve_api(&context, Handlers::new(&[engine]), AtomicUsize::new(0)),
-            widgets: register(&context, &mut Registry::default(), configs),
-        }
+        node.serve_engine(&[engine], AtomicUsize::new(0));
+        let widgets = register(&node.context, &mut node.registry, configs);
+        Self { node, widgets }
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
-        let handlers = Handlers::new(&[declare]);
-        let call = testing::admin_call(&request);
-        let response: Result<R::Response, Refusal> =
-            decode_response(handlers.call(&self.widgets, &call).await);
-        response.map_err(|refusal| refusal.reason())
+        self.node.try_as(root_as(Role::Admin), request).await
     }
 
     async fn enable(&self, account: &str, origin: &str) -> Result<(), ErrorReason> {

@@ -4,17 +4,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
-use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDuty;
-use service_kit::testing::{self, FixedCluster, FixedStaff};
+use service_kit::testing::FixedStaff;
 use service_kit::{
-    Coaching, DAY_MS, Forecasts, HOUR_MS, IntervalNeed, QueueNeed, Registry, Runner,
-    ServiceContext, TrainingTask, Transaction,
+    Coaching, DAY_MS, Forecasts, HOUR_MS, IntervalNeed, QueueNeed, TrainingTask, Transaction,
 };
+use service_testkit::{TestNode, deref_to_node, provide};
 use shift_planner::INTERVAL_MS;
 
 use crate::Workforce;
@@ -77,50 +74,25 @@ impl Coaching for World {
 }
 
 struct Fixture {
-    context: ServiceContext,
-    clock: ManualClock,
-    methods: MethodTable,
+    node: TestNode,
     caller: Principal,
-    _running: (Arc<World>, Arc<Runner>),
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     /// Starts the service three days before `WEEK`, with additions to the routing configuration.
     fn start(more: &str) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        clock.advance_ms(MONDAY_MS - 3 * DAY_MS - platform::WallClock::now_ms(&clock));
-        env.clock = Arc::new(clock.clone());
-        let (mut context, _) = testing::context(env, config::Config::default());
-        let routing = codec::routing_toml::parse(&format!("{ROUTING}{more}")).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let world = Arc::new(World);
-        let mut registry = Registry::default();
-        context.links.forecasts.set(&(world.clone() as _));
-        context.links.coaching.set(&(world.clone() as _));
-        crate::register(&context, &mut registry, Arc::new(STAFF));
-        let runner = Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            context,
-            clock,
-            methods: registry.methods,
-            caller: STAFF.principal("root"),
-            _running: (world, runner),
-        }
+        let mut node = TestNode::with_routing(&format!("{ROUTING}{more}"));
+        node.clock.set_ms(MONDAY_MS - 3 * DAY_MS);
+        provide!(node, Arc::new(World), [forecasts, coaching]);
+        crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
+        node.start_runner();
+        Self { node, caller: STAFF.principal("root") }
     }
 
-    async fn call<R: Rpc>(&self, mut request: R) -> Result<R::Response, ErrorReason> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.context.env.random.uuid();
-        }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let call = ForwardCall {
-            principal: Some(Box::new(self.caller.clone())),
-            ..ForwardCall::new(&request)
-        };
-        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
+    async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
+        self.try_as(self.caller.clone(), request).await
     }
 
     async fn get(&self, week: &str) -> v1::GetScheduleResponse {

@@ -46,7 +46,7 @@ async fn loss_is_accepted_only_once_every_holder_is_removed() {
         cluster.call((Role::Admin, "root"), request).await.unwrap().accepted
     };
     assert_eq!(accept().await, 0);
-    for node in &mut cluster.world.nodes.lock()[1..] {
+    for node in &mut cluster.node.cluster.nodes.lock()[1..] {
         node.is_reachable = false;
     }
     assert_eq!(accept().await, 0);

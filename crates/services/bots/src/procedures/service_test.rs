@@ -1,7 +1,6 @@
 //! Tests for the gate, the runs and the RPCs, with a shop that is served over HTTP.
 
 use std::collections::BTreeSet;
-use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,17 +9,18 @@ use listener::{ListenerLimits, ListenerRole, Server, ServiceSet};
 use outbound::signing;
 use parking_lot::Mutex;
 use platform::Env;
-use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{self as api, ConversationSummary, ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
 use records::Key;
 use requests::errors::not_found;
-use requests::methods::{Dispatch, Handlers};
-use service_kit::testing::{self, FixedCluster, MemoryAuditLog, MemoryStore, MemoryTickets};
+use requests::methods::Handlers;
+use service_kit::testing::{self, MemoryAuditLog, MemoryTickets};
 use service_kit::{
-    Address, CONTROL_GROUP, Dialogue, Dialogues, Dispatcher, Entity as _, IdentityDoubt, Mandate,
-    OutboundPause, Registry, SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _,
-    Transaction,
+    Address, CONTROL_GROUP, Dialogue, Dialogues, Entity as _, IdentityDoubt, Mandate,
+    OutboundPause, SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _, Transaction,
+};
+use service_testkit::{
+    SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node, provide,
+    root_as,
 };
 use tokio::sync::Notify;
 use tonic::service::Routes;
@@ -129,8 +129,7 @@ fn conversation(id: &str) -> ConversationSummary {
 
 fn engine(handlers: &mut Handlers<()>) {
     handlers.add::<api::GetConversationRequest>(|_, request, _| {
-        let conversation = Some(conversation(&request.conversation_id));
-        Box::pin(ready(Ok(api::GetConversationResponse { conversation, ..Default::default() })))
+        conversation_response(Some(conversation(&request.conversation_id)))
     });
 }
 
@@ -154,24 +153,21 @@ fn service(context: &ServiceContext) -> Arc<Service> {
 }
 
 struct Fixture {
+    node: TestNode,
     service: Arc<Service>,
-    memory: Arc<MemoryStore>,
-    registry: Registry,
     shop: Arc<Shop>,
     tickets: Arc<MemoryTickets>,
     audit: Arc<MemoryAuditLog>,
-    _running: (Server, Arc<dyn Dispatcher>, Arc<dyn Dialogues>),
+    _server: Server,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     async fn new() -> Self {
-        let env = platform::memory::env(1);
+        let mut node = TestNode::with_routing(&format!("{SAMPLE_ROUTING}{CONFIG}"));
         let shop = Arc::<Shop>::default();
-        let (server, origin) = shop.clone().serve(&env).await;
-        let (mut context, memory) = testing::context(env, config::Config::default());
-        let config = format!("{}{CONFIG}", codec::routing_toml::SAMPLE);
-        let config = codec::routing_toml::parse(&config).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(config))));
+        let (server, origin) = shop.clone().serve(&node.context.env).await;
         let tickets = Arc::<MemoryTickets>::default();
         let ticket = TicketSummary {
             customer: Address::of(&conversation("c1-1")),
@@ -180,17 +176,15 @@ impl Fixture {
             ..TicketSummary::default()
         };
         tickets.0.lock().tickets.insert(TICKET.to_owned(), ticket);
-        context.links.tickets.set(&(tickets.clone() as Arc<dyn Tickets>));
-        let timelines: Arc<dyn Dialogues> = Arc::new(Timelines);
-        context.links.dialogues.set(&timelines);
-        let engine = testing::serve_api(&context, Handlers::new(&[engine]), ());
+        provide!(node, tickets, [tickets]);
+        provide!(node, Arc::new(Timelines), [dialogues]);
+        node.serve_engine(&[engine], ());
         let audit = Arc::<MemoryAuditLog>::default();
-        let mut registry = Registry::default();
-        register(&context, &mut registry, audit.clone());
-        let _running = (server, engine, timelines);
-        let service = service(&context);
-        let fixture = Self { service, memory, registry, shop, tickets, audit, _running };
-        let secret = context.vault.seal("secret/shop", signing::format_secret(&KEY).as_bytes());
+        register(&node.context, &mut node.registry, audit.clone());
+        let service = service(&node.context);
+        let fixture = Self { node, service, shop, tickets, audit, _server: server };
+        let secret =
+            fixture.context.vault.seal("secret/shop", signing::format_secret(&KEY).as_bytes());
         fixture.put(CONTROL_GROUP, &secret.bind(SecretPurpose::Bot, &origin)).await;
         fixture.set(cancel(&origin)).await.unwrap();
         fixture
@@ -202,19 +196,9 @@ impl Fixture {
         self.service.context.store.commit(group, writes).await.unwrap();
     }
 
-    async fn call<R: Rpc>(&self, call: ForwardCall) -> Result<R::Response, ErrorReason> {
-        let Dispatch::Local(handlers) = &self.registry.methods.get(R::PATH).unwrap().dispatch
-        else {
-            panic!("the method is not local");
-        };
-        decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
-    }
-
     async fn set(&self, procedure: v1::Procedure) -> Result<(), ErrorReason> {
-        let request_id = self.service.context.env.random.uuid();
-        let request =
-            v1::SetProcedureRequest { request_id, procedure: Some(procedure), revision: 0 };
-        self.call::<v1::SetProcedureRequest>(testing::admin_call(&request)).await.map(drop)
+        let request = v1::SetProcedureRequest { procedure: Some(procedure), ..Default::default() };
+        self.try_as(root_as(Role::Admin), request).await.map(drop)
     }
 
     async fn edit(&self, change: impl FnOnce(&mut v1::Procedure)) {
@@ -229,7 +213,7 @@ impl Fixture {
         agent: &str,
         request: &v1::RunProcedureRequest,
     ) -> Result<v1::RunProcedureResponse, ErrorReason> {
-        self.call::<v1::RunProcedureRequest>(as_agent(agent, ForwardCall::new(request))).await
+        self.try_as(agent_principal(agent), request.clone()).await
     }
 
     /// Fires a run's timer on a node until it is no longer due.
@@ -256,16 +240,6 @@ impl Fixture {
         let shown = Proposal { call: Some(call.clone()), sequence: 1 };
         self.service.admit(turn, "en", call, Some(&shown))
     }
-}
-
-fn as_agent(agent: &str, call: ForwardCall) -> ForwardCall {
-    let principal = Principal {
-        role: Role::Agent.into(),
-        name: agent.to_owned(),
-        agent: agent.to_owned(),
-        ..Principal::default()
-    };
-    ForwardCall { principal: Some(Box::new(principal)), ..call }
 }
 
 /// Returns the request for an order, which is also its ID, in a conversation or a ticket.
@@ -463,8 +437,7 @@ async fn api_key_can_only_narrow_what_staff_may_run() {
             revision: read.revision,
         };
         let key = Principal { role: Role::Integration.into(), ..Principal::default() };
-        let call = ForwardCall { principal: Some(Box::new(key)), ..ForwardCall::new(&request) };
-        assert_eq!(fixture.call::<v1::SetProcedureRequest>(call).await.map(drop), expected);
+        assert_eq!(fixture.try_as(key, request).await.map(drop), expected);
     }
 }
 
@@ -554,8 +527,7 @@ async fn staff_get_the_values_and_the_unknown_outcome_of_the_bots_run_on_their_t
         run.run_id = id.to_owned();
         run.conversation_id = id.to_owned();
         fixture.service.start_run(1, run.clone(), Transaction::default()).await.unwrap();
-        let list = as_agent("noah", ForwardCall::new(&ticket));
-        let listed = fixture.call::<v1::ListRunnableProceduresRequest>(list).await.unwrap();
+        let listed = fixture.call_as(agent_principal("noah"), ticket.clone()).await.unwrap();
         let procedure = &listed.procedures[0];
         let order = procedure.collected_values.get("order").map(String::as_str);
         assert_eq!(order, is_on_ticket.then_some("500"));

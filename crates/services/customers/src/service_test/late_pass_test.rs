@@ -74,7 +74,8 @@ async fn late_pass_of_a_completed_erasure_changes_nothing() {
         assert!(futures::poll!(&mut erase).is_pending());
         let job = records::Query::Get(records::Key::new(ErasureJob::KIND, &hash_of(&at(BOB))));
         let job = store.query(1, job, None).await.unwrap().records.remove(0);
-        let eraser = fixture.timers.iter().find(|timer| timer.kind() == ErasureJob::KIND).unwrap();
+        let eraser =
+            fixture.registry.timers.iter().find(|timer| timer.kind() == ErasureJob::KIND).unwrap();
         let mut late_pass = eraser.fire(1, &job);
         if stalled_call.is_some() {
             tokio::select! {

@@ -9,9 +9,9 @@ use proto_api::v1::{ErrorReason, Refusal};
 use records::Key;
 use requests::methods::Handlers;
 use service_kit::portable::{Exported, ImportRun, Item, Outcome, Portable, Verdict};
-use service_kit::testing::{FixedCluster, WithoutAccount, admin_call, context};
+use service_kit::testing::{WithoutAccount, admin_call};
 use service_kit::{Entity as _, People, SealedValue, ServiceContext, StaffUser, Timer as _};
-use types::routing_config::Residency;
+use service_testkit::{SAMPLE_ROUTING, TestNode};
 
 use super::chatwoot_test::{CONVERSATIONS, answer};
 use super::fake_test::{Fake, TOKEN};
@@ -59,14 +59,10 @@ impl People for Owners {
 fn node(owners: &Arc<Owners>) -> ServiceContext {
     let mut env = platform::memory::env(1);
     env.network = Arc::new(platform::real::Tcp);
-    let (mut context, _) = context(env, config::Config::default());
-    let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-    for (name, account) in &mut routing.channel_accounts {
-        if name.as_str() == "web-us" {
-            account.residency = Residency::restricted_to([account.site.clone()].into());
-        }
-    }
-    context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
+    let node = TestNode::new(env, config::Config::default());
+    node.set_routing(SAMPLE_ROUTING);
+    node.restrict_account("web-us", &["iad"]);
+    let context = node.context;
     let links = &context.links;
     let portable: Arc<dyn Portable> = owners.clone();
     links.portable_articles.set(&portable);

@@ -5,17 +5,14 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State as Shared};
 use platform::WallClock as _;
-use platform::memory::ManualClock;
-use proto_api::rpc::{Rpc, decode_response};
+use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use proto_internal::raft::v1::ForwardCall;
-use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDuty;
-use service_kit::testing::{self, FixedCluster, FixedStaff};
+use service_kit::testing::FixedStaff;
 use service_kit::{
-    CONTROL_GROUP, DAY_MS, HOUR_MS, History, HistoryRows, MINUTE_MS, MeasureQuery, MeasureRow,
-    QueueDemand, RegionWaits, Registry, StatusPeriod, Transaction,
+    CONTROL_GROUP, DAY_MS, HOUR_MS, HistoryRows, MINUTE_MS, StatusPeriod, Transaction,
 };
+use service_testkit::{MemoryHistory, TestNode, deref_to_node, provide};
 
 use crate::Workforce;
 use crate::stored::{AgentWeek, ShiftList};
@@ -84,67 +81,32 @@ fn swap(colleague: &str, give_ms: u64, take_ms: u64) -> v1::CreateShiftRequestRe
 }
 
 /// Ann is 24 minutes late on Monday, pauses for 4 minutes, takes her break and stays an hour longer.
-struct Statuses(&'static [&'static str]);
-
-#[async_trait::async_trait]
-impl History for Statuses {
-    async fn demand(&self, _: &str, _: Range<u64>) -> Result<HistoryRows<QueueDemand>, Refusal> {
-        unreachable!()
-    }
-
-    async fn waits(&self, _: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
-        unreachable!()
-    }
-
-    async fn measures(&self, _: &MeasureQuery) -> Result<HistoryRows<MeasureRow>, Refusal> {
-        unreachable!()
-    }
-
-    async fn overdue(
-        &self,
-        _: &[service_kit::Dimension],
-    ) -> Result<HistoryRows<MeasureRow>, Refusal> {
-        unreachable!()
-    }
-
-    async fn statuses(
-        &self,
-        _: Option<&str>,
-        _: Range<u64>,
-    ) -> Result<HistoryRows<StatusPeriod>, Refusal> {
-        let times = [24, 60, 64, 240, 300, 540].map(|minutes| at(0, 8) + minutes * MINUTE_MS);
-        let rows = times.windows(2).enumerate().map(|(index, pair)| StatusPeriod {
-            agent: "ann".to_owned(),
-            wall_ms: pair[0]..pair[1],
-            is_ready: index % 2 == 0,
-        });
-        Ok(HistoryRows {
-            rows: rows.collect(),
-            missing_sites: self.0.iter().map(ToString::to_string).collect(),
-            has_sample: false,
-        })
-    }
+fn statuses(missing_sites: &[&str]) -> HistoryRows<StatusPeriod> {
+    let times = [24, 60, 64, 240, 300, 540].map(|minutes| at(0, 8) + minutes * MINUTE_MS);
+    let rows = times.windows(2).enumerate().map(|(index, pair)| StatusPeriod {
+        agent: "ann".to_owned(),
+        wall_ms: pair[0]..pair[1],
+        is_ready: index % 2 == 0,
+    });
+    let missing_sites = missing_sites.iter().map(ToString::to_string).collect();
+    HistoryRows { rows: rows.collect(), missing_sites, has_sample: false }
 }
 
 struct Fixture {
+    node: TestNode,
     service: Arc<Workforce>,
-    clock: ManualClock,
-    methods: MethodTable,
-    _history: Arc<dyn History>,
 }
+
+deref_to_node!(Fixture);
 
 impl Fixture {
     /// Starts at the beginning of a published week. The statuses of `missing_sites` are unknown.
-    async fn start(missing_sites: &'static [&'static str]) -> Self {
-        let mut env = platform::memory::env(1);
-        let clock = ManualClock::default();
-        clock.advance_ms(at(0, 0) - clock.now_ms());
-        env.clock = Arc::new(clock.clone());
-        let (mut context, _) = testing::context(env, config::Config::default());
-        let routing = codec::routing_toml::parse(ROUTING).unwrap();
-        context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let history: Arc<dyn History> = Arc::new(Statuses(missing_sites));
-        context.links.history.set(&history);
+    async fn start(missing_sites: &[&str]) -> Self {
+        let mut node = TestNode::with_routing(ROUTING);
+        node.clock.set_ms(at(0, 0));
+        let history = Arc::<MemoryHistory>::default();
+        *history.statuses.lock() = statuses(missing_sites);
+        provide!(node, history, [history]);
         let mut writes = Transaction::default();
         for (agent, shifts) in [
             ("ann", vec![shift(0, 8), shift(1, 8), shift(2, 8)]),
@@ -158,31 +120,14 @@ impl Fixture {
                 ..Default::default()
             });
         }
-        context.store.commit(CONTROL_GROUP, writes).await.unwrap();
-        let staff = Arc::new(STAFF);
-        let mut registry = Registry::default();
-        let service = Arc::new(Workforce { context, staff });
-        crate::serve(&service, &mut registry);
-        Self { service, clock, methods: registry.methods, _history: history }
+        node.context.store.commit(CONTROL_GROUP, writes).await.unwrap();
+        let service = Arc::new(Workforce { context: node.context.clone(), staff: Arc::new(STAFF) });
+        crate::serve(&service, &mut node.registry);
+        Self { node, service }
     }
 
     fn advance_to(&self, wall_ms: u64) {
         self.clock.advance_ms(wall_ms - self.clock.now_ms());
-    }
-
-    async fn call_as<R: Rpc>(
-        &self,
-        caller: Principal,
-        mut request: R,
-    ) -> Result<R::Response, Refusal> {
-        if let Some(id) = request.request_id_mut() {
-            *id = self.service.context.env.random.uuid();
-        }
-        let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
-            panic!("services run on the edge");
-        };
-        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(handlers.call(&call).await)
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {

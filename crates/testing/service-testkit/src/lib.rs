@@ -1,0 +1,74 @@
+//! The fixture for the unit tests of services. Only tests depend on this crate.
+//!
+//! A [`TestNode`] runs one service on the in-memory stores of [`service_kit::testing`]. A service's
+//! own fixture wraps the node, and adds only its fakes and its requests.
+//!
+//! ```text
+//! let mut node = TestNode::with_routing(SAMPLE_ROUTING);
+//! provide!(node, Arc::new(MemoryHistory::default()), [history]);
+//! crate::register(&node.context, &mut node.registry);
+//! node.start_runner();
+//! node.call(v1::ListRegionsRequest {}).await?;
+//! ```
+
+mod links;
+mod node;
+
+use futures::future::BoxFuture;
+use proto_api::v1::{ConversationSummary, GetConversationResponse, Principal, Refusal, Role};
+use types::routing_config::RoutingConfig;
+
+pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING;
+pub use links::{MemoryAssets, MemoryHistory};
+pub use node::TestNode;
+
+/// Parses a routing configuration, and panics if it is invalid.
+pub fn parse_routing(toml: &str) -> RoutingConfig {
+    codec::routing_toml::parse(toml).expect("the routing configuration is valid")
+}
+
+/// Returns the user `root` with this role.
+pub fn root_as(role: Role) -> Principal {
+    Principal { role: role.into(), name: "root".to_owned(), ..Principal::default() }
+}
+
+/// Returns an agent who works under their user name.
+pub fn agent_principal(name: &str) -> Principal {
+    Principal { name: name.to_owned(), agent: name.to_owned(), ..root_as(Role::Agent) }
+}
+
+/// Returns a customer of a channel account.
+pub fn customer_principal(account: &str, name: &str) -> Principal {
+    Principal { account: account.to_owned(), name: name.to_owned(), ..root_as(Role::Customer) }
+}
+
+/// Answers `GetConversation` in a fake engine.
+pub fn conversation_response(
+    conversation: Option<ConversationSummary>,
+) -> BoxFuture<'static, Result<GetConversationResponse, Refusal>> {
+    Box::pin(std::future::ready(Ok(GetConversationResponse { conversation, ..Default::default() })))
+}
+
+/// Makes a fake in an `Arc` the provider of these links, for as long as the node exists.
+#[macro_export]
+macro_rules! provide {
+    ($node:ident, $fake:expr, [$($link:ident),+]) => {{
+        let fake = ::std::sync::Arc::clone(&$fake);
+        $($node.context.links.$link.set(&(fake.clone() as _));)+
+        $node.keep_alive(fake);
+    }};
+}
+
+/// Gives a fixture the fields and methods of the [`TestNode`] in its field `node`.
+#[macro_export]
+macro_rules! deref_to_node {
+    ($fixture:ty) => {
+        impl ::std::ops::Deref for $fixture {
+            type Target = $crate::TestNode;
+
+            fn deref(&self) -> &Self::Target {
+                &self.node
+            }
+        }
+    };
+}
