@@ -155,7 +155,7 @@ async fn reply_fails_after_a_week_on_a_disabled_account() {
     node.reply("T1-1", "one").await;
     wait(1).await;
     assert!(matches!(node.states("T1-1")[..], [Delivery::Held(_)]));
-    node.skip(WEEK_MS).await;
+    node.pass(WEEK_MS).await;
     assert!(matches!(node.states("T1-1")[..], [Delivery::Failed(_)]));
     assert!(node.sent(CHAT).is_empty());
 }
@@ -165,7 +165,7 @@ async fn conversation_does_not_return_to_a_closed_window() {
     let node = linked().await;
     node.set_down(CHAT, true);
     wait(5).await;
-    node.skip(HOUR_MS).await;
+    node.pass(HOUR_MS).await;
     node.set_down(CHAT, false);
     wait(15).await;
     assert_eq!(account_of(&node, "T1-1").await, MAIL);
@@ -194,7 +194,7 @@ async fn canceled_reply_ends_the_earlier_resume_links() {
     let node = linked().await;
     let create = || sent_link(&node);
     let earlier = create().await;
-    node.skip(1_000).await;
+    node.pass(1_000).await;
     let not_before_ms = node.context.now_ms() + HOUR_MS;
     node.enqueue(OutboxMessage { not_before_ms, ..node.draft("T1-1", "wrong") }).await;
     let mut writes = Transaction::default();
@@ -221,7 +221,7 @@ async fn resume_link_works_once_and_expires() {
         assert_eq!(refused.reason(), ErrorReason::Unauthenticated);
     }
     node.reply("T1-1", "in the widget").await;
-    node.skip(HOUR_MS).await;
+    node.pass(HOUR_MS).await;
     let refused = node.call(redeeming(&node, &unused)).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::TokenExpired);
     node.write(CHAT, "ann", "back").await;
@@ -379,7 +379,7 @@ async fn send_and_resolve_fails_over_but_a_backlog_hears_nothing_of_an_outage() 
     let node = linked().await;
     node.link("bob", MAIL, "bob@example.com");
     node.write(CHAT, "bob", "hello").await;
-    node.skip(2 * HOUR_MS).await;
+    node.pass(2 * HOUR_MS).await;
     node.set_down(CHAT, true);
     wait(5).await;
     assert!(node.sent(MAIL).is_empty());
@@ -394,7 +394,7 @@ async fn send_and_resolve_fails_over_but_a_backlog_hears_nothing_of_an_outage() 
 #[tokio::test(start_paused = true)]
 async fn reply_outside_the_window_takes_a_verified_fallback() {
     let node = linked().await;
-    node.skip(2 * HOUR_MS).await;
+    node.pass(2 * HOUR_MS).await;
     node.reply("T1-1", "late").await;
     wait(1).await;
     let sent = node.sent(MAIL);

@@ -725,11 +725,6 @@ impl Fixture {
         let records = ports::RecordReplica::records(self.world.group(group));
         records.events_after(0).map(|entry| entry.event.kind.clone()).collect()
     }
-
-    /// Moves the wall clock forward, and lets the timers run.
-    pub(crate) async fn skip(&self, ms: u64) {
-        self.pass(ms).await;
-    }
 }
 
 #[tokio::test(start_paused = true)]

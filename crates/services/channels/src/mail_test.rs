@@ -85,7 +85,7 @@ async fn two_subjects_are_two_tickets_and_an_answer_finds_its_own_from_any_mailb
     let token = node.last_sent(MAIL).reply_token;
     assert!(token.len() <= 64 && token == token.to_lowercase());
 
-    node.skip(400 * DAY_MS).await;
+    node.pass(400 * DAY_MS).await;
     node.receive(SALES, with_token(ANN, &token, "still missing")).await;
     assert_eq!(node.world.summary("c2-3").thread, node.world.summary("c2-1").thread);
     assert_eq!((ticket_count(&node), last_doubt(&node)), (2, None));
@@ -192,7 +192,7 @@ async fn possibly_automatic_mail_waits_for_a_person_unless_a_form_has_sent_it() 
     let data = Suspended { cause, size_bytes: raw.len() as u64, raw: raw.into(), ..forged("") };
     node.deliver(MAIL, Event::Suspended(data)).await;
     assert_eq!(ticket_count(&node), 1);
-    node.skip(400 * DAY_MS).await;
+    node.pass(400 * DAY_MS).await;
     assert_eq!(suspended(&node, false).await.len(), 1);
 }
 
@@ -239,7 +239,7 @@ async fn out_of_office_reply_reopens_nothing_and_only_automatic_mail_expires() {
     let flood = (0..250).map(|number| Event::Suspended(forged(&number.to_string())));
     node.world.provider(MAIL, |provider| provider.inbox.extend(flood));
     wait(1).await;
-    node.skip(400 * DAY_MS).await;
+    node.pass(400 * DAY_MS).await;
     assert!(suspended(&node, true).await.is_empty());
     let mut request = ListSuspendedMessagesRequest::default();
     for expected in [100, 100, 50] {

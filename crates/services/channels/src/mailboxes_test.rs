@@ -164,7 +164,7 @@ async fn sign_in_needs_its_state_and_its_caller_and_expires() {
     let other = Principal { role: Role::Admin.into(), name: "eve".into(), ..Default::default() };
     let forged = fixture.call(finish("forged")).await;
     let stolen = fixture.call_as(other, finish(state)).await;
-    fixture.skip(HOUR_MS).await;
+    fixture.pass(HOUR_MS).await;
     for result in [forged, stolen, fixture.call(finish(state)).await] {
         assert_eq!(result.unwrap_err().reason(), ErrorReason::NotAllowed);
     }

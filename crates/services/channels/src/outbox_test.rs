@@ -17,7 +17,7 @@ use crate::v1::{ListUndeliveredStaffMailRequest, MessageTemplate, SendTemplateRe
 async fn outside_the_window() -> Fixture {
     let node = Fixture::start().await;
     node.write(CHAT, "ann", "hello").await;
-    node.skip(2 * HOUR_MS).await;
+    node.pass(2 * HOUR_MS).await;
     node
 }
 
@@ -81,9 +81,9 @@ async fn reply_window_counts_from_when_the_customer_last_wrote() {
 async fn held_reply_fails_after_seven_days() {
     let node = outside_the_window().await;
     node.reply("T1-1", "late").await;
-    node.skip(6 * DAY_MS).await;
+    node.pass(6 * DAY_MS).await;
     assert!(matches!(&node.states("T1-1")[..], [Delivery::Held(why)] if why.contains("window")));
-    node.skip(DAY_MS).await;
+    node.pass(DAY_MS).await;
     assert!(matches!(node.states("T1-1")[..], [Delivery::Failed(_)]));
     assert_eq!(node.events(1), ["message.failed"]);
 }
@@ -103,7 +103,7 @@ async fn reopening_template_is_sent_once_and_the_replies_follow_the_answer() {
     .await;
     for text in ["one", "two"] {
         node.reply("T1-1", text).await;
-        node.skip(DAY_MS).await;
+        node.pass(DAY_MS).await;
     }
     assert_eq!(node.last_sent(CHAT).template.unwrap().name, "ask");
     node.write(CHAT, "ann", "yes?").await;
@@ -169,7 +169,7 @@ async fn stop_lasts_until_start() {
     let node = Fixture::start().await;
     let keyword = |text, consent| InboundMessage { consent: Some(consent), ..written("ann", text) };
     node.receive(CHAT, keyword("STOP", Consent::Withdrawn)).await;
-    node.skip(400 * DAY_MS).await;
+    node.pass(400 * DAY_MS).await;
     node.write(CHAT, "ann", "a question").await;
     node.reply("T1-1", "one").await;
     wait(1).await;
@@ -223,7 +223,7 @@ async fn early_report_and_a_bounce_after_four_weeks_reach_the_ticket() {
     node.reply("T1-1", "hi").await;
     wait(4).await;
     assert_eq!(node.states("T1-1"), [Delivery::Delivered]);
-    node.skip(29 * DAY_MS).await;
+    node.pass(29 * DAY_MS).await;
     node.deliver(CHAT, report(DeliveryStatus::Failed("gone".into()))).await;
     assert_eq!(node.states("T1-1"), [Delivery::Failed("gone".into())]);
 }

@@ -243,7 +243,7 @@ async fn mail_for_a_quarantined_conversation_is_kept_and_does_not_block_the_mail
 async fn erasure_drops_held_replies() {
     let node = Fixture::start().await;
     node.write(CHAT, "ann", "hello").await;
-    node.skip(2 * HOUR_MS).await;
+    node.pass(2 * HOUR_MS).await;
     node.reply("T1-1", "pending").await;
     wait(1).await;
     node.world.close("c1-1");
@@ -324,7 +324,7 @@ async fn phone_number_and_user_id_are_one_customer_in_either_order() {
         node.write(CHAT, first, "one").await;
         let both = InboundMessage { sender_alias: "DE.1".into(), ..written("+4930123456", "two") };
         node.receive(CHAT, both).await;
-        node.skip(2 * HOUR_MS).await;
+        node.pass(2 * HOUR_MS).await;
         node.write(CHAT, last, "three").await;
         assert_eq!(node.texts("c1-1"), ["one", "two", "three"]);
         node.reply("T1-1", "hi").await;
@@ -337,7 +337,7 @@ async fn phone_number_and_user_id_are_one_customer_in_either_order() {
 async fn spooled_message_opens_the_reply_window() {
     let node = Fixture::start().await;
     node.write(CHAT, "ann", "hello").await;
-    node.skip(2 * HOUR_MS).await;
+    node.pass(2 * HOUR_MS).await;
     let spooled = OpenRequest {
         account: CHAT.into(),
         customer: "ann".into(),
