@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use client::{BoxIo, ClientDeps};
 use platform::memory::{MemoryDisk, MemoryIndexes};
 use platform::real::{ProcessUsage, SystemClock, Tcp};
-use platform::{Compute, Env, Executor, Random, Tracer};
+use platform::{Compute, Env, Executor, Random, TimerClock, Tracer};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -125,5 +125,6 @@ fn env(handle: Handle, seed: u64) -> Env {
         indexes: Arc::new(MemoryIndexes),
         usage: Arc::new(ProcessUsage::current()),
         tracer: Tracer::default(),
+        timer_clock: TimerClock::default(),
     }
 }

@@ -142,7 +142,7 @@ async fn start_control(
     let start_context =
         GroupStartContext { env, dir: &storage.dir, wal: &storage.wal, host: &host };
     group_markers::prepare_group(start_context, group, ("the control group", false)).await?;
-    let (machine, state, routing_config) = control_machine();
+    let (machine, state, routing_config) = control_machine(env.timer_clock.clone());
     let spec = GroupSpec {
         group,
         name: CONTROL_NAME.into(),
@@ -798,6 +798,7 @@ fn spawn_site_monitor(
         proposer: proposer.clone(),
         forwarder: node_status.forwarder.clone(),
         observations: node_status.observations.clone(),
+        timer_clock: env.timer_clock.clone(),
     };
     let watching = sites.run(running.stop.token().clone());
     env.raft.spawn("sites", watching).detach();
@@ -855,6 +856,7 @@ fn spawn_control_watchers(
         cells: running.cells.clone(),
         control: control.state.clone(),
         forwarder,
+        timer_clock: env.timer_clock.clone(),
         is_moving_clients: Box::new(move || cluster.is_moving_clients()),
     };
     env.raft.spawn("leads", balancer.run(stop.clone())).detach();

@@ -1,7 +1,7 @@
 //! The wall clock abstraction.
 //!
-//! All code reads the wall clock through [`WallClock`]. Monotonic time always comes from
-//! `tokio::time`.
+//! All code reads the wall clock through [`WallClock`]. Monotonic time comes from `tokio::time`,
+//! directly or through [`TimerClock`](crate::TimerClock).
 
 use tokio::time::Instant;
 

@@ -24,6 +24,7 @@ mod preamble;
 mod random;
 mod supervise;
 mod throttle;
+mod timer_clock;
 pub mod trace;
 mod usage;
 mod watched;
@@ -48,6 +49,7 @@ pub use preamble::{ConnPurpose, PREAMBLE_BYTES, PreambleError};
 pub use random::Random;
 pub use supervise::supervise;
 pub use throttle::Throttle;
+pub use timer_clock::TimerClock;
 pub use trace::Tracer;
 pub use usage::ResourceUsage;
 pub use watched::changed;
@@ -58,6 +60,8 @@ pub use watched::changed;
 pub struct Env {
     /// The date and time, for display, calendars and stored deadlines. Durations come from `tokio::time`.
     pub clock: Arc<dyn WallClock>,
+    /// The monotonic clock of cell time and infrequent jobs.
+    pub timer_clock: TimerClock,
     /// The node's only random number generator.
     pub random: Random,
     /// The executor for consensus, log and peer tasks. Client load cannot starve it.

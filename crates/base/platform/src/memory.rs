@@ -24,7 +24,7 @@ pub use index::MemoryIndexes;
 pub use network::MemoryNetwork;
 pub use usage::ConstantUsage;
 
-use crate::{Compute, Env, Executor, Random, Tracer};
+use crate::{Compute, Env, Executor, Random, TimerClock, Tracer};
 
 /// Creates an environment for tests.
 ///
@@ -47,5 +47,6 @@ pub fn env(seed: u64) -> Env {
         indexes: Arc::new(MemoryIndexes),
         usage: Arc::new(ConstantUsage),
         tracer: Tracer::default(),
+        timer_clock: TimerClock::default(),
     }
 }

@@ -19,7 +19,7 @@ pub use tcp::Tcp;
 pub use usage::{ProcessUsage, raise_open_file_limit};
 
 use crate::index::IndexFactory;
-use crate::{Compute, Env, Executor, Random, Tracer, WallClock};
+use crate::{Compute, Env, Executor, Random, TimerClock, Tracer, WallClock};
 
 /// The number of reads of records that can wait for the disk at the same time.
 const DISK_READ_THREADS: usize = 8;
@@ -87,6 +87,7 @@ impl Env {
             indexes,
             usage: Arc::new(ProcessUsage::current()),
             tracer: Tracer::default(),
+            timer_clock: TimerClock::default(),
         };
         Ok(Production { env, raft, edge })
     }

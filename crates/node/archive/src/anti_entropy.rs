@@ -52,11 +52,11 @@ struct RepairBackoff {
 }
 
 impl RepairBackoff {
-    /// Returns the backoff to use after a failed attempt, given the previous one.
-    fn next(before: Option<&Self>) -> Self {
+    /// Returns the backoff to use after an attempt that failed at `now`, given the previous one.
+    fn next(before: Option<&Self>, now: Instant) -> Self {
         let doubled = before.map_or(RETRY_BACKOFF_MIN, |before| before.delay * 2);
         let delay = doubled.min(RETRY_BACKOFF_MAX);
-        Self { until: Instant::now() + delay, delay }
+        Self { until: now + delay, delay }
     }
 }
 
@@ -74,6 +74,10 @@ pub(super) enum RangeCheck {
 impl AntiEntropy {
     pub(crate) fn new(archive: CellArchive) -> Self {
         Self { archive, backoffs: BTreeMap::new(), lost_recheck_at: BTreeMap::new() }
+    }
+
+    fn now(&self) -> Instant {
+        self.archive.shared.node_archive.env.timer_clock.now()
     }
 
     /// Verifies the archived conversations and repairs them from peers until the node stops.
@@ -114,13 +118,13 @@ impl AntiEntropy {
     async fn repair_if_due(&mut self, range: &ArchivedRange) {
         let after = range.after.0;
         let before = self.backoffs.get(&after);
-        if before.is_some_and(|backoff| Instant::now() < backoff.until) {
+        if before.is_some_and(|backoff| self.now() < backoff.until) {
             return;
         }
         match self.verify_and_repair(range).await {
             true => drop(self.backoffs.remove(&after)),
             false => {
-                let backoff = RepairBackoff::next(self.backoffs.get(&after));
+                let backoff = RepairBackoff::next(self.backoffs.get(&after), self.now());
                 self.backoffs.insert(after, backoff);
             }
         }
@@ -129,7 +133,7 @@ impl AntiEntropy {
     /// Queries all members again for archived records in `range` that none of them could read
     /// before, if the recheck is due.
     async fn recheck_lost(&mut self, range: &ArchivedRange) {
-        let now = Instant::now();
+        let now = self.now();
         let due = self.lost_recheck_at.entry(range.after.0);
         let due = due.or_insert(now + LOST_RECHECK_INTERVAL);
         if now < *due {

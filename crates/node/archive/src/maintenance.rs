@@ -49,7 +49,7 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
     }
 
     fn new(node_archive: NodeArchive, cells: C) -> Self {
-        let now = Instant::now();
+        let now = node_archive.env.timer_clock.now();
         Self {
             node_archive,
             cells,
@@ -70,7 +70,7 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
     }
 
     async fn round(&mut self) {
-        let now = Instant::now();
+        let now = self.node_archive.env.timer_clock.now();
         if now >= self.prune_at {
             self.prune_at = now + PRUNE_INTERVAL;
             self.prune().await;

@@ -182,7 +182,7 @@ impl TestCell {
     pub(crate) async fn start_with(change: impl FnOnce(&mut RoutingConfig)) -> Self {
         let mut config = base_config();
         change(&mut config);
-        let (replica, view) = replica(CELL);
+        let (replica, view) = replica(CELL, platform::TimerClock::default());
         let leadership = Leadership { term: 1, leader: Some(1), is_self: true };
         let group = Arc::new(SingleReplicaGroup {
             replica: Mutex::new((replica, 0)),

@@ -8,11 +8,12 @@
 use std::time::Duration;
 
 use control_state::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
-use forward::{Forwarder, millis};
+use forward::Forwarder;
 use futures::future::join_all;
+use platform::TimerClock;
 use ports::{Group as _, TransferLeadershipError};
 use raft::{GroupHandle, RunningGroup};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use topology::ControlState;
 use topology::leadership::{FailbackDamper, next_leader, recommended_transfer};
@@ -38,6 +39,8 @@ pub struct LeaderBalancer {
     pub control: ControlStateWatch,
     /// Sends calls to group leaders and to other nodes.
     pub forwarder: Forwarder,
+    /// Measures the delay before a failback.
+    pub timer_clock: TimerClock,
     /// Returns true while a drain is still moving this node's clients to other nodes.
     pub is_moving_clients: Box<dyn Fn() -> bool + Send + Sync>,
 }
@@ -49,12 +52,12 @@ impl LeaderBalancer {
     }
 
     async fn balance_loop(&self) {
-        let started = Instant::now();
+        let started = self.timer_clock.now();
         let mut control = self.control.clone();
         let mut damper = FailbackDamper::default();
         loop {
             control.latest_and_mark_seen();
-            let now_ms = millis(started.elapsed());
+            let now_ms = self.timer_clock.since_ms(started);
             // The control group has no home site, because all sites use it equally.
             self.balance_group(
                 (CONTROL_GROUP, CONTROL_NAME, None),

@@ -427,7 +427,7 @@ impl CellHost {
 
     fn replica(&self, id: CellId) -> (CellReplica, ReplicaView) {
         let deps = &self.shared.deps;
-        let (replica, view) = actors::replica(id);
+        let (replica, view) = actors::replica(id, deps.env.timer_clock.clone());
         let replica = replica.with_tracer(deps.env.tracer.clone());
         (replica.with_routing_config(&deps.routing_config), view)
     }

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use control_state::ControlMachine;
-use forward::{Forwarder, millis};
+use forward::Forwarder;
 use futures::future::join_all;
+use platform::TimerClock;
 use ports::Group;
 use proto_api::v1 as api;
 use proto_api::v1::SiteView;
 use raft::GroupHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use topology::absence::{AbsenceTracker, unreachable_nodes};
 use topology::command::{DrainTarget, Resume};
@@ -47,6 +48,8 @@ pub struct SiteMonitor {
     pub forwarder: Forwarder,
     /// The measured round-trip times between sites.
     pub observations: PeerObservations,
+    /// Measures how long a node or a site has been absent or healthy.
+    pub timer_clock: TimerClock,
 }
 
 impl SiteMonitor {
@@ -56,7 +59,7 @@ impl SiteMonitor {
     }
 
     async fn watch(&self) {
-        let started = Instant::now();
+        let started = self.timer_clock.now();
         let mut leadership = self.group.leadership();
         let mut rtt_tracker = RttTracker::default();
         let (mut debouncer, mut failback) = (Debouncer::default(), FailbackTimer::default());
@@ -80,7 +83,7 @@ impl SiteMonitor {
                     )
                 }
             };
-            let now_ms = millis(started.elapsed());
+            let now_ms = self.timer_clock.since_ms(started);
             let now = self.proposer.now();
             for (site, state) in debouncer.due(&control, evaluated.as_ref(), now) {
                 self.declare_site(site, state).await;

@@ -8,11 +8,13 @@
 
 use actors::CellClock;
 use parking_lot::Mutex;
+use platform::TimerClock;
 use tokio::time::Instant;
 use types::ids::CellTime;
 
 /// Tracks the logical clock that timestamps control group entries, on one replica.
 pub(super) struct ControlClock {
+    timer_clock: TimerClock,
     started: Instant,
     state: Mutex<ControlClockState>,
 }
@@ -25,23 +27,21 @@ struct ControlClockState {
     anchored_term: Option<u64>,
 }
 
-impl Default for ControlClock {
-    fn default() -> Self {
-        Self { started: Instant::now(), state: Mutex::default() }
-    }
-}
-
 impl ControlClock {
+    pub(super) fn new(timer_clock: TimerClock) -> Self {
+        Self { started: timer_clock.now(), timer_clock, state: Mutex::default() }
+    }
+
     /// Records the term and timestamp of an entry that was applied locally.
     pub(super) fn observe_entry(&self, term: u64, at: CellTime) {
-        let mono_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let mono_ms = self.timer_clock.since_ms(self.started);
         self.state.lock().clock.observe(term, at, mono_ms);
     }
 
     /// Returns the timestamp for an entry proposed by the leader of `term`. The result is at least
     /// `now`, the state machine's current time.
     pub(super) fn stamp(&self, term: u64, now: CellTime) -> CellTime {
-        let mono_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let mono_ms = self.timer_clock.since_ms(self.started);
         let mut state = self.state.lock();
         if state.anchored_term != Some(term) {
             state.anchored_term = Some(term);
@@ -61,7 +61,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn time_advances_across_leader_changes_without_writes() {
-        let (first, second) = (ControlClock::default(), ControlClock::default());
+        let first = ControlClock::new(TimerClock::default());
+        let second = ControlClock::new(TimerClock::default());
         let written = first.stamp(1, CellTime(10_000));
         assert_eq!(written, CellTime(10_000));
         for replica in [&first, &second] {

@@ -10,6 +10,7 @@ mod machine;
 
 use std::sync::Arc;
 
+use platform::TimerClock;
 use records::Records;
 use tokio::sync::watch;
 use tokio::sync::watch::error::RecvError;
@@ -118,7 +119,7 @@ impl From<watch::Receiver<Arc<ControlState>>> for ControlStateWatch {
             states,
             records: watch::channel(Records::default()).1,
             record_revisions: watch::channel(0).1,
-            clock: Arc::default(),
+            clock: Arc::new(ControlClock::new(TimerClock::default())),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use platform::TimerClock;
 use ports::{LogPosition, RestoreError, SnapshotView, StateMachine};
 use records::Records;
 use tokio::sync::watch;
@@ -31,11 +32,13 @@ pub struct ControlMachine {
 }
 
 /// Creates an empty control state machine, with watches on its state and on the active routing
-/// configuration.
-pub fn control_machine() -> (ControlMachine, ControlStateWatch, RoutingConfigWatch) {
+/// configuration. Control time follows `timer_clock`.
+pub fn control_machine(
+    timer_clock: TimerClock,
+) -> (ControlMachine, ControlStateWatch, RoutingConfigWatch) {
     let (state, states) = watch::channel(Arc::default());
     let (routing_config, config_watch) = watch::channel(None);
-    let clock = Arc::<ControlClock>::default();
+    let clock = Arc::new(ControlClock::new(timer_clock));
     let (records, record_watch) = watch::channel(Records::default());
     let (record_revision, record_revisions) = watch::channel(0);
     let states = ControlStateWatch {
@@ -149,7 +152,7 @@ mod tests {
 
     #[test]
     fn record_write_survives_a_snapshot_and_does_not_republish_the_topology() {
-        let (mut machine, states, _configs) = control_machine();
+        let (mut machine, states, _configs) = control_machine(TimerClock::default());
         let key = records::Key::new("user", "ann");
         let txn = records::Txn {
             puts: vec![records::Record::new(key.clone(), vec![1])],
@@ -169,14 +172,14 @@ mod tests {
 
         let mut view = machine.freeze();
         let chunks = std::iter::from_fn(|| view.next_chunk().map(Bytes::from));
-        let (mut other, restored, _configs) = control_machine();
+        let (mut other, restored, _configs) = control_machine(TimerClock::default());
         other.restore(chunks.collect(), None).unwrap();
         assert_eq!(restored.records(), states.records());
     }
 
     #[test]
     fn replica_halts_with_upgrade_advice_on_command_from_newer_release() {
-        let (mut machine, _states, _configs) = control_machine();
+        let (mut machine, _states, _configs) = control_machine(TimerClock::default());
         // Encodes only the format and a state machine version. A command that this release does not
         // know decodes as absent.
         let newer = [8, 1, 32, NEWEST_VERSION.0 as u8 + 1];

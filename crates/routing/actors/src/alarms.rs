@@ -221,11 +221,11 @@ mod tests {
     #[test]
     fn only_the_leader_reports_an_alarm() {
         let cell = CellId(1);
-        let (mut leader, its_view) = replica(cell);
+        let (mut leader, its_view) = replica(cell, platform::TimerClock::default());
         its_view.shared.alarms.set_leader_term(3);
         apply_leader_changes(&mut leader);
         assert_eq!(counted(&its_view), [("leader_unstable", 1)]);
-        let (mut follower, its_view) = replica(cell);
+        let (mut follower, its_view) = replica(cell, platform::TimerClock::default());
         its_view.shared.alarms.set_leader_term(2);
         apply_leader_changes(&mut follower);
         assert!(counted(&its_view).is_empty());

@@ -117,7 +117,7 @@ impl CellCore {
             true => types::ids::CellTime(
                 self.env.clock.now_ms().saturating_sub(MUTANT_WALL_CLOCK_EPOCH_MS),
             ),
-            false => shared.clock.lock().stamp(shared.mono_ms()),
+            false => shared.clock.lock().stamp(shared.timer_ms()),
         };
         let entry = Entry { at, wall_ms: self.env.clock.now_ms(), command, txn };
         Bytes::from(match trace {

@@ -19,7 +19,7 @@ use mutants::{MutantState, mutant};
 use parking_lot::Mutex;
 use platform::YieldingRwLock;
 use platform::trace::TraceContext;
-use platform::{Opaque, Tracer};
+use platform::{Opaque, TimerClock, Tracer};
 use ports::{
     DiskRecords, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,
     SnapshotView, StateMachine,
@@ -72,6 +72,9 @@ pub(crate) struct ReplicaShared {
     /// replicas. Their senders retry them, and a retry would halt every replica again unless it is
     /// refused.
     skipped_commands: Mutex<VecDeque<(LogIndex, Command)>>,
+    timer_clock: TimerClock,
+    /// When the replica started, by `timer_clock`.
+    timer_started: Instant,
     started: Instant,
 }
 
@@ -99,7 +102,12 @@ impl ReplicaShared {
             .send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
 
-    /// Returns this node's monotonic time in milliseconds.
+    /// Returns the monotonic time from which [`CellClock`] derives cell time, in milliseconds.
+    pub(crate) fn timer_ms(&self) -> u64 {
+        self.timer_clock.since_ms(self.timer_started)
+    }
+
+    /// Returns this node's monotonic time in milliseconds, for heartbeats and rate limits.
     pub(crate) fn mono_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -170,7 +178,7 @@ impl ReplicaView {
     /// Returns the last checkpoint (the hashes that a majority of replicas agreed on) and its age
     /// in milliseconds of cell time.
     pub fn checkpoint(&self) -> Option<(Checkpoint, u64)> {
-        let now = self.shared.clock.lock().stamp(self.shared.mono_ms());
+        let now = self.shared.clock.lock().stamp(self.shared.timer_ms());
         let last = self.with(|cell, _| cell.state().meta().checkpoint)?;
         Some((last, now.since_ms(last.at)))
     }
@@ -235,7 +243,7 @@ impl ReplicaView {
     /// Like `now`, but for a caller that already holds the state.
     pub fn now_with_state(&self, cell: &Cell) -> CellTime {
         let clock = *self.shared.clock.lock();
-        cell.now().max(clock.stamp(self.shared.mono_ms()))
+        cell.now().max(clock.stamp(self.shared.timer_ms()))
     }
 
     /// Returns the mailbox depth statistics of this cell's actors.
@@ -265,8 +273,8 @@ fn nonblocking(mut cell: Cell) -> Cell {
     cell
 }
 
-/// Creates an empty replica of a cell and a view for reading it.
-pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
+/// Creates an empty replica of a cell and a view for reading it. Cell time follows `timer_clock`.
+pub fn replica(cell: CellId, timer_clock: TimerClock) -> (CellReplica, ReplicaView) {
     let shared = Arc::new(ReplicaShared {
         cell: YieldingRwLock::new(nonblocking(Cell::new(cell))),
         applied: watch::Sender::new(0),
@@ -280,6 +288,8 @@ pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
         opens_shed: AtomicU64::new(0),
         state_hashes: Mutex::default(),
         skipped_commands: Mutex::default(),
+        timer_started: timer_clock.now(),
+        timer_clock,
         started: Instant::now(),
     });
     (
@@ -373,9 +383,9 @@ impl StateMachine for CellReplica {
         if let Command::Checkpoint(mark) = &entry.command {
             self.verify_checkpoint(mark);
         }
-        self.shared.clock.lock().observe(at.term, entry.at, self.shared.mono_ms());
+        self.shared.clock.lock().observe(at.term, entry.at, self.shared.timer_ms());
         if mutant!(LocalClockInApply) {
-            entry.at = self.shared.clock.lock().stamp(self.shared.mono_ms());
+            entry.at = self.shared.clock.lock().stamp(self.shared.timer_ms());
         }
         if mutant!(ReadNodeInApply)
             && let Command::CustomerPresence(presence) = &mut entry.command
@@ -589,7 +599,7 @@ mod tests {
             command: Command::SendBatch(vec![send("a"), send("b")]),
             txn: None,
         };
-        let (mut replica, view) = replica(CellId(1));
+        let (mut replica, view) = replica(CellId(1), TimerClock::default());
         let at = LogPosition { index: 9, term: 1 };
         replica.on_skipped(at, &codec::cell::encode_entry(&entry));
         let skipped = |id| view.shared.skipped_commands(&Command::Send(send(id)));

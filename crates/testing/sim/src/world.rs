@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::memory::{ConstantUsage, MemoryDisk, MemoryIndexes};
-use platform::{Compute, Env, Executor, Random, Tracer};
+use platform::{Compute, Env, Executor, Random, TimerClock, Tracer};
 use tokio::runtime::Runtime;
 
 pub use clock::{BEGIN_MS, SimClock};
@@ -175,6 +175,7 @@ impl World {
             indexes: Arc::new(MemoryIndexes),
             usage: Arc::new(ConstantUsage),
             tracer: Tracer::default(),
+            timer_clock: TimerClock::default(),
         };
         let env = env.with_span(&at.span);
         env.edge.clone().spawn("process", process(env)).detach();

@@ -108,7 +108,7 @@ impl CellFixture {
         archives: actors::Archives,
         change: impl FnOnce(&mut RoutingConfig),
     ) -> Self {
-        let (replica, view) = actors::replica(CellId(1));
+        let (replica, view) = actors::replica(CellId(1), platform::TimerClock::default());
         let group = Arc::new(LocalGroup::new(replica));
         disk(&group);
         let mut config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)

@@ -197,7 +197,7 @@ impl Checkpointer {
             return;
         }
         let shared = &deps.core.view.shared;
-        let now = shared.clock.lock().stamp(shared.mono_ms());
+        let now = shared.clock.lock().stamp(shared.timer_ms());
         let progress = deps.core.view.with(|cell, applied| CheckpointProgress {
             applied,
             last: cell.state().meta().checkpoint,

@@ -242,7 +242,7 @@ impl<'a> LeaderTerm<'a> {
         let view = &self.deps.core.view;
         let shared = &view.shared;
         let (now, applied) = view.with(|cell, applied| (cell.now(), applied.0));
-        shared.clock.lock().become_leader(now, shared.mono_ms());
+        shared.clock.lock().become_leader(now, shared.timer_ms());
         let after_restart_of_all =
             !contact.has_seen_leader(applied) && is_clock_checked(&self.deps.core.env).await;
         let barrier = Barrier::NewTerm { after_restart_of_all };
@@ -256,7 +256,7 @@ impl<'a> LeaderTerm<'a> {
         // After a restart of all voters, the barrier advances cell time by the wall clock, so
         // anchor the clock again.
         let now = view.with(|cell, _| cell.now());
-        shared.clock.lock().become_leader(now, shared.mono_ms());
+        shared.clock.lock().become_leader(now, shared.timer_ms());
         self.start_serving();
         true
     }
@@ -316,7 +316,7 @@ impl<'a> LeaderTerm<'a> {
                 // The last entry is the latest time at which the previous leader is known to have
                 // been alive.
                 let last = core.view.with(|cell, _| cell.now());
-                let now = shared.clock.lock().stamp(shared.mono_ms());
+                let now = shared.clock.lock().stamp(shared.timer_ms());
                 LeaderStarted {
                     wall_ms,
                     without_leader_ms: now.since_ms(last),
@@ -378,7 +378,7 @@ impl<'a> LeaderTerm<'a> {
         config_watch: &mut watch::Receiver<Option<VersionedRoutingConfig>>,
     ) -> LeaderInputs {
         let shared = &self.deps.core.view.shared;
-        let now = shared.clock.lock().stamp(shared.mono_ms());
+        let now = shared.clock.lock().stamp(shared.timer_ms());
         let latest_config = config_watch
             .borrow_and_update()
             .as_ref()
@@ -566,7 +566,7 @@ impl<'a> LeaderTerm<'a> {
         let lost =
             self.unreachable_agents(core.view.with(|cell, _| event_targets::agent_sites(cell)));
         let now_ms = core.view.shared.mono_ms();
-        let now = core.view.shared.clock.lock().stamp(now_ms);
+        let now = core.view.shared.clock.lock().stamp(core.view.shared.timer_ms());
         let changes = core.view.with(|cell, _| {
             let sessions = event_targets::sessions(cell, &lost, now);
             let lost_ms =

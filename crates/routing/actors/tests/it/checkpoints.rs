@@ -86,7 +86,7 @@ struct TestLeader {
 impl TestLeader {
     /// Starts the leader of a group with three voters.
     async fn new() -> Self {
-        let (mut replica, view) = actors::replica(CELL);
+        let (mut replica, view) = actors::replica(CELL, platform::TimerClock::default());
         replica.set_log_chain(Arc::new(FakeLogChain));
         let group = Arc::new(LocalGroup::new(replica));
         let voters = Arc::new(FakeVoters { view: view.clone(), overrides: Mutex::default() });
@@ -166,7 +166,7 @@ fn entry(command: Command) -> Vec<u8> {
 
 /// Returns a replica that has applied two entries, its view and its hashes.
 fn replica() -> (CellReplica, ReplicaView, ChainHashes) {
-    let (mut replica, view) = actors::replica(CELL);
+    let (mut replica, view) = actors::replica(CELL, platform::TimerClock::default());
     replica.set_log_chain(Arc::new(FakeLogChain));
     for (index, command) in (1..).zip([Command::tick(), Command::MatchMore]) {
         let applied = replica.apply(LogPosition { index, term: 1 }, &entry(command));
@@ -236,7 +236,7 @@ fn restored_replica_verifies_checkpoint_at_snapshot_index() {
     let mut frozen = replica.freeze();
     let chunks: Vec<Bytes> = std::iter::from_fn(|| frozen.next_chunk()).map(Bytes::from).collect();
     for machine in [mark.machine, Digest([5; 16])] {
-        let (mut restored, _view) = actors::replica(CELL);
+        let (mut restored, _view) = actors::replica(CELL, platform::TimerClock::default());
         restored.restore(chunks.clone(), None).unwrap();
         let stop = apply_checkpoint(&mut restored, ChainHashes { machine, ..mark });
         assert_eq!(stop.is_some(), machine != mark.machine);
