@@ -21,6 +21,7 @@ use crate::late_site::{
     cell_of, four_site_config, join_site_on, open, open_in_other_cell, pause_city,
 };
 use crate::recover::start_node;
+use crate::time::fast_forward_in_stages;
 
 /// Returns an environment with its own disk, as on a separate machine.
 fn machine(env: &Env) -> Env {
@@ -129,7 +130,7 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     for node in [&gru, &iad, sha] {
         assert_conversation_lost(&env, node, &gone.conversation_id).await;
     }
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    fast_forward_in_stages(&env, WAIT, 4).await;
     let new = &cell_with_home(sha, "gru");
     let status = status_until(&env, sha, |status| has_group(status, new)).await;
     assert!(!has_group(&status, "c4"));

@@ -67,8 +67,8 @@ async fn repeated_filter_overrides_share_one_expiry_task() {
     }
     // Allow some slack for the short-lived tasks that serve the calls.
     assert!(tasks() < before + 50, "{} tasks, up from {before}", tasks());
-    operator.set_log_level(filter("warn", 60)).await.unwrap();
-    sleep(Duration::from_secs(61)).await;
+    operator.set_log_level(filter("warn", 2)).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
     assert_eq!(logs.levels.status().remaining, None);
     dev.shutdown().await;
 }

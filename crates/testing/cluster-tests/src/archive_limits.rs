@@ -19,6 +19,7 @@ use types::ids::ConversationId;
 
 use crate::archiving::{SEAL_WAIT, archives, evicted, message, send_and_close, until_complete};
 use crate::conversations::{client_of, open_conversation, slow_heartbeat_options, wait_ready};
+use crate::time::fast_forward;
 
 /// Time to wait until the next pruning pass has run.
 pub(crate) const PRUNE_WAIT: Duration = Duration::from_secs(601);
@@ -49,14 +50,16 @@ pub(crate) async fn two_days_with(
     let dev = dev_with(env.clone(), options, archive).await.unwrap();
     wait_ready(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
+    // Puts the second eviction midway between two pruning passes, so that nothing is pruned yet.
+    fast_forward(&env, PRUNE_WAIT / 2).await;
     let mut ids = Vec::new();
     for text in ["old", "new"] {
         let id = open_conversation(&client).await;
         send_and_close(&client, &message(&id, text, text)).await;
-        sleep(SEAL_WAIT).await;
+        fast_forward(&env, SEAL_WAIT).await;
         ids.push(evicted(&dev, &id).await);
         clock.advance_ms(86_400_000);
-        sleep(CLOCK_WAIT).await;
+        fast_forward(&env, CLOCK_WAIT).await;
     }
     (env, dev, [ids[0], ids[1]])
 }
@@ -69,7 +72,7 @@ async fn found(client: &Client) -> Vec<ConversationId> {
 
 #[tokio::test(start_paused = true)]
 async fn range_dropped_during_repair_is_not_fetched_again() {
-    let (_, dev, ids) = two_days(62).await;
+    let (env, dev, ids) = two_days(62).await;
     let archives = archives(&dev);
     let (ours, peer) = (&archives[0], &archives[1]);
     let get = async |archive: &CellArchive| {
@@ -80,7 +83,7 @@ async fn range_dropped_during_repair_is_not_fetched_again() {
     assert!(range.upto < ours.archive_record().upto, "a newer range should exist");
     let lost = peer.shared.node_archive.store.get(1, ids[0].index.0).await.unwrap();
     let lost = lost.expect("the record should not be dropped yet");
-    sleep(PRUNE_WAIT).await;
+    fast_forward(&env, PRUNE_WAIT).await;
     for archive in &archives {
         assert_eq!(get(archive).await, None);
         assert!(!archive.retains(&range), "the whole range should be dropped");
@@ -97,7 +100,7 @@ async fn range_dropped_during_repair_is_not_fetched_again() {
     assert_eq!(get(ours).await, None);
     ours.invalidate();
     until_complete(ours).await;
-    sleep(PRUNE_WAIT).await;
+    fast_forward(&env, PRUNE_WAIT).await;
     assert_eq!(get(ours).await, None);
     dev.shutdown().await;
 }
@@ -133,7 +136,7 @@ async fn transcript_that_is_archived_late_expires_by_the_day_of_its_end() {
     let id = open_conversation(&client).await;
     send_and_close(&client, &message(&id, "1", "late")).await;
     clock.advance_ms(3 * 86_400_000);
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     let id = evicted(&dev, &id).await;
     assert_eq!(found(&client).await, [id]);
     let settings = Some(RetentionSettings { transcript_days: 1, ..Default::default() });

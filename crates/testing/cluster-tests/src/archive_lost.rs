@@ -10,17 +10,19 @@ use platform::{Env, memory};
 use ports::{Archive as _, ArchiveError, ArchiveFilter, ArchiveQuery};
 use server::dev::{DevCluster, DevOptions};
 use storage::archive::ArchiveRecord;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use types::ids::ConversationId;
 
 use crate::archive_repair::{query_for_ann, record, sealed_conversation};
 use crate::archiving::{
-    Block, archives, at, close_at_intervals, damage, evicted, segments, until_complete,
+    Block, CLOSE_INTERVAL, archives, at, close_at_intervals, damage, evicted, segments,
+    until_complete,
 };
 use crate::conversations::{WAIT, client_of, formed_with, slow_heartbeat_options, texts};
-use crate::dev_cluster::{join_second_node, status_until};
+use crate::dev_cluster::{STATUS_WAIT, join_second_node, status_until, status_within};
 use crate::membership::{remove, voters};
 use crate::stubs::Stubs;
+use crate::time::{fast_forward, fast_forward_in_stages};
 
 /// Time after which a node searches its peers for lost records again.
 const LOST_RETRY_INTERVAL: Duration = Duration::from_secs(700);
@@ -51,7 +53,10 @@ async fn archived_cluster_with(seed: u64, options: DevOptions) -> ArchivedCluste
     let client = client_of(&env, &dev.api_addresses());
     let mut ids = Vec::new();
     let mut ends: [Vec<u64>; 3] = Default::default();
-    for id in close_at_intervals(&client, ["x", "y", "z"]).await {
+    for id in close_at_intervals(&env, &client, ["x", "y", "z"]).await {
+        if !ids.is_empty() {
+            fast_forward(&env, CLOSE_INTERVAL).await;
+        }
         ids.push(evicted(&dev, &id).await);
         for (site, archive) in archives(&dev).iter().enumerate() {
             until_complete(archive).await;
@@ -143,7 +148,7 @@ async fn record_corrupt_on_every_node_is_reported_lost_and_others_are_served() {
     is_reported(&three).await;
     // Later conversations are still archived and found.
     let client = client_of(&three.env, &three.dev.api_addresses());
-    let next = evicted(&three.dev, &sealed_conversation(&client, "next").await).await;
+    let next = evicted(&three.dev, &sealed_conversation(&three.env, &client, "next").await).await;
     for archive in &all {
         until_complete(archive).await;
         assert!(record(archive, next).await.is_some());
@@ -151,7 +156,7 @@ async fn record_corrupt_on_every_node_is_reported_lost_and_others_are_served() {
     // Restore the lost record on one node, as if from an older copy of its archive.
     let store = &all[2].shared.node_archive.store;
     store.append(vec![y.clone()]).await.unwrap();
-    sleep(LOST_RETRY_INTERVAL).await;
+    fast_forward(&three.env, LOST_RETRY_INTERVAL).await;
     for archive in &all {
         three.assert_complete(archive).await;
     }
@@ -217,12 +222,17 @@ async fn record_is_not_declared_lost_until_every_member_responds() {
     three.dev.nodes()[2].shutdown().await;
     let ours = &all[0];
     ours.invalidate();
-    let settled = timeout(LOST_RETRY_INTERVAL, async {
+    let settled = async {
         while !ours.is_complete() {
             sleep(Duration::from_secs(1)).await;
         }
-    });
-    assert!(settled.await.is_err(), "the third node may still have the record");
+    };
+    // Each stage is longer than the backoff after a failed repair.
+    tokio::select! {
+        biased;
+        () = settled => panic!("the third node may still have the record"),
+        () = fast_forward_in_stages(&three.env, LOST_RETRY_INTERVAL, 16) => {}
+    }
     let read = ours.conversation(1, three.records[1].conversation).await;
     assert!(matches!(read, Err(ArchiveError::Unreachable { .. })), "{read:?}");
     three.dev.shutdown().await;
@@ -255,10 +265,10 @@ async fn dead_node_with_only_copy_keeps_its_vote_until_removed() {
     let request = remove(&mut operator);
     operator.cluster.remove_node(request).await.unwrap();
     // A failed range repair is retried after a delay.
-    sleep(2 * WAIT).await;
+    status_within(&three.env, near, 2 * WAIT + STATUS_WAIT, names).await;
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
-    let after = status_until(&three.env, near, votes).await;
+    let after = status_within(&three.env, near, WAIT, votes).await;
     assert!(
         names(&after),
         "the record that only the removed node had must be reported: {:?}",

@@ -3,7 +3,6 @@
 use archive::CellArchive;
 use customers::v1::{EraseCustomerRequest, GetCustomerRequest};
 use platform::memory;
-use tokio::time::sleep;
 use types::ids::ConversationId;
 
 use crate::archive_repair::record;
@@ -12,6 +11,7 @@ use crate::channel_failover::until;
 use crate::conversations::{
     client_of, formed_with, open_conversation_as, resolve, slow_heartbeat_options,
 };
+use crate::time::fast_forward;
 
 async fn until_purged(archive: &CellArchive, erased: &[ConversationId]) {
     let is_purged = async || {
@@ -35,7 +35,7 @@ async fn erased_conversations_leave_every_archive_and_repair_does_not_bring_them
     let bob = open_conversation_as(&client, "bob").await;
     resolve(&client, &ann).await;
     resolve(&client, &bob).await;
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     let ann = evicted(&dev, &ann).await;
     let bob = evicted(&dev, &bob).await;
     let all = archives(&dev);

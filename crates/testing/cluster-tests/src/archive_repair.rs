@@ -8,7 +8,8 @@ use archive::CellArchive;
 use bytes::Bytes;
 use client::Client;
 use client::api::OpenRequest;
-use platform::memory;
+use futures::future::join;
+use platform::{Env, memory};
 use ports::{Archive as _, ArchiveError, ArchiveFilter, ArchiveQuery};
 use proto_api::rpc::decode_response;
 use proto_internal::raft::v1::{ArchiveDigestRequest, ArchiveDigestResponse, ForwardCall};
@@ -18,19 +19,20 @@ use tokio::time::{Instant, sleep, timeout};
 use types::ids::{AccountId, ConversationId, CustomerKey};
 
 use crate::archiving::{
-    Block, SEAL_WAIT, archives, at, close_at_intervals, damage, evicted, is_in_state, message,
-    send_and_close, until_complete,
+    Block, CLOSE_INTERVAL, SEAL_WAIT, archives, at, close_at_intervals, damage, evicted,
+    is_in_state, message, send_and_close, until_complete,
 };
 use crate::conversations::{
     WAIT, addresses_leader_last, client_of, formed_with, open_conversation, slow_heartbeat_options,
     texts,
 };
-use crate::divergence::{cell, halted, wait_for_hash_chain};
+use crate::divergence::{CHECKPOINT_INTERVAL, cell, halted, wait_for_hash_chain};
+use crate::time::{fast_forward, fast_forward_in_stages};
 
 /// Creates a conversation whose last message is `text`, closes it and waits until it is sealed
 /// (immutable and ready to archive). Returns its ID.
-pub(crate) async fn sealed_conversation(client: &Client, text: &str) -> String {
-    close_at_intervals(client, [text]).await.remove(0)
+pub(crate) async fn sealed_conversation(env: &Env, client: &Client, text: &str) -> String {
+    close_at_intervals(env, client, [text]).await.remove(0)
 }
 
 pub(crate) async fn record(archive: &CellArchive, id: ConversationId) -> Option<ArchiveRecord> {
@@ -71,7 +73,8 @@ async fn divergent_peer_supplies_valid_records_and_does_not_block_eviction() {
     let env = memory::env(51);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    let ids = close_at_intervals(&client, ["x", "y"]).await;
+    let ids = close_at_intervals(&env, &client, ["x", "y"]).await;
+    fast_forward(&env, CLOSE_INTERVAL).await;
     let (x, y) = (evicted(&dev, &ids[0]).await, evicted(&dev, &ids[1]).await);
     let (ours, others) = leader_first(&dev).await;
     let good = record(&ours, x).await.expect("the conversation is archived");
@@ -85,7 +88,7 @@ async fn divergent_peer_supplies_valid_records_and_does_not_block_eviction() {
     assert_eq!(record(&ours, x).await, Some(good), "our valid copy must be kept");
     assert_eq!(record(&ours, y).await, Some(lost));
     assert_eq!(record(&others[0], x).await, divergent, "the peer has not checked its own copy");
-    evicted(&dev, &sealed_conversation(&client, "z").await).await;
+    evicted(&dev, &sealed_conversation(&env, &client, "z").await).await;
     until_complete(&ours).await;
     dev.shutdown().await;
 }
@@ -96,14 +99,15 @@ async fn not_found_from_halted_replica_is_not_trusted() {
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     wait_for_hash_chain(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
-    evicted(&dev, &sealed_conversation(&client, "early").await).await;
+    evicted(&dev, &sealed_conversation(&env, &client, "early").await).await;
     let (_, leader) = addresses_leader_last(&dev).await;
     // Choose the peer that is queried first.
     let divergent = (0..3).find(|at| *at != leader).unwrap();
     cell(&dev, divergent).view.corrupt_state_hash(1);
     open_conversation(&client).await;
+    fast_forward(&env, CHECKPOINT_INTERVAL).await;
     halted(&dev, divergent).await;
-    let id = sealed_conversation(&client_of(&env, &dev.api_addresses()), "late").await;
+    let id = sealed_conversation(&env, &client_of(&env, &dev.api_addresses()), "late").await;
     let ours = archives(&dev).remove(leader);
     let late: ConversationId = id.parse().unwrap();
     let gone = async {
@@ -123,7 +127,7 @@ async fn unknown_conversation_is_not_found_immediately_during_eviction() {
     let env = memory::env(53);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    let ids = close_at_intervals(&client, ["1", "2", "3", "4", "5", "6"]).await;
+    let ids = close_at_intervals(&env, &client, ["1", "2", "3", "4", "5", "6"]).await;
     evicted(&dev, &ids[0]).await;
     let (ours, _) = leader_first(&dev).await;
     until_complete(&ours).await;
@@ -136,8 +140,8 @@ async fn unknown_conversation_is_not_found_immediately_during_eviction() {
             }
             ours.conversation(1, 2).await
         };
-        let found = timeout(2 * WAIT, watch).await.expect("a conversation is evicted");
-        assert_eq!(found, Ok(None));
+        let (found, ()) = join(timeout(WAIT, watch), fast_forward(&env, CLOSE_INTERVAL)).await;
+        assert_eq!(found.expect("a conversation is evicted"), Ok(None));
     }
     dev.shutdown().await;
 }
@@ -149,7 +153,7 @@ async fn failed_archive_on_leader_does_not_block_eviction() {
     let client = client_of(&env, &dev.api_addresses());
     let (ours, _) = leader_first(&dev).await;
     ours.shared.node_archive.store.close().await;
-    let id = sealed_conversation(&client, "bye").await;
+    let id = sealed_conversation(&env, &client, "bye").await;
     evicted(&dev, &id).await;
     for node in 0..3 {
         let read = texts(&at(&env, &dev, node), &id).await;
@@ -163,7 +167,7 @@ async fn unsealed_records_are_discarded_before_range_is_evicted() {
     let env = memory::env(55);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    evicted(&dev, &sealed_conversation(&client, "first").await).await;
+    evicted(&dev, &sealed_conversation(&env, &client, "first").await).await;
     for archive in archives(&dev) {
         let divergent = ArchiveRecord {
             cell: 1,
@@ -177,7 +181,7 @@ async fn unsealed_records_are_discarded_before_range_is_evicted() {
         };
         archive.shared.node_archive.store.append(vec![divergent]).await.unwrap();
     }
-    evicted(&dev, &sealed_conversation(&client, "second").await).await;
+    evicted(&dev, &sealed_conversation(&env, &client, "second").await).await;
     for archive in archives(&dev) {
         until_complete(&archive).await;
         assert_eq!(archive.shared.node_archive.store.get(1, 3).await, Ok(None));
@@ -190,7 +194,7 @@ async fn unresponsive_peer_does_not_delay_read_from_another_peer() {
     let env = memory::env(60);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    let x = evicted(&dev, &sealed_conversation(&client, "x").await).await;
+    let x = evicted(&dev, &sealed_conversation(&env, &client, "x").await).await;
     let (_, leader) = addresses_leader_last(&dev).await;
     let all = archives(&dev);
     for archive in &all {
@@ -229,7 +233,7 @@ async fn search_on_incomplete_archive_is_answered_by_peer_or_refused() {
     let env = memory::env(57);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    let x = evicted(&dev, &sealed_conversation(&client, "x").await).await;
+    let x = evicted(&dev, &sealed_conversation(&env, &client, "x").await).await;
     let (ours, others) = leader_first(&dev).await;
     let whole_page = ours.find(1, query_for_ann()).await.unwrap();
     assert_eq!(whole_page.records.len(), 1);
@@ -260,7 +264,7 @@ async fn retried_open_returns_original_archived_conversation() {
     };
     let first = client.customer().open(open("first")).await.unwrap();
     send_and_close(&client, &message(&first.conversation_id, "bye", "bye")).await;
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     evicted(&dev, &first.conversation_id).await;
     let second = client.customer().open(open("second")).await.unwrap();
     assert_ne!(second.conversation_id, first.conversation_id);
@@ -276,7 +280,7 @@ async fn mismatched_archive_holds_request_changes_nothing() {
     let env = memory::env(56);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    let x = evicted(&dev, &sealed_conversation(&client, "x").await).await;
+    let x = evicted(&dev, &sealed_conversation(&env, &client, "x").await).await;
     let (ours, _) = leader_first(&dev).await;
     let before = record(&ours, x).await;
     let request = ArchiveDigestRequest {
@@ -288,7 +292,7 @@ async fn mismatched_archive_holds_request_changes_nothing() {
     let response = archive::HANDLERS.call(&ours, &ForwardCall::new(&request)).await;
     let response: ArchiveDigestResponse = decode_response(response).expect("a digest");
     assert!(!response.written);
-    sleep(WAIT).await;
+    fast_forward_in_stages(&env, WAIT, 4).await;
     assert_eq!(record(&ours, x).await, before);
     assert!(ours.is_complete());
     dev.shutdown().await;
@@ -299,8 +303,9 @@ async fn page_corrupt_on_every_node_merges_all_readable_records() {
     let env = memory::env(61);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
-    for id in close_at_intervals(&client, ["x", "y", "z"]).await {
+    for id in close_at_intervals(&env, &client, ["x", "y", "z"]).await {
         evicted(&dev, &id).await;
+        fast_forward(&env, CLOSE_INTERVAL).await;
     }
     let archives = archives(&dev);
     for archive in &archives {

@@ -11,23 +11,25 @@ use client::api::{
 use client::{Client, ConversationEvent};
 use platform::{DiskFile, Env, memory};
 use server::dev::DevCluster;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 use types::ids::{CellId, ConversationId};
 
 use crate::conversations::{
-    WAIT, client_of, formed_with, open_conversation, resolve, slow_heartbeat_options, texts,
+    WAIT, client_of, formed, formed_with, open_conversation, resolve, slow_heartbeat_options, texts,
 };
+use crate::time::fast_forward;
 
 /// Time until a closed conversation becomes immutable (ten minutes), plus a margin for archiving
 /// it.
 pub(crate) const SEAL_WAIT: Duration = Duration::from_secs(660);
 
+pub(crate) fn archive_of(node: &server::Node) -> CellArchive {
+    let cell = node.cells().get(CellId(1)).expect("the node has a replica of the cell");
+    cell.archive.clone()
+}
+
 pub(crate) fn archives(dev: &DevCluster) -> Vec<CellArchive> {
-    let of = |node: &server::Node| {
-        let cell = node.cells().get(CellId(1)).expect("the node has a replica of the cell");
-        cell.archive.clone()
-    };
-    dev.nodes().iter().map(of).collect()
+    dev.nodes().iter().map(archive_of).collect()
 }
 
 pub(crate) fn is_in_state(archive: &CellArchive, id: ConversationId) -> bool {
@@ -36,23 +38,26 @@ pub(crate) fn is_in_state(archive: &CellArchive, id: ConversationId) -> bool {
 }
 
 /// Interval between closing conversations, so that they are evicted one at a time.
-const CLOSE_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const CLOSE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Closes one conversation per text at intervals, then waits until the first is due for eviction.
-/// Returns their IDs.
+/// Closes one conversation per text at intervals, and returns their IDs half an interval after the
+/// first is sealed. After each further [`CLOSE_INTERVAL`], one more is sealed.
 pub(crate) async fn close_at_intervals<const N: usize>(
+    env: &Env,
     client: &Client,
     texts: [&str; N],
 ) -> Vec<String> {
-    let begun = Instant::now();
+    let end = env.timer_clock.now() + SEAL_WAIT - CLOSE_INTERVAL / 2;
     let mut ids = Vec::new();
     for text in texts {
+        if !ids.is_empty() {
+            fast_forward(env, CLOSE_INTERVAL).await;
+        }
         let id = open_conversation(client).await;
         send_and_close(client, &message(&id, text, text)).await;
         ids.push(id);
-        sleep(CLOSE_INTERVAL).await;
     }
-    sleep_until(begun + SEAL_WAIT).await;
+    fast_forward(env, end - env.timer_clock.now()).await;
     ids
 }
 
@@ -112,10 +117,11 @@ async fn open_as_ann(client: &Client) -> String {
     opened.conversation_id
 }
 
+/// This test skips no time and uses the default settings, unlike the other tests of the archive.
 #[tokio::test(start_paused = true)]
 async fn archived_conversation_is_readable_searchable_and_repairable() {
     let env = memory::env(41);
-    let dev = formed_with(&env, slow_heartbeat_options()).await;
+    let dev = formed(&env, false).await;
     let client = client_of(&env, &dev.api_addresses());
     let id = open_as_ann(&client).await;
     // Only a conversation that was served has a survey.
@@ -313,7 +319,7 @@ async fn conversation_is_not_evicted_while_only_one_site_has_archived_it() {
             archive.shared.node_archive.store.close().await;
         }
     }
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     sleep(WAIT).await;
     let archive = &archives(&dev)[leader];
     assert!(

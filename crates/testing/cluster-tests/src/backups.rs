@@ -19,12 +19,13 @@ use server::dev::{DevOptions, SITES, config};
 use server::{InitOptions, Node, TimingProfile};
 use tokio::time::sleep;
 
-use crate::archiving::{SEAL_WAIT, close_at_intervals, evicted, message};
+use crate::archiving::{CLOSE_INTERVAL, SEAL_WAIT, close_at_intervals, evicted, message};
 use crate::attached_files::transfer;
 use crate::channel_failover::until;
 use crate::conversations::{client_of, formed_with, open_conversation_as, texts};
-use crate::dev_cluster::status_until;
+use crate::dev_cluster::{status_until, status_within};
 use crate::recover::{is_fully_replicated, options, start_and_wait_ready};
+use crate::time::fast_forward;
 
 const MAIL: &str = "mail-us";
 
@@ -122,7 +123,8 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     let options = DevOptions { one_cell: true, profile: Some(TimingProfile::Global), ..options() };
     let dev = formed_with(&env, options).await;
     let admin = client_of(&env, &dev.api_addresses());
-    let closed = close_at_intervals(&admin, ["archived", "sealed", "lingering"]).await;
+    let closed = close_at_intervals(&env, &admin, ["archived", "sealed", "lingering"]).await;
+    fast_forward(&env, CLOSE_INTERVAL / 2).await;
     evicted(&dev, &closed[0]).await;
     let open = open_conversation_as(&admin, "joe").await;
     let (download, picture) = upload(&env, &admin, (&dev.api_addresses()[0], &open)).await;
@@ -145,8 +147,9 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
         join(&env, &node, 0, "sha-new").await.unwrap(),
         join(&env, &node, 2, "iad-new").await.unwrap(),
     ];
+    status_within(&env, &node, SEAL_WAIT, is_fully_replicated).await;
     // The remaining conversations are archived, and the files get their second copies.
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     status_until(&env, &node, is_fully_replicated).await;
     node.kill().await;
 

@@ -63,7 +63,7 @@ pub(crate) async fn formed(env: &Env, wan: bool) -> DevCluster {
     formed_with(env, options).await
 }
 
-/// Returns options for tests that span hours of virtual time. Heartbeats are half as frequent, so
+/// Returns options for tests that let much virtual time pass. Heartbeats are half as frequent, so
 /// the tests run faster.
 pub(crate) fn slow_heartbeat_options() -> DevOptions {
     DevOptions { profile: Some(TimingProfile::Global), ..DevOptions::default() }

@@ -4,12 +4,12 @@ use client::Client;
 use client::api::*;
 use customers::v1::*;
 use platform::memory;
-use tokio::time::sleep;
 
 use crate::archiving::{SEAL_WAIT, evicted};
 use crate::conversations::{
     client_of, formed_with, open_conversation, resolve, slow_heartbeat_options,
 };
+use crate::time::fast_forward;
 
 async fn profile_of(client: &Client, conversation_id: &str) -> Customer {
     let request = GetCustomerRequest {
@@ -33,7 +33,7 @@ async fn erasure_hides_open_and_archived_conversations_but_not_later_ones() {
     let client = client_of(&env, &dev.api_addresses());
     let archived = open_conversation(&client).await;
     resolve(&client, &archived).await;
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     evicted(&dev, &archived).await;
     let open = open_conversation(&client).await;
     let customer_id = profile_of(&client, &open).await.customer_id;

@@ -32,20 +32,37 @@ pub(super) async fn status(env: &Env, node: &Node) -> GetStatusResponse {
     ClusterServiceClient::new(channel).get_status(GetStatusRequest {}).await.unwrap().into_inner()
 }
 
+/// How long the status may take to show a change.
+pub(super) const STATUS_WAIT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// A status request queries every node, so a long wait polls less often.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
 /// Polls a node's status until it satisfies `wanted`.
 pub(super) async fn status_until(
     env: &Env,
     node: &Node,
     wanted: impl Fn(&GetStatusResponse) -> bool,
 ) -> GetStatusResponse {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    status_within(env, node, STATUS_WAIT, wanted).await
+}
+
+/// Like [`status_until`], for a change that may take up to `limit`.
+pub(super) async fn status_within(
+    env: &Env,
+    node: &Node,
+    limit: Duration,
+    wanted: impl Fn(&GetStatusResponse) -> bool,
+) -> GetStatusResponse {
+    let started = Instant::now();
     loop {
         let status = status(env, node).await;
         if wanted(&status) {
             return status;
         }
-        assert!(Instant::now() < deadline, "{status:#?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        let waited = started.elapsed();
+        assert!(waited < limit, "{status:#?}");
+        tokio::time::sleep((waited / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
     }
 }
 

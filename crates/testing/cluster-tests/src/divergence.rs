@@ -16,10 +16,11 @@ use crate::conversations::{
     WAIT, addresses_leader_last, client_of, formed, open_conversation, texts,
 };
 use crate::dev_cluster::status_until;
+use crate::time::fast_forward;
 
-/// Timeout for a checkpoint (a log entry with the replicas' state hashes, used to detect
-/// divergence), which is due after every minute with activity.
-const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(180);
+/// The time after which an active cell writes a checkpoint (a log entry with the replicas' state
+/// hashes, used to detect divergence).
+pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the only cell of the node with index `at`.
 pub(crate) fn cell(dev: &DevCluster, at: usize) -> Arc<LocalCell> {
@@ -47,7 +48,7 @@ pub(crate) async fn wait_for_hash_chain(dev: &DevCluster) {
 
 pub(crate) async fn halted(dev: &DevCluster, at: usize) -> Arc<Halt> {
     let mut halted = cell(dev, at).group.halted();
-    let waited = timeout(CHECKPOINT_TIMEOUT, halted.wait_for(Option::is_some)).await;
+    let waited = timeout(WAIT, halted.wait_for(Option::is_some)).await;
     let found = waited.expect("the replica halts").unwrap();
     found.clone().unwrap()
 }
@@ -77,6 +78,7 @@ async fn divergent_follower_halts_and_others_keep_serving() {
     let divergent = (leader + 1) % 3;
     cell(&dev, divergent).view.corrupt_state_hash(1);
     message(&client, &id, "one").await;
+    fast_forward(&env, CHECKPOINT_INTERVAL).await;
     assert_halt_explains_remedy(&*halted(&dev, divergent).await);
     message(&client, &id, "two").await;
     assert_eq!(texts(&client, &id).await, ["hello", "one", "two"]);
@@ -100,6 +102,7 @@ async fn divergent_leader_halts_and_transfers_leadership() {
     let (dev, leader, client, id) = start_with_conversation(&env).await;
     cell(&dev, leader).view.corrupt_state_hash(1);
     message(&client, &id, "one").await;
+    fast_forward(&env, CHECKPOINT_INTERVAL).await;
     assert_halt_explains_remedy(&*halted(&dev, leader).await);
     let other = cell(&dev, (leader + 1) % 3);
     let mut leadership = other.group.leadership();
@@ -118,8 +121,9 @@ async fn checkpoint_without_majority_is_not_logged_and_raises_alarm() {
     cell(&dev, leader).view.corrupt_state_hash(1);
     cell(&dev, (leader + 1) % 3).view.corrupt_state_hash(2);
     message(&client, &id, "one").await;
+    fast_forward(&env, CHECKPOINT_INTERVAL).await;
     let alarmed = status_until_alarm(&env, &dev, leader);
-    let alarm = timeout(CHECKPOINT_TIMEOUT, alarmed).await.expect("an alarm is raised");
+    let alarm = timeout(WAIT, alarmed).await.expect("an alarm is raised");
     assert!(alarm.contains("no majority of the voters agrees"), "{alarm}");
     for at in 0..3 {
         let found = cell(&dev, at).view.checkpoint();

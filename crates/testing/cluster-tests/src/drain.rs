@@ -15,6 +15,7 @@ use crate::dev_cluster::{cell_with_home, status_until};
 use crate::multi_cell::{open_about_flights, start_with_cell_per_site};
 use crate::sites::site_state;
 use crate::stubs::{ConversationStream, Stubs, connect};
+use crate::time::fast_forward;
 
 fn led_groups(status: &GetStatusResponse, node: &str) -> Vec<String> {
     let led = status.groups.iter().filter(|group| group.leader == node);
@@ -77,7 +78,7 @@ async fn drained_site_has_no_leaders_or_clients_until_resumed() {
         requested_by: "op".to_owned(),
     };
     operator.cluster.resume(resume).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(FAILBACK_DELAY_MS)).await;
+    fast_forward(&env, Duration::from_millis(FAILBACK_DELAY_MS)).await;
     let home =
         |status: &GetStatusResponse| led_groups(status, "fra-n1") == [cell_with_home(near, "fra")];
     let status = status_until(&env, near, home).await;

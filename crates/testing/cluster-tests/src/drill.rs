@@ -10,6 +10,7 @@ use crate::dev_cluster::{cell_with_home, status, status_until};
 use crate::multi_cell::start_with_cell_per_site;
 use crate::sites::site_state;
 use crate::stubs::Stubs;
+use crate::time::fast_forward_in_stages;
 
 fn leader(status: &GetStatusResponse, cell: &str) -> String {
     let mut groups = status.groups.iter();
@@ -113,7 +114,8 @@ async fn drilled_site_fails_over_and_returns_automatically() {
         nodes.all(|node| node.reachable) && site_state(status, "fra") == SiteState::Up
     };
     // Wait for the one-minute drill, plus the 30 s for which the site must be healthy.
-    tokio::time::sleep(Duration::from_secs(90)).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    fast_forward_in_stages(&env, Duration::from_secs(30), 2).await;
     status_until(&env, near, is_back).await;
     let there = status(&env, &dev.nodes()[1]).await;
     assert_eq!(there.answered_by, "fra-n1");

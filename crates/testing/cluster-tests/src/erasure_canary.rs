@@ -39,6 +39,7 @@ use crate::conversations::{
 };
 use crate::disk_records::purge;
 use crate::recover::start_and_wait_ready;
+use crate::time::fast_forward;
 use crate::visitors::{open, visitor};
 
 /// Starts every canary. Canaries have only lowercase letters, which no normalization changes.
@@ -297,7 +298,7 @@ async fn listed_after_restore(env: &Env, backup: &backup::StoredBackup, dir: &st
 
 #[tokio::test(start_paused = true)]
 async fn erased_customer_leaves_no_byte_on_any_node_or_in_a_new_backup() {
-    let (env, _) = env_with_running_clock(631);
+    let (env, clock) = env_with_running_clock(631);
     let options =
         DevOptions { data: Some("/cluster".into()), one_cell: true, ..slow_heartbeat_options() };
     let cluster = dev(env.clone(), options.clone()).await.unwrap();
@@ -307,7 +308,8 @@ async fn erased_customer_leaves_no_byte_on_any_node_or_in_a_new_backup() {
     let ann = visitor(&env, &addresses).await;
     let archived = chat(&env, &addresses[0], &admin, &ann).await;
     resolve(&admin, &open_conversation_as(&admin, &canary(KEPT)).await).await;
-    sleep(SEAL_WAIT).await;
+    clock.advance_ms(SEAL_WAIT.as_secs() * 1_000);
+    fast_forward(&env, SEAL_WAIT).await;
     evicted(&cluster, &archived).await;
     ask_bot(&cluster, &admin, &ann).await;
     let get = GetCustomerRequest { conversation_id: archived, ..Default::default() };

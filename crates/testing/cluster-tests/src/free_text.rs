@@ -10,10 +10,11 @@ use client::api::*;
 use client::{AgentLogin, AgentSession, AgentSessionEvent, Client, TransferDestination};
 use platform::memory;
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::archiving::{SEAL_WAIT, evicted};
 use crate::conversations::{WAIT, client_of, formed_with, slow_heartbeat_options};
+use crate::time::fast_forward;
 
 /// The names of fields that hold an identifier, a token or a value with a fixed syntax.
 const NOT_FREE_TEXT: &[&str] = &[
@@ -461,7 +462,7 @@ async fn every_free_text_field_can_be_read_back() {
     assert_readable(&client, &ids, markers).await;
     // Logging out also ends any wrap-up.
     session.log_out().await.unwrap();
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     for id in &ids {
         evicted(&dev, id).await;
     }

@@ -27,7 +27,7 @@ use tickets::v1::{
     self as api, GetTicketResponse, ReplyState, Ticket, TicketEntry, TicketStatus,
     WatchInboxResponse,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::Streaming;
 use webhooks::v1::AddWebhookRequest;
 
@@ -37,6 +37,7 @@ use crate::conversations::{
     formed_with, open_conversation_as, read_until, slow_heartbeat_options,
 };
 use crate::stubs::{RawClient, connect_anonymously};
+use crate::time::fast_forward;
 use crate::visitors::{self, visitor};
 use crate::webhook_delivery::Receiver;
 
@@ -305,7 +306,7 @@ async fn leave_message(center: &Center, visitor: &Client) -> Ticket {
     let chat = center.admin.call(get).await.unwrap().ticket.unwrap();
     assert!(chat.live);
     drop(page);
-    sleep(ABANDON_TIMEOUT).await;
+    fast_forward(&center.env, ABANDON_TIMEOUT).await;
     let left = center.ticket_when(&chat, |ticket| !ticket.live).await;
     assert_eq!(left.source(), api::TicketSource::OfflineMessage);
     assert_eq!(left.conversation_id, chat.conversation_id);

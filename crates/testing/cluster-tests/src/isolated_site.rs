@@ -20,11 +20,12 @@ use tonic_types::StatusExt as _;
 use types::ids::CellId;
 
 use crate::conversations::{WAIT, client_of, open_conversation, texts, wait_ready};
-use crate::dev_cluster::{join_node_at, join_second_node, status_until};
+use crate::dev_cluster::{join_node_at, join_second_node, status_until, status_within};
 use crate::late_site::{self, cell_of, open, open_in_other_cell, start_for_fourth_site};
 use crate::recover::start_and_wait_ready;
 use crate::sites::site_state;
 use crate::stubs::Stubs;
+use crate::time::fast_forward;
 
 /// Returns options for three sites with persistent data and fixed ports, so that nodes can be
 /// restarted. The routing configuration adds a `level` customer attribute.
@@ -179,7 +180,10 @@ async fn former_replica_spools_through_local_voter() {
     };
     operator.cluster.remove_node(removed).await.unwrap();
     status_until(&env, sha, |_| near.cells().all().is_empty()).await;
-    tokio::time::sleep(WAIT).await;
+    let is_removed =
+        |status: &GetStatusResponse| status.nodes.iter().all(|node| node.node != "fra-n2");
+    status_within(&env, sha, WAIT, is_removed).await;
+    fast_forward(&env, WAIT).await;
     far.kill().await;
 
     // The node's former replicas never saw this conversation.

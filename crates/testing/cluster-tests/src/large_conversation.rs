@@ -5,11 +5,11 @@ use acd::conversation::{CUSTOMER_LIMIT, ENTRIES_MAX, STAFF_LIMIT};
 use acd::transcript::{Author, Item, ItemKind, Message};
 use client::api::SearchArchiveRequest;
 use platform::memory;
-use tokio::time::sleep;
 use types::ids::{AgentId, Body, CellId, CellTime, DeviceId, RequestId, Sequence};
 
 use crate::archiving::{SEAL_WAIT, archives, evicted, message, send_and_close};
 use crate::conversations::{client_of, formed_with, open_conversation, slow_heartbeat_options};
+use crate::time::fast_forward;
 
 const TEXT_BYTES: usize = 64 * 1024;
 /// Room in an archive record for everything except the transcript and notes, in bytes.
@@ -27,7 +27,7 @@ async fn full_conversation_is_archived_and_read_as_one() {
         assert_eq!(sent.unwrap().conversation_id, id);
     }
     let last = send_and_close(&client, &message(&id, "last", &text)).await;
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     let archived = evicted(&dev, &id).await;
 
     let transcript = client.customer().transcript(&id).await.unwrap();

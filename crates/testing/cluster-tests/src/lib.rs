@@ -2,6 +2,7 @@
 //!
 //! All tests share one binary, so that the node is linked only once. Each module covers one
 //! subject, and `conversations` also has the helpers that start a cluster and connect clients.
+//! Every simulated second costs CPU time, so tests skip long waits with `time::fast_forward`.
 //!
 //! Run one module with `cargo test -p cluster-tests drain::`.
 
@@ -84,6 +85,7 @@ mod stubs;
 mod surveys_stories;
 mod synthetic;
 mod tickets_stories;
+mod time;
 mod trace_export;
 mod upgrade;
 mod verification;

@@ -18,16 +18,20 @@ use topology::sites::EXTENDED_OUTAGE_AFTER_MS;
 
 use crate::archive_limits::{PRUNE_WAIT, tiny_archive_options, two_days, two_days_with};
 use crate::archive_repair::{record, sealed_conversation};
-use crate::archiving::{archives, evicted, until_complete};
+use crate::archiving::{archive_of, archives, evicted, until_complete};
 use crate::conversations::{
     WAIT, client_of, formed_with, open_conversation, open_conversation_as, slow_heartbeat_options,
     texts,
 };
-use crate::dev_cluster::{cell_with_home, join_node_at, join_second_node, status, status_until};
+use crate::dev_cluster::{
+    STATUS_WAIT, cell_with_home, join_node_at, join_second_node, status, status_until,
+    status_within,
+};
 use crate::error_reasons::formed;
 use crate::late_site;
 use crate::sites::site_state;
 use crate::stubs::Stubs;
+use crate::time::{fast_forward, fast_forward_in_stages};
 
 /// Returns the names of a group's voters.
 pub(super) fn voters(status: &GetStatusResponse, group: &str) -> BTreeSet<String> {
@@ -84,7 +88,7 @@ async fn dead_node_is_replaced_by_new_node_without_data_loss() {
 #[tokio::test(start_paused = true)]
 async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
     let (env, dev, _) = two_days(73).await;
-    sleep(PRUNE_WAIT).await;
+    fast_forward(&env, PRUNE_WAIT).await;
     let archive = &archives(&dev)[1];
     let store = &archive.shared.node_archive.store;
     assert!(store.evicted_upto(1) > 0, "the oldest day was pruned");
@@ -96,7 +100,8 @@ async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
     // The dead node is also queried, so wait for that to time out.
-    sleep(WAIT).await;
+    status_within(&env, &dev.nodes()[1], WAIT + STATUS_WAIT, votes).await;
+    fast_forward_in_stages(&env, WAIT, 4).await;
     let after = status_until(&env, &dev.nodes()[1], votes).await;
     let is_lost = |line: &&String| line.contains("corrupt in every node's archive");
     let lost = after.problems.iter().find(is_lost);
@@ -152,7 +157,9 @@ async fn cell_survives_dead_second_voter_then_loss_of_other_two_voter_site() {
     status_until(&env, sha, |status| failures_tolerated(status) == (2, 1)).await;
     near.kill().await;
     status_until(&env, sha, |status| failures_tolerated(status) == (1, 0)).await;
-    sleep(Duration::from_millis(ABSENT_AFTER_MS)).await;
+    // The absence counts from when the control leader notices it.
+    status_until(&env, sha, |status| site_state(status, "sha") == SiteState::Degraded).await;
+    fast_forward(&env, Duration::from_millis(ABSENT_AFTER_MS)).await;
     let after = status_until(&env, sha, |status| failures_tolerated(status) == (1, 1)).await;
     assert!(votes_in_both(&after, ["sha-n1", "fra-n1", "iad-n1"]));
     for node in [fra, &far] {
@@ -190,7 +197,7 @@ async fn site_down_for_ten_minutes_loses_its_votes_to_another_site() {
     status_until(&env, sha, is_down).await;
 
     let margin = Duration::from_secs(10);
-    sleep(Duration::from_millis(EXTENDED_OUTAGE_AFTER_MS) - margin).await;
+    fast_forward(&env, Duration::from_millis(EXTENDED_OUTAGE_AFTER_MS) - margin).await;
     let before = status(&env, sha).await;
     let is_as_before = votes_in_both(&before, ["sha-n1", "fra-n1", "iad-n1"]);
     assert!(is_as_before, "votes must not move early, so that a returning site keeps its replicas");
@@ -236,7 +243,7 @@ async fn replace_site_restores_votes_and_leadership_on_new_node() {
     assert_eq!(replaced.into_inner().nodes, ["sha-n1"]);
     status_until(&env, fra, is_replaced).await;
     // The site does not have to be resumed manually.
-    sleep(FAILBACK_WAIT).await;
+    fast_forward_in_stages(&env, FAILBACK_WAIT, 6).await;
     status_until(&env, fra, |status| leads(status, "c1", "sha-n2")).await;
     near.cluster.replace_site(request).await.expect("a retry has no further effect");
     for node in [&new, fra, iad] {
@@ -277,10 +284,12 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
     let cell = cell_with_home(sha, "iad");
     let replaced = near.cluster.replace_site(request).await.unwrap();
     assert_eq!(replaced.into_inner().cells, [cell.as_str()]);
-    sleep(FAILBACK_WAIT).await;
+    let is_removed =
+        |status: &GetStatusResponse| status.nodes.iter().all(|node| node.node != "iad-n1");
+    status_within(&env, sha, FAILBACK_WAIT, is_removed).await;
+    fast_forward_in_stages(&env, FAILBACK_WAIT, 6).await;
     let is_replaced = |status: &GetStatusResponse| {
-        let is_removed = status.nodes.iter().all(|node| node.node != "iad-n1");
-        is_removed && leads(status, &cell, "gru-n1") && status.health() == Health::Ok
+        is_removed(status) && leads(status, &cell, "gru-n1") && status.health() == Health::Ok
     };
     status_until(&env, sha, is_replaced).await;
     assert_eq!(texts(&client, &id).await, ["hello"]);
@@ -316,14 +325,15 @@ async fn former_member_deletes_its_archive_once_members_have_everything() {
     };
     let dev = formed_with(&env, options).await;
     let client = client_of(&env, &dev.api_addresses());
-    let id = evicted(&dev, &sealed_conversation(&client, "bye").await).await;
+    let id = evicted(&dev, &sealed_conversation(&env, &client, "bye").await).await;
     let archives = archives(&dev);
     for archive in &archives {
         until_complete(archive).await;
     }
     let late = late_site::join_site(&env, &dev, "gru").await;
     move_vote_from_frankfurt(&env, &dev).await;
-    sleep(PRUNE_WAIT).await;
+    until_complete(&archive_of(&late)).await;
+    fast_forward(&env, PRUNE_WAIT).await;
     let files = |at: usize| archives[at].shared.node_archive.store.cells().contains(&1);
     assert_eq!([0, 1, 2].map(files), [true, false, true]);
     assert!(record(&archives[0], id).await.is_some());
@@ -361,12 +371,13 @@ async fn former_member_keeps_records_that_most_members_pruned_for_space() {
         _ => tiny_archive_options(config),
     })
     .await;
-    sleep(PRUNE_WAIT).await;
+    fast_forward(&env, PRUNE_WAIT).await;
     let archives = archives(&dev);
     assert!(record(&archives[0], old).await.is_none(), "the old record was pruned");
     let late = late_site::join_site(&env, &dev, "gru").await;
     move_vote_from_frankfurt(&env, &dev).await;
-    sleep(PRUNE_WAIT).await;
+    until_complete(&archive_of(&late)).await;
+    fast_forward(&env, PRUNE_WAIT).await;
     let left = &archives[1];
     assert!(record(left, old).await.is_some(), "only one member has the old record");
     assert!(record(left, new).await.is_none(), "all members have the new record");
@@ -397,6 +408,8 @@ async fn assign_votes(env: &Env, dev: &DevCluster, sites: [&str; 3]) {
     near.cluster.apply_layout(request).await.unwrap();
     let wanted = BTreeSet::from(sites.map(|site| format!("{site}-n1")));
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
-    sleep(WAIT).await;
+    status_within(env, &dev.nodes()[0], WAIT + STATUS_WAIT, votes).await;
+    // The former voter stops its replica, and the new votes must last.
+    fast_forward_in_stages(env, WAIT, 3).await;
     status_until(env, &dev.nodes()[0], votes).await;
 }

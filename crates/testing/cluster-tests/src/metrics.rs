@@ -17,6 +17,7 @@ use crate::conversations::{
     addresses_leader_last, client_of, formed, open_conversation, open_conversation_as,
 };
 use crate::recover::start_and_wait_ready;
+use crate::time::fast_forward;
 
 /// Sends a GET request to a node's admin port and returns the status and body.
 pub(crate) async fn http_get(env: &Env, address: &str, path: &str) -> (u16, String) {
@@ -241,6 +242,7 @@ async fn only_node_with_halted_replica_is_not_ready() {
     crate::divergence::wait_for_hash_chain(&dev).await;
     crate::divergence::cell(&dev, corrupted).view.corrupt_state_hash(1);
     open_conversation(&client).await;
+    fast_forward(&env, crate::divergence::CHECKPOINT_INTERVAL).await;
     crate::divergence::halted(&dev, corrupted).await;
     for (at, node) in dev.nodes().iter().enumerate() {
         let address = node.addresses().admin.unwrap().to_string();

@@ -203,8 +203,8 @@ async fn api_certificate_is_renewed_before_it_expires() {
     handshake(&env, address, later_ms).await.unwrap_err();
 
     clock.advance_ms(6 * DAY_MS);
-    // The node checks its certificate once a minute.
-    tokio::time::sleep(Duration::from_secs(65)).await;
+    // The node checks its certificate every five seconds.
+    tokio::time::sleep(Duration::from_secs(10)).await;
     handshake(&env, address, later_ms).await.unwrap();
     node.kill().await;
 }

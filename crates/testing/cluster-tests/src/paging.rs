@@ -16,6 +16,7 @@ use crate::conversations::{
     client_of, formed_with, open_conversation_as, slow_heartbeat_options, start_agent_sessions,
 };
 use crate::multi_cell::start_with_cell_per_site;
+use crate::time::fast_forward;
 
 /// Reads every page of a list and returns the IDs. `between` runs after each page but the last,
 /// with the IDs so far.
@@ -102,7 +103,7 @@ async fn ended_conversations_appear_once_when_archived_between_pages() {
     };
     let listed = read_pages(&client, request, async |so_far| {
         if so_far.len() == 2 {
-            sleep(SEAL_WAIT).await;
+            fast_forward(&env, SEAL_WAIT).await;
             evicted(&dev, &ended[0]).await;
         }
     })

@@ -15,7 +15,7 @@ use crate::conversations::{
     WAIT, accept_by_any, client_of, formed_with, open_conversation, open_conversation_as, texts,
 };
 use crate::credentials::use_cluster_of;
-use crate::dev_cluster::status_until;
+use crate::dev_cluster::{STATUS_WAIT, status_until, status_within};
 use crate::late_site::{
     cell_of, four_site_config, join_site, open, open_in_other_cell, sign_in_rosa,
 };
@@ -96,8 +96,7 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     for (at, data) in [(1, "fra-again"), (2, "iad-again")] {
         others.push(start_node(&env, at, data, &seed).await.unwrap());
     }
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    status_until(&env, &others[0], is_fully_replicated).await;
+    status_within(&env, &others[0], WAIT + STATUS_WAIT, is_fully_replicated).await;
     node.kill().await;
     let readers = client_of(&env, &[others[0].addresses().api.to_string()]);
     assert_eq!(texts(&readers, &id).await, ["hello", "is anyone there?"]);

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use crate::archive_repair::{discard_record, record};
 use crate::archiving::{SEAL_WAIT, archives, evicted, message, send_and_close, until_complete};
 use crate::conversations::{client_of, formed_with, open_conversation, slow_heartbeat_options};
+use crate::time::fast_forward;
 
 /// The bandwidth of each connection, which is 2 Mbit/s.
 const BYTES_PER_MS: usize = 250;
@@ -82,7 +83,7 @@ async fn archive_repair_waits_for_a_large_conversation() {
         client.customer().send(message(&id, &format!("long{number}"), &text)).await.unwrap();
     }
     send_and_close(&client, &message(&id, "last", &text)).await;
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     let id = evicted(&dev, &id).await;
 
     let archive = archives(&dev).remove(2);

@@ -8,10 +8,10 @@ use client::api::{
 };
 use platform::memory;
 use reporting::v1::{ReportQuery, RunReportRequest};
-use tokio::time::sleep;
 
 use crate::archiving::{SEAL_WAIT, evicted};
 use crate::conversations::{client_of, formed_with, slow_heartbeat_options};
+use crate::time::fast_forward;
 
 /// Opens, abandons and rates a conversation, and returns its ID.
 async fn rated(client: &Client, customer: &str, synthetic: bool) -> String {
@@ -64,7 +64,7 @@ async fn history_includes_synthetic_conversations_only_on_request() {
     rated(&client, "probe-1", true).await;
     let synthetic = rated(&client, "probe-2", true).await;
     assert_newest(&client, &real, &synthetic).await;
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     evicted(&dev, &synthetic).await;
     assert_newest(&client, &real, &synthetic).await;
     let request = RunReportRequest { query: Some(ReportQuery::default()), compare: false };

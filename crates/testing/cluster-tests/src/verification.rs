@@ -27,6 +27,7 @@ use verify::{DataDirectory, VerifyReport, rules, verify_directory};
 use crate::conversations::{WAIT, client_of, open_conversation};
 use crate::credentials::{admin_channel, use_cluster_of};
 use crate::divergence::{cell, message, wait_for_hash_chain};
+use crate::time::fast_forward;
 
 /// A message text that occurs exactly once in the log.
 const MARKED: &str = "the parcel is in Leipzig";
@@ -44,7 +45,9 @@ async fn cluster_with_traffic(env: &Env) -> (DevCluster, String) {
     message(&client, &id, MARKED).await;
     for turn in 0..20 {
         message(&client, &id, &format!("turn {turn}")).await;
-        tokio::time::sleep(Duration::from_secs(4)).await;
+        if turn % 5 == 4 {
+            fast_forward(env, Duration::from_secs(20)).await;
+        }
     }
     (dev, id)
 }

@@ -15,6 +15,7 @@ use crate::conversations::{
 use crate::dev_cluster::status_until;
 use crate::isolated_site::{formed, restart_nodes, send_expecting_spool};
 use crate::sites::site_state;
+use crate::time::fast_forward;
 
 /// Returns a client for a new anonymous visitor of the website.
 pub(crate) async fn visitor(env: &Env, addresses: &[String]) -> Client {
@@ -84,7 +85,7 @@ async fn visitor_reaches_only_their_own_conversation_and_learns_no_queue_name() 
     ann.customer().send(message(&id, "m1", "bye")).await.unwrap();
     let close = CloseRequest { conversation_id: id.clone(), ..CloseRequest::default() };
     ann.customer().close(close).await.unwrap();
-    sleep(SEAL_WAIT).await;
+    fast_forward(&env, SEAL_WAIT).await;
     evicted(&dev, &id).await;
     assert_not_found(&eve, &id).await;
     assert_eq!(texts(&ann, &id).await, ["hello", "bye"]);

@@ -5,18 +5,18 @@ use acd::archive::ENDED_BYTES_MAX;
 use acd::conversation::CUSTOMER_LIMIT;
 use futures::StreamExt;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
-use platform::memory;
+use platform::{Env, memory};
 use proto_api::v1::{
     CloseRequest, ErrorReason as R, GetTranscriptRequest, OpenRequest, SendRequest, SendResponse,
 };
 use server::dev::{DevCluster, DevOptions};
 use testkit::bearer::AuthChannel;
-use tokio::time::sleep;
 
 use super::{ObservedReasons, ROUTING_CONFIG};
 use crate::archiving::{Block, SEAL_WAIT, archives, damage, evicted, until_complete};
 use crate::conversations::{formed_with, slow_heartbeat_options};
 use crate::stubs::{Stubs, opening};
+use crate::time::fast_forward;
 
 /// The maximum message size.
 const TEXT_BYTES: usize = 64 * 1024;
@@ -34,7 +34,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     let dev = formed_with(&env, options).await;
     let mut observed = ObservedReasons::default();
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
-    let lost = archived_conversation(&mut node, &dev, "ann").await;
+    let lost = archived_conversation(&env, &mut node, &dev, "ann").await;
     for (site, archive) in archives(&dev).iter().enumerate() {
         damage(archive, site, Block::Last).await;
         archive.invalidate();
@@ -43,7 +43,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         until_complete(&archive).await;
     }
     observed.expect_refusal(R::ConversationLost, read(&mut node, &lost).await);
-    let id = archived_conversation(&mut node, &dev, "dan").await;
+    let id = archived_conversation(&env, &mut node, &dev, "dan").await;
     read(&mut node, &id).await.unwrap();
     for archive in archives(&dev) {
         archive.shared.node_archive.store.close().await;
@@ -60,10 +60,15 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
 }
 
 /// Opens and closes a conversation, then waits until it is evicted to the archive.
-async fn archived_conversation(node: &mut Stubs, dev: &DevCluster, customer: &str) -> String {
+async fn archived_conversation(
+    env: &Env,
+    node: &mut Stubs,
+    dev: &DevCluster,
+    customer: &str,
+) -> String {
     let id = node.open_conversation(customer).await;
     close(node, &id).await;
-    sleep(SEAL_WAIT).await;
+    fast_forward(env, SEAL_WAIT).await;
     evicted(dev, &id).await;
     id
 }
