@@ -183,7 +183,33 @@ impl fmt::Debug for DiskLock {
     }
 }
 
+/// Returns the length of a file's `content` without the zeros of preallocated space at its end.
+pub fn written_len(content: &[u8]) -> usize {
+    // Comparing whole pages is much faster than comparing bytes, above all in a debug build.
+    const ZERO_PAGE: &[u8] = &[0; 4_096];
+    let mut written = content;
+    while let Some(rest) = written.strip_suffix(ZERO_PAGE) {
+        written = rest;
+    }
+    written.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+}
+
 /// Adds the operation and path to an error's message, preserving its kind.
 pub(crate) fn with_path_context(error: io::Error, operation: &str, path: &Path) -> io::Error {
     io::Error::new(error.kind(), format!("cannot {operation} {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn written_length_ends_at_the_last_nonzero_byte() {
+        let mut content = vec![0; 10_000];
+        assert_eq!(written_len(&content), 0);
+        for last in [0, 5_903, 5_904, 9_999] {
+            content[last] = 1;
+            assert_eq!(written_len(&content), last + 1);
+        }
+    }
 }

@@ -38,7 +38,7 @@ pub use clock::{CLOCK_SKEW_MS_MAX, Certainty, WallClock};
 pub use compute::Compute;
 pub use disk::{
     BlockingFile, Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, DiskSpace,
-    OpenFileOptions,
+    OpenFileOptions, written_len,
 };
 pub use executor::{AbortOnDrop, Executor, Task, TaskError};
 pub use lock::YieldingRwLock;

@@ -173,7 +173,10 @@ async fn purge_removes_a_deleted_record_from_every_file_and_keeps_the_others() {
     deletion.delete::<Parcel>(&deleted.id());
     dev.nodes()[0].store().commit(CELL, deletion).await.unwrap();
     let files_with_it = || {
-        let has_it = |content: &[u8]| content.windows(16).any(|at| at == &deleted.content[..16]);
+        let has_it = |content: &[u8]| {
+            let written = &content[..platform::written_len(content)];
+            written.windows(16).any(|at| at == &deleted.content[..16])
+        };
         let mut paths = disk.paths();
         paths.retain(|path| disk.content(path).is_some_and(|content| has_it(&content)));
         paths

@@ -140,7 +140,7 @@ async fn damaged_file_is_reported_before_the_restart_that_reads_it() {
     for suffix in [".snap", ".wal"] {
         let path = machine.file(suffix);
         let content = machine.disk.content(&path).unwrap();
-        let middle = content.iter().rposition(|byte| *byte != 0).unwrap() as u64 / 2;
+        let middle = (platform::written_len(&content) - 1) as u64 / 2;
         machine.disk.corrupt(&path, middle, &[1]);
         machine.expect_problem(&path.to_string_lossy()).await;
         machine.disk.corrupt(&path, middle, &[1]);

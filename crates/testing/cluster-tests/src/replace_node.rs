@@ -45,7 +45,7 @@ fn second(replace_damaged: bool) -> Config {
 fn damage(disk: &MemoryDisk, folder: &str) {
     let written = |path: &PathBuf| {
         let content = disk.content(path).unwrap_or_default();
-        content.iter().rposition(|byte| *byte != 0).unwrap_or(0)
+        platform::written_len(&content).saturating_sub(1)
     };
     let paths = disk.paths().into_iter();
     let paths = paths.filter(|path| path.starts_with(folder));

@@ -1,5 +1,7 @@
 //! Finds a byte of a data file whose corruption a node must detect.
 
+pub use platform::written_len;
+
 /// Size of a sync marker, the log frame that follows each batch of writes as evidence that the
 /// batch was synced.
 pub const MARKER_BYTES: usize = 24;
@@ -9,11 +11,6 @@ const FRAME_ALIGNMENT: usize = 8;
 const KIND_OFFSET: usize = 9;
 /// The kind of a sync marker, followed by the magic number of a log frame.
 const MARKER_SIGNATURE: [u8; 3] = [2, 0x7f, 0xa4];
-
-/// Returns the length of `bytes` without the zeros of preallocated space.
-pub fn written_len(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
-}
 
 /// Returns the offset of the first byte of data at or after the middle of the written part of a
 /// file, or `None` if there is no such byte.

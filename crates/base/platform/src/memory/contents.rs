@@ -55,7 +55,7 @@ impl FileState {
     pub(super) fn truncate(&mut self, len: usize) {
         let len_before = self.bytes.len();
         let old = self.bytes.get(len..).unwrap_or_default().to_vec();
-        self.bytes.resize(len, 0);
+        self.resize(len);
         let offset = len.min(len_before) as u64;
         let write = Write {
             offset,
@@ -69,11 +69,20 @@ impl FileState {
     }
 
     fn put(&mut self, start: usize, bytes: &[u8]) {
-        let end = start + bytes.len();
-        if self.bytes.len() < end {
-            self.bytes.resize(end, 0);
+        if self.bytes.len() < start {
+            self.resize(start);
         }
-        self.bytes[start..end].copy_from_slice(bytes);
+        let (inside, beyond) = bytes.split_at(bytes.len().min(self.bytes.len() - start));
+        self.bytes[start..start + inside.len()].copy_from_slice(inside);
+        self.bytes.extend_from_slice(beyond);
+    }
+
+    /// Truncates the file or extends it with zeros. It avoids `Vec::resize`, which writes one byte
+    /// at a time in a debug build.
+    fn resize(&mut self, len: usize) {
+        self.bytes.truncate(len);
+        let mut zeros = vec![0; len - self.bytes.len()];
+        self.bytes.append(&mut zeros);
     }
 
     pub(super) fn mark_unsynced_as(&mut self, status: SyncStatus) {
@@ -87,7 +96,7 @@ impl FileState {
     pub(super) fn power_loss(&mut self, torn: Option<&Random>) {
         let writes = std::mem::take(&mut self.writes);
         for write in writes.iter().rev() {
-            self.bytes.resize(write.len_before, 0);
+            self.resize(write.len_before);
             self.put(write.offset as usize, &write.old);
             self.bytes.truncate(write.len_before);
         }
@@ -102,7 +111,7 @@ impl FileState {
 
     fn redo(&mut self, write: &Write) {
         if write.new.is_empty() {
-            self.bytes.resize(write.len_after, 0);
+            self.resize(write.len_after);
         } else {
             self.put(write.offset as usize, &write.new);
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mutants::mutant;
-use platform::{CreateMode, Disk, DiskQueue, OpenFileOptions};
+use platform::{CreateMode, Disk, DiskQueue, OpenFileOptions, written_len};
 
 use super::core::{SharedGroup, WalCore};
 use super::frame::{
@@ -184,7 +184,7 @@ impl BatchReader {
                 _ => None,
             });
             let Some((batch, end)) = extent.filter(|(_, end)| *end <= content.len()) else {
-                let zeros = content.get(at..).unwrap_or_default().iter().all(|byte| *byte == 0);
+                let zeros = written_len(content) <= at;
                 return Ok(match zeros {
                     true => SegmentEnd::Clean { end: at },
                     false => SegmentEnd::Damaged {
@@ -366,8 +366,9 @@ impl Replay {
 async fn repair_tail(loaded: &LoadedSegment, end: usize, next_batch: u64) -> io::Result<()> {
     let file = &loaded.segment.file;
     let trailing = loaded.content.get(end..).unwrap_or_default();
-    if let Some(last) = trailing.iter().rposition(|byte| *byte != 0) {
-        file.write_at(end as u64, Bytes::from(vec![0; last + 1])).await?;
+    let torn_bytes = written_len(trailing);
+    if torn_bytes > 0 {
+        file.write_at(end as u64, Bytes::from(vec![0; torn_bytes])).await?;
     }
     file.sync().await?;
     if end > SEGMENT_HEADER_BYTES {
@@ -379,7 +380,7 @@ async fn repair_tail(loaded: &LoadedSegment, end: usize, next_batch: u64) -> io:
 
 /// Returns true if any frame at or after offset `from` shows that `batch` was synced.
 pub(super) fn has_sync_evidence(loaded: &LoadedSegment, from: usize, batch: u64) -> bool {
-    (from..loaded.content.len()).step_by(8).any(|at| {
+    (from..written_len(&loaded.content)).step_by(8).any(|at| {
         parse(loaded.segment.salt, &loaded.content, at).is_ok_and(|frame| match frame.body {
             FrameBody::Marker => frame.batch >= batch,
             _ => frame.batch > batch,
@@ -478,7 +479,7 @@ async fn is_empty(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
         .await?;
     let content = file.read_at(0, file.len().await? as usize).await?;
     let trailing = content.get(SEGMENT_HEADER_BYTES..).unwrap_or_default();
-    Ok(!trailing.is_empty() && trailing.iter().all(|byte| *byte == 0))
+    Ok(!trailing.is_empty() && written_len(trailing) == 0)
 }
 
 fn entry_location(
