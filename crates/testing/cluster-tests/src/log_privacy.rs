@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use platform::{Env, memory};
 use server::dev::DevOptions;
 use telemetry::log::{LogOptions, subscriber};
-use testkit::canaries::{CANARIES, encodings, find_canaries};
+use testkit::canaries::{CANARIES, encodings, find_canaries, find_secrets};
 use tokio::time::timeout;
 
 use crate::conversations::{
@@ -197,10 +197,9 @@ async fn trace_logging_contains_no_message_text_or_tokens() {
         timeout(Duration::from_secs(60), dev.shutdown()).await.expect("the nodes shut down");
         let log_text = memory.text();
         assert!(log_text.contains("the node is ready"), "the log must not be empty");
-        for form in issued.iter().flat_map(|token| encodings(token)) {
-            assert!(!log_text.contains(&form), "the log contains a token");
-        }
-        let found = find_canaries(&log_text);
+        let mut secrets = CANARIES.to_vec();
+        secrets.extend(issued.iter().map(String::as_str));
+        let found = find_secrets(&log_text, &secrets);
         assert!(found.is_empty(), "{found:#?}");
     }
 }

@@ -2,7 +2,10 @@
 //!
 //! The search finds a canary verbatim, escaped, as decimal bytes, in hex and in base64.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
+
+use aho_corasick::AhoCorasick;
 
 /// One canary for each kind of sensitive value, such as names, message texts and tokens. Most
 /// contain a non-ASCII character so that escaped forms differ.
@@ -60,14 +63,27 @@ fn base64_core(bytes: &[u8], skip: usize) -> String {
 
 /// Returns a description of each canary encoding found in `text`, with the line that contains it.
 pub fn find_canaries(text: &str) -> Vec<String> {
+    find_secrets(text, &CANARIES)
+}
+
+/// Like [`find_canaries`], for any `secrets`. It reads `text` once, because a trace log is large.
+///
+/// # Panics
+/// Panics if the secrets are too long to search for.
+pub fn find_secrets(text: &str, secrets: &[&str]) -> Vec<String> {
+    let mut forms = Vec::new();
+    for secret in secrets {
+        forms.extend(encodings(secret).into_iter().map(|form| (secret, form)));
+    }
+    let searcher =
+        AhoCorasick::new(forms.iter().map(|(_, form)| form)).expect("the secrets are short");
+    let mut reported = BTreeSet::new();
     let mut found = Vec::new();
-    for canary in CANARIES {
-        for form in encodings(canary).iter().filter(|form| text.contains(*form)) {
-            let at = text.find(form.as_str()).unwrap_or(0);
-            let line = text[..at].rfind('\n').map_or(0, |end| end + 1);
-            let line: String = text[line..].chars().take(400).collect();
-            found.push(format!("{canary} as {form}: {line}"));
-        }
+    for hit in searcher.find_iter(text).filter(|hit| reported.insert(hit.pattern())) {
+        let (secret, form) = &forms[hit.pattern().as_usize()];
+        let line = text[..hit.start()].rfind('\n').map_or(0, |end| end + 1);
+        let line: String = text[line..].chars().take(400).collect();
+        found.push(format!("{secret} as {form}: {line}"));
     }
     found
 }
