@@ -798,7 +798,6 @@ fn spawn_site_monitor(
         proposer: proposer.clone(),
         forwarder: node_status.forwarder.clone(),
         observations: node_status.observations.clone(),
-        timer_clock: env.timer_clock.clone(),
     };
     let watching = sites.run(running.stop.token().clone());
     env.raft.spawn("sites", watching).detach();
@@ -856,7 +855,6 @@ fn spawn_control_watchers(
         cells: running.cells.clone(),
         control: control.state.clone(),
         forwarder,
-        timer_clock: env.timer_clock.clone(),
         is_moving_clients: Box::new(move || cluster.is_moving_clients()),
     };
     env.raft.spawn("leads", balancer.run(stop.clone())).detach();

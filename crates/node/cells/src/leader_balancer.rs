@@ -10,7 +10,6 @@ use std::time::Duration;
 use control_state::{CONTROL_GROUP, CONTROL_NAME, ControlMachine, ControlStateWatch};
 use forward::Forwarder;
 use futures::future::join_all;
-use platform::TimerClock;
 use ports::{Group as _, TransferLeadershipError};
 use raft::{GroupHandle, RunningGroup};
 use tokio::time::sleep;
@@ -39,8 +38,6 @@ pub struct LeaderBalancer {
     pub control: ControlStateWatch,
     /// Sends calls to group leaders and to other nodes.
     pub forwarder: Forwarder,
-    /// Measures the delay before a failback.
-    pub timer_clock: TimerClock,
     /// Returns true while a drain is still moving this node's clients to other nodes.
     pub is_moving_clients: Box<dyn Fn() -> bool + Send + Sync>,
 }
@@ -52,12 +49,13 @@ impl LeaderBalancer {
     }
 
     async fn balance_loop(&self) {
-        let started = self.timer_clock.now();
+        let clock = &self.cells.shared.deps.env.timer_clock;
+        let started = clock.now();
         let mut control = self.control.clone();
         let mut damper = FailbackDamper::default();
         loop {
             control.latest_and_mark_seen();
-            let now_ms = self.timer_clock.since_ms(started);
+            let now_ms = clock.since_ms(started);
             // The control group has no home site, because all sites use it equally.
             self.balance_group(
                 (CONTROL_GROUP, CONTROL_NAME, None),

@@ -22,7 +22,7 @@ use super::encoding;
 pub struct Proposer {
     group: Arc<dyn Group<ControlReply>>,
     state: ControlStateWatch,
-    env: Env,
+    pub(crate) env: Env,
     /// The transaction of the call that is being handled.
     attachment: Attachment,
 }

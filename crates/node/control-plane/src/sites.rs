@@ -11,7 +11,6 @@ use std::time::Duration;
 use control_state::ControlMachine;
 use forward::Forwarder;
 use futures::future::join_all;
-use platform::TimerClock;
 use ports::Group;
 use proto_api::v1 as api;
 use proto_api::v1::SiteView;
@@ -48,8 +47,6 @@ pub struct SiteMonitor {
     pub forwarder: Forwarder,
     /// The measured round-trip times between sites.
     pub observations: PeerObservations,
-    /// Measures how long a node or a site has been absent or healthy.
-    pub timer_clock: TimerClock,
 }
 
 impl SiteMonitor {
@@ -59,7 +56,8 @@ impl SiteMonitor {
     }
 
     async fn watch(&self) {
-        let started = self.timer_clock.now();
+        let clock = &self.proposer.env.timer_clock;
+        let started = clock.now();
         let mut leadership = self.group.leadership();
         let mut rtt_tracker = RttTracker::default();
         let (mut debouncer, mut failback) = (Debouncer::default(), FailbackTimer::default());
@@ -83,7 +81,7 @@ impl SiteMonitor {
                     )
                 }
             };
-            let now_ms = self.timer_clock.since_ms(started);
+            let now_ms = clock.since_ms(started);
             let now = self.proposer.now();
             for (site, state) in debouncer.due(&control, evaluated.as_ref(), now) {
                 self.declare_site(site, state).await;

@@ -264,11 +264,13 @@ async fn dead_node_with_only_copy_keeps_its_vote_until_removed() {
     let mut operator = Stubs::at(&three.env, near).await;
     let request = remove(&mut operator);
     operator.cluster.remove_node(request).await.unwrap();
-    // A failed range repair is retried after a delay.
-    status_within(&three.env, near, 2 * WAIT + STATUS_WAIT, names).await;
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
-    let after = status_within(&three.env, near, WAIT, votes).await;
+    // A failed range repair is retried after a delay.
+    let is_settled = |status: &GetStatusResponse| votes(status) && names(status);
+    status_within(&three.env, near, 2 * WAIT + STATUS_WAIT, is_settled).await;
+    fast_forward(&three.env, WAIT).await;
+    let after = status_until(&three.env, near, votes).await;
     assert!(
         names(&after),
         "the record that only the removed node had must be reported: {:?}",

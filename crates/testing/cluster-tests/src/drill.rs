@@ -115,6 +115,7 @@ async fn drilled_site_fails_over_and_returns_automatically() {
     };
     // Wait for the one-minute drill, plus the 30 s for which the site must be healthy.
     tokio::time::sleep(Duration::from_secs(60)).await;
+    status_until(&env, near, |status| status.nodes.iter().all(|node| node.reachable)).await;
     fast_forward_in_stages(&env, Duration::from_secs(30), 2).await;
     status_until(&env, near, is_back).await;
     let there = status(&env, &dev.nodes()[1]).await;

@@ -16,6 +16,7 @@ use crate::archiving::{message, send_and_close};
 use crate::conversations::{
     addresses_leader_last, client_of, formed, open_conversation, open_conversation_as,
 };
+use crate::divergence::CHECKPOINT_INTERVAL;
 use crate::recover::start_and_wait_ready;
 use crate::time::fast_forward;
 
@@ -242,7 +243,7 @@ async fn only_node_with_halted_replica_is_not_ready() {
     crate::divergence::wait_for_hash_chain(&dev).await;
     crate::divergence::cell(&dev, corrupted).view.corrupt_state_hash(1);
     open_conversation(&client).await;
-    fast_forward(&env, crate::divergence::CHECKPOINT_INTERVAL).await;
+    fast_forward(&env, CHECKPOINT_INTERVAL).await;
     crate::divergence::halted(&dev, corrupted).await;
     for (at, node) in dev.nodes().iter().enumerate() {
         let address = node.addresses().admin.unwrap().to_string();
@@ -268,6 +269,7 @@ async fn one_halted_cell_of_three_is_reported_and_node_stays_ready() {
     }
     cell.view.corrupt_state_hash(1);
     crate::divergence::message(&client, &opened.to_string(), "one").await;
+    fast_forward(&env, CHECKPOINT_INTERVAL).await;
     let mut halted = cell.group.halted();
     let halts = halted.wait_for(Option::is_some);
     let halts = timeout(Duration::from_secs(180), halts).await;

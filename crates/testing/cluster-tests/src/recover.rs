@@ -9,7 +9,7 @@ use platform::{Env, memory};
 use proto_api::v1::{ErrorReason, GetStatusResponse, Health};
 use server::dev::{DevOptions, SITES, config};
 use server::{Node, RecoverError, plan_recovery, recover, run};
-use tokio::time::{Duration, timeout};
+use tokio::time::timeout;
 
 use crate::conversations::{
     WAIT, accept_by_any, client_of, formed_with, open_conversation, open_conversation_as, texts,

@@ -63,7 +63,7 @@ fn message(conversation: ConversationId, id: &str) -> Command {
 
 /// Starts a cell, which runs until the second value is dropped.
 async fn serving() -> (CellHandle, (impl Sized, DropGuard)) {
-    let (replica, view) = crate::replica::replica(CellId(1));
+    let (replica, view) = crate::replica::replica(CellId(1), platform::TimerClock::default());
     let group = Arc::new(LocalGroup::new(replica));
     let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
         .expect("the sample configuration is valid");

@@ -136,7 +136,7 @@ fn older_replica() -> (CellReplica, ReplicaView) {
     let mut cell = Cell::new(CELL);
     cell.inject_state(InjectedState::OlderVersion);
     let chunks = codec::snapshot::CellChunks::new(cell.freeze());
-    let (mut replica, view) = actors::replica(CELL);
+    let (mut replica, view) = actors::replica(CELL, platform::TimerClock::default());
     assert!(replica.restore(chunks.map(Bytes::from).collect(), None).is_ok());
     replica.flush();
     (replica, view)
@@ -206,7 +206,7 @@ fn has_upgrade_advice(reason: &str) -> bool {
 
 #[test]
 fn replica_halts_on_entry_with_unsupported_version() {
-    let (mut replica, view) = actors::replica(CELL);
+    let (mut replica, view) = actors::replica(CELL, platform::TimerClock::default());
     let raised = replica.apply(at(1), &entry(Command::RaiseVersion(NEWEST_VERSION)));
     assert!(raised.is_ok());
     let raise = entry(Command::RaiseVersion(unsupported_version()));
@@ -240,7 +240,7 @@ fn restored(replica: &mut CellReplica, view: &ReplicaView) -> (u64, MachineVersi
 
 #[test]
 fn newer_snapshot_halts_replica_until_readable_one_is_restored() {
-    let (mut replica, view) = actors::replica(CELL);
+    let (mut replica, view) = actors::replica(CELL, platform::TimerClock::default());
     let taken = replica.restore(snapshot(unsupported_version()), None);
     assert!(taken.is_ok(), "log replication and voting continue");
     let reason = halt_reason(|| replica.flush());
