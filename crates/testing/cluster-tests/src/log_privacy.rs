@@ -176,9 +176,11 @@ async fn use_credentials(env: &Env, addresses: &[String]) -> Vec<String> {
 #[test]
 fn canary_is_detected_in_every_encoding() {
     for canary in CANARIES {
-        for form in encodings(canary) {
-            let log_text = format!("one line\nfield={form} more");
-            assert!(!find_canaries(&log_text).is_empty(), "{form}");
+        let forms = encodings(canary);
+        let found = find_canaries(&format!("one line\nfield={} more", forms.join(" more\nfield=")));
+        for form in forms {
+            let report = format!("{canary} as {form}: ");
+            assert!(found.iter().any(|line| line.starts_with(&report)), "{form}");
         }
     }
     assert!(find_canaries("Body(key 0, 21 bytes)").is_empty());

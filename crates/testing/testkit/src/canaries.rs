@@ -79,7 +79,7 @@ pub fn find_secrets(text: &str, secrets: &[&str]) -> Vec<String> {
         AhoCorasick::new(forms.iter().map(|(_, form)| form)).expect("the secrets are short");
     let mut reported = BTreeSet::new();
     let mut found = Vec::new();
-    for hit in searcher.find_iter(text).filter(|hit| reported.insert(hit.pattern())) {
+    for hit in searcher.find_overlapping_iter(text).filter(|hit| reported.insert(hit.pattern())) {
         let (secret, form) = &forms[hit.pattern().as_usize()];
         let line = text[..hit.start()].rfind('\n').map_or(0, |end| end + 1);
         let line: String = text[line..].chars().take(400).collect();
