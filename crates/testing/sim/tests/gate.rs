@@ -1,0 +1,89 @@
+//! The simulations of `.ci/run`, each in its own process. They take minutes, so `cargo test` runs
+//! them only on request: `cargo test --workspace --test gate`.
+//!
+//! The seeds are fixed, so a commit that passed once passes again. `seeds.sh` and `twice.sh` make the
+//! same checks for any seeds.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::thread;
+
+/// Runs `sim` with the arguments in `line`, and returns its standard output. Panics if the run fails.
+fn run(line: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
+    command.args(line.split_whitespace());
+    let output = command.output().expect("the sim binary should be built with the tests");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success(),
+        "`sim {line}` ended with {}:\n{printed}{errors}",
+        output.status
+    );
+    printed
+}
+
+/// Runs several simulations at the same time.
+fn run_all<const N: usize>(lines: [String; N]) -> [String; N] {
+    thread::scope(|scope| {
+        let runs = lines.map(|line| scope.spawn(move || run(&line)));
+        runs.map(|running| running.join().expect("every run should pass"))
+    })
+}
+
+/// Returns the line with the seed, the simulated time, the number of violations and the trace's hash.
+fn summary(printed: &str) -> &str {
+    let last = printed.lines().last().unwrap_or_default();
+    assert!(last.starts_with("seed "), "{printed}");
+    last
+}
+
+/// Returns every line except the one with the speed, which depends on the machine.
+fn reproducible_lines(printed: &str) -> Vec<&str> {
+    printed.lines().filter(|line| !line.starts_with("ran ")).collect()
+}
+
+#[test]
+fn invariants_hold_under_faults_in_five_different_runs() {
+    // In 0.004 hours (14 s), a seed injects four or five faults. It then runs until the cluster has
+    // recovered. A shorter run can end before any customer has written.
+    let lines = [1, 2, 3, 4, 5].map(|seed| format!("--seed {seed} --hours 0.004"));
+    let runs = run_all(lines);
+    let mut hashes = BTreeSet::new();
+    for printed in &runs {
+        assert!(printed.contains("faults: "), "{printed}");
+        let hash = summary(printed).rsplit(' ').next().unwrap();
+        assert!(hashes.insert(hash), "another seed had the same run:\n{printed}");
+    }
+}
+
+#[test]
+fn seed_is_deterministic_across_processes_whatever_they_write() {
+    // TRACE output from all libraries is hundreds of megabytes, so only its hash is kept.
+    let outputs = ["", "--log trace", "--log trace --trace /dev/null --history /dev/null"];
+    let lines = outputs.map(|output| format!("--seed 14 --hours 0.002 {output}"));
+    let [plain, logged, written] = run_all(lines);
+    assert!(logged.contains("\nlogged "), "{logged}");
+    assert_eq!(reproducible_lines(&logged), reproducible_lines(&written));
+    assert_eq!(summary(&plain), summary(&written));
+}
+
+#[test]
+fn leader_is_isolated_between_commit_and_its_propagation() {
+    let isolates_leader = |seed: u64| {
+        let printed = run(&format!("--seed {seed} --hours 0.003 --faults partial-append"));
+        printed.contains(" isolate")
+    };
+    // Try several seeds, because the leader is isolated only if a client writes during the fault.
+    assert!((1..=5).any(isolates_leader));
+}
+
+#[test]
+fn node_on_a_rolled_back_disk_stops() {
+    let has_stopped = |seed: u64| {
+        let printed = run(&format!("--seed {seed} --hours 0.003 --faults disk-rollback"));
+        printed.contains("was rolled back")
+    };
+    // Try several seeds, because the disk is restored only if the node wrote during the fault.
+    assert!((2..=6).any(has_stopped));
+}
