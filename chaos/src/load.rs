@@ -79,6 +79,7 @@ pub fn routing_config(scenario: &Scenario) -> String {
     let mut config = render_routing_config(&RoutingParams {
         sites: &sites,
         offer_s: OFFER_S,
+        wrap_up_s: 60,
         agents: scenario.agents(),
         capacity: [capacity, capacity],
         waiting_max: queued.max(100),

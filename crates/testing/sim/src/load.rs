@@ -55,7 +55,7 @@ pub const SITES: [&str; 10] =
     ["sha", "fra", "iad", "gru", "syd", "sin", "nrt", "bom", "jnb", "lhr"];
 /// Upper bound on the mean pause between client actions at the end of a run, while open
 /// conversations are finished, in milliseconds.
-const WIND_DOWN_PACE_MS_MAX: u64 = 20_000;
+const WIND_DOWN_PACE_MS_MAX: u64 = 3_000;
 
 /// Returns the routing configuration that the run starts with, as TOML.
 pub fn initial_routing_config(params: &RunParams) -> String {

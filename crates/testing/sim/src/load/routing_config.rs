@@ -27,6 +27,8 @@ const CROWDED_CONVERSATIONS_PER_AGENT: usize = 100;
 const OFFER_S: u64 = 30;
 /// How long a disconnected customer keeps their queue position.
 const ABANDON_TIMEOUT: &str = "2m";
+/// Longest wrap-up timeout, in seconds.
+const WRAP_UP_S_MAX: u64 = 60;
 /// Offer timeouts that later configurations choose from, in seconds.
 const OFFERS_S: [u64; 3] = [10, 20, OFFER_S];
 /// Contractual limit on concurrent conversations for a site's outsourced agents. It is below the
@@ -42,6 +44,8 @@ pub struct RoutingParams<'a> {
     pub sites: &'a [&'a str],
     /// Offer timeout, in seconds.
     pub offer_s: u64,
+    /// Wrap-up timeout, in seconds.
+    pub wrap_up_s: u64,
     /// Number of agents per site.
     pub agents: usize,
     /// Capacity units of even-numbered and odd-numbered agents. A conversation uses 25.
@@ -102,9 +106,13 @@ pub(super) fn routing_params(params: &RunParams) -> RoutingParams<'static> {
         true => ([CROWDED_CONVERSATIONS_PER_AGENT * COST; 2], 1_000),
         false => ([3 * COST, COST], 200),
     };
+    let fault_phase_s = params.fault_phase_ms.div_ceil(1_000);
     RoutingParams {
         sites: &SITES[..params.sites.len()],
         offer_s: OFFER_S,
+        // Agents leave every wrap-up to its timer. A short run gets a short timer, which then fires
+        // during the faults, and does not keep an idle cluster running after them.
+        wrap_up_s: (fault_phase_s / 2).clamp(1, WRAP_UP_S_MAX),
         agents: AGENTS,
         capacity,
         waiting_max,
@@ -188,6 +196,7 @@ fn render_chat(params: &RoutingParams<'_>, changes: &RoutingChanges) -> String {
     }
     toml.replace("GONE", params.abandon_timeout)
         .replace("OFFER", &params.offer_s.to_string())
+        .replace("WRAP_UP", &params.wrap_up_s.to_string())
         .replace("WAITING", &params.waiting_max.to_string())
 }
 
@@ -229,6 +238,7 @@ mod tests {
             let params = RoutingParams {
                 sites: &SITES[..sites],
                 offer_s: offer_s(&random),
+                wrap_up_s: WRAP_UP_S_MAX,
                 agents: AGENTS,
                 capacity: [75, 25],
                 waiting_max: 200,
