@@ -3,7 +3,8 @@
 #
 #   crates/testing/sim/mutants.sh [NAME...] [--few N] [--seeds N] [--hours H]
 #
-# A seed detects a mutant if it reports a violation with the mutant enabled and passes without it.
+# A seed detects a mutant if it reports a violation with the mutant enabled and passes without it. The script saves
+# that seed in mutant-seeds.txt, and tries it first the next time.
 #
 #   NAME...      Mutants to test. Default: all that `sim --mutants` lists.
 #   --few N      Test only N mutants, rotating through the list daily. Intended for a separate CI job.
@@ -13,6 +14,7 @@
 # Environment:
 #   JOBS         Mutants to test in parallel. Default: 1.
 #   SECONDS_MAX  Start no further mutant after this many seconds. The last line counts those skipped.
+#   SEEDS_FILE   The file of saved seeds. Default: mutant-seeds.txt.
 #   SIM          Path of the `sim` binary. Default: build it.
 #
 # Exits with 1 if a mutant was not detected, a seed failed without a mutant, or no mutant was tested.
@@ -32,6 +34,7 @@ while [ $# -gt 0 ]; do
     shift
 done
 jobs=${JOBS:-1}
+seeds_file=$(realpath "${SEEDS_FILE:-$here/mutant-seeds.txt}")
 cd "$here/../../.."
 if [ -z "${SIM:-}" ]; then
     cargo build --quiet --release -p sim --features mutants
@@ -84,8 +87,17 @@ violated_rule() {
 
 # Prints the seeds to try for a mutant, each once.
 seeds_for() {
-    { sed -n "s/^$1 //p" "$here/mutant-seeds.txt" && seq 1 "$seeds"; } | awk '!seen[$0]++'
+    { sed -n "s/^$1 //p" "$seeds_file" && seq 1 "$seeds"; } | awk '!seen[$0]++'
 }
+
+# Usage: save_seed NAME SEED
+# Replaces the file at once, so an interrupted run keeps its results, and other jobs never read half of it.
+save_seed() (
+    exec 9>"$logs/seeds.lock" && flock 9 && {
+        sed -n '/^#/p' "$seeds_file"
+        { sed "/^#/d; /^$1 /d" "$seeds_file" && echo "$1 $2"; } | LC_ALL=C sort
+    } >"$seeds_file.new" && mv "$seeds_file.new" "$seeds_file"
+)
 
 # Runs one seed after another with a mutant enabled, until one detects it.
 test_mutant() {
@@ -101,6 +113,8 @@ test_mutant() {
         if [ "$code" -eq 1 ] && grep -q '^violation' "$out" && passes_without_mutant "$seed" "$mutant_hours" "$faults"; then
             echo "$name found by seed $seed after $tried seeds: $(violated_rule "$out")"
             echo "$tried" >>"$logs/found"
+            # The saved seeds are for each mutant's own length of run.
+            [ -n "$hours" ] || save_seed "$name" "$seed"
             return
         fi
         if [ "$code" -gt 1 ]; then
@@ -111,8 +125,8 @@ test_mutant() {
     done
     echo "$name NOT FOUND in $tried seeds"
 }
-export -f simulate passes_without_mutant violated_rule seeds_for test_mutant
-export SIM here logs list seeds hours deadline
+export -f simulate passes_without_mutant violated_rule seeds_for save_seed test_mutant
+export SIM seeds_file logs list seeds hours deadline
 
 # The first seed detects most mutants, so running one mutant's seeds in parallel would waste the others.
 printf '%s\n' "${names[@]}" | xargs -P "$jobs" -I{} bash -c 'test_mutant "$@"' _ {}

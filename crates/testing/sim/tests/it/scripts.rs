@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use tempfile::NamedTempFile;
+
 /// Runs a script with the given arguments and environment variables. Returns whether it succeeded
 /// and its standard output.
 fn run(script: &str, args: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
@@ -21,6 +23,19 @@ fn three_seeds(seconds_max: &str, dies: &str, seeds_min: &str) -> (bool, String)
     let (succeeded, printed) = run("seeds.sh", &["1", "3", "0.1"], &variables);
     let last = printed.lines().last().unwrap_or_default().to_owned();
     (succeeded, last)
+}
+
+/// Tries three seeds on the stub's mutant, starting with its seed in the file `saved`.
+fn run_mutants_from(saved: &Path, variables: &[(&str, &str)]) -> (bool, String) {
+    let mut variables = variables.to_vec();
+    variables.push(("SEEDS_FILE", saved.to_str().expect("the path should be UTF-8")));
+    run("mutants.sh", &["--seeds", "3"], &variables)
+}
+
+/// Tries three seeds on the stub's mutant, with no saved seed.
+fn run_mutants(variables: &[(&str, &str)]) -> (bool, String) {
+    let saved = NamedTempFile::new().expect("the temporary directory should be writable");
+    run_mutants_from(saved.path(), variables)
 }
 
 #[test]
@@ -60,7 +75,6 @@ fn running_fewer_than_minimum_seeds_fails() {
 
 #[test]
 fn seed_that_fails_without_mutant_is_a_failure_and_no_detection() {
-    let run_mutants = |variables: &[(&str, &str)]| run("mutants.sh", &["--seeds", "3"], variables);
     let (succeeded, printed) = run_mutants(&[("FOUND", "2")]);
     assert!(
         succeeded && printed.contains("a-bug found by seed 2 after 2 seeds: a rule"),
@@ -76,7 +90,20 @@ fn seed_that_fails_without_mutant_is_a_failure_and_no_detection() {
 #[test]
 fn seed_that_crashes_without_mutant_is_a_failure() {
     let variables = [("FOUND", "2"), ("DIES", "1")];
-    let (succeeded, printed) = run("mutants.sh", &["--seeds", "3"], &variables);
+    let (succeeded, printed) = run_mutants(&variables);
     assert!(printed.contains("a-bug found by seed 2 after 2 seeds"), "{printed}");
     assert!(!succeeded && printed.contains(", 1 FAILED WITHOUT A MUTANT,"), "{printed}");
+}
+
+#[test]
+fn detecting_seed_is_saved_and_tried_first() {
+    let saved = NamedTempFile::new().unwrap();
+    std::fs::write(saved.path(), "# Seeds.\na-bug 2\nother-bug 9\n").unwrap();
+    for tried in [3, 1] {
+        let (succeeded, printed) = run_mutants_from(saved.path(), &[("FOUND", "3")]);
+        let found = format!("a-bug found by seed 3 after {tried} seeds");
+        assert!(succeeded && printed.contains(&found), "{printed}");
+        let seeds = std::fs::read_to_string(saved.path()).unwrap();
+        assert_eq!(seeds, "# Seeds.\na-bug 3\nother-bug 9\n");
+    }
 }
