@@ -139,7 +139,9 @@ impl RustCode {
     /// Returns the lines on which the token sequence `pattern` starts.
     pub fn find_sequence(&self, pattern: &[&str]) -> Vec<usize> {
         let same = |window: &&[Token]| {
-            window.iter().map(|token| token.text.as_str()).eq(pattern.iter().copied())
+            // Few windows start with the right token, and checking that first is much cheaper.
+            window[0].text == pattern[0]
+                && window.iter().map(|token| token.text.as_str()).eq(pattern.iter().copied())
         };
         self.tokens.windows(pattern.len()).filter(same).map(|window| window[0].line).collect()
     }

@@ -8,6 +8,7 @@ mod calls;
 mod crate_size;
 mod dialect;
 mod isolation;
+mod keywords;
 mod links;
 mod manifests;
 mod mutant_guard;

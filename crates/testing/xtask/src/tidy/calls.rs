@@ -110,8 +110,8 @@ fn unbiased_selects(code: &RustCode, found: &mut Found) {
 
 fn sleeping_tests(file: &TextFile, code: &RustCode, found: &mut Found) {
     for (at, token) in code.tokens.iter().enumerate() {
-        let in_test = is_test_file(&file.path) || code.in_test_module(token.line);
-        if !in_test || !is_sleep_call(&code.tokens, at) {
+        let in_test = || is_test_file(&file.path) || code.in_test_module(token.line);
+        if !is_sleep_call(&code.tokens, at) || !in_test() {
             continue;
         }
         let paused = code.clock_at(token.line) == TestClock::Paused;
@@ -195,6 +195,7 @@ fn simulation_references(file: &TextFile, code: &RustCode, found: &mut Found) {
     for (at, token) in code.tokens.iter().enumerate() {
         let is_feature_name = at >= 2 && code.tokens[at - 2].text == "feature";
         let mentions_sim = match token.kind {
+            TokenKind::Ident if token.text.len() < SIMULATED.len() => false,
             TokenKind::Ident if token.text == "channel_simulator" => false,
             TokenKind::Ident => token.text.to_lowercase().contains(SIMULATED),
             TokenKind::Literal if is_feature_name => {

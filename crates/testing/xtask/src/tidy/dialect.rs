@@ -3,8 +3,12 @@
 //! Checks comments, strings, identifiers and documents alike. Data files and sample dialogue are
 //! exempt.
 
+use std::sync::LazyLock;
+
+use aho_corasick::AhoCorasick;
+
 use crate::finding::Finding;
-use crate::tidy::is_test_file;
+use crate::tidy::{is_test_file, keywords};
 use crate::tree::{TextFile, extension_of};
 
 /// Rejected phrases, each group with what to write instead.
@@ -32,6 +36,16 @@ const DATA_EXTENSIONS: &[&str] = &["jsonl", "key", "lock", "pack", "pem", "txt"]
 /// The path of this file, which has to spell out the markers.
 pub const THIS_FILE: &str = "crates/testing/xtask/src/tidy/dialect.rs";
 
+/// Finds the lines that may contain a marker. Identifiers join words in several ways, so it looks
+/// only for the longest word of each phrase.
+static KEYWORDS: LazyLock<AhoCorasick> = LazyLock::new(|| {
+    let mut words = LABELS.to_vec();
+    for phrase in MARKERS.iter().flat_map(|(phrases, _)| *phrases) {
+        words.extend(phrase.split(' ').max_by_key(|word| word.len()));
+    }
+    keywords::searcher(&words)
+});
+
 /// Reports each line of `file` that contains a marker.
 pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
     let path = file.path.as_str();
@@ -54,6 +68,9 @@ pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
 }
 
 fn find_marker(line: &str) -> Option<(&'static str, &'static str)> {
+    if !KEYWORDS.is_match(line) {
+        return None;
+    }
     if let Some(label) = LABELS.iter().find(|label| line.contains(**label)) {
         return Some((label, "ordinary sentences"));
     }

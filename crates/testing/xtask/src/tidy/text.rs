@@ -5,7 +5,12 @@
 //!
 //! The forbidden words are built with `concat!` so that this file passes its own check.
 
+use std::sync::LazyLock;
+
+use aho_corasick::AhoCorasick;
+
 use crate::finding::Finding;
+use crate::tidy::keywords;
 use crate::tree::{TextFile, extension_of};
 
 /// Markers for deferred work, which belongs in the issue tracker.
@@ -32,6 +37,12 @@ const PACKAGE_HOSTS: &[&str] = &[
     concat!("deb.", "debian.org"),
     concat!("proxy.", "golang.org"),
 ];
+
+/// Finds the lines that may contain a word from the lists above.
+static KEYWORDS: LazyLock<AhoCorasick> = LazyLock::new(|| {
+    let lists = [DEFERRED_WORK_MARKERS, AUTHORING_WORDS, MACHINE_FOLDERS, PACKAGE_HOSTS];
+    keywords::searcher(&lists.concat())
+});
 
 /// Third-party files that are kept unmodified and not checked.
 const VERBATIM: &[&str] = &["LICENSE"];
@@ -68,6 +79,9 @@ fn violations(line: &str, rust: bool) -> Vec<(&'static str, String)> {
     }
     if rust && content.contains('\t') {
         add("tab", "indent with spaces, and use \\t in strings".to_owned());
+    }
+    if !KEYWORDS.is_match(content) {
+        return violations;
     }
     if let Some(mark) = DEFERRED_WORK_MARKERS.iter().find(|mark| contains_word(content, mark)) {
         add(
