@@ -14,6 +14,7 @@ mod manifests;
 mod mutant_guard;
 mod proto;
 mod shape;
+mod skipped_tests;
 mod suites;
 mod text;
 mod waivers;
@@ -43,6 +44,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     }
     manifests::check(tree, &mut findings);
     mutant_guard::check(tree, &mut findings);
+    skipped_tests::check(tree, &mut findings);
     suites::check(tree, &mut findings);
     findings.sort();
     findings
