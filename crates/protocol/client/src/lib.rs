@@ -57,6 +57,8 @@ mod server_stream;
 mod spooled;
 mod stream_driver;
 mod supervisor;
+#[cfg(test)]
+mod tests;
 mod tls;
 mod transcript;
 mod unary;

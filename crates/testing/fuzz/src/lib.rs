@@ -13,12 +13,16 @@ mod api_calls;
 mod archived;
 mod checksums;
 mod classification;
+#[cfg(test)]
+mod corpus_test;
 mod fixtures;
 mod history;
 mod mails;
 mod messengers;
 mod replicas;
 mod sandbox;
+#[cfg(test)]
+mod script_test;
 mod server_responses;
 mod snapshots;
 mod spooled;

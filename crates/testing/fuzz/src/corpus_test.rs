@@ -4,9 +4,9 @@
 
 use std::path::Path;
 
-use fuzz::mutate::mutated;
-use fuzz::pack::unpack;
-use fuzz::{TARGETS, Target};
+use crate::mutate::mutated;
+use crate::pack::unpack;
+use crate::{TARGETS, Target};
 
 /// Number of mutations per target, chosen so that all targets together take a few seconds.
 const MUTATIONS: u64 = 400;

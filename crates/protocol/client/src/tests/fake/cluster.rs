@@ -3,11 +3,14 @@
 //! Each call is recorded and returns the error that the test queued, or else an empty response.
 //! Connections are handled in the parent module.
 
-use client::api;
 use tonic::{Request, Response, Status};
 
 use super::Service;
-use crate::servers::cluster_service_server::ClusterService;
+use crate::tests::servers::cluster_service_server::ClusterService;
+use tonic::{Request, Response, Status};
+
+use super::Service;
+use crate::api;
 
 macro_rules! methods {
     ($($name:ident($request:ident) -> $answer:ident;)*) => {

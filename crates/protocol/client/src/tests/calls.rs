@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use client::api::{self, ErrorReason};
-use client::{CallErrorKind, Options};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::fake::{FakeCluster, NodeMode, status, text_of};
+use super::fake::{FakeCluster, NodeMode, status, text_of};
+use crate::api::{self, ErrorReason};
+use crate::{CallErrorKind, Options};
 
 const ALL: &[&str] = &["a:1", "b:1", "c:1"];
 
@@ -50,7 +50,7 @@ async fn unknown_outcome_is_retried_with_same_id_until_budget_ends() {
     let ids = fake.request_ids();
     assert!(ids.len() > 5);
     assert!(ids.iter().all(|id| *id == ids[0]));
-    assert_eq!(error.metadata.get(client::REQUEST_ID), Some(&ids[0]));
+    assert_eq!(error.metadata.get(crate::REQUEST_ID), Some(&ids[0]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -249,7 +249,7 @@ async fn spooled_opening_does_not_extend_next_call_budget() {
     assert_eq!(error.reason, ErrorReason::QuorumLost);
     let elapsed = started.elapsed();
     assert!(elapsed > Duration::from_secs(6), "m1 was delivered: {elapsed:?}");
-    assert!(elapsed <= client::CALL_BUDGET_DEFAULT, "{elapsed:?}");
+    assert!(elapsed <= crate::CALL_BUDGET_DEFAULT, "{elapsed:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +281,7 @@ async fn black_hole_costs_at_most_one_connect_timeout() {
     fake.set_mode("a:1", NodeMode::BlackHole);
     let started = Instant::now();
     fake.client(ALL).customer().send(message("1")).await.unwrap();
-    assert!(started.elapsed() <= client::CONNECT_TIMEOUT_DEFAULT + Duration::from_millis(60));
+    assert!(started.elapsed() <= crate::CONNECT_TIMEOUT_DEFAULT + Duration::from_millis(60));
 }
 
 #[tokio::test(start_paused = true)]
@@ -381,7 +381,7 @@ async fn write_without_request_id_is_never_hedged() {
     fake.set_mode("a:1", NodeMode::PoweredOff);
     let started = Instant::now();
     operator.set_log_level(Default::default()).await.unwrap();
-    assert!(started.elapsed() > client::KEEPALIVE_INTERVAL);
+    assert!(started.elapsed() > crate::KEEPALIVE_INTERVAL);
     assert_eq!(fake.called_nodes(), ["a:1", "b:1"]);
 }
 
@@ -463,7 +463,7 @@ async fn call_budget_is_capped_at_two_minutes() {
     let started = Instant::now();
     let client = fake.client_with(&["a:1"], options);
     client.customer().send(message("hi")).await.unwrap_err();
-    assert!(started.elapsed() <= client::RETRY_FOR_MAX);
+    assert!(started.elapsed() <= crate::RETRY_FOR_MAX);
 }
 
 #[tokio::test(start_paused = true)]

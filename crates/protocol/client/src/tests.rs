@@ -1,4 +1,4 @@
-//! Integration tests of the SDK, against the in-memory cluster in `fake`.
+//! Tests of the public interface, against the in-memory cluster in `fake`.
 
 mod agent_sessions;
 mod calls;

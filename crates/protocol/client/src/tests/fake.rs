@@ -15,7 +15,6 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::{BoxIo, Client, ClientDeps, Options, api};
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
@@ -25,10 +24,11 @@ use tonic::transport::Server;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::servers::agent_service_server::AgentServiceServer;
-use crate::servers::cluster_service_server::ClusterServiceServer;
-use crate::servers::conversation_service_server::ConversationServiceServer;
-use crate::servers::supervisor_service_server::SupervisorServiceServer;
+use crate::tests::servers::agent_service_server::AgentServiceServer;
+use crate::tests::servers::cluster_service_server::ClusterServiceServer;
+use crate::tests::servers::conversation_service_server::ConversationServiceServer;
+use crate::tests::servers::supervisor_service_server::SupervisorServiceServer;
+use crate::{BoxIo, Client, ClientDeps, Options, api};
 
 /// Buffer size of a connection, in bytes.
 const PIPE_BYTES: usize = 256 * 1024;

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use client::api::{self, watch_realtime_stats_response};
 use futures::StreamExt as _;
 use futures::stream;
 use tokio::time::interval;
@@ -13,7 +12,8 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::Service;
-use crate::servers::supervisor_service_server::SupervisorService;
+use crate::api::{self, watch_realtime_stats_response};
+use crate::tests::servers::supervisor_service_server::SupervisorService;
 
 /// The maximum time until the next statistics update, which the fake announces in each update.
 const NEXT_WITHIN: Duration = Duration::from_secs(60);

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use client::api::{self, ErrorReason};
-use client::{CallErrorKind, Conversation, ConversationEvent, Options};
 use tokio::time::timeout;
 
-use crate::fake::{FakeCluster, NodeMode, refusal, status, text_of};
+use super::fake::{FakeCluster, NodeMode, refusal, status, text_of};
+use crate::api::{self, ErrorReason};
+use crate::{CallErrorKind, Conversation, ConversationEvent, Options};
 
 const ALL: &[&str] = &["a:1", "b:1", "c:1"];
 const AGENT: api::author::Kind = api::author::Kind::Agent;
@@ -457,7 +457,7 @@ async fn quiet_stats_watch_does_not_fail_over() {
 #[tokio::test(start_paused = true)]
 async fn server_stream_continues_at_another_node() {
     let fake = FakeCluster::new(ALL);
-    let mut stream = fake.client(ALL).stream(client::api::WatchRealtimeStatsRequest::default());
+    let mut stream = fake.client(ALL).stream(crate::api::WatchRealtimeStatsRequest::default());
     stream.next().await.expect("a response from the first node");
     fake.set_mode("a:1", NodeMode::PoweredOff);
     stream.next().await.expect("a response from another node");

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use client::api::{self, stream_conversation_request, stream_conversation_response};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Service, customer_item, status};
-use crate::servers::conversation_service_server::ConversationService;
+use crate::api::{self, stream_conversation_request, stream_conversation_response};
+use crate::tests::servers::conversation_service_server::ConversationService;
 
 type ResponseSender = mpsc::Sender<Result<api::StreamConversationResponse, Status>>;
 

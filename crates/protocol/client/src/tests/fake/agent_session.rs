@@ -3,14 +3,14 @@
 //! It sends a snapshot of the state that the test set up, followed by changes. Connections are
 //! handled in the parent module.
 
-use client::api::{self, agent_session_request, agent_session_response::Response as Say};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
-use crate::servers::agent_service_server::AgentService;
+use crate::api::{self, agent_session_request, agent_session_response::Response as Say};
+use crate::tests::servers::agent_service_server::AgentService;
 
 struct ResponseSender {
     to: mpsc::Sender<Result<api::AgentSessionResponse, Status>>,

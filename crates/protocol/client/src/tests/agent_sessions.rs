@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
-use client::api::{self, ErrorReason};
-use client::{AgentLogin, AgentSession, AgentSessionEvent};
-
-use crate::fake::{FakeCluster, NodeMode, refusal};
+use super::fake::{FakeCluster, NodeMode, refusal};
+use crate::api::{self, ErrorReason};
+use crate::{AgentLogin, AgentSession, AgentSessionEvent};
 
 const ALL: &[&str] = &["a:1", "b:1", "c:1"];
 const CUSTOMER: api::author::Kind = api::author::Kind::Customer;

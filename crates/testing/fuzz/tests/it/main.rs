@@ -1,4 +1,0 @@
-//! Integration tests of the fuzz targets and the script that runs them.
-
-mod corpus;
-mod script;
