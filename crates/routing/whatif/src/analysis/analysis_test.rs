@@ -34,6 +34,28 @@ fn shared_recording() -> &'static (SimulationSetup, Recorder) {
     RECORDED.get_or_init(record)
 }
 
+/// Returns the analysis of the shared recording under its own routing configuration.
+fn shared_report() -> &'static WhatIfReport {
+    static REPORT: OnceLock<WhatIfReport> = OnceLock::new();
+    REPORT.get_or_init(|| {
+        let (setup, recorder) = shared_recording();
+        analyze(recorder, (*setup.routing_config).clone(), LATENCY).unwrap()
+    })
+}
+
+/// Analyzes the shared recording under `changed`, without replaying its baseline again.
+fn analyze_shared(changed: &RoutingConfig) -> WhatIfReport {
+    let (setup, recorder) = shared_recording();
+    let before = &*setup.routing_config;
+    let workloads = ReplayWorkloads::new(recorder, before, changed);
+    let recording = workloads.changed.as_ref().unwrap_or(&workloads.baseline);
+    let objectives = ServiceObjectives { changed, before };
+    let ignore_progress = |_: u64| {};
+    let progress = ProgressTracker::new(0, &ignore_progress);
+    let replayed = replay(recording, (changed, LATENCY), (objectives, &progress, 1));
+    WhatIfReport { changed: replayed, ..shared_report().clone() }
+}
+
 fn record() -> (SimulationSetup, Recorder) {
     let scenario = Scenario { agents: 16, days: 1, seed: 3, local_wait_ms: 0 };
     let setup = scenario.generate(&ArrivalProfile::built_in());
@@ -114,8 +136,8 @@ fn analyze(
 
 #[test]
 fn unchanged_config_reproduces_actual_outcomes() {
-    let (setup, recorder) = shared_recording();
-    let report = analyze(recorder, (*setup.routing_config).clone(), LATENCY).unwrap();
+    let (_, recorder) = shared_recording();
+    let report = shared_report();
     assert!(report.customers > 500, "{}", report.customers);
     assert!(
         report.actual.abandoned > 0 && report.actual.served_remotely > 0,
@@ -520,8 +542,8 @@ fn default_timers_reclaim_same_conversations_in_replay() {
 
 #[test]
 fn fewer_eligible_agents_gives_worse_results() {
-    let (setup, recorder) = shared_recording();
-    let report = analyze(recorder, with_fewer_languages(&setup.routing_config), LATENCY).unwrap();
+    let (setup, _) = shared_recording();
+    let report = analyze_shared(&with_fewer_languages(&setup.routing_config));
     let (actual, changed) = (&report.actual, &report.changed);
     assert!(
         changed.abandoned > actual.abandoned && changed.mean_wait_ms > actual.mean_wait_ms,
@@ -532,7 +554,7 @@ fn fewer_eligible_agents_gives_worse_results() {
 
 #[test]
 fn refused_customers_are_neither_served_nor_abandoned() {
-    let (setup, recorder) = shared_recording();
+    let (setup, _) = shared_recording();
     let mut closed = (*setup.routing_config).clone();
     let day = HoursConfig {
         time_zone: "Europe/Berlin".to_owned(),
@@ -542,7 +564,7 @@ fn refused_customers_are_neither_served_nor_abandoned() {
     let mut queues = closed.queues.values_mut();
     queues.next().unwrap().paused = true;
     queues.next().unwrap().hours = Some("day".parse().unwrap());
-    let report = analyze(recorder, closed, LATENCY).unwrap();
+    let report = analyze_shared(&closed);
     let (actual, changed) = (&report.actual.queues, &report.changed);
     let mut arrivals =
         actual.keys().map(|queue| changed.queues.get(queue).map_or(0, |reported| reported.arrived));

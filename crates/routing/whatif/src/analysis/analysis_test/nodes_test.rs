@@ -91,7 +91,7 @@ fn node(site: &str) -> NodeRecord {
 
 #[test]
 fn merged_journals_match_full_recording_and_missing_cell_is_rejected() {
-    let (setup, whole) = shared_recording();
+    let (setup, _) = shared_recording();
     let run_analysis =
         |recorder: &Recorder| analyze(recorder, (*setup.routing_config).clone(), LATENCY);
     let [mut one, other] = record_per_node(setup, [1..4, 2..5]);
@@ -101,7 +101,7 @@ fn merged_journals_match_full_recording_and_missing_cell_is_rejected() {
     };
     assert_eq!(run_analysis(&one), Err(WhatIfError::IncompleteJournals(missing)));
     one.merge(other).unwrap();
-    assert_eq!(run_analysis(&one), run_analysis(whole));
+    assert_eq!(run_analysis(&one).as_ref(), Ok(shared_report()));
 }
 
 /// Returns a recorder in which each cell has one entry, with index `first`, at the given hour.
