@@ -43,6 +43,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The offer timeout in seconds. It is long, like the other timeouts here, so that first offers do
 /// not expire.
 const OFFER_S: u64 = 60;
+/// Wrap-up timeout, in seconds.
+const WRAP_UP_S: u64 = 60;
 /// The capacity units that one conversation uses.
 pub const CONVERSATION_UNITS: usize = 25;
 
@@ -79,7 +81,7 @@ pub fn routing_config(scenario: &Scenario) -> String {
     let mut config = render_routing_config(&RoutingParams {
         sites: &sites,
         offer_s: OFFER_S,
-        wrap_up_s: 60,
+        wrap_up_s: WRAP_UP_S,
         agents: scenario.agents(),
         capacity: [capacity, capacity],
         waiting_max: queued.max(100),
