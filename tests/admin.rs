@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 use client::api;
+use testkit::cluster::ClusterSetup;
 
 use crate::support::{CommandOutput, TestCluster, run, temp_dir, wait_until};
 
@@ -16,9 +17,10 @@ const CUSTOMER_TEXT: &str = "canary-said-4711";
 /// A secret that must not appear in any output.
 const SECRET: &str = "canary-secret-4712";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn log_level_is_set_through_any_node_and_expires() -> anyhow::Result<()> {
-    let mut cluster = TestCluster::start().await?;
+/// Leaves one node down.
+pub async fn log_level_is_set_through_any_node_and_expires(
+    cluster: &mut TestCluster,
+) -> anyhow::Result<()> {
     let addr = cluster.addresses()[0].clone();
     let level = async |more: &[&str]| {
         let args = ["log", "level", "--addr", addr.as_str(), "--output", "json"];
@@ -65,7 +67,7 @@ async fn log_level_is_set_through_any_node_and_expires() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<()> {
-    let cluster = TestCluster::start().await?;
+    let cluster = TestCluster::start_exactly(ClusterSetup::default()).await?;
     let (addr, file) = (cluster.addresses()[1].clone(), &cluster.nodes[1].config);
     let before = std::fs::read_to_string(file)?;
     let at_level = |level: &str| before.replace("level = \"warn", &format!("level = \"{level}"));

@@ -191,16 +191,23 @@ async fn damage_to_any_file_is_refused_before_anything_is_written() -> anyhow::R
 }
 
 #[tokio::test]
-async fn wrong_key_and_existing_data_are_refused() -> anyhow::Result<()> {
-    let (machine, other) = (machine_with_backup(false).await?, Machine::new()?);
+async fn restore_explains_each_mistake() -> anyhow::Result<()> {
+    let machine = machine_with_backup(false).await?;
+    wrong_key_and_existing_data_are_refused(&machine).await?;
+    fs::remove_dir_all(machine.path("data"))?;
+    restore_on_another_node_names_what_is_absent(&machine).await
+}
+
+async fn wrong_key_and_existing_data_are_refused(machine: &Machine) -> anyhow::Result<()> {
+    let other = Machine::new()?;
     init(&other).await?;
-    let (restore, key) = (restore_command(&machine), machine.path("recovery-key"));
+    let (restore, key) = (restore_command(machine), machine.path("recovery-key"));
     let right_key = fs::read(&key)?;
     fs::copy(other.path("recovery-key"), &key)?;
-    ensure_refused(&machine, &restore, "RECOVERY_KEY_WRONG").await?;
+    ensure_refused(machine, &restore, "RECOVERY_KEY_WRONG").await?;
     fs::write(&key, right_key)?;
     fs::rename(other.path("data"), machine.path("data"))?;
-    ensure_refused(&machine, &restore, "DATA_EXISTS").await
+    ensure_refused(machine, &restore, "DATA_EXISTS").await
 }
 
 #[tokio::test]
@@ -236,11 +243,9 @@ async fn unusable_destination_fails_the_backup_and_not_the_service() -> anyhow::
     node.ensure_prints("backup verify", &[&id]).await
 }
 
-#[tokio::test]
-async fn restore_on_another_node_names_what_is_absent() -> anyhow::Result<()> {
-    let machine = machine_with_backup(false).await?;
-    let restore = format!("{} --set node.name=fra-new", restore_command(&machine));
-    ensure_refused(&machine, &format!("{restore} --cell c1,c9"), "NOT_FOUND").await?;
+async fn restore_on_another_node_names_what_is_absent(machine: &Machine) -> anyhow::Result<()> {
+    let restore = format!("{} --set node.name=fra-new", restore_command(machine));
+    ensure_refused(machine, &format!("{restore} --cell c1,c9"), "NOT_FOUND").await?;
     machine.run(&restore).await?.ensure_stderr("restored backup")?;
     let node = machine.serve("").await?;
     let resumed = node.run("backup resume --yes", "").await?;

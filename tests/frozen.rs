@@ -13,23 +13,16 @@ use client::api::{
     stream_conversation_response,
 };
 use client::{Client, Conversation};
-use testkit::cluster::ClusterSetup;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::support::raw::{self, RawConversationStream, begin};
-use crate::support::{TIMEOUT, TestCluster, data, people, wait_until, with_timeout};
+use crate::support::{TIMEOUT, TestCluster, people, wait_until, with_timeout};
 
 /// Number of customers that send messages while the leader is paused.
 const CUSTOMERS: usize = 4;
 /// Number of further messages that must be acknowledged to each customer in each phase of the test.
 const MIN_NEW_ACKS: usize = 5;
-
-/// Starts a cluster with the test routing configuration, which has no customer rate limit.
-async fn start_small_cluster() -> anyhow::Result<TestCluster> {
-    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
-    TestCluster::start_with(setup).await
-}
 
 fn send_request(id: &str, request_id: &str) -> api::SendRequest {
     api::SendRequest { request_id: request_id.to_owned(), ..people::message(id, request_id) }
@@ -130,14 +123,15 @@ async fn expect_quorum_loss(stream: &mut RawConversationStream) -> anyhow::Resul
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn leader_acknowledges_nothing_while_followers_are_paused() -> anyhow::Result<()> {
-    let cluster = start_small_cluster().await?;
+/// Needs a stable leader, and may cause an election.
+pub async fn leader_acknowledges_nothing_while_followers_are_paused(
+    cluster: &TestCluster,
+) -> anyhow::Result<()> {
     let leader = cluster.leader(TIMEOUT).await?;
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     let client = cluster.client_at(leader)?;
     let id = people::open(&client, "patient", "Guten Tag").await?;
-    let mut stream = attached(&cluster, leader, &id).await?;
+    let mut stream = attached(cluster, leader, &id).await?;
     send(&stream, send_request(&id, "before")).await?;
     let before = next_ack(&mut stream).await?;
 
@@ -162,7 +156,7 @@ async fn leader_acknowledges_nothing_while_followers_are_paused() -> anyhow::Res
         sequences.insert(text.to_owned(), first);
     }
     cluster.wait_until_healthy(TIMEOUT).await?;
-    let mut read = transcript(&cluster, &id).await?;
+    let mut read = transcript(cluster, &id).await?;
     read.retain(|text, _| sequences.contains_key(text));
     assert_eq!(read, sequences);
     Ok(())
@@ -286,7 +280,7 @@ async fn expect_no_acks(stream: &mut RawConversationStream) -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_leader_is_replaced_and_commits_nothing_after_resuming() -> anyhow::Result<()> {
-    let cluster = start_small_cluster().await?;
+    let cluster = TestCluster::start_small().await?;
     let old = cluster.leader(TIMEOUT).await?;
     let client = cluster.client_at(old)?;
     let late_id = people::open(&client, "late", "Guten Tag").await?;

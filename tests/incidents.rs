@@ -4,9 +4,7 @@ use anyhow::ensure;
 
 use crate::support::{TestCluster, run};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn incident_is_shown_with_one_row_per_line() -> anyhow::Result<()> {
-    let cluster = TestCluster::start().await?;
+pub async fn incident_is_shown_with_one_row_per_line(cluster: &TestCluster) -> anyhow::Result<()> {
     let addr = cluster.addresses().join(",");
     let incident =
         async |more: &[&str]| run(&[&["incident"], more, &["--addr", &addr]].concat()).await;

@@ -43,8 +43,18 @@ async fn start_dev() -> anyhow::Result<(Child, String)> {
 }
 
 #[tokio::test]
-async fn users_api_keys_and_secrets_are_managed_from_the_command_line() -> anyhow::Result<()> {
+async fn credentials_are_managed_and_used() -> anyhow::Result<()> {
     let (_dev, addr) = start_dev().await?;
+    tokio::try_join!(
+        users_api_keys_and_secrets_are_managed_from_the_command_line(&addr),
+        login_saves_a_private_context_that_later_commands_use(&addr),
+    )?;
+    Ok(())
+}
+
+async fn users_api_keys_and_secrets_are_managed_from_the_command_line(
+    addr: &str,
+) -> anyhow::Result<()> {
     let dir = temp_dir()?;
     let attempt = async |line: &str, input: &str| {
         run(dir.path(), &format!("{line} --addr {addr}"), input).await
@@ -86,9 +96,7 @@ async fn users_api_keys_and_secrets_are_managed_from_the_command_line() -> anyho
     deleted.ensure_stderr("reason: NOT_FOUND")
 }
 
-#[tokio::test]
-async fn login_saves_a_private_context_that_later_commands_use() -> anyhow::Result<()> {
-    let (_dev, addr) = start_dev().await?;
+async fn login_saves_a_private_context_that_later_commands_use(addr: &str) -> anyhow::Result<()> {
     let dir = temp_dir()?;
     let home = dir.path();
     let succeed = async |line: &str, input: &str| {
@@ -111,7 +119,7 @@ async fn login_saves_a_private_context_that_later_commands_use() -> anyhow::Resu
     let identity: Value = serde_json::from_str(&succeed("whoami --output json", "").await?)?;
     ensure!(identity["principal"]["name"] == "admin", "{identity}");
     let listed = succeed("context list", "").await?;
-    ensure!(listed.contains(&addr) && !listed.contains(token), "{listed}");
+    ensure!(listed.contains(addr) && !listed.contains(token), "{listed}");
     let wrong = run(home, &login, "wrong\n").await?;
     wrong.ensure_stderr("reason: UNAUTHENTICATED")?;
 

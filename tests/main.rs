@@ -2,7 +2,7 @@
 //!
 //! No test sleeps for a fixed time. Each waits for a condition with a deadline, and failures show
 //! the nodes' logs. Every process is reaped. Domain rules and failures of individual components are
-//! tested in their own crates.
+//! tested in their own crates. `shared` runs the cases that take a cluster as their argument.
 
 mod admin;
 mod backup;
@@ -17,6 +17,7 @@ mod operator;
 mod refusals;
 mod replay;
 mod resources;
+mod shared;
 mod sites;
 mod startup;
 mod storage;

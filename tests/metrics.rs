@@ -60,9 +60,8 @@ fn sum(page: &str, name: &str, labels: &[&str]) -> f64 {
     values.sum()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn metrics_of_every_type_reflect_activity() -> anyhow::Result<()> {
-    let cluster = TestCluster::start().await?;
+/// Needs a cluster without conversations, and leaves one waiting.
+pub async fn metrics_of_every_type_reflect_activity(cluster: &TestCluster) -> anyhow::Result<()> {
     let client = cluster.client_at(1)?;
     people::open(&client, "measured", "Hallo").await?;
     let leader = cluster.leader(crate::support::TIMEOUT).await?;

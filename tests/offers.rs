@@ -5,15 +5,13 @@
 
 use client::api::{self, ErrorReason};
 use client::{AgentSession, AgentSessionEvent, Client};
-use testkit::cluster::ClusterSetup;
 
+use crate::support::TestCluster;
 use crate::support::people::{self, opening, reason, refusal};
-use crate::support::{TestCluster, data};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_late_and_stale_agent_actions_are_refused() -> anyhow::Result<()> {
-    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
-    let cluster = TestCluster::start_with(setup).await?;
+    let cluster = TestCluster::start_small().await?;
     // Customers and agents use different nodes, so any call may be forwarded to the leader.
     let client = cluster.client_at(0)?;
     let (mut ana, session) = people::sign_in(&cluster.client_at(1)?, "ana").await?;

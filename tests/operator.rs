@@ -32,9 +32,10 @@ async fn intent_phrases_are_evaluated_without_a_cluster() -> anyhow::Result<()> 
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn routing_diff_suggests_a_working_apply_command() -> anyhow::Result<()> {
-    let cluster = TestCluster::start().await?;
+/// Needs the sample routing configuration, and changes it.
+pub async fn routing_diff_suggests_a_working_apply_command(
+    cluster: &TestCluster,
+) -> anyhow::Result<()> {
     let addr = cluster.addresses().join(",");
     let dir = temp_dir()?;
     let file = dir.path().join("routing.toml");
@@ -90,9 +91,10 @@ async fn restart(cluster: &mut TestCluster) -> anyhow::Result<()> {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> {
-    let mut cluster = TestCluster::start().await?;
+/// Needs the first version of the routing configuration, and restarts every node.
+pub async fn revert_restores_earlier_content_as_new_version(
+    cluster: &mut TestCluster,
+) -> anyhow::Result<()> {
     let addr = cluster.addresses().join(",");
     let routing = async |args: &[&str]| {
         run(&[&["routing"][..], args, &["--addr", addr.as_str()]].concat()).await
@@ -126,7 +128,7 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     ensure!(active_routing_config(&addr).await? == before);
 
     // The version history survives a restart.
-    restart(&mut cluster).await?;
+    restart(cluster).await?;
     let listed = routing(&["history", "--output", "json"]).await?;
     let history: serde_json::Value = serde_json::from_str(&listed.stdout)?;
     let versions = history["versions"].as_array().context("versions")?;
@@ -223,9 +225,10 @@ async fn local_usage_and_connection_errors_exit_with_1_2_and_4() -> anyhow::Resu
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6() -> anyhow::Result<()> {
-    let mut cluster = TestCluster::start().await?;
+/// Leaves one node down.
+pub async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6(
+    cluster: &mut TestCluster,
+) -> anyhow::Result<()> {
     let addr = cluster.addresses()[0].clone();
     let at = |args: &[&str]| {
         let args = args.iter().copied().chain(["--addr", &addr]);

@@ -5,18 +5,17 @@
 
 use client::api::{self, ErrorReason};
 use client::{Client, ConversationEvent};
-use testkit::cluster::ClusterSetup;
 
 use crate::support::people::{self, message, opening, reason, refusal};
-use crate::support::{TestCluster, data, with_timeout};
+use crate::support::{TestCluster, with_timeout};
 
 /// The maximum size of a message's text, in bytes.
 const MAX_TEXT_BYTES: usize = 64 * 1024;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn invalid_customer_and_operator_requests_are_refused() -> anyhow::Result<()> {
-    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
-    let cluster = TestCluster::start_with(setup).await?;
+/// Needs the small routing configuration.
+pub async fn invalid_customer_and_operator_requests_are_refused(
+    cluster: &TestCluster,
+) -> anyhow::Result<()> {
     let client = cluster.client_at(0)?;
     empty_message_is_refused(&client).await?;
     text_limit_is_64_kib(&client).await?;

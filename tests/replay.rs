@@ -18,9 +18,8 @@ const SLOW_REPLAY_ARGS: [&str; 5] = ["--speed", "8", "--concurrency", "20", "--c
 /// Timeout for a killed node to restart and catch up.
 const RECOVERY_TIMEOUT: Duration = TIMEOUT;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn replayed_dialogues_read_back_exactly() -> anyhow::Result<()> {
-    let cluster = TestCluster::start().await?;
+/// Needs a cluster without conversations.
+pub async fn replayed_dialogues_read_back_exactly(cluster: &TestCluster) -> anyhow::Result<()> {
     let summary = cluster.replay(&[])?.expect_exact_match().await?;
     let number = |key: &str| summary[key]["p50"].as_f64().unwrap_or_default();
     assert!(number("ack_ms") > 0.0 && number("delivery_ms") > 0.0 && number("wait_ms") > 0.0);

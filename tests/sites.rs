@@ -7,9 +7,8 @@ use anyhow::ensure;
 
 use crate::support::{TIMEOUT, TestCluster, run};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn site_replace_removes_dead_node() -> anyhow::Result<()> {
-    let mut cluster = TestCluster::start().await?;
+/// Needs a healthy cluster, and replaces its first node.
+pub async fn site_replace_removes_dead_node(cluster: &mut TestCluster) -> anyhow::Result<()> {
     let replace = async |addresses: Vec<String>| {
         let addr = addresses.join(",");
         let args = ["site", "replace", "fra", "--yes", "--wait", "50s"];

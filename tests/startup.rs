@@ -168,9 +168,8 @@ async fn service_without_its_volume_creates_no_cluster() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn three_nodes_start_without_a_warning() -> anyhow::Result<()> {
-    let cluster = TestCluster::start().await?;
+/// Needs a cluster that has just started.
+pub fn three_nodes_start_without_a_warning(cluster: &TestCluster) -> anyhow::Result<()> {
     let logs = Vec::from_iter((0..3).map(|at| cluster.log_output(at))).concat();
     // These report a busy machine, which is a fault that the test cannot rule out.
     let is_about_load = |line: &&str| line.contains("stalled") || line.contains("not ready yet");

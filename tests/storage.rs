@@ -62,10 +62,9 @@ fn active_segment(dir: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
     anyhow::bail!("the log is empty in {}", dir.display())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn torn_tail_is_truncated_and_logged() -> anyhow::Result<()> {
-    let mut cluster = TestCluster::start().await?;
-    let id = open_conversations(&cluster, "torn").await?;
+/// Needs a cluster whose nodes have never crashed.
+pub async fn torn_tail_is_truncated_and_logged(cluster: &mut TestCluster) -> anyhow::Result<()> {
+    let id = open_conversations(cluster, "torn").await?;
     cluster.kill(1).await?;
     let (path, mut bytes, end) = active_segment(&cluster.nodes[1].data)?;
     let torn = end.next_multiple_of(8) + MARKER_BYTES;
@@ -145,9 +144,9 @@ async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn data_directory_of_another_cluster_or_node_is_refused() -> anyhow::Result<()> {
-    let mut cluster = TestCluster::start().await?;
+pub async fn data_directory_of_another_cluster_or_node_is_refused(
+    cluster: &mut TestCluster,
+) -> anyhow::Result<()> {
     let other = StandaloneNode::prepare("iad", "iad-n1")?;
     let (initialized, output) = other.run(&["init"]).await?;
     assert!(initialized, "{output}");

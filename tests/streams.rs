@@ -7,16 +7,17 @@ use anyhow::Context as _;
 use client::api::{self, ErrorReason, stream_conversation_request, stream_conversation_response};
 use client::{AgentSession, Client};
 use futures::{StreamExt as _, TryStreamExt as _};
-use testkit::cluster::ClusterSetup;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::support::raw::{self, RawAgentSession, RawConversationStream, begin};
-use crate::support::{TIMEOUT, TestCluster, data, people, with_timeout};
+use crate::support::{TIMEOUT, TestCluster, people, with_timeout};
 
 const IDLE_STREAMS: usize = 10_000;
 const STREAMS_PER_CONNECTION: usize = 100;
 /// Number of conversations that the idle streams are spread over. Each allows up to 64 streams.
 const IDLE_CONVERSATIONS: usize = 200;
+/// Number of those conversations that are opened concurrently.
+const OPEN_CONCURRENCY: usize = 8;
 /// Memory budget for 10,000 streams at 24 KiB each across all nodes, including connection buffers.
 /// This is twice the target, because tests use an unoptimized build.
 const MAX_IDLE_MIB: u64 = 10_000 * 24 / 1_024;
@@ -29,14 +30,9 @@ const UNREAD_MESSAGES: usize = 3_600;
 /// Number of concurrent sends. A conversation allows 32 proposals in flight.
 const SEND_CONCURRENCY: usize = 32;
 
-async fn start_small_cluster() -> anyhow::Result<TestCluster> {
-    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
-    TestCluster::start_with(setup).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn garbage_is_refused_and_node_keeps_serving() -> anyhow::Result<()> {
-    let cluster = start_small_cluster().await?;
+pub async fn garbage_is_refused_and_node_keeps_serving(
+    cluster: &TestCluster,
+) -> anyhow::Result<()> {
     let client = cluster.client_at(0)?;
     let id = people::open(&client, "garbage", "Hallo").await?;
     let address = cluster.nodes[0].api.clone();
@@ -114,12 +110,12 @@ async fn refused_or_ended(attached: &mut RawConversationStream) -> anyhow::Resul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_idle_streams_fit_memory_budget() -> anyhow::Result<()> {
-    let cluster = start_small_cluster().await?;
+    let cluster = TestCluster::start_small().await?;
     let client = cluster.client_at(0)?;
-    let mut ids = Vec::new();
-    for number in 0..IDLE_CONVERSATIONS {
-        ids.push(people::open(&client, &format!("idle-{number}"), "Hallo").await?);
-    }
+    let customers = Vec::from_iter((0..IDLE_CONVERSATIONS).map(|number| format!("idle-{number}")));
+    let opens = customers.iter().map(|customer| people::open(&client, customer, "Hallo"));
+    let ids: Vec<String> =
+        futures::stream::iter(opens).buffered(OPEN_CONCURRENCY).try_collect().await?;
     let before = resident_mib(&cluster)?;
     let mut held = Vec::new();
     for connection in 0..IDLE_STREAMS / STREAMS_PER_CONNECTION {
@@ -166,7 +162,7 @@ fn resident_mib(cluster: &TestCluster) -> anyhow::Result<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_consumer_is_disconnected_and_others_are_served() -> anyhow::Result<()> {
-    let cluster = start_small_cluster().await?;
+    let cluster = TestCluster::start_small().await?;
     let client = cluster.client_at(1)?;
     let (mut session, _) = people::sign_in(&client, "ana").await?;
     // Open one unread session on the leader and one on a follower.

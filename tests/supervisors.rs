@@ -12,15 +12,13 @@ use client::api::supervisor_service_transfer_conversation_request::Target;
 use client::api::{self, ErrorReason};
 use client::{AgentSession, AgentSessionEvent, Client};
 use serde_json::Value;
-use testkit::cluster::ClusterSetup;
 
 use crate::support::people::{self, opening, reason, refusal};
 use crate::support::{CommandOutput, TestCluster, antiphon, data, wait_until, with_timeout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
-    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
-    let cluster = TestCluster::start_with(setup).await?;
+    let cluster = TestCluster::start_small().await?;
     let client = cluster.client_at(0)?;
     let tester =
         TestSupervisor { client: cluster.client_at(2)?, addresses: cluster.addresses().join(",") };

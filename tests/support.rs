@@ -25,8 +25,8 @@ use tokio::time::{Instant, interval, timeout};
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for an `antiphon replay` of recorded dialogues during which faults are injected.
 pub const REPLAY_TIMEOUT: Duration = Duration::from_secs(150);
-/// Interval between checks of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// Pause between checks of a condition. Many checks start a process, which competes with the nodes.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the path of the `antiphon` binary under test.
 pub fn binary() -> &'static Path {
@@ -123,8 +123,21 @@ impl TestCluster {
         Self::start_with(ClusterSetup::default()).await
     }
 
-    /// Starts a cluster with the given options.
-    pub async fn start_with(setup: ClusterSetup) -> anyhow::Result<Self> {
+    /// Starts a cluster with the small routing configuration, which has no customer rate limit.
+    pub async fn start_small() -> anyhow::Result<Self> {
+        let routing_config = Some(data("routing.toml"));
+        Self::start_with(ClusterSetup { routing_config, ..ClusterSetup::default() }).await
+    }
+
+    /// Starts a cluster with the given options. Its log segments are short, because every node fills
+    /// one with zeros and syncs it at the start.
+    pub async fn start_with(mut setup: ClusterSetup) -> anyhow::Result<Self> {
+        setup.overrides.push("limits.log_segment_mib=8".to_owned());
+        Self::start_exactly(setup).await
+    }
+
+    /// Starts a cluster that overrides no settings except those in `setup`.
+    pub async fn start_exactly(setup: ClusterSetup) -> anyhow::Result<Self> {
         let dir = temp_dir()?;
         let cluster = LocalCluster::start(binary(), dir.path(), &setup).await?;
         ADMIN_TOKEN.set(Some(cluster.token.clone()));
@@ -278,6 +291,7 @@ where
         if Instant::now() >= deadline {
             bail!("timed out waiting for {what} after {TIMEOUT:?}");
         }
+        poll.reset();
         poll.tick().await;
     }
     Ok(())
