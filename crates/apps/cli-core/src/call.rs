@@ -13,6 +13,7 @@ use proto_api::rpc::{Rpc, encode};
 
 use crate::connection::CliConnection;
 use crate::error::{CliError, Exit, exit_for_missing_cells};
+use crate::schema::Method;
 use crate::{OutputFormat, json};
 
 /// A command that has been started.
@@ -21,16 +22,22 @@ pub type Running<'a> = Pin<Box<dyn Future<Output = Result<Exit, CliError>> + 'a>
 /// Prints an encoded response as text.
 type Print<'a> = Box<dyn FnOnce(Bytes) -> Result<(), prost::DecodeError> + 'a>;
 
+/// The pages of a list that a call reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pages {
+    First,
+    All,
+}
+
 struct Call {
     path: &'static str,
-    read_only: bool,
     request: Bytes,
-    all_pages: bool,
+    pages: Pages,
 }
 
 impl Call {
     fn new<R: Rpc>(request: &R) -> Self {
-        Self { path: R::PATH, read_only: R::READ_ONLY, request: encode(request), all_pages: false }
+        Self { path: R::PATH, request: encode(request), pages: Pages::First }
     }
 }
 
@@ -47,7 +54,7 @@ impl CliConnection {
 
     /// Like [`Self::show`], but reads all pages of a list and joins them into one response.
     pub fn show_all<R: Rpc>(&self, request: R, print: fn(R::Response)) -> Running<'_> {
-        let call = Call { all_pages: true, ..Call::new(&request) };
+        let call = Call { pages: Pages::All, ..Call::new(&request) };
         self.run(call, Box::new(move |bytes| R::Response::decode(bytes).map(print)))
     }
 
@@ -58,21 +65,27 @@ impl CliConnection {
 
     fn run<'a>(&'a self, call: Call, print: Print<'a>) -> Running<'a> {
         Box::pin(async move {
-            let response = self.send(call).await?;
+            let method = Method::from_path(call.path)?;
+            let request = DynamicMessage::decode(method.descriptor.input(), call.request);
+            let request = request.context("the request is malformed")?;
+            let response = self.send(&method, request, call.pages).await?;
             match self.output {
                 OutputFormat::Json => json::print_message(&response)?,
                 OutputFormat::Table => {
                     print(encode(&response)).context("the response is malformed")?
                 }
             }
-            Ok(exit_for_missing_cells(&missing_cells(&response)))
+            Ok(exit_for_missing_cells(&strings(&response, "missing_cells")))
         })
     }
 
-    async fn send(&self, call: Call) -> Result<DynamicMessage, CliError> {
-        let method = json::method(call.path)?;
-        let request = DynamicMessage::decode(method.input(), call.request);
-        let mut request = request.context("the request is malformed")?;
+    /// Calls a unary method, with a new request ID unless the request has one.
+    pub(crate) async fn send(
+        &self,
+        method: &Method,
+        mut request: DynamicMessage,
+        pages: Pages,
+    ) -> Result<DynamicMessage, CliError> {
         let mut request_id = None;
         if let Some(Value::String(id)) = request.get_field_by_name_mut("request_id") {
             if id.is_empty() {
@@ -80,12 +93,13 @@ impl CliConnection {
             }
             request_id = Some(id.clone());
         }
-        let mut response = DynamicMessage::new(method.output());
+        let mut response = DynamicMessage::new(method.descriptor.output());
         loop {
             let id = request_id.clone();
-            let page = self.client.call_encoded(call.path, call.read_only, id, encode(&request));
+            let page =
+                self.client.call_encoded(method.path, method.is_read_only(), id, encode(&request));
             response.merge(page.await?).context("the response is malformed")?;
-            if !call.all_pages || !turn_page(&mut request, &mut response) {
+            if pages == Pages::First || !turn_page(&mut request, &mut response) {
                 return Ok(response);
             }
         }
@@ -105,10 +119,11 @@ fn turn_page(request: &mut DynamicMessage, response: &mut DynamicMessage) -> boo
     token.is_some_and(|token| request.try_set_field_by_name("page_token", token).is_ok())
 }
 
-fn missing_cells(response: &DynamicMessage) -> Vec<String> {
-    let field = response.get_field_by_name("missing_cells");
-    let cells = field.as_deref().and_then(Value::as_list).unwrap_or_default();
-    cells.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+/// Returns the items of a list of strings, or none if the response has no such field.
+pub(crate) fn strings(response: &DynamicMessage, name: &str) -> Vec<String> {
+    let field = response.get_field_by_name(name);
+    let items = field.as_deref().and_then(Value::as_list).unwrap_or_default();
+    items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -119,7 +134,7 @@ mod tests {
 
     /// Returns an empty request and `response`.
     fn exchange(response: ListAgentsResponse) -> (DynamicMessage, DynamicMessage) {
-        let method = json::method(ListAgentsRequest::PATH).unwrap();
+        let method = Method::from_path(ListAgentsRequest::PATH).unwrap().descriptor;
         let response = DynamicMessage::decode(method.output(), encode(&response)).unwrap();
         (DynamicMessage::new(method.input()), response)
     }
@@ -137,7 +152,7 @@ mod tests {
     fn finds_the_missing_cells_of_a_response() {
         let page = ListAgentsResponse { missing_cells: vec!["c2".into()], ..Default::default() };
         let (request, response) = exchange(page);
-        assert_eq!(missing_cells(&response), ["c2"]);
-        assert!(missing_cells(&request).is_empty());
+        assert_eq!(strings(&response, "missing_cells"), ["c2"]);
+        assert!(strings(&request, "missing_cells").is_empty());
     }
 }

@@ -35,6 +35,14 @@ impl CliConnection {
     pub fn from_args(args: &ConnectionArgs) -> Result<Self, CliError> {
         Ok(Self { client: connect(&args.nodes)?, output: args.output })
     }
+
+    /// Like [`Self::from_args`], for calls that a node may take up to `timeout` to answer.
+    pub fn with_timeout(args: &ConnectionArgs, timeout: Duration) -> Result<Self, CliError> {
+        let target = Target::from_args(&args.nodes)?;
+        let options =
+            Options { call_budget: timeout, attempt_timeout: timeout, ..Options::default() };
+        Ok(Self { client: target.connect_to(&target.addresses, options)?, output: args.output })
+    }
 }
 
 /// Creates a client for the cluster that `args` select.

@@ -9,9 +9,7 @@ use std::sync::LazyLock;
 use anyhow::Context as _;
 use prost::Message;
 use prost::bytes::Bytes;
-use prost_reflect::{
-    DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
-};
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
 use proto_api::rpc::{Schema, encode};
 use public_schemas::SCHEMAS;
 
@@ -26,18 +24,6 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     }
     pool
 });
-
-/// Returns the descriptor of the RPC with this gRPC path. Decodes only that RPC's package, which is
-/// much faster than decoding all of them.
-pub(crate) fn method(path: &str) -> anyhow::Result<MethodDescriptor> {
-    let unknown = || format!("{path} is not in the API schema");
-    let schema = SCHEMAS.iter().find(|schema| schema.rpcs.iter().any(|rpc| rpc.path == path));
-    let pool = DescriptorPool::decode(schema.with_context(unknown)?.descriptors)?;
-    let (service, name) = path.trim_start_matches('/').split_once('/').with_context(unknown)?;
-    let service = pool.get_service_by_name(service).with_context(unknown)?;
-    let method = service.methods().find(|method| method.name() == name);
-    method.with_context(unknown)
-}
 
 fn descriptor(name: &str) -> anyhow::Result<MessageDescriptor> {
     let in_package =
@@ -106,10 +92,14 @@ pub(crate) fn print_message(message: &DynamicMessage) -> anyhow::Result<()> {
 
 /// Prints an API message as JSON on a single line, or as CSV under `--output csv`.
 pub fn print_line(name: &str, message: &dyn Encode) -> Result<(), CliError> {
+    Ok(print_message_line(&to_dynamic(name, message)?)?)
+}
+
+pub(crate) fn print_message_line(message: &DynamicMessage) -> anyhow::Result<()> {
     if csv_output::is_selected() {
-        return print(name, message);
+        return csv_output::print(message);
     }
-    outln!("{}", to_value(name, message)?);
+    outln!("{}", serialize(message)?);
     Ok(())
 }
 
@@ -118,13 +108,6 @@ mod tests {
     use proto_api::v1 as api;
 
     use super::*;
-
-    #[test]
-    fn each_package_can_be_decoded_alone() {
-        for rpc in SCHEMAS.iter().filter_map(|schema| schema.rpcs.last()) {
-            assert!(rpc.path.ends_with(method(rpc.path).unwrap().name()), "{}", rpc.path);
-        }
-    }
 
     #[test]
     fn uses_api_field_names_and_includes_defaults() {

@@ -4,11 +4,14 @@
 //! The commands are in `cli` and `cli-services`. Both declare `#[macro_use] extern crate cli_core`,
 //! so that everything they print goes through [`output`]. This crate does not depend on `server`.
 //!
+//! [`api`] has the two commands that need only the API's descriptors.
+//!
 //! `antiphon-bench` and `chaos` use [`dialogue`], [`latency`] and [`progress`].
 
 #[macro_use]
 pub mod output;
 
+pub mod api;
 pub mod args;
 pub mod call;
 pub mod connection;
@@ -23,6 +26,7 @@ pub mod latency;
 mod operation;
 pub mod prefix;
 pub mod progress;
+mod schema;
 pub mod stdio;
 pub mod table;
 pub mod terminal;

@@ -1,4 +1,4 @@
-//! `antiphon attachment`: uploads and downloads the files of conversations, and sets their limits.
+//! `antiphon attachment`: uploads and downloads the files of conversations.
 
 use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use attachments::{ACCEPTED_FILES_MAX, SIZE_BYTES_MAX, v1 as api};
-use clap::{Args, value_parser};
-use cli_core::args::{ConnectionArgs, IdempotencyArgs};
+use clap::Args;
+use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, Target};
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
@@ -24,11 +24,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(crate) const COMMAND: Command = group("attachment")
-    .about("Upload and download the files of conversations, and set their limits.")
+    .about("Upload and download the files of conversations, and list the lost ones.")
     .subcommands(&[
         command("upload", &standalone(upload)),
         command("download", &standalone(download)),
-        command("settings", &with_args(settings)),
         command("lost", &with_args(lost)),
         command("accept-loss", &with_args(accept_loss)),
     ]);
@@ -129,7 +128,7 @@ pub(crate) async fn transfer(
                 return Err(match (error["message"].as_str(), error["reason"].as_str()) {
                     (Some(message), Some(reason @ ("NOT_ALLOWED" | "MESSAGE_TOO_LARGE"))) => {
                         let refused = CliError::new(message).with_exit(Exit::Refused);
-                        let hint = "antiphon attachment settings, to see the limits";
+                        let hint = "antiphon settings get attachments, to see the limits";
                         refused.with_reason(reason).with_hint(hint)
                     }
                     (Some(message), Some(reason)) => CliError::new(message).with_reason(reason),
@@ -240,54 +239,5 @@ async fn accept_loss(conn: &CliConnection, args: AcceptLossArgs) -> Result<(), C
         return json::print("AcceptFileLossResponse", &api::AcceptFileLossResponse { accepted });
     }
     outln!("files accepted as lost: {accepted}");
-    Ok(())
-}
-
-/// Show or change the limits for files.
-#[derive(Args)]
-struct SettingsArgs {
-    /// The size of the largest file, in MiB. 0 disables attachments.
-    #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(..=25))]
-    size_mib: Option<u64>,
-    /// The allowed media types, separated by commas. They replace the current ones. An empty value
-    /// allows every type but executables.
-    #[arg(long, value_name = "TYPES", value_delimiter = ',')]
-    types: Option<Vec<String>>,
-    #[command(flatten)]
-    idempotency: IdempotencyArgs,
-}
-
-async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
-    let read = || conn.client.call(api::GetAttachmentSettingsRequest {});
-    let mut current = read().await?;
-    if args.size_mib.is_some() || args.types.is_some() {
-        let old = current.settings.unwrap_or_default();
-        let mut allowed_types = args.types.unwrap_or(old.allowed_types);
-        allowed_types.retain(|media_type| !media_type.is_empty());
-        let request = api::SetAttachmentSettingsRequest {
-            request_id: args.idempotency.request_id,
-            settings: Some(api::AttachmentSettings {
-                size_bytes_max: args.size_mib.map_or(old.size_bytes_max, |mib| mib << 20),
-                allowed_types,
-            }),
-            revision: current.revision,
-        };
-        conn.client.call(request).await?;
-        current = read().await?;
-    }
-    if conn.output == OutputFormat::Json {
-        return json::print("GetAttachmentSettingsResponse", &current);
-    }
-    let settings = current.settings.unwrap_or_default();
-    match settings.size_bytes_max {
-        0 => outln!("size limit  0 (attachments are disabled)"),
-        bytes => outln!("size limit  {:.1} MiB", bytes as f64 / f64::from(1 << 20)),
-    }
-    if settings.allowed_types.is_empty() {
-        outln!("types       all but executables");
-    }
-    for (at, media_type) in settings.allowed_types.iter().enumerate() {
-        outln!("{:12}{media_type}", if at == 0 { "types" } else { "" });
-    }
     Ok(())
 }

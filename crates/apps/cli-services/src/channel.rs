@@ -1,7 +1,9 @@
 //! `antiphon channel`: connects channel accounts to providers, and shows their health.
 
+mod chat;
 mod set;
 mod suspended;
+mod widget;
 
 use channels::v1::{self as api, ChannelHealth};
 use clap::Args;
@@ -16,7 +18,7 @@ use cli_core::{OutputFormat, json};
 use crate::command::{Command, command, group, printed, standalone, with_args};
 
 pub(crate) const COMMAND: Command = group("channel")
-    .about("Connect channel accounts to email and messengers, and check their health.")
+    .about("Connect channel accounts to email, messengers and the chat widget, and check their health.")
     .subcommands(&[
         LIST,
         command("show", &with_args(show)),
@@ -28,13 +30,15 @@ pub(crate) const COMMAND: Command = group("channel")
         command("staff-mail", &with_args(staff_mail)),
         command("adapters", &with_args(adapters)),
         command("suspended", &with_args(suspended::run)),
+widget::COMMAND,
+command("chat", &standalone(chat::run)),
     ]);
 
 const LIST: Command = command("list", &printed::<api::ListChannelsRequest>(print_list))
     .about("List the channel accounts with their adapters and health.");
 
 /// Returns a health as a colored word.
-pub(crate) fn health_label(health: ChannelHealth, terminal: Terminal) -> String {
+fn health_label(health: ChannelHealth, terminal: Terminal) -> String {
     match health {
         ChannelHealth::Unspecified => or_dash(""),
         ChannelHealth::Up => terminal.good("up"),

@@ -3,8 +3,8 @@
 //! A command is a struct of flags, whose doc comment is its help text, and a function:
 //!
 //! ```text
-//! const COMMAND: Command = group("hotline")
-//!     .about("Distribute phone calls among the sites' PBXs.")
+//! const COMMAND: Command = group("secret")
+//!     .about("Set, list and delete write-only secrets.")
 //!     .subcommands(&[command("delete", &with_args(delete))]);
 //!
 //! async fn delete(conn: &CliConnection, args: DeleteArgs) -> Result<Exit, CliError>

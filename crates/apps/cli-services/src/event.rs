@@ -9,15 +9,13 @@ use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit, missing_cells_warning};
 use webhooks::v1::ListEventsRequest;
 
-use crate::command::{Command, command, group, standalone};
+use crate::command::{Command, command, standalone};
 
 /// How long the server waits for an event, in milliseconds. It is well below the call timeout.
 const WAIT_MS: u32 = 2_000;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(crate) const COMMAND: Command = group("event")
-    .about("Follow business events, such as conversations that open and close.")
-    .subcommands(&[command("tail", &standalone(tail))]);
+pub(crate) const COMMAND: Command = command("events", &standalone(tail));
 
 #[derive(Args)]
 pub(crate) struct EventTypeArgs {

@@ -48,13 +48,7 @@ const LIST: Command = command("list", &printed::<api::ListImportsRequest>(print_
 
 /// Creates a client that waits long enough for a part of an import or an export.
 pub(crate) fn connect(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
-    let target = Target::from_args(&args.nodes)?;
-    let options =
-        Options { call_budget: CALL_TIMEOUT, attempt_timeout: CALL_TIMEOUT, ..Options::default() };
-    Ok(CliConnection {
-        client: target.connect_to(&target.addresses, options)?,
-        output: args.output,
-    })
+    CliConnection::with_timeout(args, CALL_TIMEOUT)
 }
 
 // The flags of every source. A doc comment here would replace the help text of each command.

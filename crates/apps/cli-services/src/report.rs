@@ -1,6 +1,6 @@
 //! `antiphon report`: historical reports, what is behind their numbers, and their delivery by email.
 //!
-//! For real-time statistics, see `wallboard`.
+//! For real-time statistics, see `antiphon api GetWallboard`.
 
 use clap::{Args, ValueEnum, value_parser};
 use cli_core::args::{AddrArgs, IdempotencyArgs};
@@ -15,6 +15,7 @@ use reporting::format_value;
 use reporting::v1 as api;
 
 use crate::command::{Command, command, printed, standalone, with_args};
+use crate::data_export;
 
 pub(crate) const COMMAND: Command = command("report", &standalone(report))
     .about(
@@ -31,6 +32,7 @@ pub(crate) const COMMAND: Command = command("report", &standalone(report))
         command("subscribe", &with_args(subscribe)),
         command("unsubscribe", &with_args(unsubscribe)),
         command("sample", &with_args(sample)),
+        data_export::COMMAND,
     ]);
 
 const MEASURES: Command =

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use webhooks::v1 as api;
 
 use crate::command::{Command, command, group, printed, with_args};
-use crate::event::EventTypeArgs;
+use crate::event::{self, EventTypeArgs};
 
 /// How long a replay waits for the endpoint's backlog to shrink before it gives up.
 const REPLAY_STALL_MAX: Duration = Duration::from_secs(30);
@@ -29,6 +29,7 @@ pub(crate) const COMMAND: Command = group("webhook")
         command("failures", &with_args(failures)),
         command("replay", &with_args(replay)),
         command("remove", &with_args(remove)),
+        event::COMMAND,
     ]);
 
 const LIST: Command = command("list", &printed::<api::ListWebhooksRequest>(print_list))

@@ -25,6 +25,7 @@ pub async fn run(args: AgentArgs, terminal: Terminal) -> Result<Exit, CliError> 
         AgentCommand::List { site, conn } => {
             list(&CliConnection::from_args(&conn)?, &site, terminal).await
         }
+        AgentCommand::Shifts(args) => crate::shift::run(args).await,
         AgentCommand::Show { name, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let name = prefix::agent(&conn, name, ResolveMode::Read).await?;

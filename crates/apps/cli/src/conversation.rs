@@ -2,7 +2,7 @@
 //!
 //! `show` includes the routing decisions. `tail` resumes on another node after a failure without
 //! missing transcript items. Supervisor actions are in `actions`. Replies to customers go through
-//! `antiphon ticket`.
+//! `antiphon api`.
 
 mod actions;
 pub mod explain;
@@ -54,8 +54,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
             conn.show(request, print_list).await
         }
         ConversationCommand::Search(args) => crate::archive::search(args).await,
-        ConversationCommand::Annotations(command) => command.run().await,
-        ConversationCommand::Delivery(command) => command.run().await,
+        ConversationCommand::Attachments(command) => command.run().await,
         ConversationCommand::Show { id, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;

@@ -16,6 +16,9 @@ mod context;
 mod conversation;
 mod drain;
 mod drill;
+#[cfg(test)]
+mod guides_test;
+mod help;
 mod intents;
 mod keys;
 mod layout;
@@ -44,14 +47,14 @@ mod wrong_port;
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::FromArgMatches as _;
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::stdio;
 use cli_core::terminal::Terminal;
 
-use crate::args::{Cli, Command, ConfigCommand};
+use crate::args::{Cli, ClusterCommand, Command, ConfigCommand, RoutingCommand, RoutingConfigArgs};
 
 /// Prevents a production binary from being built with mutants (deliberately injected bugs).
 const _: () = assert!(
@@ -68,7 +71,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let _flush = stdio::FlushOnDrop;
     let terminal = Terminal::detect();
-    let cli = match Cli::try_parse() {
+    let matches = help::command().try_get_matches();
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return handle_parse_error(error, terminal).into(),
     };
@@ -123,7 +127,7 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
             args::TokenCommand::Join(args) => keys::join_token(&args),
             args::TokenCommand::Admin(args) => local::admin_token(&args),
         },
-        Command::BootstrapSecret(args) => local::bootstrap_secret(&args),
+        Command::Cluster(ClusterCommand::BootstrapSecret(args)) => local::bootstrap_secret(&args),
         Command::Backup(args) => local::backup(args.command),
         Command::Recover(args) => local::recover(&args),
         Command::Preflight(args) => local::check(args, terminal),
@@ -134,8 +138,10 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
             }
             command => local::config(command),
         },
-        Command::Whatif(args) => whatif::run(&args, terminal),
-        Command::Completion(args) => Ok(man::completion(&args)),
+        Command::Routing(RoutingConfigArgs { command: RoutingCommand::Whatif(args) }) => {
+            whatif::run(&args, terminal)
+        }
+        Command::Completion(args) => man::completion(&args),
         Command::Man(args) => man::man(&args),
         command => run_as_client(run_client_command(command, terminal)),
     }
@@ -161,34 +167,43 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Whoami(args) => login::whoami(args).await,
         Command::Context(args) => context::run(args),
         Command::Routing(args) => routing::run(args, terminal).await,
-        Command::Intents(args) => intents::run(args).await,
         Command::Verify(args) => verify::run(&args, terminal).await,
         Command::Queue(args) => queue::run(args, terminal).await,
         Command::Agent(args) => agent::run(args, terminal).await,
-        Command::Shift(args) => shift::run(args).await,
         Command::Conversation(args) => conversation::run(args, terminal).await,
         Command::Site(args) => site::run(args, terminal).await,
         Command::Node(args) => node::run(args, terminal).await,
-        Command::Spool(args) => spool::run(args, terminal).await,
-        Command::Layout(args) => layout::run(args, terminal).await,
-        Command::Drill(args) => drill::run(args, terminal).await,
-        Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
         Command::Log(args) => log::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,
-        Command::Profile(args) => profile::run(args.command).await,
-        Command::Upgrade(args) => upgrade::run(args.command, terminal).await,
         Command::Version(args) => version(&args),
-        Command::Key(command) => command.run().await,
-        Command::Credentials(command) => command.run().await,
-        Command::Wallboard(command) => command.run().await,
-        Command::Workforce(command) => command.run().await,
-        Command::CustomerCare(command) => command.run().await,
-        Command::Incidents(command) => command.run().await,
-        Command::Integrations(command) => command.run().await,
-        Command::Reports(command) => command.run().await,
-        _ => Err(CliError::new("this command does not connect to a cluster")),
+        Command::Cluster(command) => run_cluster_command(command, terminal).await,
+        Command::Services(command) => command.run().await,
+        Command::Api(args) => args.run().await,
+        Command::Settings(command) => command.run().await,
+        _ => Err(not_a_client()),
     }
+}
+
+async fn run_cluster_command(
+    command: ClusterCommand,
+    terminal: Terminal,
+) -> Result<Exit, CliError> {
+    match command {
+        ClusterCommand::Spool(args) => spool::run(args, terminal).await,
+        ClusterCommand::Layout(args) => layout::run(args, terminal).await,
+        ClusterCommand::Drill(args) => drill::run(args, terminal).await,
+        ClusterCommand::Cell(args) => cell::run(args, terminal).await,
+        ClusterCommand::Profile(args) => profile::run(args.command).await,
+        ClusterCommand::Upgrade(args) => upgrade::run(args.command, terminal).await,
+        ClusterCommand::Key(command) => command.run().await,
+        ClusterCommand::BootstrapSecret(_) => Err(not_a_client()),
+    }
+}
+
+/// Returns the error for a command that `run` should have dispatched without a runtime.
+fn not_a_client() -> CliError {
+    CliError::new("this command does not connect to a cluster")
 }
 
 fn version(args: &args::VersionArgs) -> Result<Exit, CliError> {

@@ -4,6 +4,7 @@
 //! installs its output.
 
 use clap::{Command, CommandFactory as _};
+use clap_complete::Shell;
 use clap_mangen::Man;
 use cli_core::error::{CliError, Exit};
 
@@ -13,13 +14,31 @@ use crate::args::{Cli, CompletionArgs, ManArgs};
 const PROGRAM: &str = "antiphon";
 /// The manual name that appears on each man page.
 const MANUAL: &str = "Antiphon";
+/// Wraps the completion function for Bash, so that no space follows `FIELD=`.
+const BASH_FIELDS: &str = r#"
+_antiphon_fields() {
+    _antiphon "$@"
+    if [[ "${BASH_VERSINFO[0]}" -ge 4 && "${COMPREPLY[0]-}" == *= ]]; then
+        compopt -o nospace
+    fi
+}
+"#;
 
 /// Prints the completion script for a shell.
-pub fn completion(args: &CompletionArgs) -> Exit {
+pub fn completion(args: &CompletionArgs) -> Result<Exit, CliError> {
+    out!("{}", completion_script(args.shell)?);
+    Ok(Exit::Ok)
+}
+
+fn completion_script(shell: Shell) -> Result<String, CliError> {
+    let mut program = cli_core::api::with_completions(Cli::command())?;
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), PROGRAM, &mut script);
-    out!("{}", String::from_utf8_lossy(&script));
-    Exit::Ok
+    clap_complete::generate(shell, &mut program, PROGRAM, &mut script);
+    let script = String::from_utf8_lossy(&script).into_owned();
+    if shell == Shell::Bash {
+        return Ok(script.replace("-F _antiphon ", "-F _antiphon_fields ") + BASH_FIELDS);
+    }
+    Ok(script)
 }
 
 /// Prints the top-level man page, or writes all pages to `--dir`.
@@ -74,7 +93,6 @@ fn pages(mut program: Command) -> Result<Vec<ManPage>, CliError> {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
-    use clap_complete::Shell;
 
     use super::*;
 
@@ -120,9 +138,16 @@ mod tests {
     }
 
     fn script(shell: Shell) -> String {
-        let mut script = Vec::new();
-        clap_complete::generate(shell, &mut Cli::command(), PROGRAM, &mut script);
-        String::from_utf8(script).unwrap()
+        completion_script(shell).unwrap()
+    }
+
+    #[test]
+    fn bash_completes_methods_settings_and_their_fields() {
+        let script = script(Shell::Bash);
+        let choices: Vec<&str> = script.lines().filter(|line| line.contains("opts=")).collect();
+        for word in ["ListTickets", "changes.priority=", "wallboard", " longest_wait_ms="] {
+            assert!(choices.iter().any(|line| line.contains(word)), "{word}");
+        }
     }
 
     #[test]

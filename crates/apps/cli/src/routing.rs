@@ -32,6 +32,8 @@ pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, Cl
         RoutingCommand::Diff { file, conn } => {
             diff::diff(&CliConnection::from_args(&conn)?, &file, terminal).await
         }
+        RoutingCommand::Intents(args) => crate::intents::run(args).await,
+        RoutingCommand::Whatif(_) => Err(crate::not_a_client()),
         RoutingCommand::History { conn } => {
             history::history(&CliConnection::from_args(&conn)?).await
         }

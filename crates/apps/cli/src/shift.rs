@@ -12,10 +12,10 @@ use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::{date, json};
 use proto_api::v1 as api;
 
-use crate::args::{ShiftArgs, ShiftCommand};
+use crate::args::ShiftArgs;
 
 pub async fn run(args: ShiftArgs) -> Result<Exit, CliError> {
-    let ShiftCommand::Show { at, site, conn } = args.command;
+    let ShiftArgs { at, site, conn } = args;
     let conn = CliConnection::from_args(&conn)?;
     let mut response = conn.client.supervisor().shifts(at.unwrap_or(0), &site).await?;
     response.shifts.sort_by_key(call_in_order);

@@ -193,11 +193,11 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::{Cli, Command};
+    use crate::args::{Cli, ClusterCommand, Command};
 
     fn parse_drop_args(rest: &str) -> SpoolDropArgs {
         let line = format!("antiphon spool drop {rest}");
-        let Ok(Command::Spool(args)) =
+        let Ok(Command::Cluster(ClusterCommand::Spool(args))) =
             Cli::try_parse_from(line.split_whitespace()).map(|cli| cli.command)
         else {
             panic!("expected the spool command")

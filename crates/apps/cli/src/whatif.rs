@@ -429,8 +429,12 @@ mod tests {
             .split(' ')
             .chain(config.to_str())
             .chain(data.iter().flat_map(|dir| ["--data", dir]));
-        match <crate::args::Cli as clap::Parser>::parse_from(words).command {
-            crate::args::Command::Whatif(args) => args,
+        let cli = <crate::args::Cli as clap::Parser>::parse_from(words);
+        let crate::args::Command::Routing(routing) = cli.command else {
+            panic!("expected the routing command")
+        };
+        match routing.command {
+            crate::args::RoutingCommand::Whatif(args) => *args,
             _ => panic!("expected the whatif command"),
         }
     }

@@ -85,7 +85,7 @@ pub use options::{
     KEEPALIVE_TIMEOUT, Options, RETRY_FOR_MAX,
 };
 pub use proto_api::v1 as api;
-pub use server_stream::ServerStream;
+pub use server_stream::{EncodedStream, ServerStream};
 pub use supervisor::{StatsWatcher, Supervisor};
 pub use transcript::{CustomerTranscript, Transcript};
 
@@ -200,6 +200,11 @@ impl Client {
     /// For statistics, use [`Supervisor::watch`].
     pub fn stream<R: StreamRpc>(&self, request: R) -> ServerStream<R> {
         ServerStream::new(self.core.clone(), request)
+    }
+
+    /// Like [`Self::stream`], for an encoded request to the RPC with this gRPC path.
+    pub fn stream_encoded(&self, path: &'static str, request: Bytes) -> EncodedStream {
+        EncodedStream::new(self.core.clone(), path, request)
     }
 
     /// Generates a new request ID, which is a random UUID.

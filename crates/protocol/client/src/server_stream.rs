@@ -3,10 +3,11 @@
 //! After a failure, the same request opens a new stream at another endpoint. Responses from the
 //! meantime are not replayed, so the first response of such a stream lets the caller start over.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message as _;
+use prost::Message;
 use prost::bytes::Bytes;
 use proto_api::rpc::{StreamRpc, encode};
 use tokio::time::{Instant, sleep, timeout};
@@ -24,8 +25,28 @@ const RESPONSE_INTERVAL_MAX: Duration = Duration::from_secs(15);
 /// The responses of a streaming RPC, from [`Client::stream`](crate::Client::stream). Dropping it
 /// closes the stream.
 pub struct ServerStream<R> {
+    encoded: EncodedStream,
+    rpc: PhantomData<R>,
+}
+
+impl<R: StreamRpc> ServerStream<R> {
+    pub(crate) fn new(core: Arc<ClientCore>, request: R) -> Self {
+        Self { encoded: EncodedStream::new(core, R::PATH, encode(&request)), rpc: PhantomData }
+    }
+
+    /// Waits for the next response, failing over between endpoints as needed. Returns an error if it
+    /// is not retryable or all endpoints have been down for too long.
+    pub async fn next(&mut self) -> Result<R::Response, CallError> {
+        self.encoded.next_with(|_, response| Ok((decode(response)?, RESPONSE_INTERVAL_MAX))).await
+    }
+}
+
+/// A [`ServerStream`] of encoded responses, from
+/// [`Client::stream_encoded`](crate::Client::stream_encoded).
+pub struct EncodedStream {
     core: Arc<ClientCore>,
-    pub(crate) request: R,
+    path: &'static str,
+    pub(crate) request: Bytes,
     stream: Option<(ConnectionLease, Streaming<Bytes>)>,
     /// The maximum time until the next response. Zero for the first one, which is immediate.
     next_within: Duration,
@@ -34,11 +55,12 @@ pub struct ServerStream<R> {
     down_since: Option<Instant>,
 }
 
-impl<R: StreamRpc> ServerStream<R> {
-    pub(crate) fn new(core: Arc<ClientCore>, request: R) -> Self {
+impl EncodedStream {
+    pub(crate) fn new(core: Arc<ClientCore>, path: &'static str, request: Bytes) -> Self {
         Self {
             backoff: Backoff::new(&core.options),
             core,
+            path,
             request,
             stream: None,
             next_within: Duration::ZERO,
@@ -49,7 +71,7 @@ impl<R: StreamRpc> ServerStream<R> {
 
     /// Waits for the next response, failing over between endpoints as needed. Returns an error if it
     /// is not retryable or all endpoints have been down for too long.
-    pub async fn next(&mut self) -> Result<R::Response, CallError> {
+    pub async fn next(&mut self) -> Result<Bytes, CallError> {
         self.next_with(|_, response| Ok((response, RESPONSE_INTERVAL_MAX))).await
     }
 
@@ -57,7 +79,7 @@ impl<R: StreamRpc> ServerStream<R> {
     /// next response. If it fails, the stream counts as broken.
     pub(crate) async fn next_with<T>(
         &mut self,
-        read: impl Fn(&ClientCore, R::Response) -> Result<(T, Duration), CallError>,
+        read: impl Fn(&ClientCore, Bytes) -> Result<(T, Duration), CallError>,
     ) -> Result<T, CallError> {
         loop {
             let received = self.receive().await;
@@ -82,7 +104,7 @@ impl<R: StreamRpc> ServerStream<R> {
         }
     }
 
-    async fn receive(&mut self) -> Result<R::Response, CallError> {
+    async fn receive(&mut self) -> Result<Bytes, CallError> {
         let (_, stream) = match &mut self.stream {
             Some(open) => open,
             None => {
@@ -94,8 +116,7 @@ impl<R: StreamRpc> ServerStream<R> {
         // Allow one attempt timeout on top for network delay.
         let time_limit = self.next_within + self.core.options.attempt_timeout;
         match timeout(time_limit, stream.message()).await {
-            Ok(Ok(Some(response))) => R::Response::decode(response)
-                .map_err(|error| CallError::from_status(&Status::internal(error.to_string()))),
+            Ok(Ok(Some(response))) => Ok(response),
             Ok(Err(status)) => Err(CallError::from_status(&status)),
             Ok(Ok(None)) | Err(_) => Err(stalled()),
         }
@@ -104,8 +125,8 @@ impl<R: StreamRpc> ServerStream<R> {
     async fn open(&mut self) -> Result<(ConnectionLease, Streaming<Bytes>), CallError> {
         let lease = self.core.pool.pick(&self.preference);
         let channel = lease.channel.clone();
-        let request = self.core.request(encode(&self.request));
-        let path = PathAndQuery::from_static(R::PATH);
+        let request = self.core.request(self.request.clone());
+        let path = PathAndQuery::from_static(self.path);
         let opening = async move {
             let mut stub = ready_stub(channel).await?;
             stub.server_streaming(request, path, grpc::codec::RawBytes).await
@@ -127,6 +148,11 @@ impl<R: StreamRpc> ServerStream<R> {
         }
         self.preference.record_failure(error, lease.address);
     }
+}
+
+pub(crate) fn decode<M: Message + Default>(response: Bytes) -> Result<M, CallError> {
+    M::decode(response)
+        .map_err(|error| CallError::from_status(&Status::internal(error.to_string())))
 }
 
 /// Returns the error for a stream that has ended or fallen silent without a reason.

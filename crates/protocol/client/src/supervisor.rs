@@ -6,11 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto_api::rpc::{StreamRpc as _, encode};
 use proto_api::v1 as api;
 
 use crate::call::ClientCore;
 use crate::error::{CallError, CallErrorKind};
-use crate::server_stream::{ServerStream, stalled};
+use crate::server_stream::{EncodedStream, decode, stalled};
 use crate::transcript::{self, Transcript};
 use crate::unary::calls;
 
@@ -205,27 +206,33 @@ impl Supervisor {
     pub fn watch(&self, every_ms: u32) -> StatsWatcher {
         let request =
             api::WatchRealtimeStatsRequest { interval_ms: every_ms, include_agents: false };
-        StatsWatcher { stream: ServerStream::new(self.core.clone(), request) }
+        let path = api::WatchRealtimeStatsRequest::PATH;
+        StatsWatcher {
+            stream: EncodedStream::new(self.core.clone(), path, encode(&request)),
+            request,
+        }
     }
 }
 
 /// A subscription to the contact center's real-time statistics.
 pub struct StatsWatcher {
-    stream: ServerStream<api::WatchRealtimeStatsRequest>,
+    stream: EncodedStream,
+    request: api::WatchRealtimeStatsRequest,
 }
 
 impl StatsWatcher {
     /// Includes a row for every logged-in agent in each update.
     #[must_use]
     pub fn with_agents(mut self) -> Self {
-        self.stream.request.include_agents = true;
+        self.request.include_agents = true;
+        self.stream.request = encode(&self.request);
         self
     }
 
     /// Waits for the next update, failing over between endpoints as needed. Returns an error if it
     /// is not retryable or all endpoints have been down for too long.
     pub async fn next(&mut self) -> Result<api::RealtimeStats, CallError> {
-        self.stream.next_with(read_stats).await
+        self.stream.next_with(|core, update| read_stats(core, decode(update)?)).await
     }
 }
 

@@ -15,7 +15,7 @@ use cli_core::table::{new_table, render_table};
 use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
 
-use crate::assist::connect_patiently;
+use super::connect_patiently;
 use crate::command::{Command, command, group, printed, with_args};
 
 const SIP_PORT: u16 = 5060;

@@ -5,7 +5,7 @@
 use clap::{Args, Subcommand};
 use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
 
-use super::AgentSetArgs;
+use super::{AgentSetArgs, ShiftArgs};
 
 #[derive(Debug, Args)]
 pub struct AgentArgs {
@@ -23,6 +23,10 @@ pub enum AgentCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
+    /// Show each agent's shift status.
+    ///
+    /// Off-duty reserve agents are listed first, starting with the most rested.
+    Shifts(ShiftArgs),
     /// Show an agent and their assigned conversations.
     Show {
         /// Agent name or unique prefix.

@@ -1,4 +1,4 @@
-//! Arguments of `antiphon routing`, `antiphon intents` and `antiphon shift`.
+//! Arguments of `antiphon routing` and `antiphon shift`.
 //!
 //! Every command that changes the routing configuration accepts `--yes` for use in scripts.
 
@@ -6,6 +6,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cli_core::args::{ConnectionArgs, IdempotencyArgs};
+
+use super::WhatifArgs;
 
 #[derive(Debug, Args)]
 pub struct RoutingConfigArgs {
@@ -86,6 +88,13 @@ pub enum RoutingCommand {
         #[command(flatten)]
         conn: ConnectionArgs,
     },
+    /// Evaluate the classifier that predicts the intent of customer messages.
+    Intents(IntentsArgs),
+    /// Simulate past traffic with a different routing configuration.
+    ///
+    /// Replays a past period through the real ACD with the same customers, agents, accept delays
+    /// and handle times. Reads a node's Raft log and journal, or a backup, and changes nothing.
+    Whatif(Box<WhatifArgs>),
 }
 
 #[derive(Debug, Args)]
@@ -117,23 +126,12 @@ pub struct EvaluateArgs {
 
 #[derive(Debug, Args)]
 pub struct ShiftArgs {
-    #[command(subcommand)]
-    pub command: ShiftCommand,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum ShiftCommand {
-    /// Show each agent's shift status.
-    ///
-    /// Off-duty reserve agents are listed first, starting with the most rested.
-    Show {
-        /// Show the status at this UTC time, such as 2026-12-19T08:30. Defaults to now.
-        #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_instant)]
-        at: Option<u64>,
-        /// Filter by site.
-        #[arg(long, default_value = "", hide_default_value = true)]
-        site: String,
-        #[command(flatten)]
-        conn: ConnectionArgs,
-    },
+    /// Show the status at this UTC time, such as 2026-12-19T08:30. Defaults to now.
+    #[arg(long, value_name = "TIME", value_parser = cli_core::date::parse_instant)]
+    pub at: Option<u64>,
+    /// Filter by site.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub site: String,
+    #[command(flatten)]
+    pub conn: ConnectionArgs,
 }

@@ -166,7 +166,10 @@ mod tests {
             let line = "antiphon whatif --routing new.toml --from 2026-12-19 --to 2026-12-20";
             let words = line.split_whitespace().chain(more.split_whitespace());
             let cli = crate::args::Cli::try_parse_from(words).unwrap();
-            let crate::args::Command::Whatif(args) = cli.command else {
+            let crate::args::Command::Routing(routing) = cli.command else {
+                panic!("expected the routing command")
+            };
+            let crate::args::RoutingCommand::Whatif(args) = routing.command else {
                 panic!("expected the whatif command")
             };
             args.data

@@ -40,9 +40,11 @@ pub(super) struct ChatArgs {
 pub(super) async fn run(args: ChatArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let account = args.account;
-    if !(super::get(&conn, &account).await?.bot).is_some_and(|bot| bot.enabled) {
-        let error = CliError::new(format!("the bot of {account} is disabled"));
-        return Err(error.with_hint(format!("run `antiphon bot enable {account}`")));
+    let listed = conn.client.call(bots::v1::ListBotsRequest {}).await?;
+    let stored = listed.bots.into_iter().find(|stored| stored.account == account);
+    if !stored.and_then(|stored| stored.bot).is_some_and(|bot| bot.enabled) {
+        let error = CliError::new(format!("{account} has no enabled bot"));
+        return Err(error.with_hint(format!("antiphon settings set bot {account} enabled=true")));
     }
     let customer = args.customer.unwrap_or_else(|| format!("test-{}", conn.client.request_id()));
     let open = api::OpenRequest {
