@@ -57,7 +57,7 @@ async fn machine_with_backup(encrypt: bool) -> anyhow::Result<Machine> {
     init(&old).await?;
     let node = old.serve("").await?;
     let id = open(&old, &node, "erika").await?;
-    node.succeed(&format!("attachment upload {id} routing.toml")).await?;
+    node.succeed(&format!("conversation attachment upload {id} routing.toml")).await?;
     back_up(&node, encrypt).await?;
     node.kill().await?;
     move_backups(&old)
@@ -134,7 +134,8 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     let api_key = api_key.await?;
     let conversation = open(&old, &node, "erika").await?;
     let id = back_up(&node, true).await?;
-    node.succeed("canned-reply set late Afterward").await?;
+    node.succeed("api SetCannedReply reply.shortcut=late reply.text=Afterward reply.shared=true")
+        .await?;
     node.ensure_prints("backup verify", &[&id, "is intact"]).await?;
     node.ensure_prints("backup list", &[&id, "verified"]).await?;
     let old_token = node.token.clone();
@@ -151,7 +152,7 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     node.succeed("verify").await?;
     let show = format!("conversation show {conversation}");
     node.ensure_prints(&show, &["Hier ist erika"]).await?;
-    ensure!(!node.succeed("canned-reply list").await?.contains("late"));
+    ensure!(!node.succeed("api ListCannedReplies").await?.contains("late"));
     node.ensure_login("maria", PASSWORD).await?;
     node.whoami(&api_key).await?.into_stdout("whoami")?;
     let refused = node.whoami(&old_token).await?;
@@ -160,7 +161,7 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     node.run("backup list", "").await?.ensure_stderr("paused")?;
     node.succeed("backup resume").await?;
     let rotated = node.run("backup rotate-key --yes", "").await?;
-    rotated.ensure_stderr("antiphon key rotate")?;
+    rotated.ensure_stderr("antiphon cluster key rotate")?;
     node.ensure_channel_secrets("web-de").await
 }
 
@@ -231,8 +232,8 @@ async fn unusable_destination_fails_the_backup_and_not_the_service() -> anyhow::
         node.run(line, "").await?.ensure_stderr(problem)?;
     }
     for (line, problem) in [
-        ("bootstrap-secret --site a --secret-name A:b", "lowercase"),
-        ("bootstrap-secret --site a --data absent", "absent"),
+        ("cluster bootstrap-secret --site a --secret-name A:b", "lowercase"),
+        ("cluster bootstrap-secret --site a --data absent", "absent"),
         ("init --single-node --site fra,sha --data new", "one site"),
     ] {
         machine.run(line).await?.ensure_stderr(problem)?;

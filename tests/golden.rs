@@ -21,15 +21,18 @@ const RECORDS: &[(&str, &[&str])] = &[
     ("routing show", &["[queue.golden]", "李伟"]),
     ("user list", &["maria", "sam"]),
     ("secret list", &["crm-signing-key"]),
-    ("customer show golden:erika", &["Mustermann", "vip", "gold"]),
-    ("canned-reply list", &["Thank you for waiting."]),
-    ("widget show web-de", &["Acme Hilfe"]),
+    (
+        "api GetCustomer identity.account=golden identity.address=erika",
+        &["Mustermann", "vip", "gold"],
+    ),
+    ("api ListCannedReplies", &["Thank you for waiting."]),
+    ("channel widget show web-de", &["Acme Hilfe"]),
     ("webhook list", &["Agent feed"]),
-    ("hotline list", &["+18005550100"]),
-    ("callback settings web-de", &["true"]),
-    ("wallboard thresholds", &[" 42\n"]),
-    ("playbook list", &["storm", "Bad weather"]),
-    ("attachment settings", &["20.0 MiB"]),
+    ("settings get hotline phone-us", &["+18005550100"]),
+    ("settings get callbacks web-de", &["true"]),
+    ("settings get wallboard", &[" 42\n"]),
+    ("api ListPlaybooks", &["storm", "Bad weather"]),
+    ("settings get attachments", &[" 20971520\n"]),
     ("audit list --limit 1000", &["CreateApiKey"]),
 ];
 
@@ -67,9 +70,9 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
     node.ensure_prints(search, &[&id]).await?;
     let transcript = ["Wo ist mein Paket? 包裹在哪里？", "Hier ist der Beleg."];
     node.ensure_prints(&format!("conversation show {id}"), &transcript).await?;
-    node.ensure_prints(&format!("conversation tag {id}"), &["delivery"]).await?;
+    node.ensure_prints(&format!("api GetAnnotations conversation_id={id}"), &["delivery"]).await?;
     let file = saved(machine, "attachment-id")?;
-    node.succeed(&format!("attachment download {id} {file} receipt.txt")).await?;
+    node.succeed(&format!("conversation attachment download {id} {file} receipt.txt")).await?;
     ensure!(saved(machine, "receipt.txt")? == "Order 4711: one teapot");
 
     let show = format!("conversation show {}", saved(machine, "open-id")?);
@@ -79,7 +82,9 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
 /// Waits until a search by text finds the ticket that [`check_search_index`] has created.
 async fn wait_until_found(node: &Node<'_>) -> anyhow::Result<()> {
     wait_until("the ticket to be indexed", || async {
-        node.ensure_prints("search Teekanne", &["Teekanne-zerbrochen"]).await.is_ok()
+        node.ensure_prints("api ListTickets filter.query=Teekanne", &["Teekanne-zerbrochen"])
+            .await
+            .is_ok()
     })
     .await
 }
@@ -92,7 +97,8 @@ async fn check_search_index(machine: &Machine, node: Node<'_>) -> anyhow::Result
         ensure!(!files.is_empty(), "no index is on disk");
         Ok(files)
     };
-    node.succeed("ticket create Teekanne-zerbrochen --account golden --customer erika").await?;
+    node.succeed("api CreateTicket subject=Teekanne-zerbrochen account=golden customer=erika")
+        .await?;
     wait_until_found(&node).await?;
     node.kill().await?;
     let mut damaged = dictionaries()?;

@@ -5,11 +5,11 @@
 //! tested in their own crates. `shared` runs the cases that take a cluster as their argument.
 
 mod admin;
+mod api;
 mod backup;
 mod drain;
 mod frozen;
 mod golden;
-mod incidents;
 mod login;
 mod metrics;
 mod offers;

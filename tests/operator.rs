@@ -25,7 +25,8 @@ async fn intent_phrases_are_evaluated_without_a_cluster() -> anyhow::Result<()> 
         )
     });
     std::fs::write(&file, rows.collect::<String>())?;
-    let output = run(&["intents", "evaluate", "--phrases", path, "--output", "json"]).await?;
+    let output =
+        run(&["routing", "intents", "evaluate", "--phrases", path, "--output", "json"]).await?;
     ensure!(output.code == Some(0), "{output:?}");
     let evaluation: serde_json::Value = serde_json::from_str(&output.stdout)?;
     ensure!(evaluation["tested"] == 4, "{output:?}");

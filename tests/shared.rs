@@ -8,7 +8,7 @@ use tokio::try_join;
 
 use crate::support::{TIMEOUT, TestCluster};
 use crate::{
-    admin, frozen, incidents, metrics, operator, refusals, replay, sites, startup, storage, streams,
+    admin, frozen, metrics, operator, refusals, replay, sites, startup, storage, streams,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,10 +16,7 @@ async fn new_cluster_is_observed_and_configured() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start().await?;
     startup::three_nodes_start_without_a_warning(&cluster)?;
     metrics::metrics_of_every_type_reflect_activity(&cluster).await?;
-    try_join!(
-        operator::routing_diff_suggests_a_working_apply_command(&cluster),
-        incidents::incident_is_shown_with_one_row_per_line(&cluster),
-    )?;
+    operator::routing_diff_suggests_a_working_apply_command(&cluster).await?;
     admin::log_level_is_set_through_any_node_and_expires(&mut cluster).await
 }
 

@@ -1,4 +1,4 @@
-//! Tests the first commands on a new machine: `start`, `init`, `join`, `serve` and `bootstrap-secret`.
+//! Tests the first commands on a new machine: `start`, `init`, `join`, `serve` and `cluster bootstrap-secret`.
 //!
 //! A failed command explains the mistake and leaves nothing behind that makes the corrected command
 //! fail. The files of a node are private to its user.
@@ -122,7 +122,7 @@ fn ensure_private(path: &Path) -> anyhow::Result<()> {
 #[tokio::test]
 async fn nodes_that_run_the_same_command_form_a_cluster() -> anyhow::Result<()> {
     let machines = [Machine::new()?, Machine::new()?, Machine::new()?];
-    let generate = "bootstrap-secret --site fra --site sha --site iad --format file";
+    let generate = "cluster bootstrap-secret --site fra --site sha --site iad --format file";
     let secret = machines[0].run(generate).await?;
     secret.ensure_stderr("recovery key: antr_")?;
     let peers = machines.each_ref().map(|it| it.peer.as_str()).join(",");
@@ -159,7 +159,7 @@ async fn service_without_its_volume_creates_no_cluster() -> anyhow::Result<()> {
         ensure!(String::from_utf8(ended.stderr)?.contains("volume"), "{line}");
         ensure!(machine.files()?.is_empty(), "{line}");
     }
-    let secret = machine.succeed("bootstrap-secret --site fra --format file").await?;
+    let secret = machine.succeed("cluster bootstrap-secret --site fra --format file").await?;
     fs::write(machine.path("bootstrap.toml"), secret)?;
     let serve =
         format!("serve {} --set cluster.bootstrap_file=bootstrap.toml", machine.flags("fra"));

@@ -104,7 +104,7 @@ services:
   #
   #   antiphon voice config fra --dir secrets/asterisk --ari-url http://$VOICE_ADDRESS:8088 \
   #       --address $VOICE_ADDRESS --node 172.16.0.0/12 --trunk sip.example.com
-  #   antiphon voice settings set --ice-url turn:$VOICE_ADDRESS:3478 --turn-secret-file secrets/turn
+  #   antiphon settings set voice ice_urls=turn:$VOICE_ADDRESS:3478 turn_secret@=secrets/turn
   #   docker compose --profile voice up --detach
   #
   # Unlike the ports above, these are open to the network. Let only the nodes reach port 8088.

@@ -15,7 +15,7 @@ if [ -e "$secrets/bootstrap.toml" ]; then
     echo "to start over, run 'docker compose down --volumes' and delete the file" >&2
     exit 1
 fi
-bootstrap=$("$@" bootstrap-secret --site fra --site sha --site iad --format file)
+bootstrap=$("$@" cluster bootstrap-secret --site fra --site sha --site iad --format file)
 
 # Compose mounts the file with its owner and mode, and the containers run as another user. The file
 # is therefore readable by all, and the directory keeps other users of this machine out.

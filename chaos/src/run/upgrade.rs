@@ -111,9 +111,9 @@ impl ScenarioRun<'_> {
     }
 
     async fn finalize(&mut self, is_refused: bool) -> anyhow::Result<()> {
-        let output = self.command_output(&["upgrade", "finalize", "--yes"]).await?;
+        let output = self.command_output(&["cluster", "upgrade", "finalize", "--yes"]).await?;
         let result = format!(
-            "`upgrade finalize` with {} upgraded nodes, {}: {}",
+            "`cluster upgrade finalize` with {} upgraded nodes, {}: {}",
             self.upgrade.upgraded.len(),
             output.status,
             one_line(&String::from_utf8_lossy(&output.stderr))

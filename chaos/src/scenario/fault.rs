@@ -127,7 +127,7 @@ pub enum FaultAction {
         #[serde(default)]
         refused: bool,
     },
-    /// Runs `antiphon upgrade finalize`.
+    /// Runs `antiphon cluster upgrade finalize`.
     Finalize {
         /// Whether the cluster must refuse the command.
         #[serde(default)]

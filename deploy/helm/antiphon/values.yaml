@@ -18,9 +18,9 @@ replicas: 1
 cluster:
   # The cluster's display name.
   name: default
-  # The timing profile: dedicated, lan, regional or global. Update it after `antiphon profile set`.
+  # The timing profile: dedicated, lan, regional or global. Update it after `antiphon cluster profile set`.
   profile: global
-  # The Secret from `antiphon bootstrap-secret`.
+  # The Secret from `antiphon cluster bootstrap-secret`.
   secretName: antiphon-bootstrap
   # The sites whose releases share this namespace, in the same order in each release. They find each
   # other through DNS, and share one disruption budget. Defaults to this site alone.

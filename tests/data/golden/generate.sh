@@ -49,7 +49,7 @@ overflow = [{ after = "10m", any_agent = true }]
 when_isolated = "spool"
 TOML
     "$antiphon" routing apply routing.toml --yes
-    "$antiphon" attachment settings --size-mib 20
+    "$antiphon" settings set attachments size_bytes_max=$((20 << 20))
     "$antiphon" retention set --audit forever
 }
 
@@ -58,20 +58,25 @@ add_records() {
     echo 'correct horse battery staple' | "$antiphon" user add maria --role admin --password-stdin
     "$antiphon" api-key create crm --scope cluster:read >golden/api-key
     echo 'not a real secret' | "$antiphon" secret set crm-signing-key
-    "$antiphon" customer create golden:erika --name 'Erika Mustermann' --tags vip --field plan=gold
-    "$antiphon" canned-reply set thanks 'Thank you for waiting.'
-    "$antiphon" widget set web-de --enabled true --title 'Acme Hilfe'
+    "$antiphon" api CreateCustomer identities.0.account=golden identities.0.address=erika \
+        details.name='Erika Mustermann' details.tags=vip details.fields.plan=gold
+    "$antiphon" api SetCannedReply reply.shortcut=thanks reply.shared=true reply.text='Thank you for waiting.'
+    "$antiphon" channel widget set web-de --enabled true --title 'Acme Hilfe'
     "$antiphon" webhook add http://127.0.0.1:9/ --allow-private-host --type 'agent.*' \
         --description 'Agent feed' >/dev/null
     echo "whsec_$(head -c 24 /dev/zero | base64)" |
         "$antiphon" channel set mail-us --adapter custom --option api_url=http://127.0.0.1:9 --secret secret \
             --allow-private-host
-    "$antiphon" hotline set phone-us --number +18005550100 --source 192.0.2.0/24 --pbx iad,sip:help@192.0.2.5,1
-    "$antiphon" callback settings web-de --phone true
-    "$antiphon" wallboard thresholds --waiting 42
-    "$antiphon" team-chat post all 'Good morning'
-    "$antiphon" playbook set storm --description 'Bad weather' --offer-callbacks
-    "$antiphon" incident resolve "$("$antiphon" incident open 'Payments are slow' --accounts web-us)"
+    "$antiphon" settings set hotline phone-us number=+18005550100 sources=192.0.2.0/24 \
+        targets.0.site=iad targets.0.uri=sip:help@192.0.2.5 targets.0.weight=1
+    "$antiphon" settings set callbacks web-de phone=true
+    "$antiphon" settings set wallboard waiting=42
+    "$antiphon" api PostTeamMessage room=all text='Good morning'
+    "$antiphon" settings set playbook storm description='Bad weather' offer_callbacks=true
+    local incident
+    incident=$("$antiphon" api OpenIncident details.title='Payments are slow' details.kind=technical_fault \
+        details.severity=major details.scope.accounts=web-us --print incident_id)
+    "$antiphon" api ResolveIncident incident_id="$incident"
 }
 
 replay_dialogues() {
@@ -84,7 +89,7 @@ add_ended_conversations() {
     local id file
     id=$(open erika 'Wo ist mein Paket? 包裹在哪里？')
     echo 'Order 4711: one teapot' >receipt.txt
-    file=$("$antiphon" attachment upload "$id" receipt.txt)
+    file=$("$antiphon" conversation attachment upload "$id" receipt.txt)
     api api.v1.ConversationService/Send "\"conversationId\": \"$id\", \"text\": \"Hier ist der Beleg.\",
         \"attachments\": [{\"id\": \"$file\"}]"
     "$antiphon" conversation tag "$id" --add delivery
@@ -118,10 +123,11 @@ force_snapshot() {
 
 # Moves everything so far into snapshots, and then fills the log again, so that both have something to decode.
 add_snapshots() {
-    local padding
+    local padding customer
     padding=$(printf '%02000d' 0)
-    force_snapshot 0 "$antiphon" canned-reply set padding "$padding"
-    force_snapshot 1 "$antiphon" customer update golden:erika --field "padding=${padding::200}"
+    customer=$("$antiphon" api GetCustomer identity.account=golden identity.address=erika --print customer.customer_id)
+    force_snapshot 0 "$antiphon" api SetCannedReply reply.shortcut=padding reply.shared=true reply.text="$padding"
+    force_snapshot 1 "$antiphon" settings set customer "$customer" fields.padding="${padding::200}"
     echo 'correct horse battery staple' | "$antiphon" user add sam --role supervisor --password-stdin
     replay_dialogues
     send "$(<golden/open-id)" 'Ich habe eine Frage.'
@@ -129,7 +135,7 @@ add_snapshots() {
 
 spool_message() {
     send "$(<golden/open-id)" 'Sind Sie noch da?' || true
-    [[ $("$antiphon" spool list fra-n1) == *max* ]]
+    [[ $("$antiphon" cluster spool list fra-n1) == *max* ]]
 }
 
 # Cuts fra off, so that it spools a message, and then makes it a cluster of its own.

@@ -39,7 +39,7 @@ def write(method, **request):
 
 
 def export(*arguments):
-    subprocess.run([sys.argv[1], "data-export", *arguments], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([sys.argv[1], "report", "data-export", *arguments], check=True, stdout=subprocess.DEVNULL)
 
 
 def load(directory):

@@ -68,7 +68,7 @@ translate() {
 
 search() { call knowledge.v1.KnowledgeService/SearchArticles "{\"query\": \"$1\", \"language\": \"en\"}"; }
 # Prints what the bot does with the question, as a JSON array.
-ask_bot() { echo "$question" | "$antiphon" bot chat web --output json | as_array; }
+ask_bot() { echo "$question" | "$antiphon" channel chat web --output json | as_array; }
 as_array() { cat "$@" | paste -sd , | sed 's/.*/[&]/'; }
 transcript() { call api.v1.ConversationService/GetTranscript "{\"conversationId\": \"$1\"}"; }
 # Succeeds if the transcript of a conversation contains a text.
@@ -126,41 +126,43 @@ conversation=$(open_chat ann "$question")
 echo "-- API key"
 chat_url=http://127.0.0.1:$chat_port/v1
 echo wrong-key | "$antiphon" secret set llm --for model --url "$chat_url"
-"$antiphon" assist set-endpoint chat --url "$chat_url" --allow-private-host --secret llm --chat-model smol >/dev/null
-refused "refused the API key" "$antiphon" assist test chat
+"$antiphon" settings set assist endpoints.0.name=chat endpoints.0.url="$chat_url" endpoints.0.allow_private_host=true \
+    endpoints.0.secret_name=llm endpoints.0.chat_model=smol >/dev/null
+expect '"refused the API key" in it["results"][0]["error"]' "$antiphon" api TestModelEndpoint name=chat --output json
 echo right-key | "$antiphon" secret set llm --for model --url "$chat_url"
-"$antiphon" assist test chat
+is_working='it["results"] and not any(one["error"] for one in it["results"])'
+expect "$is_working" "$antiphon" api TestModelEndpoint name=chat --output json
 
 echo "-- agent assist"
-refused NOT_ALLOWED "$antiphon" assist suggest "$conversation"
-"$antiphon" assist enable suggestions summaries translation >/dev/null
-expect 'it["text"] and it["sources"][0]["title"] == "Report lost luggage"' "$antiphon" assist suggest "$conversation" --output json
-expect 'it["text"] and not it["truncated"]' "$antiphon" assist summarize "$conversation" --output json
+refused NOT_ALLOWED "$antiphon" api SuggestReply conversation_id="$conversation"
+"$antiphon" settings set assist features.suggestions=true features.summaries=true features.translation=true >/dev/null
+expect 'it["text"] and it["sources"][0]["title"] == "Report lost luggage"' "$antiphon" api SuggestReply conversation_id="$conversation" --output json
+expect 'it["text"] and not it["truncated"]' "$antiphon" api SummarizeConversation conversation_id="$conversation" --output json
 expect 'it["translation"]["text"]' translate first
 counted tokens_total 'endpoint="chat"' || fail "no tokens were counted"
 
 echo "-- token limit"
-"$antiphon" assist set-endpoint chat --reply-tokens-max 1 >/dev/null
+"$antiphon" settings set assist endpoints.0.reply_tokens_max=1 >/dev/null
 refused "did not finish" translate second
-"$antiphon" assist set-endpoint chat --reply-tokens-max 0 >/dev/null
-expect '[one["original"] for one in it["translations"]] == ["Thank you."]' "$antiphon" assist translations "$conversation" --output json
+"$antiphon" settings set assist endpoints.0.reply_tokens_max=0 >/dev/null
+expect '[one["original"] for one in it["translations"]] == ["Thank you."]' "$antiphon" api ListTranslations conversation_id="$conversation" --output json
 
 echo "-- LLM bot"
-"$antiphon" bot set web --kind llm >/dev/null
+"$antiphon" settings set bot web enabled=true kind=llm >/dev/null
 is_cited='any(one["type"] == "reply" and "/lost-luggage" in one["text"] for one in it)'
 is_queued='it[-1]["type"] == "state" and it[-1]["text"] == "queued"'
 expect "$is_cited and not ($is_queued)" ask_bot
 
 echo "-- MCP lookup"
 mcp_url=http://127.0.0.1:$tools_port/mcp relay_url=http://127.0.0.1:$tools_port/v1
-mcp=("$mcp_url" --allow-private-host --secret mcp)
+mcp="{\"url\": \"$mcp_url\", \"allow_private_host\": true, \"secret_name\": \"mcp\"}"
 echo mcp-token | "$antiphon" secret set mcp --for bot --url "$mcp_url"
 await "the MCP server" holds '[one["name"] for one in it["tools"]] == ["find_bag", "cancel_flight"]' \
-    "$antiphon" bot mcp-tools "${mcp[@]}" --output json
+    "$antiphon" api ListMcpTools server="$mcp" --output json
 echo right-key | "$antiphon" secret set relay --for model --url "$relay_url"
-"$antiphon" assist set-endpoint chat --url "$relay_url" --allow-private-host --secret relay >/dev/null
-"$antiphon" bot set web --timeout 15s >/dev/null
-"$antiphon" bot set-mcp web "${mcp[@]}" --read find_bag >/dev/null
+"$antiphon" settings set assist endpoints.0.url="$relay_url" endpoints.0.secret_name=relay >/dev/null
+"$antiphon" settings set bot web timeout_ms=15000 mcp_servers+="$mcp" \
+    mcp_servers.0.tools='[{"name": "find_bag", "read_only": true}]' >/dev/null
 lookup=$(open_chat ben "Where is bag B7?")
 await "the model to get the tool's result" grep -F "The bag is in Lisbon." prompts.jsonl
 await "the answer" shows "$lookup" "Did this answer your question?"
@@ -171,7 +173,7 @@ expect '[(one["tool"], one["arguments"], one["authorization"]) for one in it] ==
 expect 'it[0]["meta"]["antiphon/customer"] == {"account": "web", "id": "ben", "verified": True}' as_array calls.jsonl
 
 echo "-- MCP change"
-"$antiphon" bot set-mcp web "${mcp[@]}" --change 'cancel_flight=Cancel a flight' >/dev/null
+"$antiphon" settings set bot web mcp_servers.0.tools='[{"name": "cancel_flight", "label": "Cancel a flight"}]' >/dev/null
 change=$(open_chat cat "Please cancel booking K4.")
 await "the request to confirm" shows "$change" "Yes, confirm"
 expect 'len(it) == 1' as_array calls.jsonl
@@ -180,8 +182,8 @@ call api.v1.ConversationService/Send "{\"requestId\": \"yes\", \"conversationId\
 await "the result" shows "$change" "Did this answer your question?"
 expect '[(one["tool"], one["arguments"]) for one in it[1:]] == [("cancel_flight", {"booking": "K4"})]' as_array calls.jsonl
 expect 'it[1]["meta"]["antiphon/customer"]["id"] == "cat" and it[1]["meta"]["antiphon/idempotencyKey"]' as_array calls.jsonl
-"$antiphon" bot set-mcp web "${mcp[@]}" >/dev/null
-"$antiphon" assist set-endpoint chat --url "$chat_url" --allow-private-host --secret llm >/dev/null
+"$antiphon" settings set bot web mcp_servers= >/dev/null
+"$antiphon" settings set assist endpoints.0.url="$chat_url" endpoints.0.secret_name=llm >/dev/null
 
 echo "-- unreachable model"
 { kill -KILL "$chat" && wait "$chat"; } 2>/dev/null || true
@@ -197,9 +199,9 @@ echo "-- semantic search"
 expect 'not it["hits"]' search "valise perdue"
 vectors_url=http://127.0.0.1:$embeddings_port/v1
 echo right-key | "$antiphon" secret set vectors --for model --url "$vectors_url"
-"$antiphon" assist set-endpoint vectors --url "$vectors_url" --allow-private-host --secret vectors \
-    --embedding-model minilm >/dev/null
-"$antiphon" assist test vectors
+"$antiphon" settings set assist endpoints.1.name=vectors endpoints.1.url="$vectors_url" endpoints.1.allow_private_host=true \
+    endpoints.1.secret_name=vectors endpoints.1.embedding_model=minilm >/dev/null
+expect "$is_working" "$antiphon" api TestModelEndpoint name=vectors --output json
 await "the article about luggage" holds 'it["semantic"] and it["hits"][0]["article"]["slug"] == "lost-luggage"' search "valise perdue"
 # The questions of this file share no word with its articles, and most are in another language.
 evaluate=("$antiphon" knowledge evaluate --faq "$here/faq.json" --output json)

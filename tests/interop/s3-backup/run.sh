@@ -61,7 +61,7 @@ chat() {
 # Uploads a megabyte of random data, which does not compress, and prints the attachment's ID.
 attach() {
     { printf '\x89PNG\r\n\x1a\n' && head -c 1000000 /dev/urandom; } >"$1"
-    "$antiphon" attachment upload "$conversation" "$1"
+    "$antiphon" conversation attachment upload "$conversation" "$1"
 }
 
 objects() { s3 "$s3_url/$1" | grep -o '<Key>[^<]*' | cut -c 6-; }
@@ -114,9 +114,9 @@ done
 
 echo "-- data export"
 create_bucket analytics
-"$antiphon" data-export configure --to s3://analytics/acme --endpoint "$s3_url" --access-key-id test \
+"$antiphon" report data-export configure --to s3://analytics/acme --endpoint "$s3_url" --access-key-id test \
     --secret backup-secret --allow-private-host --every off
-"$antiphon" data-export run
+"$antiphon" report data-export run
 [[ $(objects analytics) == *acme/segments/c1/2*.csv* ]] || fail "the bucket has no exported segments"
 
 echo "-- restore"
@@ -136,8 +136,8 @@ AWS_SECRET_ACCESS_KEY=testsecret
 "${restore[@]}"
 serve new $((port + 10))
 "$antiphon" verify
-"$antiphon" attachment download "$conversation" "$first_file" first-copy.png
-"$antiphon" attachment download "$conversation" "$second_file" second-copy.png
+"$antiphon" conversation attachment download "$conversation" "$first_file" first-copy.png
+"$antiphon" conversation attachment download "$conversation" "$second_file" second-copy.png
 { cmp first.png first-copy.png && cmp second.png second-copy.png; } || fail "a restored attachment differs"
 # This needs the restored settings and secret.
 "$antiphon" backup create

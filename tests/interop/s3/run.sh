@@ -35,15 +35,15 @@ id=$(api api.v1.ConversationService/Open '{"requestId": "first", "language": "en
 { printf '\x89PNG\r\n\x1a\n'; head -c 3000000 /dev/urandom; } >picture.png
 
 echo wrong | "$antiphon" secret set s3-secret-access-key
-! "$antiphon" attachment upload "$id" picture.png || fail "an upload with a wrong secret succeeded"
+! "$antiphon" conversation attachment upload "$id" picture.png || fail "an upload with a wrong secret succeeded"
 
 echo testsecret | "$antiphon" secret set s3-secret-access-key
-file=$("$antiphon" attachment upload "$id" picture.png) || fail "the upload failed"
+file=$("$antiphon" conversation attachment upload "$id" picture.png) || fail "the upload failed"
 key=$(s3 "$s3_url/files" | grep -o '<Key>chat/[^<]*' | cut -c 6-) || fail "the bucket is empty"
 s3 "$s3_url/files/$key" | cmp - picture.png || fail "the object differs from the file"
-"$antiphon" attachment download "$id" "$file" copy.png || fail "the download failed"
+"$antiphon" conversation attachment download "$id" "$file" copy.png || fail "the download failed"
 cmp copy.png picture.png || fail "the download differs from the file"
 
 curl --silent --fail --request DELETE "$filer_url/buckets/files/$key"
-! "$antiphon" attachment download "$id" "$file" lost.png || fail "the file did not come from the bucket"
+! "$antiphon" conversation attachment download "$id" "$file" lost.png || fail "the file did not come from the bucket"
 echo "attachments in S3: ok"

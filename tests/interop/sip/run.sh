@@ -72,9 +72,9 @@ PATH=$PATH:/usr/sbin kamailio -f "$here/kamailio.cfg" -A "HOTLINE=\"sip:$hotline
 pids[kamailio]=$!
 for name in fra iad outage; do start_pbx "$name"; done
 
-ANTIPHON_TOKEN=dev "$antiphon" hotline set phone-us --addr "127.0.0.1:$port" --number "$number" \
-  --source 127.0.0.1 --pbx "fra,sip:fra@127.0.0.1:${ports[fra]},3" \
-  --pbx "iad,sip:iad@127.0.0.1:${ports[iad]},1"
+ANTIPHON_TOKEN=dev "$antiphon" settings set hotline phone-us --addr "127.0.0.1:$port" number="$number" sources=127.0.0.1 \
+  targets.0.site=fra targets.0.uri="sip:fra@127.0.0.1:${ports[fra]}" targets.0.weight=3 \
+  targets.1.site=iad targets.1.uri="sip:iad@127.0.0.1:${ports[iad]}" targets.1.weight=1
 await_responding 2
 expect "a configured source is redirected" "4 redirected" 4 127.0.0.1 "$hotline"
 expect "a foreign source gets no answer" "" 1 127.0.0.2 "$hotline"

@@ -55,7 +55,7 @@ for (const { body, headers } of requests) {
 }
 
 const { type } = JSON.parse(retry.body);
-const tailed = await run("event", "tail", "--from-start", "--type", type, "--limit", "1");
+const tailed = await run("webhook", "events", "--from-start", "--type", type, "--limit", "1");
 assert.equal(JSON.parse(tailed).type, type);
 assert.doesNotMatch(await run("webhook", "list"), /hidden|whsec_/);
 assert.equal((await json("webhook", "replay", webhook.webhookId)).replayed, 0);

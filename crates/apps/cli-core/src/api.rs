@@ -147,6 +147,12 @@ impl ApiArgs {
             OutputFormat::Json => json::print_message(&response)?,
             OutputFormat::Table => self.print_text(method, &response),
         }
+        if response.has_field_by_name("failures") {
+            let error = CliError::new("some items were not changed").with_exit(Exit::Refused);
+            return Err(error.with_hint(
+                "the same command for the items in `failures`, after fixing their causes",
+            ));
+        }
         Ok(exit_for_missing_parts(&response))
     }
 

@@ -304,7 +304,9 @@ fn hint_from_reason(error: &CallError) -> Option<&'static str> {
         (ErrorReason::RoutingConfigVersionStale, _) => {
             "antiphon routing show, merge your changes into the output, then antiphon routing apply"
         }
-        (ErrorReason::LayoutVersionStale, _) => "antiphon layout show, to see the staged version",
+        (ErrorReason::LayoutVersionStale, _) => {
+            "antiphon cluster layout show, to see the staged version"
+        }
         (ErrorReason::FieldInvalid, _) => "the same command with --help",
         (ErrorReason::NotLeader | ErrorReason::QuorumLost | ErrorReason::ClusterForming, _) => {
             "antiphon status"

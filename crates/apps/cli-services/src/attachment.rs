@@ -1,4 +1,4 @@
-//! `antiphon attachment`: uploads and downloads the files of conversations.
+//! `antiphon conversation attachment`: uploads and downloads the files of conversations.
 
 use std::io::{Read as _, Write as _};
 use std::path::PathBuf;
@@ -205,7 +205,7 @@ async fn lost(conn: &CliConnection, _args: LostArgs) -> Result<(), CliError> {
     out!("{}", render_table(&table));
     if files.iter().any(|file| !file.accepted) {
         eprintln!("to restore them: antiphon backup restore-files --from URL --data DIR");
-        eprintln!("to go on without them: antiphon attachment accept-loss");
+        eprintln!("to go on without them: antiphon conversation attachment accept-loss");
     }
     Ok(())
 }

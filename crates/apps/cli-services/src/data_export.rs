@@ -1,4 +1,4 @@
-//! `antiphon data-export`: configures and runs the scheduled export of CSV files for BI tools.
+//! `antiphon report data-export`: configures and runs the scheduled export of CSV files for BI tools.
 
 use ::backup::v1 as api;
 use clap::Args;
@@ -131,7 +131,7 @@ async fn run(conn: &CliConnection, args: RunArgs) -> Result<(), CliError> {
     };
     if let Some(failed) = failure(&finished) {
         return Err(CliError::new(format!("the export failed: {}", failed.error))
-            .with_hint("antiphon data-export show"));
+            .with_hint("antiphon report data-export show"));
     }
     print(conn, &finished)
 }

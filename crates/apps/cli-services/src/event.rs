@@ -1,4 +1,4 @@
-//! `antiphon event tail`: follows the business events of the whole cluster.
+//! `antiphon webhook events`: follows the business events of the whole cluster.
 
 use std::time::Duration;
 

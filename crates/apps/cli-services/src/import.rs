@@ -11,12 +11,11 @@ use std::time::Duration;
 
 use clap::Args;
 use cli_core::args::ConnectionArgs;
-use cli_core::connection::{CliConnection, Target};
+use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::labels::enum_label;
 use cli_core::table::{new_table, render_table};
-use client::Options;
 use migration::v1::{self as api, ImportSource, ImportState, SourceKind};
 
 use crate::command::{Command, command, group, printed, with_args};

@@ -1,4 +1,4 @@
-//! `antiphon key`: replaces the cluster key.
+//! `antiphon cluster key`: replaces the cluster key.
 
 use cluster_keys::v1 as api;
 

@@ -3,7 +3,10 @@
 mod evaluate;
 mod files;
 
+use clap::Args;
+use cli_core::connection::CliConnection;
 use cli_core::error::CliError;
+use cli_core::{OutputFormat, json};
 use client::Client;
 use knowledge::v1::{self as api, ArticleState};
 
@@ -14,6 +17,7 @@ const PAGE_SIZE: u32 = 500;
 pub(crate) const COMMAND: Command = group("knowledge")
     .about("Import and export knowledge base articles, and evaluate their search.")
     .subcommands(&[
+        command("show", &with_args(show)),
         command("save", &with_args(files::save)),
         command("import", &with_args(files::import)),
         command("export", &with_args(files::export)),
@@ -55,4 +59,29 @@ fn summary(article: &api::Article) -> String {
     let id = &article.article_id;
     let revision = article.revision;
     format!("{id}: {}, revision {revision}", state(article))
+}
+
+/// Print an article as a Markdown file.
+#[derive(Args)]
+struct ShowArgs {
+    /// ID of the article, such as lost-baggage.en.
+    article: String,
+    /// Version to print, instead of the newest content.
+    #[arg(long, value_name = "NUMBER")]
+    at_version: Option<u32>,
+}
+
+async fn show(conn: &CliConnection, args: ShowArgs) -> Result<(), CliError> {
+    let version = args.at_version.unwrap_or(0);
+    let found = get(&conn.client, &args.article, version).await?;
+    if matches!(conn.output, OutputFormat::Json) {
+        return json::print("GetArticleResponse", &found);
+    }
+    let article = found.article.clone().unwrap_or_default();
+    eprintln!("{}", summary(&article));
+    if !article.review_note.is_empty() {
+        eprintln!("returned with the note: {}", article.review_note);
+    }
+    out!("{}", files::document(found, version));
+    Ok(())
 }

@@ -15,7 +15,7 @@ use cli_core::table::format_clock;
 
 use crate::command::{Command, command, group, with_args};
 
-/// The time allowed for a call that waits for a model or an Asterisk. It exceeds the server's limit.
+/// The time allowed for a call that waits for a model or Asterisk. It exceeds the server's limit.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) const COMMAND: Command = group("voice")

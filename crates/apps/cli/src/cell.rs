@@ -1,4 +1,4 @@
-//! `antiphon cell`: shows cell replicas, skips a log entry that they cannot apply, or permanently
+//! `antiphon cluster cell`: shows cell replicas, skips a log entry that they cannot apply, or permanently
 //! gives up a cell that has lost its quorum.
 //!
 //! Skipping an entry requires confirmation, and abandoning a cell requires `--accept-data-loss`.
@@ -69,7 +69,9 @@ async fn show(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError
         OutputFormat::Json => json::print("GetStatusResponse", &status)?,
         OutputFormat::Table => {
             out!("{}", replica_table(&status.groups, terminal));
-            for next in status.next_steps.iter().filter(|next| next.starts_with("antiphon cell ")) {
+            for next in
+                status.next_steps.iter().filter(|next| next.starts_with("antiphon cluster cell "))
+            {
                 eprintln!("{next}");
             }
         }
@@ -147,7 +149,7 @@ async fn skip(conn: &CliConnection, request: api::SkipEntryRequest) -> Result<Ex
     let message =
         format!("entry {index} was skipped, but these replicas have not resumed yet: {behind}");
     let failure = CliError::new(message).with_exit(Exit::TimedOut);
-    Err(failure.with_hint("antiphon cell show"))
+    Err(failure.with_hint("antiphon cluster cell show"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `antiphon drill`: simulates a site outage on a running cluster and reports its impact.
+//! `antiphon cluster drill`: simulates a site outage on a running cluster and reports its impact.
 //!
 //! The site is isolated as in a real outage, and reconnects automatically even if this process
 //! dies. The first Ctrl-C ends the drill, and the second exits the process. Customer impact is
@@ -194,7 +194,7 @@ async fn start_failure(client: &Client, site: &str, error: CallError) -> CliErro
             eprintln!("ended the drill of site {site} in case it had started");
             failure.with_hint("antiphon status")
         }
-        true => failure.with_hint(format!("antiphon drill end --site {site}")),
+        true => failure.with_hint(format!("antiphon cluster drill end --site {site}")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `antiphon intents evaluate`: measures the accuracy of the intent classifier.
+//! `antiphon routing intents evaluate`: measures the accuracy of the intent classifier.
 //!
 //! A fifth of the example phrases is held out as a test set, so no result is measured on training
 //! data. Training and classification are in the `classifier` crate.
@@ -38,7 +38,7 @@ async fn evaluate(args: EvaluateArgs) -> Result<Exit, CliError> {
     if phrases.is_empty() {
         let failure = CliError::usage("no example phrases to train on");
         return Err(failure.with_hint(
-            "antiphon intents evaluate --phrases FILE, or add phrases under [intent.NAME] in the \
+            "antiphon routing intents evaluate --phrases FILE, or add phrases under [intent.NAME] in the \
              routing configuration",
         ));
     }

@@ -1,4 +1,4 @@
-//! `antiphon layout`: manages which sites hold the voters of each cell.
+//! `antiphon cluster layout`: manages which sites hold the voters of each cell.
 //!
 //! Changes are staged first and have no effect until they are applied. `apply` takes the staged
 //! version number, so it applies exactly what the operator reviewed. The cluster then moves the
@@ -54,11 +54,11 @@ async fn show(conn: &CliConnection) -> Result<Exit, CliError> {
 fn print_staged_hint(layout: &GetLayoutResponse) {
     match layout.staged_version {
         0 => eprintln!(
-            "no changes are staged; try: antiphon layout assign CELL --site A --site B --site C"
+            "no changes are staged; try: antiphon cluster layout assign CELL --site A --site B --site C"
         ),
         staged => eprintln!(
-            "changes are staged but not applied; try: antiphon layout apply --version {staged}, \
-             or antiphon layout revert"
+            "changes are staged but not applied; try: antiphon cluster layout apply --version {staged}, \
+             or antiphon cluster layout revert"
         ),
     }
 }
@@ -89,7 +89,7 @@ fn print_history(layout: GetLayoutResponse) {
     if layout.history.is_empty() {
         return eprintln!(
             "no layout has been applied; the cluster has placed all voters automatically; try: \
-             antiphon layout show"
+             antiphon cluster layout show"
         );
     }
     let mut table = new_table(&["VERSION>", "APPLIED", "BY", "VOTERS"]);
@@ -146,7 +146,9 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, CliErr
         if started.elapsed() >= args.operation.wait {
             let failure =
                 CliError::still_in_progress("voters are still moving", args.operation.wait);
-            return Err(failure.with_reason("STILL_MOVING").with_hint("antiphon layout show"));
+            return Err(failure
+                .with_reason("STILL_MOVING")
+                .with_hint("antiphon cluster layout show"));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-//! `antiphon profile`: changes the cluster's timing profile.
+//! `antiphon cluster profile`: changes the cluster's timing profile.
 
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
@@ -6,7 +6,7 @@ use proto_api::v1::SetTimingProfileRequest;
 
 use crate::args::ProfileCommand;
 
-/// Runs `antiphon profile`.
+/// Runs `antiphon cluster profile`.
 pub async fn run(command: ProfileCommand) -> Result<Exit, CliError> {
     let ProfileCommand::Set { profile, conn } = command;
     let conn = CliConnection::from_args(&conn)?;

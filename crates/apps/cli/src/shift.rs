@@ -1,4 +1,4 @@
-//! `antiphon shift`: shows agents' shift status.
+//! `antiphon agent shifts`: shows agents' shift status.
 //!
 //! Reserve agents who can be called in are listed first, starting with the most rested. Shifts are
 //! defined in the routing configuration, and the `acd` crate handles the end of a shift.

@@ -1,4 +1,4 @@
-//! `antiphon spool`: lists and deletes customer messages that nodes stored (spooled) while their
+//! `antiphon cluster spool`: lists and deletes customer messages that nodes stored (spooled) while their
 //! site was isolated and have not yet delivered.
 //!
 //! A deletion requires confirmation, affects exactly one customer's message, and removes it from
@@ -111,7 +111,7 @@ fn find_copies(
     let Some(owners) = owners.pop_first() else {
         let error_message =
             format!("message {} is not spooled on any reachable node", args.message);
-        return Err(CliError::new(error_message).with_hint("antiphon spool list"));
+        return Err(CliError::new(error_message).with_hint("antiphon cluster spool list"));
     };
     Ok((nodes, owners))
 }
@@ -196,7 +196,7 @@ mod tests {
     use crate::args::{Cli, ClusterCommand, Command};
 
     fn parse_drop_args(rest: &str) -> SpoolDropArgs {
-        let line = format!("antiphon spool drop {rest}");
+        let line = format!("antiphon cluster spool drop {rest}");
         let Ok(Command::Cluster(ClusterCommand::Spool(args))) =
             Cli::try_parse_from(line.split_whitespace()).map(|cli| cli.command)
         else {

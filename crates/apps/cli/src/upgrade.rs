@@ -1,4 +1,4 @@
-//! `antiphon upgrade`: follows and finalizes a rolling upgrade.
+//! `antiphon cluster upgrade`: follows and finalizes a rolling upgrade.
 
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
@@ -10,7 +10,7 @@ use proto_api::v1::{FinalizeUpgradeRequest, GetUpgradeRequest, UpgradeState};
 
 use crate::args::UpgradeCommand;
 
-/// Runs `antiphon upgrade`.
+/// Runs `antiphon cluster upgrade`.
 pub async fn run(command: UpgradeCommand, terminal: Terminal) -> Result<Exit, CliError> {
     match command {
         UpgradeCommand::Status(conn) => status(&CliConnection::from_args(&conn)?).await?,
@@ -51,7 +51,7 @@ async fn status(conn: &CliConnection) -> Result<(), CliError> {
             "the nodes run different versions; upgrade or roll back the remaining ones"
         }
         UpgradeState::ReadyToFinalize => {
-            "every node is upgraded; when you no longer want to roll back: antiphon upgrade finalize"
+            "every node is upgraded; when you no longer want to roll back: antiphon cluster upgrade finalize"
         }
         UpgradeState::Finalized | UpgradeState::Unspecified => "there is nothing to finalize",
     };

@@ -337,7 +337,7 @@ fn evaluate_cell(response: &api::VerifyCellResponse) -> Result<Exit, CliError> {
     if let Some(first_violation) = first_violation {
         let message =
             format!("the replica on {}: {}", first_violation.node, first_violation.problem);
-        return Err(failed(message).with_hint("antiphon cell show"));
+        return Err(failed(message).with_hint("antiphon cluster cell show"));
     }
     let mut verified = response.replicas.iter().filter(|one| one.state() == State::Passed);
     let first = verified.next();
@@ -349,7 +349,7 @@ fn evaluate_cell(response: &api::VerifyCellResponse) -> Result<Exit, CliError> {
     {
         let message =
             format!("{} and {} differ at log index {}", first.node, other.node, response.index);
-        return Err(failed(message).with_hint("antiphon cell show"));
+        return Err(failed(message).with_hint("antiphon cluster cell show"));
     }
     let unverified: Vec<&str> = response
         .replicas

@@ -1,4 +1,4 @@
-//! `antiphon whatif`: simulates past traffic under a different routing configuration.
+//! `antiphon routing whatif`: simulates past traffic under a different routing configuration.
 //!
 //! The command gives a result only if the data passes the checks of `verify` or of the backup's
 //! reader, and includes every cell.
@@ -424,7 +424,7 @@ mod tests {
     use super::*;
 
     fn args(config: &std::path::Path, data: &[&str]) -> WhatifArgs {
-        let line = "antiphon whatif --routing new.toml --from 2026-12-19 --config";
+        let line = "antiphon routing whatif --routing new.toml --from 2026-12-19 --config";
         let words = line
             .split(' ')
             .chain(config.to_str())

@@ -19,12 +19,12 @@ crate::keys::declare! {
         /// The token from `antiphon token join`, which a node needs only while its data directory is
         /// empty. Its value is never displayed.
         join_token: String = String::new();
-        /// The path of the file from `antiphon bootstrap-secret`. With it, a node whose data
+        /// The path of the file from `antiphon cluster bootstrap-secret`. With it, a node whose data
         /// directory is empty needs no `cluster.join_token`. It waits until a member answers, or until
         /// you run `antiphon init` on it.
         bootstrap_file: String = String::new();
         /// The timing profile (set of Raft timeouts) of a cluster that this node creates or joins. If
-        /// empty, a joining node accepts any. `antiphon profile set` changes a running cluster's.
+        /// empty, a joining node accepts any. `antiphon cluster profile set` changes a running cluster's.
         profile: String = String::new(), one_of(crate::check::TIMING_PROFILES);
     }
 

@@ -120,7 +120,7 @@ impl ControlState {
                 let sites: Vec<&str> = sites.iter().map(|site| site.as_str()).collect();
                 let sites = sites.join(" --site ");
                 format!(
-                    "run `antiphon layout assign {name} --site {sites}` and `antiphon layout \
+                    "run `antiphon cluster layout assign {name} --site {sites}` and `antiphon cluster layout \
                      apply`, then retry after the cell has moved"
                 )
             }

@@ -99,7 +99,7 @@ impl BootstrapSecret {
         let token = secret.join_tokens.get(site).cloned().ok_or_else(|| {
             io::Error::other(format!(
                 "cluster.bootstrap_file has no token for site {site}; run `antiphon \
-                 bootstrap-secret --data DIR` on a member, with every site"
+                 cluster bootstrap-secret --data DIR` on a member, with every site"
             ))
         })?;
         Ok((secret, token))
@@ -107,7 +107,9 @@ impl BootstrapSecret {
 }
 
 fn malformed() -> io::Error {
-    io::Error::other("cluster.bootstrap_file is not the output of `antiphon bootstrap-secret`")
+    io::Error::other(
+        "cluster.bootstrap_file is not the output of `antiphon cluster bootstrap-secret`",
+    )
 }
 
 /// Returns the keys for a new cluster from `cluster.bootstrap_file`, or `None` if that is not set.

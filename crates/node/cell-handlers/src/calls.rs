@@ -216,7 +216,7 @@ impl LeaderHandler {
             if refused.reason() == ErrorReason::ConversationClosed {
                 refused.message.push_str(
                     ", and Rate works only for about ten minutes after that; answer its survey with \
-                     SurveyService/AnswerSurvey, or with `antiphon survey answer`",
+                     SurveyService/AnswerSurvey, or with `antiphon api AnswerSurvey`",
                 );
             }
             refused

@@ -137,7 +137,7 @@ impl Spool {
             scope: String::new(),
             used: used as u64,
             limit: limit as u64,
-            advice: "at 100%, an isolated site refuses messages; see `antiphon spool list`",
+            advice: "at 100%, an isolated site refuses messages; see `antiphon cluster spool list`",
         }
     }
 

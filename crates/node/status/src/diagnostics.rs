@@ -363,7 +363,7 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
     for group in &status.groups {
         if let Some((index, _)) = majority_halt(group) {
             next.push(format!(
-                "antiphon cell skip --cell {} --index {index} --reason WHY    skip the log entry \
+                "antiphon cluster cell skip --cell {} --index {index} --reason WHY    skip the log entry \
                  that halts the replicas",
                 group.group
             ));
@@ -380,7 +380,7 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
 /// Returns the suggested command of last resort for a cell that has lost its quorum.
 fn abandon_command(cell: &str) -> String {
     format!(
-        "antiphon cell abandon {cell} --accept-data-loss    only if its nodes will never return: its \
+        "antiphon cluster cell abandon {cell} --accept-data-loss    only if its nodes will never return: its \
          conversations are permanently lost"
     )
 }

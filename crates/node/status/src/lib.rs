@@ -228,7 +228,7 @@ impl NodeStatus {
         problems.extend(match self.spool.refused_count() {
             0 => None,
             count => Some(format!(
-                "{count} of the spooled messages may be undeliverable; run `antiphon spool list` for details"
+                "{count} of the spooled messages may be undeliverable; run `antiphon cluster spool list` for details"
             )),
         });
         let halted = |name: &str, halted: watch::Receiver<Option<Arc<Halt>>>| {

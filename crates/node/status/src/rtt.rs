@@ -57,7 +57,7 @@ impl PeerRtts {
             format!(
                 "round-trip time to {peer} is {} ms, but timing profile {} supports at most {} \
                  ms, which can cause needless leader elections. Choose another with \
-                 `antiphon profile set`",
+                 `antiphon cluster profile set`",
                 took.as_millis(),
                 profile.name(),
                 limit.as_millis()

@@ -273,7 +273,7 @@ fn abandoning_a_cell_without_quorum_is_suggested_while_other_groups_work() {
         ..GetStatusResponse::default()
     };
     diagnose(&mut status);
-    let wanted = "antiphon cell abandon gru-c1 --accept-data-loss ";
+    let wanted = "antiphon cluster cell abandon gru-c1 --accept-data-loss ";
     let named = status.next_steps.iter().filter(|line| line.starts_with(wanted));
     assert_eq!(named.count(), 1, "{:?}", status.next_steps);
 }

@@ -124,7 +124,7 @@ async fn run(
         let destinations = current.settings.unwrap_or_default().destinations();
         if destinations.destination.is_none() {
             let message = "the data export has no destination; set one with \
-                           `antiphon data-export configure --to DIR`";
+                           `antiphon report data-export configure --to DIR`";
             return Err(refusal(ErrorReason::WrongState, message));
         }
         if current.paused {
@@ -144,7 +144,10 @@ pub(crate) fn failure(control: &Snapshot) -> Option<String> {
     control.get::<ExportSchedule>(ID).ok()??;
     let parts = control.get::<ExportStatus>(ID).ok()??.value.parts;
     let failed = parts.into_iter().find(|part| !part.error.is_empty())?;
-    Some(format!("the data export has failed: {}; see `antiphon data-export show`", failed.error))
+    Some(format!(
+        "the data export has failed: {}; see `antiphon report data-export show`",
+        failed.error
+    ))
 }
 
 /// Returns the time up to which the files of every group are complete, or 0 if there is none.
@@ -248,7 +251,7 @@ impl Service {
                     part.unmarked = true;
                     part.error = format!(
                         "{url} lacks its mark, so it is probably not mounted or was emptied; mount \
-                         it, or accept it as a new destination: antiphon data-export run --adopt {url}"
+                         it, or accept it as a new destination: antiphon report data-export run --adopt {url}"
                     );
                 }
                 Err(error) => part.error = describe(&error),

@@ -23,7 +23,7 @@ pub struct RecoveryKey(pub(crate) Key);
 
 impl RecoveryKey {
     /// Returns a cluster's first recovery key. It is derived from the first cluster key, which a
-    /// keyring never loses, so `antiphon key rotate` does not change it.
+    /// keyring never loses, so `antiphon cluster key rotate` does not change it.
     pub fn first_of(cluster_key: &Keyring) -> Option<Self> {
         cluster_key.derive(1, "recovery key").map(Self)
     }

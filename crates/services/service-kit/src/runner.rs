@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of events or expired records in one transaction.
 const BATCH_MAX: usize = 1_000;
-/// The number of consumed events that the feed retains for `antiphon event tail`. It is also how far
+/// The number of consumed events that the feed retains for `antiphon webhook events`. It is also how far
 /// a worker that has nothing to write reads ahead of its stored cursor.
 const RETAINED_EVENTS: u64 = 1_000;
 /// Maximum number of events that one transaction drops from the feed.

@@ -86,7 +86,7 @@ async fn skipping_poison_entry_resumes_all_replicas() {
         status.health() == Health::Down && !status.groups[1].leader.is_empty()
     });
     let down = down.await;
-    let next = format!("antiphon cell skip --cell c1 --index {index}");
+    let next = format!("antiphon cluster cell skip --cell c1 --index {index}");
     assert!(down.next_steps.iter().any(|line| line.starts_with(&next)), "{:?}", down.next_steps);
     for at in 0..3 {
         assert!(

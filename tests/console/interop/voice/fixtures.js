@@ -182,7 +182,7 @@ export const test = base.extend({
     }
     await use({
       cli: (...flags) => cli(cluster, ...flags),
-      allowCalls: () => cli(cluster, "voice", "settings", "set", "--allow-prefix", "+1202"),
+      allowCalls: () => cli(cluster, "settings", "set", "voice", "allowed_prefixes=+1202"),
       headset,
       /** Signs `ada`, `ben` or `sue` in. */
       staff,

@@ -107,7 +107,7 @@ test("the agent sees what the caller chose and entered in the menu", async ({ vo
     { name: "Booking number", prompt: spoken },
   ];
   await line.change({ open: toMenu("Topic"), menus });
-  await voice.cli("voice", "settings", "set", "--record-queue", team.queue);
+  await voice.cli("settings", "set", "voice", `recorded_queues=${team.queue}`);
   const ada = await voice.agent("ada");
 
   const caller = await voice.call();
@@ -268,8 +268,12 @@ async function askHotline(number) {
 
 test("the hotline redirects to the Asterisk that answers", async ({ voice, line, cluster }) => {
   const [running, stopped] = [ASTERISK_SIP, "127.0.0.1:9"].map((address) => `sip:${line.number}@${address}`);
-  const pbxs = [`--pbx=fra,${running},1`, `--pbx=iad,${stopped},100`];
-  await voice.cli("hotline", "set", line.account, "--number", line.number, "--source", CARRIER_HOST, ...pbxs);
+  const targets = JSON.stringify([
+    { site: "fra", uri: running, weight: 1 },
+    { site: "iad", uri: stopped, weight: 100 },
+  ]);
+  const fields = [`number=${line.number}`, `sources=${CARRIER_HOST}`, `targets=${targets}`];
+  await voice.cli("settings", "set", "hotline", line.account, ...fields);
   const responding = async () => JSON.stringify(await cluster.api("HotlineService/ListHotlines"));
   await expect.poll(responding).toContain('"responding":true');
   await expect.poll(async () => (await askHotline(line.number)).match(/(?<=^Contact: <)[^>]*/gm)).toEqual([running]);

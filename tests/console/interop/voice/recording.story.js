@@ -32,7 +32,7 @@ test("a recording has a channel for each party, omits the pause, and is erased w
   asterisk,
 }) => {
   await line.change({ recordingPrompt: await line.upload("uploaded") });
-  await voice.cli("voice", "settings", "set", "--record-queue", team.queue);
+  await voice.cli("settings", "set", "voice", `recorded_queues=${team.queue}`);
   const ada = await voice.agent("ada");
   const caller = await voice.call();
   await answer(ada);

@@ -36,7 +36,7 @@ fn flatten_field(message: &DynamicMessage, field: &FieldDescriptor) -> Vec<Leaf>
 }
 
 fn flatten_value(path: String, field: &FieldDescriptor, value: &Value) -> Vec<Leaf> {
-    let mut leaves = Vec::new();
+    let mut leaves: Vec<Leaf> = Vec::new();
     match value {
         Value::Message(nested) => leaves = flatten(nested),
         Value::List(items) if is_table(field) => {
@@ -114,7 +114,7 @@ pub(super) fn render_response(response: &DynamicMessage, mut columns: &[String])
     let descriptor = response.descriptor();
     let fields: Vec<FieldDescriptor> =
         descriptor.fields().filter(|field| !STATUS_FIELDS.contains(&field.name())).collect();
-    let mut leaves = Vec::new();
+    let mut leaves: Vec<Leaf> = Vec::new();
     let mut sections = Vec::new();
     for field in &fields {
         if !is_table(field) {

@@ -1,4 +1,4 @@
-//! `antiphon bot chat`: a test conversation with a bot, which ends when the bot is done with it.
+//! `antiphon channel chat`: a test conversation with a bot, which ends when the bot is done with it.
 
 use std::time::Duration;
 

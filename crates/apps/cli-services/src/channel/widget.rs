@@ -1,4 +1,4 @@
-//! `antiphon widget`: configures the chat widget of a channel account.
+//! `antiphon channel widget`: configures the chat widget of a channel account.
 
 use std::path::{Path, PathBuf};
 

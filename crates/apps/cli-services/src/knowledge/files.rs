@@ -29,7 +29,7 @@ struct Source {
 }
 
 /// Returns the file for a response to a request for `version`.
-fn document(found: api::GetArticleResponse, version: u32) -> Document {
+pub(super) fn document(found: api::GetArticleResponse, version: u32) -> Document {
     let article = found.article.unwrap_or_default();
     Document {
         is_draft: version == 0 && article.state() != ArticleState::Published,

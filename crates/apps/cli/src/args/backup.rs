@@ -1,4 +1,4 @@
-//! Arguments of `antiphon backup`, `antiphon upgrade` and `antiphon bootstrap-secret`.
+//! Arguments of `antiphon backup`, `antiphon cluster upgrade` and `antiphon cluster bootstrap-secret`.
 
 use std::path::PathBuf;
 
@@ -41,7 +41,7 @@ pub enum BackupCommand {
     /// `antiphon backup resume`.
     #[command(mut_arg("from", |arg| arg.required(true)))]
     Restore(Box<RestoreArgs>),
-    /// Copy the files that `antiphon attachment lost` lists from a backup into a running cluster.
+    /// Copy the files that `antiphon conversation attachment lost` lists from a backup into a running cluster.
     ///
     /// Run this on a node's machine, as the user that the node runs as.
     #[command(mut_arg("from", |arg| arg.required(true)))]
@@ -127,7 +127,7 @@ pub struct BootstrapSecretArgs {
     #[arg(long, value_name = "NAME", default_value = "antiphon-bootstrap")]
     pub secret_name: String,
     /// Use the keys of an existing cluster, from this data directory of a member. This is needed to
-    /// add a site, and after `antiphon key rotate` or a restore.
+    /// add a site, and after `antiphon cluster key rotate` or a restore.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
 }

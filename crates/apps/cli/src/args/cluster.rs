@@ -164,7 +164,7 @@ pub enum SpoolCommand {
 
 #[derive(Debug, Args)]
 pub struct SpoolDropArgs {
-    /// Message ID, as shown by `antiphon spool list`.
+    /// Message ID, as shown by `antiphon cluster spool list`.
     pub message: String,
     /// Customer ID. Required if several customers used the same message ID.
     #[arg(long, value_name = "CUSTOMER")]
@@ -245,7 +245,7 @@ pub enum LayoutCommand {
     },
     /// Stage a change to the sites that hold a cell's Raft voters.
     ///
-    /// Nothing changes until you run `antiphon layout apply`.
+    /// Nothing changes until you run `antiphon cluster layout apply`.
     Assign {
         /// Cell name, as shown by `antiphon status`.
         cell: String,
@@ -265,7 +265,7 @@ pub enum LayoutCommand {
     Apply(LayoutApplyArgs),
     /// Discard staged changes to voter sites, or stage an earlier version with --to.
     Revert {
-        /// Version of the voter placement to restore, as listed by `antiphon layout history`.
+        /// Version of the voter placement to restore, as listed by `antiphon cluster layout history`.
         #[arg(long, value_name = "VERSION")]
         to: Option<u64>,
         #[command(flatten)]
@@ -282,7 +282,7 @@ pub enum LayoutCommand {
 
 #[derive(Debug, Args)]
 pub struct LayoutApplyArgs {
-    /// Version of the staged voter placement to apply, as shown by `antiphon layout show`.
+    /// Version of the staged voter placement to apply, as shown by `antiphon cluster layout show`.
     #[arg(long, value_name = "VERSION")]
     pub version: u64,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Arguments of `antiphon routing` and `antiphon shift`.
+//! Arguments of `antiphon routing` and `antiphon agent shifts`.
 //!
 //! Every command that changes the routing configuration accepts `--yes` for use in scripts.
 

@@ -99,7 +99,7 @@ pub struct SupportBundleArgs {
     pub conn: ConnectionArgs,
 }
 
-/// Arguments of `antiphon whatif`.
+/// Arguments of `antiphon routing whatif`.
 #[derive(Debug, Args)]
 pub struct WhatifArgs {
     /// Routing configuration to simulate.
@@ -163,7 +163,8 @@ mod tests {
     #[test]
     fn whatif_accepts_zero_or_more_data_directories() {
         let data = |more: &str| {
-            let line = "antiphon whatif --routing new.toml --from 2026-12-19 --to 2026-12-20";
+            let line =
+                "antiphon routing whatif --routing new.toml --from 2026-12-19 --to 2026-12-20";
             let words = line.split_whitespace().chain(more.split_whitespace());
             let cli = crate::args::Cli::try_parse_from(words).unwrap();
             let crate::args::Command::Routing(routing) = cli.command else {

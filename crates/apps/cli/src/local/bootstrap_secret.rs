@@ -1,4 +1,4 @@
-//! `antiphon bootstrap-secret`: generates a cluster's keys and reusable join tokens offline.
+//! `antiphon cluster bootstrap-secret`: generates a cluster's keys and reusable join tokens offline.
 
 use cli_core::error::{CliError, Exit};
 use cluster_keys::v1::CreateJoinTokenRequest;

@@ -212,7 +212,7 @@ fn check_profile(expected: &str, (took, member): (Duration, &str)) -> PreflightF
             let max_rtt = max_rtt.as_millis();
             let details = format!(
                 "profile {name} supports at most {max_rtt} ms, so expect unnecessary leader \
-                 elections; choose {fits} with antiphon init --profile or antiphon profile set"
+                 elections; choose {fits} with antiphon init --profile or antiphon cluster profile set"
             );
             (CheckOutcome::Warning, details)
         }

@@ -1,4 +1,4 @@
-//! The HTML report of `antiphon whatif`: one file with inline styles and SVG, and no scripts.
+//! The HTML report of `antiphon routing whatif`: one file with inline styles and SVG, and no scripts.
 //!
 //! Invariant: all text that comes from the data or the configuration passes through `escape`.
 

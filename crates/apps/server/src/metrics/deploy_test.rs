@@ -92,7 +92,7 @@ fn runbook_recommends_skip_before_replacing_halted_replica() {
     let runbook = read_deploy_file("runbook.md");
     let section = runbook.split("\n## ").find(|section| section.starts_with("Replica halted"));
     let section = section.unwrap();
-    let skip = section.find("`antiphon cell skip --cell c1 --index INDEX --reason TEXT`");
+    let skip = section.find("`antiphon cluster cell skip --cell c1 --index INDEX --reason TEXT`");
     let replace = section.find("join a new");
     assert!(skip.is_some() && skip < replace, "{section}");
 }
