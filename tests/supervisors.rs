@@ -14,7 +14,7 @@ use client::{AgentSession, AgentSessionEvent, Client};
 use serde_json::Value;
 
 use crate::support::people::{self, opening, reason, refusal};
-use crate::support::{CommandOutput, TestCluster, antiphon, data, wait_until, with_timeout};
+use crate::support::{CommandOutput, TestCluster, antiphon, wait_until, with_timeout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
