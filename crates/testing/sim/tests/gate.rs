@@ -8,6 +8,9 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::thread;
 
+/// The seed that checks determinism. It has the smallest cluster: three nodes and one cell.
+const REPEATED_SEED: u64 = 14;
+
 /// Runs `sim` with the arguments in `line`, and returns its standard output. Panics if the run fails.
 fn run(line: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
@@ -44,28 +47,25 @@ fn reproducible_lines(printed: &str) -> Vec<&str> {
 }
 
 #[test]
-fn invariants_hold_under_faults_in_five_different_runs() {
+fn invariants_hold_under_faults_and_only_the_seed_determines_the_run() {
     // In 0.004 hours (14 s), a seed injects four or five faults. It then runs until the cluster has
     // recovered. A shorter run can end before any customer has written.
-    let lines = [1, 2, 3, 4, 5].map(|seed| format!("--seed {seed} --hours 0.004"));
-    let runs = run_all(lines);
+    let line = |seed: u64| format!("--seed {seed} --hours 0.004");
+    let runs = run_all([REPEATED_SEED, 1, 2, 3, 4].map(line));
     let mut hashes = BTreeSet::new();
     for printed in &runs {
         assert!(printed.contains("faults: "), "{printed}");
         let hash = summary(printed).rsplit(' ').next().unwrap();
         assert!(hashes.insert(hash), "another seed had the same run:\n{printed}");
     }
-}
 
-#[test]
-fn seed_is_deterministic_across_processes_whatever_they_write() {
     // TRACE output from all libraries is hundreds of megabytes, so only its hash is kept.
-    let outputs = ["", "--log trace", "--log trace --trace /dev/null --history /dev/null"];
-    let lines = outputs.map(|output| format!("--seed 14 --hours 0.002 {output}"));
-    let [plain, logged, written] = run_all(lines);
+    let outputs = ["--log trace", "--log trace --trace /dev/null --history /dev/null"];
+    let [logged, written] =
+        run_all(outputs.map(|output| format!("{} {output}", line(REPEATED_SEED))));
     assert!(logged.contains("\nlogged "), "{logged}");
     assert_eq!(reproducible_lines(&logged), reproducible_lines(&written));
-    assert_eq!(summary(&plain), summary(&written));
+    assert_eq!(summary(&runs[0]), summary(&written));
 }
 
 #[test]
