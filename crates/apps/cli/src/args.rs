@@ -582,8 +582,12 @@ mod tests {
         let quoted = runbook.split('`').skip(1).step_by(2);
         let lines: Vec<&str> = quoted.filter(|text| text.starts_with("antiphon ")).collect();
         assert!(lines.len() >= 12, "{lines:?}");
+        // Building the commands takes much longer than parsing a line.
+        let mut program = Cli::command();
         for line in lines {
-            let parsed = parse(&fill_placeholders(line));
+            let parsed = program
+                .try_get_matches_from_mut(fill_placeholders(line).split_whitespace())
+                .and_then(|matches| <Cli as clap::FromArgMatches>::from_arg_matches(&matches));
             assert!(parsed.is_ok(), "`{line}`: {}", parsed.unwrap_err());
         }
         // The runbook must not describe actions that have no command.

@@ -4,13 +4,19 @@
 //! The coverage tests run in every zone of the tz database, in years that include every kind of
 //! clock change. Rule parsing is tested in `hours_test`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jiff::Timestamp;
+use jiff::tz::TimeZoneDatabase;
 use proptest::prelude::*;
 use time_units::HOUR_MS;
 
 use crate::hours_test::{at, hours};
 use crate::{Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits, Zone};
+
+/// A clock change affects no daily shift that is further away than this.
+const MARGIN_MS: u64 = 72 * HOUR_MS;
 
 fn on(until: &str) -> ShiftStatus {
     ShiftStatus::On { until_ms: Some(at(until)) }
@@ -51,21 +57,43 @@ fn assert_continuous_coverage(roster: &Roster<usize>, from_ms: u64, until_ms: u6
     lengths
 }
 
+fn start_of(year: u32) -> u64 {
+    at(&format!("{year}-01-01T00:00Z"))
+}
+
+/// Returns the offsets of `zone` in `year` and its margins, in seconds, by the time from which each
+/// applies.
+fn offsets(zone: &str, year: u32) -> BTreeMap<u64, i32> {
+    let zone = TimeZoneDatabase::bundled().get(zone).unwrap();
+    let from_ms = start_of(year) - MARGIN_MS;
+    let until_ms = start_of(year + 1) + MARGIN_MS;
+    let from = Timestamp::from_millisecond(from_ms.cast_signed()).unwrap();
+    let mut offsets = BTreeMap::from([(from_ms, zone.to_offset(from).seconds())]);
+    for change in zone.following(from) {
+        let at_ms = change.timestamp().as_millisecond().cast_unsigned();
+        if at_ms > until_ms {
+            break;
+        }
+        offsets.insert(at_ms, change.offset().seconds());
+    }
+    offsets
+}
+
 #[test]
 fn three_eight_hour_shifts_have_no_gap_or_overlap_in_any_zone() {
     let shifts = ["06:00-14:00", "14:00-22:00", "22:00-06:00"].map(|time| format!("daily {time}"));
     let mut zones = 0;
     let mut uneven = 0;
+    // Zones with the same offsets throughout a year have the same shifts.
+    let mut checked = BTreeMap::new();
     for zone in Zone::names() {
         let roster = around_the_clock(&zone, &shifts);
         // In 2011, Samoa skipped a day and Newfoundland changed its clocks at 00:01. 2026 covers
         // the current rules.
         for year in [2011, 2026] {
-            let lengths = assert_continuous_coverage(
-                &roster,
-                at(&format!("{year}-01-01T00:00Z")),
-                at(&format!("{}-01-01T00:00Z", year + 1)),
-            );
+            let lengths = checked.entry(offsets(&zone, year)).or_insert_with(|| {
+                assert_continuous_coverage(&roster, start_of(year), start_of(year + 1))
+            });
             uneven += lengths[1..].iter().filter(|length| **length != 8 * HOUR_MS).count();
         }
         zones += 1;
@@ -91,6 +119,7 @@ proptest! {
         zone in any::<proptest::sample::Index>(),
         edges in proptest::collection::btree_set(0_u32..1_440, 2..6),
         year in 1971_u32..2100,
+        hour in 0_u64..365 * 24,
     ) {
         let mut zones: Vec<String> = Zone::names().collect();
         zones.sort();
@@ -102,8 +131,12 @@ proptest! {
             .zip(next)
             .map(|(from, until)| format!("daily {}-{}", time(from), time(until)))
             .collect();
-        let roster = around_the_clock(zone.get::<String>(&zones), &shifts);
-        assert_continuous_coverage(&roster, at(&format!("{year}-01-01T00:00Z")), at(&format!("{year}-12-31T00:00Z")));
+        let zone = zone.get::<String>(&zones);
+        let roster = around_the_clock(zone, &shifts);
+        // The days between clock changes are all alike, so check every change and one random time.
+        for at_ms in offsets(zone, year).into_keys().chain([start_of(year) + hour * HOUR_MS]) {
+            assert_continuous_coverage(&roster, at_ms - MARGIN_MS, at_ms + MARGIN_MS);
+        }
     }
 }
 

@@ -235,9 +235,8 @@ async fn record_over_limits_is_rejected_and_nothing_is_written() {
 async fn largest_allowed_record_is_stored() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
-    let noise: Vec<u8> = (0..BLOB_BYTES_MAX as u32 / 16)
-        .flat_map(|n| super::types::hash16(&[&n.to_le_bytes()]))
-        .collect();
+    let mut noise = vec![0_u8; BLOB_BYTES_MAX];
+    platform::Random::from_seed(1).fill(&mut noise);
     let largest = ArchiveRecord {
         blob: noise.into(),
         customer: vec![1; CUSTOMER_BYTES_MAX].into(),

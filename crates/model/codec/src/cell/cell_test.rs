@@ -13,12 +13,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn entry_round_trips(entry in entries()) {
-        prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry));
-    }
-
-    #[test]
-    fn traceparent_round_trips_without_changing_entry(entry in entries()) {
+    fn entry_round_trips_with_and_without_traceparent(entry in entries()) {
+        prop_assert_eq!(decode_entry(&encode_entry(&entry)), Ok(entry.clone()));
         let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let traced = encode_traced(&entry, trace.to_owned());
         prop_assert_eq!(decode_entry(&traced), Ok(entry.clone()));

@@ -45,19 +45,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn cell_snapshot_round_trips_with_identical_bytes(numbers in vec(any::<u64>(), 0..300)) {
+    fn snapshot_and_archived_conversations_round_trip_with_identical_bytes(
+        numbers in vec(any::<u64>(), 0..300),
+    ) {
         let history = after(&numbers);
         let encoded = chunks(&history.cell);
         let decoded = decode_cell(&encoded).expect("the snapshot decodes");
         prop_assert!(decoded == history.cell);
         prop_assert_eq!(chunks(&decoded), encoded);
-    }
 
-    #[test]
-    fn archived_conversation_round_trips_with_identical_bytes(
-        numbers in vec(any::<u64>(), 0..300),
-    ) {
-        let history = after(&numbers);
         for found in history.cell.state().conversations() {
             let bytes = crate::archive::encode(found);
             let read = crate::archive::decode(&bytes).expect("the conversation decodes");

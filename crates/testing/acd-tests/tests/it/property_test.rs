@@ -442,12 +442,15 @@ fn runner(cases: u32) -> TestRunner {
 }
 
 #[test]
-fn every_invariant_holds_after_every_step_of_any_interleaving() {
+fn any_interleaving_keeps_every_invariant_and_replays_identically() {
     let version_max = std::cell::Cell::new(0);
     let coverage = RefCell::new(Coverage::default());
     runner(CASES)
         .run(&steps(80..260), |steps| {
-            let (acd, _, _) = run_with_coverage(&steps, &mut coverage.borrow_mut());
+            let (acd, log, applied) = run_with_coverage(&steps, &mut coverage.borrow_mut());
+            let random: usize = steps.iter().map(|step| usize::from(step.a)).sum();
+            let replica = replay_with_snapshot(&log, &applied, random % log.len());
+            prop_assert!(replica == acd.cell, "the states differ");
             version_max.set(version_max.get().max(acd.state().meta().config_version.0));
             Ok(())
         })
@@ -469,25 +472,19 @@ fn every_invariant_holds_after_every_step_of_any_interleaving() {
     );
 }
 
-#[test]
-fn replay_is_deterministic_with_snapshot_at_any_point() {
-    runner(CASES / 2)
-        .run(&(steps(80..260), any::<u16>()), |(steps, cut)| {
-            let (acd, log, applied) = run(&steps);
-            let cut = usize::from(cut) % log.len();
-            let mut replica = Cell::new(CELL);
-            for (at, entry) in log.iter().enumerate() {
-                if at == cut {
-                    let snapshot = replica.freeze();
-                    replica = Cell::from_records(snapshot.records()).unwrap();
-                }
-                let done = replica.apply(LogIndex(at as u64 + 1), entry);
-                prop_assert_eq!(&done, &applied[at], "entry {} differs", at + 1);
-            }
-            prop_assert!(replica == acd.cell, "the states differ");
-            Ok(())
-        })
-        .unwrap();
+/// Replays `log` on a new cell, which is restored from its own snapshot after `cut` entries. Asserts
+/// that each entry has its original result.
+fn replay_with_snapshot(log: &[Entry], applied: &[Applied], cut: usize) -> Cell {
+    let mut replica = Cell::new(CELL);
+    for (at, entry) in log.iter().enumerate() {
+        if at == cut {
+            let snapshot = replica.freeze();
+            replica = Cell::from_records(snapshot.records()).expect("the snapshot should be valid");
+        }
+        let done = replica.apply(LogIndex(at as u64 + 1), entry);
+        assert_eq!(done, applied[at], "entry {} differs", at + 1);
+    }
+    replica
 }
 
 #[test]

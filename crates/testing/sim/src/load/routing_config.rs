@@ -244,13 +244,14 @@ mod tests {
                 waiting_max: 200,
                 abandon_timeout: ABANDON_TIMEOUT,
             };
-            for _ in 0..200 {
-                let changes = RoutingChanges::draw(&random, sites);
-                let configs = [changes, changes.draw_different(&random, sites)].map(|changes| {
-                    let toml = codec::routing_toml::parse(&render_with_changes(&params, &changes));
-                    toml.unwrap_or_else(|faults| panic!("{changes:?}: {faults:?}"))
-                });
-                assert_ne!(configs[0], configs[1], "the second configuration must differ");
+            let mut changes = RoutingChanges::draw(&random, sites);
+            let mut previous = None;
+            for _ in 0..=200 {
+                let parsed = codec::routing_toml::parse(&render_with_changes(&params, &changes));
+                let config = parsed.unwrap_or_else(|faults| panic!("{changes:?}: {faults:?}"));
+                assert_ne!(previous.as_ref(), Some(&config), "the next configuration must differ");
+                previous = Some(config);
+                changes = changes.draw_different(&random, sites);
             }
         }
     }
