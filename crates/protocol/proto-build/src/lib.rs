@@ -33,7 +33,7 @@ const NO_SIDE_EFFECTS: i32 = 1;
 pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
     #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
     let (out, manifest) = (std::env::var("OUT_DIR")?, std::env::var("CARGO_MANIFEST_DIR")?);
-    let (out, root) = (Path::new(&out), Path::new(&manifest).join("../../../proto"));
+    let (out, root) = (Path::new(&out), proto_root(&manifest)?);
     let mut compiler = protox::Compiler::new([&root])?;
     compiler.include_source_info(true).include_imports(true);
     compiler.open_files(files(&root, package)?)?;
@@ -69,10 +69,17 @@ pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
 pub fn private_package(package: &str) -> Result<()> {
     #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
     let manifest = std::env::var("CARGO_MANIFEST_DIR")?;
-    let root = Path::new(&manifest).join("../../../proto");
+    let root = proto_root(&manifest)?;
     let descriptors = protox::compile(files(&root, package)?, [&root])?;
     prost_build::Config::new().bytes(["."]).compile_fds(descriptors)?;
     Ok(())
+}
+
+/// Returns the repository's `proto` directory, given the directory of a crate at any depth.
+fn proto_root(crate_dir: &str) -> Result<PathBuf> {
+    let mut candidates = Path::new(crate_dir).ancestors().map(|parent| parent.join("proto"));
+    let root = candidates.find(|candidate| candidate.is_dir());
+    root.ok_or_else(|| format!("there is no `proto` directory above {crate_dir}").into())
 }
 
 /// Returns the sorted paths of a package's schemas.

@@ -75,10 +75,14 @@ fn wiring(service: &str, code: &str) -> Wiring {
 
 fn services() -> BTreeMap<String, Wiring> {
     let mut services = BTreeMap::new();
-    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap() {
-        let entry = entry.unwrap();
-        let name = entry.file_name().into_string().unwrap();
-        if name != env!("CARGO_PKG_NAME") {
+    for area in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap() {
+        let area = area.unwrap();
+        if area.file_name() == env!("CARGO_PKG_NAME") {
+            continue;
+        }
+        for entry in fs::read_dir(area.path()).unwrap() {
+            let entry = entry.unwrap();
+            let name = entry.file_name().into_string().unwrap();
             let found = wiring(&name, &product_code(&entry.path().join("src")));
             services.insert(name, found);
         }

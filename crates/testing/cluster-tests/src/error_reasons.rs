@@ -178,7 +178,7 @@ rows! {
     Unauthenticated, Unauthenticated, Final, Access;
     TokenExpired, Unauthenticated, Final, Access;
     PermissionDenied, PermissionDenied, Final, Access;
-    SecondFactorRequired, Unauthenticated, Final, (Component("services/auth"));
+    SecondFactorRequired, Unauthenticated, Final, (Component("services/administration/auth"));
     IdentityProviderUnavailable, Unavailable, Final, (Component("../tests/interop/oidc"));
     JoinTokenInvalid, Unauthenticated, Final, Forming;
     NotFound, NotFound, Final, Access;

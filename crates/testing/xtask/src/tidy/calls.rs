@@ -47,7 +47,7 @@ pub const SIMULATION_AWARE: &[&str] = &[
     "crates/apps/public-schemas/",
     "crates/base/mutants/",
     "crates/routing/whatif/",
-    "crates/services/channel-simulator/",
+    "crates/services/channels/channel-simulator/",
     "crates/testing/",
 ];
 /// The substring that marks an identifier as referring to the simulation.

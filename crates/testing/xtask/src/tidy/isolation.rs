@@ -26,8 +26,8 @@ pub const REAL_IMPLEMENTATIONS: &[&str] = &[
     "crates/base/platform/src/real.rs",
     "crates/base/platform/src/real/",
     "crates/consensus/storage/src/archive/sled_index.rs",
-    "crates/services/hotline/src/server.rs",
-    "crates/services/search/src/directory.rs",
+    "crates/services/channels/hotline/src/server.rs",
+    "crates/services/help-desk/search/src/directory.rs",
 ];
 /// A file that may keep process-wide state, because only tests enable it.
 pub const TEST_ONLY_GLOBALS: &str = "crates/model/acd/src/defects.rs";

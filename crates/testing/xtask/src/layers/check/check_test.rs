@@ -61,7 +61,7 @@ fn crate_outside_the_groups_is_reported() {
 #[test]
 fn services_share_only_the_service_kit() {
     assert_eq!(found("services/a: service-kit\nservices/service-kit:\n"), []);
-    assert_eq!(found("services/a: b\nservices/b:\n"), one("a", "service-dependency"));
+    assert_eq!(found("services/x/a: b\nservices/y/b:\n"), one("a", "service-dependency"));
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn message_crate_cannot_reach_network_stack_transitively() {
 
 #[test]
 fn routing_and_services_cannot_reach_raft_or_storage() {
-    for path in ["routing/actors", "routing/router", "services/channels", "apps/api"] {
+    for path in ["routing/actors", "routing/router", "services/channels/channels", "apps/api"] {
         for refused in ["raft", "storage"] {
             let lines =
                 format!("consensus/ports: {refused}\nconsensus/{refused}:\n{path}: ports\n");

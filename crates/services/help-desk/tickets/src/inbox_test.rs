@@ -189,7 +189,7 @@ fn product_code(path: &Path) -> String {
 
 #[test]
 fn every_topic_follows_a_kind_that_a_service_declares() {
-    let code = product_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    let code = product_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
     for kind in SOURCES.map(|(kind, _, _)| kind).into_iter().chain([USER_KIND]) {
         let is_declared = code.contains(&format!("kind: {kind:?}"))
             || code.contains(&format!("KIND: &'static str = {kind:?}"));

@@ -6,7 +6,7 @@ use crate::v1::ReportUnit;
 
 #[test]
 fn reference_page_has_exactly_the_measures_and_their_definitions() {
-    let page = include_str!("../../../../docs/reference/measures.md");
+    let page = include_str!("../../../../../docs/reference/measures.md");
     let (history, _) = page.split_once("## Live values").unwrap();
     // The page wraps its lines.
     let text = Vec::from_iter(history.split_whitespace()).join(" ");
