@@ -2,6 +2,9 @@
 //!
 //! A service provides a link with [`Link::set`], and declares those that it uses with
 //! [`use_links!`](crate::use_links). The node starts only if every declared link is provided.
+//!
+//! Links point in one direction. A service notifies those that depend on it with an event, and asks
+//! them a question through a [`Hook`]. A test refuses a new cycle.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -69,8 +72,6 @@ pub struct Links {
     pub incidents: Link<dyn Incidents>,
     /// Provided by `auth`.
     pub people: Link<dyn crate::People>,
-    /// Provided by `auth`.
-    pub visitor_tokens: Link<dyn VisitorTokens>,
     /// Provided by `attachments`.
     pub kept_files: Link<dyn KeptFiles>,
     /// Provided by `customers`.
@@ -89,14 +90,8 @@ pub struct Links {
     pub regions: Link<dyn Regions>,
     /// Provided by `forecasting`.
     pub forecasts: Link<dyn Forecasts>,
-    /// Provided by `workforce`.
-    pub schedules: Link<dyn Schedules>,
     /// Provided by `coaching`.
     pub coaching: Link<dyn Coaching>,
-    /// Provided by `quality`.
-    pub quality: Link<dyn Quality>,
-    /// Provided by `voice`.
-    pub calls: Link<dyn Calls>,
     /// Provided by `widget`.
     pub widgets: Link<dyn HelpWidgets>,
     /// Provided by `knowledge`.
@@ -107,6 +102,16 @@ pub struct Links {
     pub portable_replies: Link<dyn Portable>,
     /// Provided by `tickets`.
     pub portable_threads: Link<dyn Portable>,
+    /// A hook of `attachments`, implemented by `tickets`.
+    pub file_keepers: Hook<dyn FileKeepers>,
+    /// A hook of `channels`, implemented by `auth`.
+    pub visitor_tokens: Hook<dyn VisitorTokens>,
+    /// A hook of `tickets`, implemented by `voice`.
+    pub calls: Hook<dyn Calls>,
+    /// A hook of `coaching`, implemented by `workforce`.
+    pub schedules: Hook<dyn Schedules>,
+    /// A hook of `coaching`, implemented by `quality`.
+    pub quality: Hook<dyn Quality>,
     /// The tables of the scheduled data export, which `backup` writes.
     pub export_tables: Arc<parking_lot::Mutex<Vec<crate::ExportTable>>>,
     /// Every service whose records `search` indexes.
@@ -117,8 +122,14 @@ pub struct Links {
     pub local_copies: Arc<parking_lot::Mutex<Vec<Weak<dyn crate::LocalCopies>>>>,
 }
 
-/// A reference to another service. It is weak, because services refer to each other in cycles.
+/// A reference to another service. It is weak, because every service holds all links.
 pub struct Link<T: ?Sized>(Arc<OnceLock<Weak<T>>>);
+
+/// An extension point of one service, which a service that depends on it implements.
+///
+/// Its trait has one method, which writes nothing and never calls back into the hook's service. It
+/// is declared and set like a link, so the node does not start without an implementation.
+pub type Hook<T> = Link<T>;
 
 impl<T: ?Sized> Clone for Link<T> {
     fn clone(&self) -> Self {
@@ -318,6 +329,13 @@ pub trait KeptFiles: Send + Sync {
 
     /// Deletes an asset from [`Self::put_asset`], if it exists.
     async fn delete_asset(&self, kind: AssetKind, id: &str) -> Result<(), Refusal>;
+}
+
+/// Tells `attachments` whether a file from [`KeptFiles::keep`] is still needed.
+#[async_trait::async_trait]
+pub trait FileKeepers: Send + Sync {
+    /// Returns true if a ticket exists. The read is linearizable, because false can delete a file.
+    async fn ticket_exists(&self, ticket_id: &str) -> Result<bool, Refusal>;
 }
 
 /// A file whose record is in a cell, and whose bytes are not.

@@ -1,4 +1,5 @@
-//! Tests of the startup check, and that the declared links match the code and `ARCHITECTURE.md`.
+//! Tests of the startup check, and that the declared links match the code and `ARCHITECTURE.md`,
+//! and form no new cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,6 +8,10 @@ use std::sync::Arc;
 
 use crate::testing::MemoryTickets;
 use crate::{Links, Registry, Tickets};
+
+/// The only services that may depend on each other. `ARCHITECTURE.md` gives the reasons.
+const ALLOWED_CYCLES: [&[&str]; 2] =
+    [&["assist", "knowledge"], &["channels", "customers", "tickets"]];
 
 #[test]
 fn check_names_a_declared_link_unless_its_provider_is_alive() {
@@ -27,6 +32,8 @@ fn check_names_a_declared_link_unless_its_provider_is_alive() {
 /// What the code of one service does with the fields of [`Links`].
 #[derive(Default)]
 struct Wiring {
+    /// The directory under `crates/services` that contains the service.
+    area: String,
     provided: BTreeSet<String>,
     used: BTreeSet<String>,
     declared: BTreeSet<String>,
@@ -47,6 +54,12 @@ fn product_code(path: &Path) -> String {
     code.flat_map(str::split_whitespace).collect()
 }
 
+/// Returns the trait of a field of [`Links`], if the field's type is `wrapper`.
+fn field_trait(field: &str, wrapper: &str) -> Option<&'static str> {
+    let (_, rest) = include_str!("links.rs").split_once(&format!("pub {field}: {wrapper}<dyn "))?;
+    rest.split('>').next()
+}
+
 fn wiring(service: &str, code: &str) -> Wiring {
     for (at, access) in code.match_indices("context.links") {
         let statement = code[..at].rsplit([';', '{', '}']).next().unwrap();
@@ -59,7 +72,7 @@ fn wiring(service: &str, code: &str) -> Wiring {
     for rest in code.split("links.").skip(1) {
         let after = rest.trim_start_matches(|next: char| next.is_alphanumeric() || next == '_');
         let link = rest.strip_suffix(after).unwrap().to_owned();
-        if include_str!("links.rs").contains(&format!("pub {link}: Link<")) {
+        if field_trait(&link, "Link").is_some() || field_trait(&link, "Hook").is_some() {
             match after.trim_start_matches(')').starts_with(".set(") {
                 true => wiring.provided.insert(link),
                 false => wiring.used.insert(link),
@@ -83,7 +96,8 @@ fn services() -> BTreeMap<String, Wiring> {
         for entry in fs::read_dir(area.path()).unwrap() {
             let entry = entry.unwrap();
             let name = entry.file_name().into_string().unwrap();
-            let found = wiring(&name, &product_code(&entry.path().join("src")));
+            let mut found = wiring(&name, &product_code(&entry.path().join("src")));
+            found.area = area.file_name().into_string().unwrap();
             services.insert(name, found);
         }
     }
@@ -97,19 +111,83 @@ fn every_service_declares_exactly_the_links_that_it_uses() {
     }
 }
 
-#[test]
-fn architecture_draws_the_declared_links() {
-    let services = services();
-    let mut drawing = "```mermaid\nflowchart LR\n".to_owned();
-    for (name, user) in &services {
-        for (provider_name, provider) in &services {
-            let links = Vec::from_iter(user.declared.intersection(&provider.provided).cloned());
-            if !links.is_empty() {
-                drawing += &format!("    {name} -->|{}| {provider_name}\n", links.join(", "));
+/// Pairs of a service and a service that it depends on.
+type Dependencies<'a> = BTreeSet<(&'a str, &'a str)>;
+
+/// The user of a link depends on its provider, and the implementer of a hook on its user.
+fn dependencies(services: &BTreeMap<String, Wiring>) -> Dependencies<'_> {
+    let mut dependencies = BTreeSet::new();
+    for (user_name, user) in services {
+        for (provider_name, provider) in services {
+            for link in user.declared.intersection(&provider.provided) {
+                if field_trait(link, "Hook").is_some() {
+                    dependencies.insert((provider_name.as_str(), user_name.as_str()));
+                } else {
+                    dependencies.insert((user_name.as_str(), provider_name.as_str()));
+                }
             }
         }
     }
-    drawing += "```\n";
+    dependencies
+}
+
+/// Returns the services that `start` depends on, directly or through others.
+fn reachable<'a>(dependencies: &Dependencies<'a>, start: &'a str) -> BTreeSet<&'a str> {
+    let mut found = BTreeSet::new();
+    let mut pending = vec![start];
+    while let Some(next) = pending.pop() {
+        for &(from, to) in dependencies {
+            if from == next && found.insert(to) {
+                pending.push(to);
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn services_form_no_new_cycle() {
+    let services = services();
+    let dependencies = dependencies(&services);
+    let mut cycles = BTreeSet::new();
+    for name in services.keys() {
+        let mut cycle = reachable(&dependencies, name);
+        cycle.retain(|&other| reachable(&dependencies, other).contains(name.as_str()));
+        if !cycle.is_empty() {
+            cycles.insert(Vec::from_iter(cycle));
+        }
+    }
+    let allowed = BTreeSet::from(ALLOWED_CYCLES.map(|cycle| cycle.to_vec()));
+    assert_eq!(cycles, allowed, "replace a link of the new cycle with an event or a `Hook`");
+}
+
+#[test]
+fn hook_has_one_user_and_one_method() {
+    let code = product_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    let mut hooks = BTreeSet::new();
+    for link in services().into_values().flat_map(|wiring| wiring.declared) {
+        let Some(name) = field_trait(&link, "Hook") else { continue };
+        assert!(hooks.insert(name), "two services use the hook `{link}`");
+        let (_, methods) = code.split_once(&format!("pubtrait{name}:")).unwrap();
+        let (first, rest) = methods.split_once(';').unwrap();
+        assert!(!first.contains('}') && rest.starts_with('}'), "`{name}` must have one method");
+    }
+}
+
+#[test]
+fn architecture_draws_the_dependencies_between_areas() {
+    let services = services();
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+    for (from, to) in dependencies(&services) {
+        *counts.entry((&services[from].area, &services[to].area)).or_default() += 1;
+    }
+    let mut drawing = "flowchart TB\n".to_owned();
+    for ((from, to), count) in counts {
+        if from != to {
+            drawing += &format!("    {from} -->|{count}| {to}\n");
+        }
+    }
+    drawing += "\n";
     let page = include_str!("../../../../ARCHITECTURE.md");
-    assert!(page.contains(&drawing), "ARCHITECTURE.md must draw the links as:\n{drawing}");
+    assert!(page.contains(&drawing), "ARCHITECTURE.md must draw the areas as:\n{drawing}");
 }

@@ -59,7 +59,7 @@ impl Attachments {
     /// Removes a ticket from a file, and deletes the file if none of its other tickets exists.
     async fn release_in(&self, cell: u32, key: &str, ticket_id: &str) -> Result<(), Refusal> {
         let store = &self.context.store;
-        let tickets = self.context.links.tickets.get()?;
+        let keepers = self.context.links.file_keepers.get()?;
         retry_on_conflict!({
             let Some(found) = store.get::<File>(cell, key).await? else {
                 return Ok(());
@@ -68,7 +68,7 @@ impl Attachments {
             file.ticket_ids.retain(|other| other != ticket_id);
             let mut is_kept = false;
             for other in &file.ticket_ids {
-                is_kept = is_kept || tickets.get(other).await?.is_some();
+                is_kept = is_kept || keepers.ticket_exists(other).await?;
             }
             let mut writes = Transaction::default();
             if is_kept {

@@ -70,7 +70,7 @@ struct Attachments {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    service_kit::use_links!(registry, context.links, [tickets]);
+    service_kit::use_links!(registry, context.links, [file_keepers]);
     start(context, registry);
 }
 

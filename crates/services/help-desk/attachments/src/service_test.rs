@@ -21,10 +21,10 @@ use proto_api::v1::{
 };
 use requests::errors::{not_leader, refusal};
 use requests::methods::Handlers;
-use service_kit::testing::{self, MemoryTickets, reachable_node};
+use service_kit::testing::{self, reachable_node};
 use service_kit::{
     Address, AssetKind, CONTROL_GROUP, DAY_MS, DataSubject, Event, Files, KeptFiles, OutboundPause,
-    PeerHandler, Peers, PersonalData, Registry, Retention, Runner, TicketSummary, Tickets,
+    PeerHandler, Peers, PersonalData, Registry, Retention, Runner, FileKeepers,
     Transaction, principal,
 };
 use service_testkit::{
@@ -658,11 +658,14 @@ async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
     assert_eq!(cluster.copies().await, [0, 0, 0]);
 }
 
-/// Returns tickets of which only `open` exists.
-fn one_ticket() -> Arc<dyn Tickets> {
-    let tickets = MemoryTickets::default();
-    tickets.0.lock().tickets.insert("open".to_owned(), TicketSummary::default());
-    Arc::new(tickets)
+/// Tickets of which only `open` exists.
+struct OneTicket;
+
+#[async_trait::async_trait]
+impl FileKeepers for OneTicket {
+    async fn ticket_exists(&self, ticket_id: &str) -> Result<bool, Refusal> {
+        Ok(ticket_id == "open")
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -671,8 +674,8 @@ async fn file_stays_with_its_ticket_unless_files_have_the_shorter_period() {
     for (ticket_id, file_days, ticket_days, is_kept) in cases {
         let cluster = Cluster::start();
         let node = &cluster.nodes[0];
-        let tickets = one_ticket();
-        node.context.links.tickets.set(&tickets);
+        let tickets: Arc<dyn FileKeepers> = Arc::new(OneTicket);
+        node.context.links.file_keepers.set(&tickets);
         let id = cluster.put(0).await.unwrap().id;
         assert!(node.keep(&owner("eve"), &id, ticket_id).await.is_err());
         node.keep(&owner("ann"), &id, ticket_id).await.unwrap();
@@ -687,8 +690,8 @@ async fn file_stays_with_its_ticket_unless_files_have_the_shorter_period() {
 async fn released_file_is_deleted_unless_another_ticket_keeps_it() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
-    let tickets = one_ticket();
-    node.context.links.tickets.set(&tickets);
+    let tickets: Arc<dyn FileKeepers> = Arc::new(OneTicket);
+    node.context.links.file_keepers.set(&tickets);
     let id = cluster.put(0).await.unwrap().id;
     for ticket_id in ["deleted", "open", "other"] {
         node.keep(&owner("ann"), &id, ticket_id).await.unwrap();
@@ -703,8 +706,8 @@ async fn released_file_is_deleted_unless_another_ticket_keeps_it() {
 async fn file_waits_days_for_its_tickets_and_stays_with_either() {
     let cluster = Cluster::start();
     let node = &cluster.nodes[0];
-    let tickets = one_ticket();
-    node.context.links.tickets.set(&tickets);
+    let tickets: Arc<dyn FileKeepers> = Arc::new(OneTicket);
+    node.context.links.file_keepers.set(&tickets);
     cluster.retain(1, 1).await;
     let id = cluster.put(0).await.unwrap().id;
     let unused = node.put(&owner("ann"), "", "text".into()).await.unwrap().id;

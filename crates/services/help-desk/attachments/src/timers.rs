@@ -158,9 +158,9 @@ impl Expiry {
             let is_awaited = now_ms < file.created_wall_ms + KEEP_WAIT_MS;
             return Ok(is_awaited.then(|| DataClass::Files.expiry(now_ms)));
         }
-        let tickets = context.links.tickets.get()?;
+        let keepers = context.links.file_keepers.get()?;
         for id in &file.ticket_ids {
-            if tickets.get(id).await?.is_some() {
+            if keepers.ticket_exists(id).await? {
                 return Ok(Some(file.expires_wall_ms + TICKET_CHECK_MS));
             }
         }

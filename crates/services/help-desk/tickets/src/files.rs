@@ -19,7 +19,7 @@ use requests::errors::{
     permission_denied, reason_text, refusal,
 };
 use serde_json::json;
-use service_kit::{Address, Entity as _, MINUTE_MS, not_allowed, principal, require};
+use service_kit::{Address, Entity as _, FileKeepers, MINUTE_MS, not_allowed, principal, require};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -60,6 +60,13 @@ impl EntryRecord {
         }
         ids.retain(|id| !id.is_empty());
         ids
+    }
+}
+
+#[async_trait::async_trait]
+impl FileKeepers for Service {
+    async fn ticket_exists(&self, ticket_id: &str) -> Result<bool, Refusal> {
+        Ok(self.find(ticket_id).await?.is_some())
     }
 }
 

@@ -167,6 +167,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     links.conversation_tags.set(&(service.clone() as _));
     links.customer_requests.set(&(service.clone() as _));
     links.dialogues.set(&(service.clone() as _));
+    links.file_keepers.set(&(service.clone() as _));
     links.portable_threads.set(&(service.clone() as _));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
