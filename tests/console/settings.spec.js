@@ -2,6 +2,7 @@
 
 import { readFile } from "node:fs/promises";
 
+import { LISTS } from "../../crates/apps/console/ui/lib/server.js";
 import { diffRows, merge } from "../../crates/apps/console/ui/settings/routing/diff.js";
 import { apiClient, extendRoutingConfig } from "./support/cluster.js";
 import {
@@ -233,6 +234,38 @@ test("comments survive the text editor and a form", async ({ page, cluster }) =>
   await button(page, "Save").click();
   await expect(button(page, "Show what changed")).toBeVisible();
   expect((await activeRouting(cluster)).toml).toBe(toml + withLimit(6));
+});
+
+test("the webhook form offers every event type, singly and by family", async ({ page, cluster }) => {
+  const url = "http://127.0.0.1:19";
+  const dialog = page.getByRole("dialog");
+  const types = LISTS["webhooks.EVENT_TYPES"];
+  const typeBoxes = dialog.getByRole("checkbox", { name: /^\w+\.\w+$/ });
+  await signIn(page, cluster.url, "admin", "/settings/webhooks");
+  await button(page, "Add a webhook").click();
+  await input(dialog, "URL").fill(`${url}/events`);
+  await input(dialog, "Allow a private host").check();
+  await expect(typeBoxes).toHaveCount(types.length);
+
+  await input(dialog, "ticket.created").check();
+  await input(dialog, "ticket.*").check();
+  await expect(input(dialog, "ticket.resolved")).toBeChecked();
+  await expectAccessible(page, "settings-add-webhook");
+
+  await input(dialog, "Find an event").fill("no such event");
+  await expect(dialog.getByText("No event has this name.")).toBeVisible();
+  await input(dialog, "Find an event").fill("Appealed");
+  await input(dialog, "Find an event").press("Enter");
+  await expect(typeBoxes).toHaveCount(1);
+  await input(dialog, "review.appealed").check();
+  await expect(dialog.getByText("Selected: ticket.*, review.appealed")).toBeVisible();
+
+  await button(dialog, "Add").click();
+  await expect(dialog.getByRole("code")).toContainText("whsec_");
+  await submit(page, "Close");
+  await expect(page.getByRole("row", { name: url })).toContainText("ticket.*, review.appealed");
+  await rowAction(page, url, "Remove");
+  await submit(page, "Remove");
 });
 
 test("an admin manages users, keys and webhooks, and finds it in the audit log", async ({

@@ -6,6 +6,9 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
+import { shortNames } from "../../../crates/apps/console/ui/lib/lists.js";
+import { LISTS } from "../../../crates/apps/console/ui/lib/server.js";
+
 const PAGES = fileURLToPath(new URL("../../../crates/apps/console/ui/", import.meta.url));
 const LOCALES = new URL("../../../crates/services/service-kit/locales/", import.meta.url);
 const PROTO = new URL("../../../proto/", import.meta.url);
@@ -53,7 +56,12 @@ function sourceFor(section) {
   if (!owner) return "";
   const folder = scripts.filter((file) => dirname(file) === dirname(owner));
   const users = scripts.filter((file) => imports.get(file).some((imported) => folder.includes(imported)));
-  return [...folder, ...users].map((file) => sources.get(file)).join("\n");
+  const source = [...folder, ...users].map((file) => sources.get(file)).join("\n");
+  // A module has the values of the server's lists that it reads.
+  const values = [...source.matchAll(/(?:shortNames\("(\w+)", )?LISTS\["(.+?)"\]/g)].map(([, prefix, name]) =>
+    prefix ? shortNames(prefix, LISTS[name]) : LISTS[name],
+  );
+  return source + JSON.stringify(values);
 }
 
 /**

@@ -14,6 +14,8 @@
 
 mod backups;
 mod builder;
+#[cfg(test)]
+mod console_reference_test;
 pub mod dev;
 mod disk_tokens;
 mod drain;

@@ -7,7 +7,7 @@
 
 mod diff;
 mod eligibility;
-mod keywords;
+pub mod keywords;
 mod metadata;
 mod nesting;
 mod queues;

@@ -12,9 +12,9 @@ use crate::parser::{Day, HoursError, Period, RuleParseError, parse, split_name};
 use crate::zone::{MINUTES_PER_DAY, Zone};
 
 /// Maximum number of rules in one `Hours`: enough for seven weekdays and several years of holidays.
-const RULES_MAX: usize = 128;
+pub const RULES_MAX: usize = 128;
 /// Maximum number of date exceptions, equal to two full years.
-const DATES_MAX: usize = 732;
+pub const DATES_MAX: usize = 732;
 /// Number of days to search for the next opening or closing. It is just over a year, so that annual
 /// events are found.
 const LOOKAHEAD_DAYS: u32 = 367;

@@ -33,7 +33,7 @@ mod hours_test;
 mod roster_test;
 
 pub use business_time::BusinessTime;
-pub use hours::{Hours, OpeningState};
-pub use parser::HoursError;
+pub use hours::{DATES_MAX, Hours, OpeningState, RULES_MAX};
+pub use parser::{HoursError, PERIODS_MAX, RANGE_DAYS_MAX};
 pub use roster::{Roster, RosterFull, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
 pub use zone::{LocalTime, UnknownZone, Zone};

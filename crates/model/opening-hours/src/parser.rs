@@ -17,9 +17,9 @@ use crate::zone::{MINUTES_PER_DAY, add_days_to, days_between};
 /// Maximum length of one rule, in bytes. A year's holidays take about 20 dates of 11 bytes each.
 pub(crate) const RULE_BYTES_MAX: usize = 512;
 /// Maximum number of periods per day. A typical shift has two or three.
-const PERIODS_MAX: usize = 8;
+pub const PERIODS_MAX: usize = 8;
 /// Maximum number of days between the first and last date of a range.
-const RANGE_DAYS_MAX: i32 = 92;
+pub const RANGE_DAYS_MAX: i32 = 92;
 
 /// The weekday names used in rules, Monday first.
 pub(crate) const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];

@@ -1,9 +1,11 @@
 // Which tickets the user's pages show. The stream of changes leaves out the others, unless they are the user's own.
 
+import { LIMITS } from "../lib/server.js";
+
 /** @typedef {Partial<tickets.InboxFocus>} Focus */
 
 /** The node's limit on each list of a focus. */
-const ITEMS_MAX = 50;
+const ITEMS_MAX = LIMITS["tickets.InboxFocus.ids.items"];
 /** The node refuses other IDs, and no ticket or view has one. They can come from a mistyped address. */
 const VALID_ID = /^[!-~]{1,128}$/;
 

@@ -5,12 +5,13 @@
 
 import { connection, newId } from "../lib/connection.js";
 import { signal } from "../lib/preact.js";
+import { LISTS } from "../lib/server.js";
 import { load, save } from "../lib/storage.js";
 
 /** @typedef {{token: string, principal?: api.Principal}} Session */
 
 const NONE = /** @type {Session} */ ({ token: "" });
-const RANKS = ["ROLE_AGENT", "ROLE_SUPERVISOR", "ROLE_ADMIN"];
+const RANKS = /** @type {readonly string[]} */ (LISTS["auth.STAFF_ROLES"]);
 
 /** The signed-in user, or undefined. */
 export const principal = signal(/** @type {api.Principal | undefined} */ (undefined));

@@ -31,7 +31,7 @@ export function field(path, label, rest = {}) {
   return { path: typeof path === "string" ? path.split(".") : path, label, ...rest };
 }
 
-/** Returns options that are their own labels. @param {string[]} values @returns {Option[]} */
+/** Returns options that are their own labels. @param {readonly string[]} values @returns {Option[]} */
 export function named(values) {
   return values.map((value) => [value, value]);
 }

@@ -49,7 +49,7 @@ function Flag({ spec, value, onChange }) {
 }
 
 /** @param {{spec: FieldSpec, children: Children}} props */
-function Group({ spec, children }) {
+export function Group({ spec, children }) {
   return html`<fieldset>
     <legend>${spec.label}</legend>${children}${spec.hint && html`<small class="muted sm">${spec.hint}</small>`}
   </fieldset>`;

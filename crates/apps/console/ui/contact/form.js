@@ -8,6 +8,7 @@ import { connection, newId } from "../lib/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html, useLayoutEffect, useState } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { refusalText } from "../widget/chat.js";
 import { AttachButton, Tray } from "../widget/extras/tray.js";
 import { takeFiles } from "../widget/extras/uploads.js";
@@ -71,7 +72,7 @@ function Form({ session, isSignedIn, emailRefusal, onEmailRefusal }) {
       !isSignedIn &&
       html`<${Field} label=${widgetText("name")} name="name" defaultValue=${session.name} required maxlength="100" autocomplete="name" dir="auto" />`
     }
-    <${Field} label=${widgetText("email")} name="email" type="email" defaultValue=${session.email} required maxlength="254"
+    <${Field} label=${widgetText("email")} name="email" type="email" defaultValue=${session.email} required maxlength=${LIMITS["widget.VisitorDetails.email.bytes"]}
       autocomplete="email" dir="ltr" error=${emailRefusal === "FIELD_INVALID" ? historyText("emailInvalid") : undefined} />
     <${Field} as="textarea" label=${t("question")} rows="7" required dir="auto" readonly=${!!unsent} value=${unsent?.text ?? draft.value}
       onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => (draft.value = event.currentTarget.value)} />

@@ -1,6 +1,7 @@
 // Loads the conversations that match the filters in the address.
 
 import { connection } from "../lib/connection.js";
+import { LIMITS } from "../lib/server.js";
 
 /** @typedef {"waiting" | "active" | "ended"} View */
 /** `from` and `to` are inclusive dates in the browser's time zone. @typedef {Record<(typeof FILTERS.ended)[number], string> & {view: View}} Filters */
@@ -28,7 +29,7 @@ const STATES = {
 export const STEP = 50;
 /** Pages can be empty, so a rare filter could otherwise read the whole archive. */
 const PAGES_PER_STEP = 4;
-const PAGE_SIZE_MAX = 256;
+const PAGE_SIZE_MAX = LIMITS["requests.ARCHIVE_PAGE_MAX"];
 
 /** Reads the filters from a query string. A link to an agent starts with their active conversations. @param {URLSearchParams} query */
 export function readFilters(query) {

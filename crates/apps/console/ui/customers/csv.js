@@ -1,6 +1,8 @@
 // Splits a CSV file into the batches that `ImportCustomers` accepts. The cluster validates their content.
 
-const ROWS_MAX = 200;
+import { LIMITS } from "../lib/server.js";
+
+const ROWS_MAX = LIMITS["customers.ROWS_MAX"];
 /** The size at which a batch ends, well below the limit of a request. */
 const BATCH_BYTES = 64 * 1024;
 

@@ -9,11 +9,12 @@ import { Controls } from "../components/form-controls.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { IdentityFields, readIdentity, useOwner } from "./identity-dialogs.js";
 import { t } from "./messages.js";
 import { customFields, profilePath } from "./summary.js";
 
-const FIELDS_MAX = 32;
+const FIELDS_MAX = LIMITS["customers.FIELDS_MAX"];
 
 /** @param {customers.CustomerDetails} [details] */
 function toForm(details) {

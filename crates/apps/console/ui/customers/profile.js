@@ -16,6 +16,7 @@ import { CustomerTickets } from "../inbox/ticket/customer.js";
 import { askForNumber, canDial } from "../inbox/voice/actions.js";
 import { numberOf } from "../inbox/voice/dialogs.js";
 import { t as phone } from "../inbox/voice/messages.js";
+import { LIMITS } from "../lib/server.js";
 import { CrmRecords } from "./crm.js";
 import { DetailFacts } from "./details.js";
 import { EditDialog } from "./edit.js";
@@ -30,7 +31,7 @@ import { Labels, profileName } from "./summary.js";
 
 const HISTORY_STEP = 15;
 /** The most conversations that `ListCustomerConversations` lists. */
-const HISTORY_MAX = 100;
+const HISTORY_MAX = LIMITS["customers.HISTORY_MAX"];
 
 /** @param {Props} props */
 function Header({ customer, onChange }) {

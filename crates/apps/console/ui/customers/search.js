@@ -7,6 +7,7 @@ import { connection, sleep } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useRef } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { Level, addressText, contactText, customFields, profileName } from "./summary.js";
 
@@ -75,7 +76,7 @@ export function useSearch(text) {
 /** @param {{value: string, onChange: (text: string) => void}} props */
 export function SearchField({ value, onChange }) {
   return html`<label class="input">${icon("search", "s")}
-    <input type="search" autocomplete="off" maxlength="128" aria-label=${t("search")} placeholder=${t("searchHint")} value=${value}
+    <input type="search" autocomplete="off" maxlength=${LIMITS["customers.SearchCustomersRequest.query.bytes"]} aria-label=${t("search")} placeholder=${t("searchHint")} value=${value}
       onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => onChange(event.currentTarget.value)} />
   </label>`;
 }

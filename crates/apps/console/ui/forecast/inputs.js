@@ -9,6 +9,7 @@ import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { queueName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { dayName } from "./dates.js";
 import { t } from "./messages.js";
 import { Card } from "./panels.js";
@@ -16,7 +17,7 @@ import { Card } from "./panels.js";
 /** @typedef {{queue: string, forecast: forecasting.GetForecastResponse, stored: forecasting.GetForecastSettingsResponse, reload: () => void}} Inputs */
 /** @typedef {"campaigns" | "overrides" | "holidays"} ListName */
 
-const ENTRIES_MAX = 200;
+const ENTRIES_MAX = LIMITS["forecasting.ForecastSettings.holidays.items"];
 
 /** @param {Inputs} inputs @param {{title: string, description: string, wide?: boolean, fields: import("../components/draft.js").FieldSpec[]}} form */
 function edit({ queue, stored, reload }, form) {
@@ -74,14 +75,21 @@ function editList(inputs, name, day) {
     share: type === "number" ? 2 : 3,
     attributes: { type, required: true, ...rest },
   });
-  const [title, date] = [column("name", t("name"), "text", { maxlength: 100 }), column("date", t("date"), "date")];
+  const [title, date] = [
+    column("name", t("name"), "text", { maxlength: LIMITS["forecasting.ForecastHoliday.name.bytes"] }),
+    column("date", t("date"), "date"),
+  ];
   const optional = { required: false, min: 0, step: "any" };
   const columns = {
     campaigns: [
       title,
       column("firstDate", t("start"), "date"),
       column("lastDate", t("end"), "date"),
-      column("upliftPercent", t("uplift"), "number", { min: -100, max: 1000, step: "any" }),
+      column("upliftPercent", t("uplift"), "number", {
+        min: -100,
+        max: LIMITS["forecasting.ForecastCampaign.uplift_percent.max"],
+        step: "any",
+      }),
     ],
     overrides: [
       date,

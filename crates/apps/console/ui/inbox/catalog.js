@@ -4,21 +4,11 @@ import { connection } from "../lib/connection.js";
 import { stripBidiControls } from "../lib/i18n.js";
 import { readable } from "../lib/names.js";
 import { signal } from "../lib/preact.js";
+import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
 
 /** The default codes, which the console translates. */
-const DEFAULT_CODES = /** @type {const} */ ([
-  "break",
-  "lunch",
-  "training",
-  "meeting",
-  "back-office",
-  "resolved",
-  "follow-up",
-  "no-response",
-  "duplicate",
-  "spam",
-]);
+const DEFAULT_CODES = [...LISTS["desk.DEFAULT_NOT_READY_REASONS"], ...LISTS["desk.DEFAULT_DISPOSITIONS"]];
 
 export const settings = signal(/** @type {desk.DeskSettings | undefined} */ (undefined));
 export const cannedReplies = signal(/** @type {desk.CannedReply[]} */ ([]));

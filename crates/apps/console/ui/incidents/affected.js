@@ -12,6 +12,7 @@ import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { accountName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { useRefresh } from "./data.js";
 import { t } from "./messages.js";
 import { isResolved } from "./model.js";
@@ -53,8 +54,11 @@ export function showFollowUpForm(incidentId, onSent) {
     intro: html`<${Audience} incidentId=${incidentId} />`,
     initial: /** @type {incidents.FollowUp} */ ({ texts: {}, compensation: "" }),
     fields: [
-      textsField("texts", 2_048),
-      field("compensation", t("compensation"), { hint: t("compensationHint"), attributes: { maxlength: 256 } }),
+      textsField("texts", LIMITS["incidents.FollowUp.texts.bytes"]),
+      field("compensation", t("compensation"), {
+        hint: t("compensationHint"),
+        attributes: { maxlength: LIMITS["incidents.FollowUp.compensation.bytes"] },
+      }),
     ],
     async submit(followUp) {
       requireText(followUp.texts);

@@ -13,6 +13,7 @@ import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { accountName, queueName, siteName, userName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { Affected, showFollowUpForm } from "./affected.js";
 import { loadPlaybooks, useIncident } from "./data.js";
 import { t } from "./messages.js";
@@ -45,7 +46,7 @@ function showResolveForm({ incident, reload }) {
     fields: [
       field("resolution", t(isOpen(incident) ? "resolution" : "reason"), {
         kind: "textarea",
-        attributes: { maxlength: 4_096 },
+        attributes: { maxlength: LIMITS["incidents.ResolveIncidentRequest.resolution.bytes"] },
       }),
     ],
     submit: ({ resolution }) =>

@@ -3,13 +3,14 @@
 import { icon } from "../components/icon.js";
 import { queueName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS, LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
 
-const POOLS = /** @type {const} */ (["reserve", "back-office", "outsourcer"]);
+const POOLS = LISTS["routing.POOL"].filter((pool) => pool !== "frontline");
 /** What a playbook can do to a queue: admit a pool of agents, or pause it. */
 export const MEASURES = /** @type {const} */ ([...POOLS, "pause"]);
 /** The API's limit for the queues of one reinforcement. */
-const QUEUES_MAX = 16;
+const QUEUES_MAX = LIMITS["incidents.Reinforcement.queues.items"];
 
 /** @typedef {(typeof MEASURES)[number]} Measure */
 /** The queues that each measure applies to. @typedef {Record<Measure, string[]>} Measures */

@@ -3,6 +3,7 @@
 import { field, named, valueAt } from "../components/draft.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { accountName, optionsFor, queueName, siteName } from "../lib/names.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { KINDS, SEVERITIES } from "./model.js";
 
@@ -29,12 +30,20 @@ function timeField(base, path, label, hint) {
 }
 
 export function summaryFields() {
-  const attributes = { name: "title", required: true, maxlength: 256, pattern: ".*\\S.*" };
+  const attributes = {
+    name: "title",
+    required: true,
+    maxlength: LIMITS["incidents.IncidentDetails.title.bytes"],
+    pattern: ".*\\S.*",
+  };
   return [
     field("title", t("title"), { hint: t("titleHint"), attributes }),
     field("kind", t("kind"), { options: KINDS.map((kind) => [kind, t(kind)]) }),
     field("severity", t("severity"), { options: SEVERITIES.map((severity) => [severity, t(severity)]) }),
-    field("description", t("description"), { kind: "textarea", attributes: { maxlength: 4_096 } }),
+    field("description", t("description"), {
+      kind: "textarea",
+      attributes: { maxlength: LIMITS["incidents.IncidentDetails.description.bytes"] },
+    }),
   ];
 }
 
@@ -56,7 +65,7 @@ export function noticeFields(base, shown) {
   const texts = Object.entries(LANGUAGES).flatMap(([lang, language]) => {
     const rest = {
       kind: /** @type {const} */ ("textarea"),
-      attributes: { lang, maxlength: 1_024, rows: 2 },
+      attributes: { lang, maxlength: LIMITS["incidents.Notice.texts.bytes"], rows: 2 },
       when: () => lang === shown,
     };
     return [

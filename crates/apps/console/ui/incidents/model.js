@@ -3,17 +3,12 @@
 import { hasRole, me } from "../app/session.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { accountName, queueName, siteName } from "../lib/names.js";
+import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
 
-export const KINDS = /** @type {const} */ ([
-  "INCIDENT_KIND_TECHNICAL_FAULT",
-  "INCIDENT_KIND_COMPLAINT_WAVE",
-  "INCIDENT_KIND_PR_CRISIS",
-  "INCIDENT_KIND_NATURAL_DISASTER",
-  "INCIDENT_KIND_PLANNED_PEAK",
-]);
+export const KINDS = LISTS["incidents.IncidentKind"];
 /** From the least to the most serious. */
-export const SEVERITIES = /** @type {const} */ (["SEVERITY_MINOR", "SEVERITY_MAJOR", "SEVERITY_CRITICAL"]);
+export const SEVERITIES = LISTS["incidents.Severity"];
 
 /** @type {incidents.IncidentDetails} */
 export const BLANK_DETAILS = {

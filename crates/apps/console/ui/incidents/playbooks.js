@@ -14,6 +14,7 @@ import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { queueName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { useChoices } from "./data.js";
 import { Effects, MEASURES, fromMeasures, measuresOf } from "./effects.js";
 import { t } from "./messages.js";
@@ -63,7 +64,9 @@ function Editor({ playbook, queues, reload, onClose }) {
   const name = { required: true, pattern: "[A-Za-z0-9_\\-]{1,64}" };
   const texts = [
     field("name", t("name"), { hint: t("nameHint"), attributes: name, when: () => isNew }),
-    field("description", t("description"), { attributes: { maxlength: 1_024 } }),
+    field("description", t("description"), {
+      attributes: { maxlength: LIMITS["incidents.Playbook.description.bytes"] },
+    }),
   ];
   const flags = [
     field("offerCallbacks", t("offerCallbacks"), { kind: "flag" }),

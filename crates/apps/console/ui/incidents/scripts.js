@@ -10,6 +10,7 @@ import { connection, newId } from "../lib/connection.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { userName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { canManage, detailsOf, isResolved, scopeText } from "./model.js";
 import { requireText } from "./parts.js";
@@ -72,7 +73,7 @@ export function Scripts({ incident, scripts, reload }) {
       submitLabel: t("propose"),
       wide: true,
       initial: { texts: scripts.at(-1)?.texts ?? {} },
-      fields: [textsField("texts", 4_096)],
+      fields: [textsField("texts", LIMITS["incidents.ProposeScriptRequest.texts.bytes"])],
       async submit({ texts }) {
         requireText(texts);
         await connection.call("IncidentService/ProposeScript", {

@@ -9,6 +9,7 @@ import { dateTime } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
 import { userName, withNames } from "../lib/names.js";
 import { html, signal } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { moment } from "./parts.js";
 
@@ -69,7 +70,7 @@ function NoteForm({ incidentId, onAdded }) {
     onAdded();
   }
   return html`<form class="note-form" onSubmit=${submit}>
-    <${Field} as="textarea" label=${t("internalNote")} rows="2" dir="auto" maxlength="4096"
+    <${Field} as="textarea" label=${t("internalNote")} rows="2" dir="auto" maxlength=${LIMITS["incidents.AddIncidentNoteRequest.text.bytes"]}
       placeholder=${t("notePlaceholder")} value=${draft}
       onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setDraft(event.currentTarget.value)} />
     <button class="btn" aria-busy=${action.busy}>${t("addNote")}</button>

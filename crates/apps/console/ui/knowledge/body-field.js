@@ -7,12 +7,13 @@ import { plain } from "../components/text.js";
 import { ApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
 import { html, useId, useRef } from "../lib/preact.js";
+import { LIMITS, LISTS } from "../lib/server.js";
 import { hasMarkers } from "./draft.js";
 import { t } from "./messages.js";
 import { useTypedQuery } from "./parts.js";
 
-const IMAGE_TYPES = ["image/png", "image/jpeg", "image/gif", "image/webp"];
-const IMAGE_BYTES_MAX = 1_000_000;
+const IMAGE_TYPES = /** @type {readonly string[]} */ (LISTS["attachments.INLINE_TYPES"]);
+const IMAGE_BYTES_MAX = LIMITS["knowledge.IMAGE_BYTES_MAX"];
 const UPLOAD_MS = 30_000;
 
 /** Stores an image, and returns the Markdown that shows it. @param {File} file */

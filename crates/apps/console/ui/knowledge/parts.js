@@ -5,13 +5,10 @@ import { icon } from "../components/icon.js";
 import { connection, sleep } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useRef } from "../lib/preact.js";
+import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
 
-export const STATES = /** @type {const} */ ([
-  "ARTICLE_STATE_DRAFT",
-  "ARTICLE_STATE_IN_REVIEW",
-  "ARTICLE_STATE_PUBLISHED",
-]);
+export const STATES = LISTS["knowledge.ArticleState"];
 const TYPING_MS = 250;
 
 export const canPublish = () => hasRole("ROLE_SUPERVISOR");

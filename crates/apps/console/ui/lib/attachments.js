@@ -5,11 +5,12 @@
 import { ApiError, toApiError } from "./connect.js";
 import { connection, sleep } from "./connection.js";
 import { number } from "./format.js";
+import { LIMITS, LISTS } from "./server.js";
 
 /** How many files one message can have. */
-export const FILES_MAX = 10;
+export const FILES_MAX = LIMITS["tickets.NewComment.attachment_ids.items"];
 /** The types that browsers display. The cluster detects a file's type from its content. */
-const IMAGE_TYPES = new Set(["image/png", "image/jpeg", "image/gif", "image/webp"]);
+const IMAGE_TYPES = /** @type {readonly string[]} */ (LISTS["attachments.INLINE_TYPES"]);
 /** The reasons for which another attempt may succeed. */
 const TEMPORARY_REASONS = new Set([
   "NETWORK",
@@ -25,11 +26,11 @@ const ATTEMPTS_MAX = 6;
 /** How long an upload may make no progress. A dead network does not end a request. */
 const STALL_MS = 20_000;
 const DOWNLOAD_MS = 130_000;
-const NAME_BYTES_MAX = 255;
+const NAME_BYTES_MAX = LIMITS["attachments.CreateUploadRequest.name.bytes"];
 
 /** Returns true if a file can be shown as a preview. @param {{contentType: string}} attachment */
 export function isImage({ contentType }) {
-  return IMAGE_TYPES.has(contentType);
+  return IMAGE_TYPES.includes(contentType);
 }
 
 /** Formats a file's size, such as `1.4 MB`. @param {import("./format.js").Numeric} sizeBytes */

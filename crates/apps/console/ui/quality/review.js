@@ -22,6 +22,7 @@ import { dateTime } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { queueName } from "../lib/names.js";
 import { html, useState } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { Questions, Results, Statement, isSubmitted, scoreBadge, stateBadge } from "./scorecard.js";
 import { openReview } from "./start.js";
@@ -30,7 +31,7 @@ import { openReview } from "./start.js";
 /** @typedef {quality.GetReviewResponse & {review: quality.QualityReview}} Found */
 /** @typedef {Pick<quality.ReviewEvaluation, "answers" | "summary" | "comments">} Draft */
 
-const COMMENTS_MAX = 20;
+const COMMENTS_MAX = LIMITS["quality.ScoreReviewRequest.comments.items"];
 /** These lengths fit the API's limits in any script. */
 const [COMMENT_LENGTH_MAX, FEEDBACK_LENGTH_MAX] = [300, 1000];
 

@@ -9,6 +9,7 @@ import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { optionsFor, queueName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 
 const load = () => connection.call("QualityService/GetQualitySettings", {});
@@ -26,12 +27,18 @@ const groups = () => [
     fields: [
       amount("randomPercent", 0, 100),
       amount("newAgentPercent", 0, 100),
-      amount("lowCsatMax", 0, 4),
+      amount("lowCsatMax", 0, LIMITS["quality.QualitySettings.low_csat_max.max"]),
       amount("longWaitSeconds", 0, 86_400),
-      amount("backlogMax", 0, 1_000),
+      amount("backlogMax", 0, LIMITS["quality.QualitySettings.backlog_max.max"]),
     ],
   },
-  { title: t("deadlines"), fields: [amount("appealDays", 1, 90), amount("retentionDays", 90, 1_825)] },
+  {
+    title: t("deadlines"),
+    fields: [
+      amount("appealDays", 1, LIMITS["quality.QualitySettings.appeal_days.max"]),
+      amount("retentionDays", 90, LIMITS["quality.QualitySettings.retention_days.max"]),
+    ],
+  },
 ];
 
 /** @param {quality.ReviewForm} form @param {string[]} queues @param {(form: quality.ReviewForm) => Promise<unknown>} submit */
@@ -43,7 +50,11 @@ function editForm(form, queues, submit) {
   }));
   const columns = [
     { key: "text", label: t("question"), share: 6, attributes: { required: true, maxlength: 100 } },
-    { key: "weight", label: t("weight"), attributes: { type: "number", required: true, min: 0, max: 100 } },
+    {
+      key: "weight",
+      label: t("weight"),
+      attributes: { type: "number", required: true, min: 0, max: LIMITS["quality.ReviewQuestion.weight.max"] },
+    },
     {
       key: "critical",
       label: t("critical"),
@@ -64,7 +75,13 @@ function editForm(form, queues, submit) {
       ...(isGeneral ? [] : [field("queues", t("queues"), { kind: "checks", options: optionsFor(queues, queueName) })]),
       field("questions", t("questions"), {
         kind: "rows",
-        rows: { columns, addLabel: t("addQuestion"), max: 30, blank: { weight: "10" }, isOrdered: true },
+        rows: {
+          columns,
+          addLabel: t("addQuestion"),
+          max: LIMITS["quality.ReviewForm.questions.items"],
+          blank: { weight: "10" },
+          isOrdered: true,
+        },
       }),
     ],
     submit: (values) =>

@@ -15,6 +15,7 @@ import { UNKNOWN, dateTime, number, stopwatch } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t as shared } from "../settings/messages.js";
 import { t } from "./messages.js";
 
@@ -32,7 +33,7 @@ function groups(profile) {
       kind: "number",
       hint: t(`${key}Hint`),
       read: () => profile?.overrides?.[key] || undefined,
-      attributes: { min: 1, max: 3600, placeholder: shared("automatic") },
+      attributes: { min: 1, max: LIMITS["regions.RegionTimes.answer_within_s.max"], placeholder: shared("automatic") },
     });
   const required = { required: true };
   return [
@@ -47,7 +48,7 @@ function groups(profile) {
           kind: "rows",
           rows: {
             addLabel: t("addHoliday"),
-            max: 400,
+            max: LIMITS["regions.RegionProfile.holidays.items"],
             columns: [
               { key: "date", label: t("date"), attributes: { ...required, type: "date" } },
               { key: "name", label: t("holiday"), share: 2, attributes: required },
@@ -68,7 +69,7 @@ function groups(profile) {
           hint: t("messagesHint"),
           rows: {
             addLabel: t("addMessage"),
-            max: 20,
+            max: LIMITS["regions.RegionProfile.holding_messages.items"],
             isOrdered: true,
             columns: [
               { key: "language", label: t("language"), attributes: { ...required, placeholder: "en" } },

@@ -3,19 +3,14 @@
 import { route, setQuery } from "../app/router.js";
 import { connection } from "../lib/connection.js";
 import { DAY_MS, addDays } from "../lib/dates.js";
+import { shortNames } from "../lib/lists.js";
+import { LISTS } from "../lib/server.js";
 import { SECTIONS, SECTION_NAMES } from "./sections.js";
 
-export const PROPERTIES = /** @type {const} */ ([
-  "queue",
-  "site",
-  "agent",
-  "team",
-  "channel",
-  "topic",
-  "disposition",
-  "region",
-]);
-export const INTERVALS = /** @type {const} */ (["quarter_hour", "hour", "day", "week", "month"]);
+export const PROPERTIES = shortNames("REPORT_GROUPING_", LISTS["reporting.ReportGrouping"]);
+export const INTERVALS = shortNames("REPORT_INTERVAL_", LISTS["reporting.ReportInterval"]).filter(
+  (name) => name !== "hour_of_week",
+);
 export const PERIODS = /** @type {const} */ ([
   "today",
   "yesterday",

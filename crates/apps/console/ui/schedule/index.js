@@ -15,6 +15,7 @@ import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { optionsFor, queueName, siteName } from "../lib/names.js";
 import { html, useEffect } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { Coverage, Outlook } from "./coverage.js";
 import { Gaps } from "./gaps.js";
 import { Intraday, MySchedule, badge } from "./intraday/index.js";
@@ -77,7 +78,14 @@ function Actions({ week, site, reload }) {
       submitLabel: t("generate"),
       initial: { timeLimitSeconds: 60 },
       fields: [
-        field("timeLimitSeconds", t("timeLimit"), { kind: "number", attributes: { min: 1, max: 300, required: true } }),
+        field("timeLimitSeconds", t("timeLimit"), {
+          kind: "number",
+          attributes: {
+            min: 1,
+            max: LIMITS["workforce.GenerateScheduleRequest.time_limit_seconds.max"],
+            required: true,
+          },
+        }),
       ],
       submit: (values) =>
         connection

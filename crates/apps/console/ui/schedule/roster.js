@@ -10,6 +10,7 @@ import { Avatar, plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { DAYS, clock, clocks, dayName, dayOf, templateLook, templateName, toClock, toMinute, zoneOf } from "./week.js";
 
@@ -50,7 +51,7 @@ function editShift({ week, settings, reload }, row, day) {
       field("start", t("start"), { hint: t("startHint"), attributes: { type: "time", step: 900 }, when: isWorked }),
       field("overtimeMinutes", t("overtimeMinutes"), {
         kind: "number",
-        attributes: { min: 0, max: 240, step: 15 },
+        attributes: { min: 0, max: LIMITS["workforce.SetShiftRequest.overtime_minutes.max"], step: 15 },
         when: isWorked,
       }),
       field("reserve", t("onlyOnCall"), { kind: "flag", when: isWorked }),

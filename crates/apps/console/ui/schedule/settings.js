@@ -7,6 +7,7 @@ import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { agentName, idFor, idsOf, optionsFor, siteName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 import { toClock, toMinute } from "./week.js";
 
@@ -134,7 +135,11 @@ function groups() {
         field("templates", t("templates"), {
           kind: "rows",
           hint: t("templatesHint"),
-          rows: { columns: templates, addLabel: t("addTemplate"), max: 32 },
+          rows: {
+            columns: templates,
+            addLabel: t("addTemplate"),
+            max: LIMITS["workforce.ScheduleSettings.templates.items"],
+          },
         }),
       ],
     },

@@ -1,9 +1,10 @@
 // How typed text becomes a query, and which labels it matches.
 
+import { LIMITS } from "../lib/server.js";
 import { folded, hasWords } from "../lib/words.js";
 
 /** The longest query that every service accepts, in UTF-8 bytes. */
-export const QUERY_BYTES_MAX = 128;
+export const QUERY_BYTES_MAX = LIMITS["customers.SearchCustomersRequest.query.bytes"];
 
 /** Trims the text, and cuts it at a character boundary. @param {string} text */
 export function toQuery(text) {

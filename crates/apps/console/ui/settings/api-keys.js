@@ -12,39 +12,8 @@ import { dateTime, duration } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { userName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
-
-const SCOPES = [
-  "agents:write",
-  "audit:read",
-  "bots:write",
-  "channels:read",
-  "channels:write",
-  "cluster:read",
-  "cluster:write",
-  "conversations:write",
-  "customers:read",
-  "customers:verify",
-  "customers:write",
-  "events:read",
-  "incidents:read",
-  "incidents:write",
-  "knowledge:read",
-  "knowledge:write",
-  "quality:read",
-  "quality:write",
-  "reports:read",
-  "reports:write",
-  "supervisor:read",
-  "supervisor:write",
-  "surveys:read",
-  "tickets:read",
-  "tickets:write",
-  "webhooks:read",
-  "webhooks:write",
-  "workforce:read",
-  "workforce:write",
-];
 
 /** @param {() => void} reload */
 function createKey(reload) {
@@ -56,7 +25,7 @@ function createKey(reload) {
     initial: { name: "", scopes: [], ttlMs: 90 * DAY_MS },
     fields: [
       field("name", t("name"), { attributes: { required: true } }),
-      field("scopes", t("scopes"), { kind: "checks", options: named(SCOPES) }),
+      field("scopes", t("scopes"), { kind: "checks", options: named(LISTS["auth.SCOPES"]) }),
       field("ttlMs", t("validFor"), { kind: "number", options: [...lifetimes, ["0", t("noExpiry")]] }),
     ],
     async submit(values) {

@@ -10,10 +10,12 @@ import { whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
+import { variableList } from "../lib/lists.js";
 import { html } from "../lib/preact.js";
+import { LISTS } from "../lib/server.js";
 import { t } from "./messages.js";
 
-const VARIABLES = "{{customer.name}}, {{agent.name}}, {{conversation.id}}, {{attribute.NAME}}";
+const VARIABLES = variableList([...LISTS["desk.VARIABLES"], "attribute.NAME"]);
 
 const loadReplies = async () => (await connection.call("DeskService/ListCannedReplies", {})).replies;
 

@@ -12,6 +12,7 @@ import { connection, newId } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 
 const PURGE_POLL_MS = 5000;
@@ -55,7 +56,7 @@ function RetentionForm({ initial }) {
       field([key, "forever"], t("keepForever"), { kind: "flag" }),
       field([key, "days"], t("deleteAfterDays"), {
         kind: "number",
-        attributes: { required: true, min: 1, max: 36_500 },
+        attributes: { required: true, min: 1, max: LIMITS["retention.RetentionSettings.ticket_days.max"] },
         when: (values) => !Object(values)[key].forever,
       }),
     ],
@@ -64,7 +65,10 @@ function RetentionForm({ initial }) {
     title: t("purge"),
     text: t("purgeText"),
     fields: [
-      field(["purge", "hours"], t("purgeHours"), { kind: "number", attributes: { required: true, min: 1, max: 720 } }),
+      field(["purge", "hours"], t("purgeHours"), {
+        kind: "number",
+        attributes: { required: true, min: 1, max: LIMITS["retention.RetentionSettings.purge_hours.max"] },
+      }),
     ],
   });
   const draft = useDraft(

@@ -1,7 +1,7 @@
 // Webhooks and their failed deliveries.
 
 import { navigate } from "../app/router.js";
-import { field, named } from "../components/draft.js";
+import { field } from "../components/draft.js";
 import { confirmAction, showForm, showSecret } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge, list, usePages } from "../components/list.js";
@@ -9,47 +9,37 @@ import { t as common } from "../components/messages.js";
 import { AddButton, Page } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
+import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
+import { EventTypes } from "./event-types.js";
 import { t } from "./messages.js";
 
 const PATH = "/settings/webhooks";
 const REFRESH_MS = 10_000;
-const EVENT_TYPES = [
-  ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"].map(
-    (name) => `conversation.${name}`,
-  ),
-  "conversation.queued",
-  "conversation.made_asynchronous",
-  "note.created",
-  "message.created",
-  "message.unread",
-  "notice.created",
-  "rule.called",
-  "callback.requested",
-  "customer.merged",
-  "customer.erased",
-  "agent.status_changed",
-  ...["reported", "opened", "updated", "resolved"].map((name) => `incident.${name}`),
-];
+const FILTERS_MAX = LIMITS["webhooks.AddWebhookRequest.event_types.items"];
 
 /** @param {() => void} reload */
 function addWebhook(reload) {
   showForm({
     title: t("addWebhook"),
     submitLabel: common("add"),
-    initial: {},
+    initial: { eventTypes: [] },
     fields: [
       field("url", "URL", {
         attributes: { type: "url", required: true, placeholder: "https://crm.example.com/events" },
       }),
       field("allowPrivateHost", t("allowPrivateHost"), { kind: "flag" }),
       field("description", t("description")),
-      field("eventTypes", t("events"), { kind: "checks", hint: t("eventsHint"), options: named(EVENT_TYPES) }),
+      field("eventTypes", t("events"), { kind: "checks", hint: t("eventsHint"), Control: EventTypes }),
     ],
     async submit(values) {
+      if (values.eventTypes.length > FILTERS_MAX) {
+        throw new ApiError({ message: t("tooManyEvents", { limit: FILTERS_MAX }) });
+      }
       const { secret } = await connection.call("WebhookService/AddWebhook", { requestId: newId(), ...values });
       showSecret(t("signingSecret"), secret);
       reload();

@@ -9,6 +9,7 @@ import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { accountName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t as shared } from "../settings/messages.js";
 import { t } from "./messages.js";
 
@@ -31,7 +32,11 @@ function groups(canInvite) {
             field("invitations", t("sendInvitations"), { kind: "flag" }),
             field("invitationIntervalHours", t("interval"), {
               kind: "number",
-              attributes: { min: 0, max: 2160, required: true },
+              attributes: {
+                min: 0,
+                max: LIMITS["surveys.SurveySettings.invitation_interval_hours.max"],
+                required: true,
+              },
             }),
           ],
     },

@@ -6,6 +6,7 @@ import { plain } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { isSendKey, useQuery } from "../lib/hooks.js";
 import { html, useEffect, useMemo, useRef } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { Presence } from "./directory.js";
 import { RoomHistory } from "./history.js";
 import { RoomIcon } from "./list.js";
@@ -14,7 +15,7 @@ import { t } from "./messages.js";
 import { drafts, sendDraft, setDraft } from "./outbox.js";
 import { ANNOUNCEMENTS, directUser, roomName } from "./rooms.js";
 
-const TEXT_BYTES_MAX = 8 * 1024;
+const TEXT_BYTES_MAX = LIMITS["teamchat.TEXT_BYTES_MAX"];
 const PRESENCE_INTERVAL_MS = 10_000;
 
 /** @param {{room: string, name: string, input: {current: HTMLTextAreaElement | null}}} props */

@@ -7,20 +7,33 @@ import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
+import { LIMITS } from "../lib/server.js";
 import { t } from "./messages.js";
 
-const WEEK_SECONDS = 7 * 24 * 3600;
+const WAIT_SECONDS_MAX = LIMITS["wallboard.Thresholds.longest_wait_ms.max"] / 1000;
 /** The form's fields. The API's value is `scale` times the one in the form, and `max` is in the form's unit. */
 const FIELDS = /** @type {const} */ ([
-  { name: "longestWaitMs", label: "limitLongestWait", scale: 1000, max: WEEK_SECONDS },
-  { name: "driftHorizonMs", label: "limitDrift", hint: "limitDriftHint", scale: 1000, max: 1800 },
-  { name: "waiting", label: "limitWaiting", scale: 1, max: 1_000_000 },
-  { name: "asaMs", label: "limitAsa", scale: 1000, max: WEEK_SECONDS },
+  { name: "longestWaitMs", label: "limitLongestWait", scale: 1000, max: WAIT_SECONDS_MAX },
+  {
+    name: "driftHorizonMs",
+    label: "limitDrift",
+    hint: "limitDriftHint",
+    scale: 1000,
+    max: LIMITS["wallboard.Thresholds.drift_horizon_ms.max"] / 1000,
+  },
+  { name: "waiting", label: "limitWaiting", scale: 1, max: LIMITS["wallboard.Thresholds.waiting.max"] },
+  { name: "asaMs", label: "limitAsa", scale: 1000, max: WAIT_SECONDS_MAX },
   { name: "serviceLevelBasisPoints", label: "limitServiceLevel", hint: "limitServiceLevelHint", scale: 100, max: 100 },
   { name: "abandonmentBasisPoints", label: "limitAbandonment", scale: 100, max: 100 },
   { name: "occupancyBasisPoints", label: "limitOccupancy", scale: 100, max: 100 },
   { name: "csatBasisPoints", label: "limitCsat", scale: 100, max: 100 },
-  { name: "sampleSize", label: "limitSampleSize", hint: "limitSampleSizeHint", scale: 1, max: 1_000_000 },
+  {
+    name: "sampleSize",
+    label: "limitSampleSize",
+    hint: "limitSampleSizeHint",
+    scale: 1,
+    max: LIMITS["wallboard.Thresholds.sample_size.max"],
+  },
 ]);
 
 /** @param {wallboard.GetThresholdsResponse} response */

@@ -7,7 +7,8 @@ use types::routing_config::{
     Strategy, WhenIsolated, WrapUpMode,
 };
 
-pub(super) const PRIORITY: &[(&str, Priority)] = &[
+/// The keywords for a queue's priority.
+pub const PRIORITY: &[(&str, Priority)] = &[
     ("emergency", Priority::Emergency),
     ("normal", Priority::Normal),
     ("background", Priority::Background),
@@ -19,7 +20,8 @@ pub(super) const ATTRIBUTE_TYPE: &[(&str, AttributeType)] = &[
     ("text", AttributeType::Text),
 ];
 
-pub(super) const STRATEGY: &[(&str, Strategy)] = &[
+/// The keywords for a queue's strategy.
+pub const STRATEGY: &[(&str, Strategy)] = &[
     ("longest-idle", Strategy::LongestIdle),
     ("least-load", Strategy::LeastLoad),
     ("round-robin", Strategy::RoundRobin),
@@ -40,13 +42,15 @@ pub(super) const ON_AGENT_LOST: &[(&str, OnAgentLost)] = &[
     ("notify", OnAgentLost::Notify),
 ];
 
-pub(super) const DISTRIBUTION: &[(&str, Distribution)] =
+/// The keywords for a queue's distribution.
+pub const DISTRIBUTION: &[(&str, Distribution)] =
     &[("push", Distribution::Push), ("pick", Distribution::Pick), ("both", Distribution::Both)];
 
 pub(super) const WHEN_ISOLATED: &[(&str, WhenIsolated)] =
     &[("refuse", WhenIsolated::Refuse), ("spool", WhenIsolated::Spool)];
 
-pub(super) const WRAP_UP: &[(&str, WrapUpMode)] = &[
+/// The keywords for a queue's wrap-up mode.
+pub const WRAP_UP: &[(&str, WrapUpMode)] = &[
     ("optional", WrapUpMode::Optional),
     ("mandatory", WrapUpMode::Mandatory),
     ("time-boxed", WrapUpMode::TimeBoxed),

@@ -63,6 +63,7 @@ pub use directory::{invited_users, staff_directory};
 pub use first_admin::{has_had_admin, needs_first_admin};
 pub use samples::{SAMPLE_USERS, SampleUser};
 pub use tokens::{recovery_token, setup_token};
+pub use users::STAFF_ROLES;
 
 service_kit::include_messages!("antiphon.auth", stored);
 

@@ -15,6 +15,9 @@ use service_kit::{
 use crate::stored::{PasswordHash, PasswordNotice, SetupDone, User};
 use crate::{Auth, DEV_TOKEN, samples, totp, v1};
 
+/// The roles that a user can have, from the least to the most privileged.
+pub const STAFF_ROLES: [Role; 3] = [Role::Agent, Role::Supervisor, Role::Admin];
+
 /// The index key of enabled admins.
 const ADMINS: &str = "admins";
 
@@ -117,7 +120,7 @@ impl User {
         agent: &str,
         limits: [&[String]; 2],
     ) -> Result<(), Refusal> {
-        if !matches!(role, Role::Agent | Role::Supervisor | Role::Admin) {
+        if !STAFF_ROLES.contains(&role) {
             return Err(field_invalid("role", "must be agent, supervisor or admin"));
         }
         for (field, names) in ["sites", "queues"].into_iter().zip(limits) {

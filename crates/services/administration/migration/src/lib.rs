@@ -25,6 +25,8 @@ use std::sync::Arc;
 
 use service_kit::{PeerHandler, Registry, ServiceContext};
 
+pub use upload::PART_BYTES_MAX;
+
 service_kit::include_messages!("antiphon.migration", stored);
 
 /// The service's state on one node.

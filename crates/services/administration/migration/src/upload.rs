@@ -28,7 +28,8 @@ use crate::v1::{
 use crate::{Service, Shared, format, sources};
 
 pub(crate) const PEER_METHOD: &str = "migration.send";
-const PART_BYTES_MAX: usize = 512 * 1024;
+/// The largest part of an uploaded file.
+pub const PART_BYTES_MAX: usize = 512 * 1024;
 const _: () = assert!(PART_BYTES_MAX < service_kit::PEER_PAYLOAD_BYTES_MAX);
 /// The longest record: a mail of 64 MiB in Base64.
 const RECORD_BYTES_MAX: usize = service_kit::MAIL_BYTES_MAX / 2 * 3;

@@ -21,7 +21,7 @@ const REPORT_FAMILY: &str = "report.";
 /// The action "call a webhook" of a rule or a macro. Only the webhook that it names receives it.
 const RULE_CALLED: &str = "rule.called";
 /// The types that a filter can select.
-const TYPES: &[&str] = &[
+pub const EVENT_TYPES: &[&str] = &[
     "agent.status_changed",
     "article.published",
     "article.submitted",
@@ -89,13 +89,13 @@ const TYPES: &[&str] = &[
 
 /// Checks that every filter selects at least one known type, so that a typo is not silently ignored.
 pub(crate) fn validate_filters(filters: &[String]) -> Result<(), Refusal> {
-    let is_known = |filter: &String| TYPES.iter().any(|kind| matches(filter, kind));
+    let is_known = |filter: &String| EVENT_TYPES.iter().any(|kind| matches(filter, kind));
     if filters.iter().all(is_known) {
         return Ok(());
     }
     let problem = format!(
         "contains an unknown type; use a family such as conversation.*, or one of {}",
-        TYPES.join(", ")
+        EVENT_TYPES.join(", ")
     );
     Err(field_invalid("event_types", problem))
 }

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use service_kit::{Registry, ServiceContext};
 
-pub use event::cloud_event;
+pub use event::{EVENT_TYPES, cloud_event};
 pub use metrics::METRICS;
 
 use crate::handlers::Service;

@@ -7,7 +7,7 @@ const TEXT: &str = "text/plain";
 const UNKNOWN: FileType = known("application/octet-stream", &["bin"]);
 const WAV: FileType = known("audio/x-wav", &["wav"]);
 /// The types that browsers may display instead of saving them.
-pub(crate) const INLINE_TYPES: [&str; 4] = ["image/png", "image/jpeg", "image/gif", "image/webp"];
+pub const INLINE_TYPES: [&str; 4] = ["image/png", "image/jpeg", "image/gif", "image/webp"];
 /// A longer ending of a name is not an extension.
 const EXTENSION_BYTES_MAX: usize = 16;
 
@@ -79,6 +79,11 @@ pub(crate) const TYPES: &[FileType] = &[
     known("application/gzip", &["gz", "tgz"]),
     known("application/x-7z-compressed", &["7z"]),
 ];
+
+/// Returns the media types to which an admin can limit files.
+pub fn media_types() -> Vec<&'static str> {
+    TYPES.iter().map(|known| known.media_type).collect()
+}
 
 pub(crate) fn file_type(media_type: &str) -> Option<&'static FileType> {
     TYPES.iter().find(|known| known.media_type == media_type)

@@ -44,6 +44,7 @@ use service_kit::{
     Files, KeptFiles, PeerHandler, PersonalData, Registry, ServiceContext, StoredFiles,
 };
 
+pub use content::{INLINE_TYPES, media_types};
 pub use copies::has_handed_over;
 pub use health::METRICS;
 pub use lost::{ACCEPTED_FILES_MAX, missing_paths};

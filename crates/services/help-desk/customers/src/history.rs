@@ -17,7 +17,8 @@ use service_kit::{Address, is_unlimited, principal};
 use crate::stored::Profile;
 use crate::{Service, v1};
 
-const HISTORY_MAX: usize = 100;
+/// The maximum number of items in a customer's history.
+pub const HISTORY_MAX: usize = 100;
 /// How long a list waits for a cell before it reports the cell as missing. It is shorter than
 /// [`service_kit::CELL_WAIT`], because two lists are read in turn within a client's attempt of 5 s.
 pub(crate) const CELL_DEADLINE_MS: u64 = 2_000;

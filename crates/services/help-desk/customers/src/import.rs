@@ -14,7 +14,8 @@ use crate::model::address;
 use crate::stored::Details;
 use crate::{Service, v1};
 
-const ROWS_MAX: usize = 200;
+/// The maximum number of rows in one request of an import.
+pub const ROWS_MAX: usize = 200;
 const CONCURRENT_ROWS: usize = 32;
 /// The size at which [`split_import`] ends a batch, well below the limit of a request.
 const BATCH_BYTES: usize = 64 * 1024;

@@ -15,7 +15,8 @@ use crate::{search, v1};
 
 pub(crate) const IDENTITIES_MAX: usize = 16;
 pub(crate) const TAGS_MAX: usize = 12;
-const FIELDS_MAX: usize = 32;
+/// The maximum number of custom fields in a profile.
+pub const FIELDS_MAX: usize = 32;
 const FIELD_BYTES_MAX: usize = 1024;
 
 service_kit::entity!(|profile| Profile {

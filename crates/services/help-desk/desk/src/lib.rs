@@ -29,6 +29,9 @@ use proto_api::v1::Refusal;
 use service_kit::portable::Portable;
 use service_kit::{PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory};
 
+pub use replies::VARIABLES;
+pub use settings::{DEFAULT_DISPOSITIONS, DEFAULT_NOT_READY_REASONS};
+
 service_kit::include_messages!("antiphon.desk", stored);
 
 /// How long a read waits for a group's leader before it answers without that leader.

@@ -18,7 +18,8 @@ const PERSONAL_MAX: u64 = 100;
 /// Maximum total text of one user's replies. It keeps 1,000 users within about half of the control
 /// group's default quota.
 const PERSONAL_BYTES_MAX: u64 = 64 * 1024;
-const VARIABLES: [&str; 3] = ["customer.name", "agent.name", "conversation.id"];
+/// The variables of a canned reply, apart from `attribute.NAME`.
+pub const VARIABLES: [&str; 3] = ["customer.name", "agent.name", "conversation.id"];
 
 /// Returns a reply's record ID. User names contain no slash.
 pub(crate) fn reply_id(owner: &str, shortcut: &str) -> String {

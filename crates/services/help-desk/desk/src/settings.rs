@@ -11,9 +11,11 @@ use crate::annotations::normalize_tags;
 use crate::stored::{Choice, Settings};
 use crate::{Desk, v1};
 
-const DEFAULT_DISPOSITIONS: [&str; 5] =
+/// The codes of the dispositions that a new cluster has.
+pub const DEFAULT_DISPOSITIONS: [&str; 5] =
     ["resolved", "follow-up", "no-response", "duplicate", "spam"];
-const DEFAULT_NOT_READY_REASONS: [&str; 5] =
+/// The codes of the not-ready reasons that a new cluster has.
+pub const DEFAULT_NOT_READY_REASONS: [&str; 5] =
     ["break", "lunch", "training", "meeting", "back-office"];
 
 const SETTINGS_ID: &str = "desk";

@@ -15,7 +15,8 @@ use crate::rooms::{Room, supervised_team};
 use crate::stored::{Post, ReadPositions, RoomHead};
 use crate::{TeamChat, v1};
 
-const TEXT_BYTES_MAX: usize = 8 * 1024;
+/// The maximum length of a message.
+pub const TEXT_BYTES_MAX: usize = 8 * 1024;
 const PAGE_MESSAGES_MAX: u32 = 100;
 const DIRECT_ROOMS_MAX: u32 = 100;
 /// How often a post starts over after the store's last attempt. An attempt fails only because

@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 use service_kit::{Registry, ServiceContext, StaffDirectory};
 
+pub use handlers::TEXT_BYTES_MAX;
+
 service_kit::include_messages!("antiphon.teamchat", stored);
 
 /// The service's state on one node.

@@ -23,7 +23,7 @@ use crate::v1::{self, Markup, MarkupKind};
 use crate::{Service, model};
 
 /// An image must fit into one request.
-const IMAGE_BYTES_MAX: usize = 1_000_000;
+pub const IMAGE_BYTES_MAX: usize = 1_000_000;
 const _: () = assert!(IMAGE_BYTES_MAX < requests::limits::RECEIVE_BYTES_MAX);
 pub(crate) const IMAGES_MAX: u64 = 20_000;
 const CHECK_INTERVAL_MS: u64 = 7 * DAY_MS;

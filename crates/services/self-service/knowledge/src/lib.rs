@@ -41,6 +41,7 @@ use service_kit::{Knowledge, PersonalData, Registry, ServiceContext, StaffDirect
 pub use catalog::{Catalog, Found, Search};
 pub use document::Document;
 pub use evaluation::{Evaluation, Trial};
+pub use images::IMAGE_BYTES_MAX;
 pub use markdown::{IMAGE_PATH, image_sources};
 
 service_kit::include_messages!("antiphon.knowledge", stored);

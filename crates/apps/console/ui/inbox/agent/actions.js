@@ -7,6 +7,7 @@ import { t as customers } from "../../customers/messages.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { batch, effect, signal, untracked } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { askForNotifications } from "../alerts.js";
 import { settings } from "../catalog.js";
 import { withinBytes } from "../composer/completion.js";
@@ -26,7 +27,7 @@ import { byRisk, hasEnded, hasLeftovers, isEndedByTicket, shownStage, stageOf } 
 /** @typedef {import("./work.js").Work} Work */
 /** @typedef {{toAgent?: string, toQueue?: string, toSite?: string, wait?: boolean, note?: string}} Transfer */
 
-const QUESTION_BYTES_MAX = 512;
+const QUESTION_BYTES_MAX = LIMITS["desk.StartConsultationRequest.text.bytes"];
 /** The default disposition that says that work remains. */
 const FOLLOW_UP = "follow-up";
 /** How often the calls that have ended are checked for an erasure. */

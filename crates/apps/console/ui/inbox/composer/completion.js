@@ -1,5 +1,7 @@
 // The text rules behind canned replies and mentions.
 
+import { LIMITS, LISTS } from "../../lib/server.js";
+
 /**
  * A word that starts with `/` or `@` and ends at the caret.
  * @typedef {{sign: string, query: string, start: number, end: number}} Trigger
@@ -7,9 +9,10 @@
 
 /** @typedef {Pick<api.ConversationSummary, "customerDisplayName" | "conversationId" | "attributes">} Variables */
 
+const NAMES = LISTS["desk.VARIABLES"].join("|").replaceAll(".", "\\.");
 /** A variable of a canned reply. */
-export const VARIABLE = /\{\{\s*(customer\.name|agent\.name|conversation\.id|attribute\.[^{}\s]{1,128})\s*\}\}/g;
-const MENTIONS_MAX = 10;
+export const VARIABLE = new RegExp(String.raw`\{\{\s*(${NAMES}|attribute\.[^{}\s]{1,128})\s*\}\}`, "g");
+const MENTIONS_MAX = LIMITS["desk.MentionColleaguesRequest.users.items"];
 const QUERY_MAX = 64;
 
 /** @param {string} text @param {number} caret @returns {Trigger | undefined} */

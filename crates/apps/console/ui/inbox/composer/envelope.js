@@ -9,6 +9,7 @@ import { connection, newId } from "../../lib/connection.js";
 import { isSendKey } from "../../lib/hooks.js";
 import { accountName } from "../../lib/names.js";
 import { html, useId, useRef, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { signature } from "../catalog.js";
 import { mailboxes } from "../channels.js";
 import { t } from "../messages.js";
@@ -129,7 +130,7 @@ export function EnvelopeFields({ item }) {
     ${
       shows("subject") &&
       html`<label class="addresses" data-field="subject"><span class="muted">${tickets("subject")}</span>
-        <input maxlength="256" dir="auto" autocomplete="off" placeholder=${ticket?.subject} value=${subject}
+        <input maxlength=${LIMITS["tickets.NewMail.subject.bytes"]} dir="auto" autocomplete="off" placeholder=${ticket?.subject} value=${subject}
           onFocus=${() => setOpened([...new Set([...opened, "subject"])])}
           onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => change(id, { subject: event.currentTarget.value })} />
       </label>`

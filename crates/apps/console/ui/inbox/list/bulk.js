@@ -13,6 +13,7 @@ import { toast, toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
 import { useAction } from "../../lib/hooks.js";
 import { html, useRef, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { cannedReplies } from "../catalog.js";
 import { BulkMacroMenu } from "../macros.js";
 import { t as inbox } from "../messages.js";
@@ -27,7 +28,7 @@ import { askForSpam } from "../ticket/spam.js";
 
 /** @typedef {Input<{changes: tickets.TicketChanges, comment: tickets.NewComment}>} Update */
 
-const BULK_MAX = 100;
+const BULK_MAX = LIMITS["tickets.BulkUpdateTicketsRequest.tickets.items"];
 
 /**
  * Tracks which listed tickets are selected. Each is kept as it was when it was selected, so that a bulk action does not

@@ -12,6 +12,7 @@ import { Menu } from "../../components/menu.js";
 import { plain } from "../../components/text.js";
 import { number } from "../../lib/format.js";
 import { html, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { suspendedCount } from "../../suspended/index.js";
 import { StatusFooter } from "../agent/status.js";
 import { conversations } from "../agent/store.js";
@@ -34,7 +35,7 @@ import { t } from "../ticket/messages.js";
 
 /** @typedef {{viewId: string, name: string, icon?: import("../../components/icon.js").IconName, count: number, isPartial?: boolean}} Entry */
 
-export const QUERY_BYTES_MAX = 256;
+export const QUERY_BYTES_MAX = LIMITS["tickets.TicketFilter.query.bytes"];
 /** The count at which the suspended messages are no longer counted. */
 const SUSPENDED_COUNT_MAX = 100;
 
@@ -58,7 +59,7 @@ export function editView(view) {
     wide: true,
     initial: view,
     fields: [
-      field("name", t("name"), { attributes: { ...REQUIRED, maxlength: 128 } }),
+      field("name", t("name"), { attributes: { ...REQUIRED, maxlength: LIMITS["requests.SHORT_BYTES_MAX"] } }),
       field("filter.query", t("containsWords"), { attributes: { maxlength: QUERY_BYTES_MAX } }),
       field("shared", t("shareView"), { kind: "flag", when: () => !view.viewId && hasRole("ROLE_SUPERVISOR") }),
       ...Object.values(conditionFields("filter.conditions", conditions)),

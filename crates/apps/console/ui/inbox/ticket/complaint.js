@@ -9,17 +9,21 @@ import { Section } from "../../conversations/section.js";
 import { dateTime } from "../../lib/format.js";
 import { userName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { catalog, write } from "./data.js";
 import { staffOptions } from "./fields.js";
 import { minorUnits, money, stateBadge } from "./labels.js";
 import { t } from "./messages.js";
 import { sectionButton } from "./related.js";
 
-const TIER_MAX = 3;
+const TIER_MAX = LIMITS["tickets.TIER_MAX"];
 
 /** @param {"reason" | "note"} name */
 const textField = (name, required = true) =>
-  field(name, t(name), { kind: "textarea", attributes: { required, maxlength: 1_024 } });
+  field(name, t(name), {
+    kind: "textarea",
+    attributes: { required, maxlength: LIMITS["tickets.EscalateTicketRequest.reason.bytes"] },
+  });
 
 /** @param {tickets.Ticket} ticket */
 export const mayEscalate = ({ tier, withSupervisor }) => tier < TIER_MAX || !withSupervisor;

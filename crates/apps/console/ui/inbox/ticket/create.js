@@ -8,6 +8,7 @@ import { whenLoaded } from "../../components/states.js";
 import { toast } from "../../components/toast.js";
 import { addressText } from "../../customers/summary.js";
 import { accountName, optionsFor } from "../../lib/names.js";
+import { LIMITS } from "../../lib/server.js";
 import { accounts } from "../channels.js";
 import { VARIABLE } from "../composer/completion.js";
 import { TextField } from "../composer/field.js";
@@ -32,7 +33,7 @@ function customerFields({ conversationId, parentId, profile }) {
   if (conversationId || parentId) return [];
   const level = field("changes.customerLevel", t("customerLevel"), {
     when: hasCustomer,
-    attributes: { maxlength: 128 },
+    attributes: { maxlength: LIMITS["requests.SHORT_BYTES_MAX"] },
   });
   if (profile) {
     return [
@@ -63,7 +64,10 @@ function customerFields({ conversationId, parentId, profile }) {
       hint: t("customerAddressHint"),
       attributes: REQUIRED,
     }),
-    field("customerName", t("customerName"), { when: hasCustomer, attributes: { maxlength: 128 } }),
+    field("customerName", t("customerName"), {
+      when: hasCustomer,
+      attributes: { maxlength: LIMITS["requests.SHORT_BYTES_MAX"] },
+    }),
     level,
   ];
 }
@@ -121,7 +125,14 @@ export function CreateDialog({ variables, onClose, ...origin }) {
   const { type, priority, department, assignee, addTags } = changeFields(t("automatic"));
   const above = [
     ...customerFields(origin),
-    field("subject", t("subject"), { attributes: { ...REQUIRED, maxlength: 256, dir: "auto", "data-wide": "" } }),
+    field("subject", t("subject"), {
+      attributes: {
+        ...REQUIRED,
+        maxlength: LIMITS["tickets.CreateTicketRequest.subject.bytes"],
+        dir: "auto",
+        "data-wide": "",
+      },
+    }),
   ];
   const description = field("description.text", t("description"));
   const below = [

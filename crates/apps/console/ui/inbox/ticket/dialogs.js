@@ -16,6 +16,7 @@ import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { isInvited } from "../../lib/names.js";
 import { html, useMemo, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { excerpt } from "../agent/work.js";
 import { SEARCH_DELAY_MS } from "../composer/suggestions.js";
 import { TargetPicker } from "../directory.js";
@@ -198,7 +199,12 @@ export function askForSplit(ticketId, message) {
     intro: html`<p class="soft wrap"><q>${plain(excerpt(message.text, 200))}</q></p>`,
     submitLabel: t("create"),
     initial: { subject: "" },
-    fields: [field("subject", t("subject"), { hint: t("splitHint"), attributes: { maxlength: 256, dir: "auto" } })],
+    fields: [
+      field("subject", t("subject"), {
+        hint: t("splitHint"),
+        attributes: { maxlength: LIMITS["tickets.SplitTicketRequest.subject.bytes"], dir: "auto" },
+      }),
+    ],
     async submit({ subject }) {
       const sequence = await sequenceOf(message);
       const { ticket } = await write("TicketService/SplitTicket", { requestId, ticketId, sequence, subject });

@@ -2,6 +2,7 @@
 
 import { field, named } from "../../components/draft.js";
 import { accountName, idsOf, optionsFor, queueName } from "../../lib/names.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { catalog } from "./data.js";
 import { label } from "./labels.js";
 import { t } from "./messages.js";
@@ -13,15 +14,19 @@ import { t } from "./messages.js";
 export const UNASSIGNED = "no assignee";
 export const REQUIRED = { required: true, pattern: ".*\\S.*" };
 
-/** @param {string} prefix @param {string[]} names @returns {Option[]} */
-export function enumOptions(prefix, names) {
-  return names.map((name) => [`${prefix}_${name}`, label(`${prefix}_${name}`)]);
+/** The statuses that a condition can name. */
+export const STATUSES = LISTS["tickets.TicketStatus"].filter((status) => status !== "TICKET_STATUS_MERGED");
+
+/** @param {readonly string[]} values @returns {Option[]} */
+export function enumOptions(values) {
+  return values.map((value) => [value, label(value)]);
 }
 
 /** The statuses that a change can set without a time. */
-export const statusOptions = () => enumOptions("TICKET_STATUS", ["OPEN", "PENDING", "RESOLVED"]);
-export const channelOptions = () => enumOptions("TICKET_CHANNEL", ["CHAT", "EMAIL", "MESSENGER", "PHONE"]);
-export const priorityOptions = () => enumOptions("TICKET_PRIORITY", ["LOW", "NORMAL", "HIGH", "URGENT"]);
+export const statusOptions = () =>
+  enumOptions(["TICKET_STATUS_OPEN", "TICKET_STATUS_PENDING", "TICKET_STATUS_RESOLVED"]);
+export const channelOptions = () => enumOptions(LISTS["tickets.TicketChannel"]);
+export const priorityOptions = () => enumOptions(LISTS["tickets.TicketPriority"]);
 /** @param {"departments" | "types"} list @returns {Option[]} */
 export const optionsIn = (list) => catalog.value?.settings?.[list].map(({ key, name }) => [key, name]) ?? [];
 /** @returns {Option[]} */
@@ -73,13 +78,9 @@ export function changeFields(blank, stored = {}) {
 export function conditionFields(path, stored = {}) {
   /** @param {string} name @param {string} title @param {Option[]} options */
   const checks = (name, title, options) => field(`${path}.${name}`, title, { kind: "checks", options });
-  const sources = enumOptions("TICKET_SOURCE", ["CONVERSATION", "MANUAL", "RULE", "BOT", "OFFLINE_MESSAGE", "SURVEY"]);
+  const sources = enumOptions(LISTS["tickets.TicketSource"]);
   return {
-    statuses: checks(
-      "statuses",
-      t("status"),
-      enumOptions("TICKET_STATUS", ["NEW", "OPEN", "PENDING", "SNOOZED", "RESOLVED"]),
-    ),
+    statuses: checks("statuses", t("status"), enumOptions(STATUSES)),
     priorities: checks("priorities", t("priority"), priorityOptions()),
     types: checks("types", t("type"), optionsIn("types")),
     departments: checks("departments", t("department"), optionsIn("departments")),
@@ -103,7 +104,7 @@ export function customFields(path) {
           ? { type: "date" }
           : kind === "FIELD_KIND_NUMBER"
             ? { type: "number", step: "any" }
-            : { maxlength: 512 },
+            : { maxlength: LIMITS["tickets.TicketChanges.fields.bytes"] },
     }),
   );
 }

@@ -16,6 +16,7 @@ import { dateTime } from "../../lib/format.js";
 import { isSendKey, useAction } from "../../lib/hooks.js";
 import { queueName } from "../../lib/names.js";
 import { html, useId, useRef, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { settings } from "../catalog.js";
 import { actorName, changeText } from "../timeline/history.js";
 import { setStatus } from "./actions.js";
@@ -59,7 +60,12 @@ function Tags({ ticket }) {
 /** @param {{item: import("./page.js").Item, ticket: tickets.Ticket}} props */
 export function CommonValues({ item, ticket }) {
   const { status, priority, queue, snoozedUntilWallMs } = ticket;
-  const statuses = enumOptions("TICKET_STATUS", ["OPEN", "PENDING", "SNOOZED", "RESOLVED"]).map(([value, name]) => ({
+  const statuses = enumOptions([
+    "TICKET_STATUS_OPEN",
+    "TICKET_STATUS_PENDING",
+    "TICKET_STATUS_SNOOZED",
+    "TICKET_STATUS_RESOLVED",
+  ]).map(([value, name]) => ({
     label: name,
     checked: value === status,
     onSelect: () =>
@@ -96,10 +102,15 @@ export function CommonValues({ item, ticket }) {
 /** @param {tickets.Ticket} ticket */
 function formFields({ problem }) {
   return [
-    field("subject", t("subject"), { attributes: { ...REQUIRED, maxlength: 256, dir: "auto" } }),
+    field("subject", t("subject"), {
+      attributes: { ...REQUIRED, maxlength: LIMITS["tickets.TicketChanges.subject.bytes"], dir: "auto" },
+    }),
     field("type", t("type"), { options: optionsIn("types") }),
     field("department", t("department"), { options: optionsIn("departments") }),
-    field("customerLevel", t("customerLevel"), { when: () => !problem, attributes: { maxlength: 128 } }),
+    field("customerLevel", t("customerLevel"), {
+      when: () => !problem,
+      attributes: { maxlength: LIMITS["requests.SHORT_BYTES_MAX"] },
+    }),
     ...customFields(["fields"]),
   ];
 }

@@ -8,6 +8,7 @@ import { connection, newId } from "../../lib/connection.js";
 import { DAY_MS } from "../../lib/dates.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { cellGroups, intervalOptions, loadPlaces, placeFields, toDestinations } from "./destinations.js";
 import { t } from "./messages.js";
 import { PATH } from "./state.js";
@@ -55,11 +56,14 @@ function fieldGroups(stored) {
         field("intervalMs", t("interval"), {
           options: intervalOptions(Number(stored.settings.intervalMs), INTERVALS_MS),
         }),
-        field("keepLast", t("keepLast"), { kind: "number", attributes: { required: true, min: 1, max: 200 } }),
+        field("keepLast", t("keepLast"), {
+          kind: "number",
+          attributes: { required: true, min: 1, max: LIMITS["backup.BackupSettings.keep_last.max"] },
+        }),
         field("keepDaily", t("keepDaily"), {
           kind: "number",
           hint: t("keepDailyHint"),
-          attributes: { min: 0, max: 366 },
+          attributes: { min: 0, max: LIMITS["backup.BackupSettings.keep_daily.max"] },
         }),
       ],
     },

@@ -6,18 +6,12 @@ import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { LANGUAGES } from "../../lib/i18n.js";
 import { html, useLayoutEffect, useRef } from "../../lib/preact.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 
 /** `shown` is the language of the questions. A procedure's fields have a label and a placeholder. @typedef {{shown: string, max: number, isProcedure: boolean}} Options */
 
-const FORMATS = /** @type {const} */ ([
-  "FIELD_FORMAT_TEXT",
-  "FIELD_FORMAT_REFERENCE",
-  "FIELD_FORMAT_EMAIL",
-  "FIELD_FORMAT_PHONE",
-  "FIELD_FORMAT_CHOICE",
-  "FIELD_FORMAT_PATTERN",
-]);
+const FORMATS = LISTS["bots.FieldFormat"];
 
 /** @type {bots.BotField} */
 export const BLANK_FIELD = { name: "", label: "", format: FORMATS[0], pattern: "", choices: [], questions: {} };
@@ -51,14 +45,14 @@ function FieldCard({ value, number, options: { shown, isProcedure }, onChange, o
   const title = `${t("fieldName")} ${number}`;
   const nameKey = isProcedure ? "label" : "name";
   return html`<div class="bot-field fields" role="group" aria-label=${title}>
-    <${Field} label=${common("name")} required=${!isProcedure} maxlength="64" dir="auto" autocomplete="off" value=${value[nameKey]}
+    <${Field} label=${common("name")} required=${!isProcedure} maxlength=${LIMITS["bots.BotField.name.bytes"]} dir="auto" autocomplete="off" value=${value[nameKey]}
       onInput=${edit((text) => ({ [nameKey]: text }))} />
     <${Select} label=${t("format")} value=${FORMATS.find((known) => known === value.format) ?? FORMATS[0]}
       options=${FORMATS.map((format) => [format, t(format)])}
       onChange=${(/** @type {bots.FieldFormat} */ format) => onChange({ ...value, format })} />
     ${
       value.format === "FIELD_FORMAT_PATTERN" &&
-      html`<${Field} label=${t("pattern")} hint=${t("patternHint")} required maxlength="200" dir="ltr" autocomplete="off"
+      html`<${Field} label=${t("pattern")} hint=${t("patternHint")} required maxlength=${LIMITS["bots.BotField.pattern.bytes"]} dir="ltr" autocomplete="off"
         value=${value.pattern} onInput=${edit((pattern) => ({ pattern }))} />`
     }
     ${
@@ -71,7 +65,7 @@ function FieldCard({ value, number, options: { shown, isProcedure }, onChange, o
     ${
       isProcedure &&
       html`<${Field} label=${t("placeholder")} hint=${t("placeholderHint", { placeholder: `{${value.name || "order_number"}}` })}
-        required maxlength="64" pattern="[a-z0-9_]+" dir="ltr" autocomplete="off" value=${value.name} onInput=${edit((name) => ({ name }))} />`
+        required maxlength=${LIMITS["bots.BotField.name.bytes"]} pattern="[a-z0-9_]+" dir="ltr" autocomplete="off" value=${value.name} onInput=${edit((name) => ({ name }))} />`
     }
     <button type="button" class="btn small ghost" aria-label=${common("removeNamed", { name: title })} onClick=${onRemove}>
       ${icon("trash-2")}${common("remove")}

@@ -11,6 +11,7 @@ import { useQuery } from "../../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage } from "../../lib/i18n.js";
 import { accountName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { loadRouting, namesIn } from "../routing/config.js";
 import { TryWidgetLink, loadWidget } from "../widgets.js";
@@ -22,7 +23,7 @@ import { TestPanel } from "./trial.js";
 /** @typedef {Partial<bots.Bot> & {fields: bots.BotField[]}} Form */
 
 const PATH = "/settings/bots";
-const KINDS = /** @type {const} */ (["BOT_KIND_BUILT_IN", "BOT_KIND_LLM", "BOT_KIND_WEBHOOK", "BOT_KIND_GRPC"]);
+const KINDS = LISTS["bots.BotKind"];
 const NUMBERS = /** @type {const} */ (["thresholdPercent", "timeoutMs", "replyTokensMax", "conversationTokensMax"]);
 
 /** @param {bots.Bot} [bot] */
@@ -69,12 +70,18 @@ function botGroups(shown) {
           when: only("BOT_KIND_BUILT_IN"),
         }),
         field("instructions", t("instructions"), { kind: "textarea", hint: t("instructionsHint"), when: isLlm }),
-        field("replyTokensMax", t("replyTokens"), { ...number(300, 1, 2000), when: isLlm }),
+        field("replyTokensMax", t("replyTokens"), {
+          ...number(300, 1, LIMITS["bots.Bot.reply_tokens_max.max"]),
+          when: isLlm,
+        }),
         field("conversationTokensMax", t("conversationTokens"), { ...number(20_000, 2), when: isLlm }),
         field("url", "URL", { hint: t("urlHint"), attributes: { type: "url", required: true }, when: isExternal }),
         field("allowPrivateHost", shared("allowPrivateHost"), { kind: "flag", when: isExternal }),
         field("secretName", t("secret"), { hint: t("secretHint"), attributes: { required: true }, when: isExternal }),
-        field("timeoutMs", t("timeout"), { ...number(4000, 100, 15_000), hint: t("timeoutHint") }),
+        field("timeoutMs", t("timeout"), {
+          ...number(4000, 100, LIMITS["bots.Bot.timeout_ms.max"]),
+          hint: t("timeoutHint"),
+        }),
         field("orderLookup", t("orderLookup"), { kind: "flag", when: (values) => !isExternal(values) }),
         serversField(isLlm),
       ],
@@ -85,7 +92,7 @@ function botGroups(shown) {
       fields: [
         field("answerWhileWaiting", t("answerWhileWaiting"), { kind: "flag" }),
         field("ticketWhenClosed", t("ticketWhenClosed"), { kind: "flag" }),
-        fieldsField({ shown, max: 5, isProcedure: false }),
+        fieldsField({ shown, max: LIMITS["bots.Bot.fields.items"], isProcedure: false }),
       ],
     },
     {

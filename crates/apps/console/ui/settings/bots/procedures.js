@@ -16,6 +16,7 @@ import { useQuery } from "../../lib/hooks.js";
 import { LANGUAGES, language as consoleLanguage } from "../../lib/i18n.js";
 import { accountName, deriveId, optionsFor } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { loadRouting, namesIn } from "../routing/config.js";
 import { cleanField, fieldsField, filledTexts } from "./fields.js";
@@ -28,13 +29,8 @@ import { titleOf } from "./words.js";
 /** @typedef {{settings: Form, revision: Int64}} Stored */
 
 const PATH = "/settings/procedures";
-const METHODS = /** @type {const} */ (["GET", "POST", "PUT", "PATCH", "DELETE"]);
-const STAFF_GROUPS = /** @type {const} */ ([
-  "STAFF_GROUP_AGENTS",
-  "STAFF_GROUP_SUPERVISORS",
-  "STAFF_GROUP_ADMINS",
-  "STAFF_GROUP_NO_ONE",
-]);
+const METHODS = LISTS["bots.HttpMethod"];
+const STAFF_GROUPS = LISTS["bots.StaffGroup"];
 
 /** @param {unknown} values */
 const isGet = (values) => /_(GET|UNSPECIFIED)$/.test(/** @type {Form} */ (values).method);
@@ -125,13 +121,16 @@ function procedureGroups(shown, accounts) {
       fields: [
         ...translated("titles", t("titleIn", { language }), shown, {
           hint: t("titleHint"),
-          attributes: { maxlength: 120 },
+          attributes: { maxlength: LIMITS["bots.Procedure.titles.bytes"] },
         }),
         field("description", t("whenToUse"), { kind: "textarea", hint: t("whenToUseHint"), attributes: { rows: 2 } }),
         field("examples", t("examples"), { kind: "lines", hint: t("examplesHint"), attributes: { rows: 6 } }),
       ],
     },
-    { title: t("whatToAsk"), fields: [fieldsField({ shown, max: 8, isProcedure: true })] },
+    {
+      title: t("whatToAsk"),
+      fields: [fieldsField({ shown, max: LIMITS["bots.Procedure.fields.items"], isProcedure: true })],
+    },
     {
       title: t("yourSystem"),
       text: t("yourSystemText"),
@@ -141,7 +140,9 @@ function procedureGroups(shown, accounts) {
           hint: t("procedureUrlHint"),
           attributes: { required: true, rows: 2, dir: "ltr", spellcheck: false },
         }),
-        field("method", t("method"), { options: METHODS.map((method) => [`HTTP_METHOD_${method}`, method]) }),
+        field("method", t("method"), {
+          options: METHODS.map((method) => [method, method.replace("HTTP_METHOD_", "")]),
+        }),
         keyField(t("procedureKeyHint")),
         field("body", t("body"), {
           kind: "textarea",

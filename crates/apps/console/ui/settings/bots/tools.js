@@ -12,14 +12,15 @@ import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { language, stripBidiControls } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 import { keyField, storeKey } from "./secrets.js";
 
 /** @typedef {(server: bots.McpServer) => void} OnDone */
 
-const SERVERS_MAX = 4;
-const TOOLS_MAX = 16;
+const SERVERS_MAX = LIMITS["bots.Bot.mcp_servers.items"];
+const TOOLS_MAX = LIMITS["bots.McpServer.tools.items"];
 const LABEL_LENGTH_MAX = 40;
 const ACCESS = {
   accessChange: { readOnly: false, allowUnverified: false },

@@ -6,11 +6,12 @@ import { whenLoaded } from "../../components/states.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 
 const MIB = 2 ** 20;
 const [OFFICE, OPEN_DOCUMENT] = ["application/vnd.openxmlformats-officedocument", "application/vnd.oasis.opendocument"];
-/** The types that the cluster can detect, with their common names. */
+/** The common names of the types that the cluster can detect. @type {Record<string, string>} */
 const TYPES = {
   "image/png": "PNG",
   "image/jpeg": "JPEG",
@@ -63,7 +64,12 @@ export function Attachments() {
         field("sizeMib", t("sizeMax"), {
           kind: "number",
           hint: t("sizeMaxHint"),
-          attributes: { required: true, min: 0, max: 25, step: "any" },
+          attributes: {
+            required: true,
+            min: 0,
+            max: LIMITS["attachments.AttachmentSettings.size_bytes_max.max"] / MIB,
+            step: "any",
+          },
         }),
       ],
     },
@@ -74,7 +80,7 @@ export function Attachments() {
         field("isRestricted", t("restrictTypes"), { kind: "flag" }),
         field("allowedTypes", t("allowedTypes"), {
           kind: "checks",
-          options: Object.entries(TYPES),
+          options: LISTS["attachments.MEDIA_TYPES"].toSorted().map((type) => [type, TYPES[type] ?? type]),
           hint: t("allowedTypesHint"),
           when: (values) => Object(values).isRestricted,
         }),

@@ -11,20 +11,21 @@ import { itemPath } from "../../inbox/paths.js";
 import { connection, newId } from "../../lib/connection.js";
 import { DAY_MS } from "../../lib/dates.js";
 import { dateTime, duration } from "../../lib/format.js";
+import { startingWith } from "../../lib/lists.js";
 import { accountName, optionsFor, userName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
+import { LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { namesIn, useRouting } from "../routing/config.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../../components/draft.js").Option} Option */
 
-const KINDS = /** @type {const} */ ([
+const KINDS = startingWith(LISTS["tickets.BlockKind"], [
   "BLOCK_KIND_EMAIL",
   "BLOCK_KIND_DOMAIN",
   "BLOCK_KIND_PHONE",
   "BLOCK_KIND_NETWORK",
-  "BLOCK_KIND_CUSTOMER",
 ]);
 
 /** @param {unknown} values */

@@ -14,6 +14,7 @@ import { number } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, optionsFor } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
@@ -66,7 +67,10 @@ function editEndpoint(stored, at) {
         hint: t("secretHint"),
         attributes: { type: "password", autocomplete: "new-password" },
       }),
-      field("timeoutMs", t("deadlineMs"), { kind: "number", attributes: { required: true, min: 1, max: 5_000 } }),
+      field("timeoutMs", t("deadlineMs"), {
+        kind: "number",
+        attributes: { required: true, min: 1, max: LIMITS["customers.CrmEndpoint.timeout_ms.max"] },
+      }),
       field("accounts", t("servedAccounts"), {
         kind: "checks",
         hint: t("servedHint"),

@@ -4,6 +4,7 @@
 
 import { field, named } from "../../components/draft.js";
 import { accountName, optionsFor } from "../../lib/names.js";
+import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { typeName } from "./accounts.js";
 import { t } from "./messages.js";
@@ -159,7 +160,12 @@ export function channelGroups(stored, adapters, otherAccounts) {
       fields: [
         field("fallbackAccounts", t("fallbackOrder"), {
           kind: "rows",
-          rows: { columns: [fallback], addLabel: t("addFallback"), max: 8, isOrdered: true },
+          rows: {
+            columns: [fallback],
+            addLabel: t("addFallback"),
+            max: LIMITS["channels.ChannelSettings.fallback_accounts.items"],
+            isOrdered: true,
+          },
         }),
       ],
     },
@@ -172,7 +178,11 @@ export function channelGroups(stored, adapters, otherAccounts) {
         field("templates", t("templates"), {
           kind: "rows",
           hint: t("templatesHint", { example: "{{1}}" }),
-          rows: { columns: template, addLabel: t("addTemplate"), max: 32 },
+          rows: {
+            columns: template,
+            addLabel: t("addTemplate"),
+            max: LIMITS["channels.ChannelSettings.templates.items"],
+          },
         }),
         ...reopeningFields(stored),
       ],

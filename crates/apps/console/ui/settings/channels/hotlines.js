@@ -13,6 +13,7 @@ import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, optionsFor, queueName, siteName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { namesIn, useRouting } from "../routing/config.js";
 import { t as routing } from "../routing/messages.js";
@@ -139,7 +140,12 @@ function hotlineGroups(config) {
       share: 6,
       attributes: { required: true, placeholder: "sip:support@10.1.0.5:5060" },
     },
-    { key: "weight", label: t("weight"), share: 2, attributes: { required: true, type: "number", min: 1, max: 1_000 } },
+    {
+      key: "weight",
+      label: t("weight"),
+      share: 2,
+      attributes: { required: true, type: "number", min: 1, max: LIMITS["hotline.HotlineTarget.weight.max"] },
+    },
     {
       key: "queue",
       label: t("hoursOf"),
@@ -169,7 +175,12 @@ function hotlineGroups(config) {
         field("targets", t("pbxs"), {
           kind: "rows",
           hint: t("pbxHint"),
-          rows: { columns, addLabel: t("addPbx"), max: 16, blank: { weight: "1" } },
+          rows: {
+            columns,
+            addLabel: t("addPbx"),
+            max: LIMITS["hotline.HotlineSettings.targets.items"],
+            blank: { weight: "1" },
+          },
         }),
       ],
     },

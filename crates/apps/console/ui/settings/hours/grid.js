@@ -5,6 +5,7 @@ import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { language } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { t } from "./messages.js";
 import { DAY_MINUTES, MIDNIGHT, minutesOf, timesOf } from "./model.js";
 
@@ -14,7 +15,7 @@ import { DAY_MINUTES, MIDNIGHT, minutesOf, timesOf } from "./model.js";
 
 export const OFFICE_DAY = { from: "09:00", until: "17:00" };
 /** The server's limit on the periods of one day. */
-const PERIODS_MAX = 8;
+const PERIODS_MAX = LIMITS["hours.PERIODS_MAX"];
 
 /** @param {number} index 0 is Monday. @param {"long" | "short"} [weekday] */
 export function dayName(index, weekday = "long") {

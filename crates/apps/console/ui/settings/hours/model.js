@@ -3,6 +3,7 @@
 // Only the server reads typed rules. This module starts from the one spelling that `ParseHours` returns.
 
 import { DAY_MS, addDays } from "../../lib/dates.js";
+import { LIMITS } from "../../lib/server.js";
 
 /** Times such as `09:00`. A period ends on the next day unless `until` is later than `from`. @typedef {{from: string, until: string}} Period */
 /** Dates from `first` to `last`, or only `first`, that are closed or have their own periods. @typedef {{first: string, last: string, periods: Period[], name?: string, isYearly?: boolean}} Holiday */
@@ -12,9 +13,9 @@ export const DAYS = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 export const MIDNIGHT = "00:00";
 export const DAY_MINUTES = 24 * 60;
 /** The server's limits on the days of one range and of all holidays. */
-const RANGE_DAYS_MAX = 93;
-const DATES_MAX = 732;
-const RULES_MAX = 128;
+const RANGE_DAYS_MAX = LIMITS["hours.RANGE_DAYS_MAX"] + 1;
+const DATES_MAX = LIMITS["hours.DATES_MAX"];
+const RULES_MAX = LIMITS["hours.RULES_MAX"];
 /** Keeps a rule within the server's 512 bytes. */
 const RANGES_PER_RULE = 16;
 

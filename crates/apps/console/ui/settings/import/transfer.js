@@ -4,8 +4,9 @@ import { saveFile } from "../../lib/attachments.js";
 import { toApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { signal } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 
-const PART_BYTES = 512 * 1024;
+const PART_BYTES = LIMITS["migration.PART_BYTES_MAX"];
 /** A part can have hundreds of threads. */
 export const SLOW_CALL = { timeoutMs: 60_000, patienceMs: 180_000 };
 

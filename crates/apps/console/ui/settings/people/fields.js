@@ -3,12 +3,13 @@
 import { t as app } from "../../app/messages.js";
 import { field, valueAt } from "../../components/draft.js";
 import { agentName, fieldName, optionsFor } from "../../lib/names.js";
+import { LISTS } from "../../lib/server.js";
 import { namesIn } from "../routing/config.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../../components/draft.js").Option} Option */
 
-export const ROLES = /** @type {const} */ (["ROLE_AGENT", "ROLE_SUPERVISOR", "ROLE_ADMIN"]);
+export const ROLES = LISTS["auth.STAFF_ROLES"];
 
 /** @param {unknown} config @param {"site" | "queue" | "agent"} section @returns {Option[]} */
 export const optionsOf = (config, section) => optionsFor(namesIn(config, section), (id) => fieldName(section, id));

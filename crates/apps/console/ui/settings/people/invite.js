@@ -9,6 +9,7 @@ import { connection, newId } from "../../lib/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { language } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { namesIn } from "../routing/config.js";
 import { mailboxesAmong, parsePeople } from "./addresses.js";
 import { agentField, answers, workFields } from "./fields.js";
@@ -17,7 +18,7 @@ import { t } from "./messages.js";
 /** @typedef {{emails: string, role: api.Role, answers: boolean, served: string[], site: string, agent: string}} Values */
 
 /** The most people in one request. */
-const BATCH_SIZE = 50;
+const BATCH_SIZE = LIMITS["auth.InviteUsersRequest.people.items"];
 
 /** The support mailboxes that the user has been warned about, and can now invite. @type {Set<string>} */
 const warned = new Set();

@@ -13,6 +13,7 @@ import { toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
 import { deriveId, optionsFor, saveName, teamName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { entryName, namesIn, useRouting } from "./config.js";
 import { durationText } from "./duration.js";
@@ -107,7 +108,7 @@ function EntryForm({ schema, path, name, initial }) {
   // A new entry's ID is not a key inside the entry, so its field is not among those that produce changes.
   const id = field("#id", t(schema.id?.[0] ?? "name"), {
     hint: schema.id && t(schema.id[1]),
-    attributes: { required: true, maxlength: 128, pattern: ".*\\S.*" },
+    attributes: { required: true, maxlength: LIMITS["requests.SHORT_BYTES_MAX"], pattern: ".*\\S.*" },
   });
   const { kind } = schema;
   const title = nameField(NAME, { read: () => name && entryName(schema.section, name) });

@@ -1,7 +1,9 @@
 // What the lists and forms show of each section of the routing configuration. The text editor covers all other keys.
 
 import { field, named, valueAt } from "../../components/draft.js";
+import { startingWith } from "../../lib/lists.js";
 import { optionsFor, skillName } from "../../lib/names.js";
+import { LISTS } from "../../lib/server.js";
 import { entryName, namesIn } from "./config.js";
 import { duration } from "./duration.js";
 import { t } from "./messages.js";
@@ -21,24 +23,11 @@ import { t } from "./messages.js";
  * @property {(config: unknown, entry: unknown) => import("../../components/page.js").FieldGroup[]} groups
  */
 
-const STRATEGIES = /** @type {const} */ ([
-  "longest-idle",
-  "least-load",
-  "round-robin",
-  "best-skill",
-  "tier-order",
-  "weighted",
-]);
-const WRAP_UPS = /** @type {const} */ ([
-  "optional",
-  "mandatory",
-  "time-boxed",
-  "time-boxed-without-exit",
-  "on-request",
-]);
-const DISTRIBUTIONS = /** @type {const} */ (["both", "push", "pick"]);
-export const PRIORITIES = /** @type {const} */ (["normal", "emergency", "background"]);
-const POOLS = /** @type {const} */ (["frontline", "reserve", "back-office", "outsourcer"]);
+const STRATEGIES = LISTS["routing.STRATEGY"];
+const WRAP_UPS = LISTS["routing.WRAP_UP"];
+const DISTRIBUTIONS = startingWith(LISTS["routing.DISTRIBUTION"], ["both"]);
+export const PRIORITIES = startingWith(LISTS["routing.PRIORITY"], ["normal"]);
+const POOLS = LISTS["routing.POOL"];
 /** The configuration's fixed values, which have translations. @type {readonly string[]} */
 export const KEYWORDS = [...STRATEGIES, ...WRAP_UPS, ...PRIORITIES, ...POOLS];
 

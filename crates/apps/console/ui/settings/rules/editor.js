@@ -12,7 +12,9 @@ import { ApiError } from "../../lib/connect.js";
 import { connection } from "../../lib/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useAction } from "../../lib/hooks.js";
+import { startingWith } from "../../lib/lists.js";
 import { html, useState } from "../../lib/preact.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 import { toActions, toRows } from "./model.js";
 import { Actions, Conditions, fitsTrigger, needsValues } from "./rows.js";
@@ -23,11 +25,13 @@ import { UNITS, enumText, fieldName, isTimed, unitOf } from "./words.js";
 /** @typedef {ReturnType<typeof toForm>} Form */
 /** @typedef {{currentTarget: HTMLInputElement}} InputEvent */
 
-const TRIGGERS = [
-  ...["CREATED", "CUSTOMER_WROTE", "CUSTOMER_REPLIED", "STAFF_REPLIED", "MATCHED", "CUSTOMER_SILENT", "STAFF_SILENT"],
-  ...["UNRESOLVED", "SLA_BREACHED", "CALLBACK_REQUESTED", "DISPOSITION_SET", "ABANDONED"],
-].map((name) => `RULE_TRIGGER_${name}`);
-const MINUTES_MAX = 525_600;
+const TRIGGERS = startingWith(LISTS["tickets.RuleTrigger"], [
+  "RULE_TRIGGER_CREATED",
+  "RULE_TRIGGER_CUSTOMER_WROTE",
+  "RULE_TRIGGER_CUSTOMER_REPLIED",
+  "RULE_TRIGGER_STAFF_REPLIED",
+]);
+const MINUTES_MAX = LIMITS["tickets.Rule.minutes.max"];
 
 /** @param {Entry} entry */
 function toForm(entry) {
@@ -132,7 +136,7 @@ export function Editor({ title, entry, save, onClose }) {
   }
   const actions = html`<${Actions} rows=${form.rows} isMacro=${!trigger} onChange=${(rows) => change({ rows })} />`;
   return html`<${Dialog} wide title=${title} onSubmit=${submit} onClose=${onClose}>
-    <${Field} label=${t("name")} maxlength="128" ...${REQUIRED} value=${form.name}
+    <${Field} label=${t("name")} maxlength=${LIMITS["requests.SHORT_BYTES_MAX"]} ...${REQUIRED} value=${form.name}
       onInput=${(/** @type {InputEvent} */ event) => change({ name: event.currentTarget.value })} />
     ${trigger ? html`<${Trigger} form=${form} change=${change} />` : actions}
     <${Conditions} title=${t(trigger ? "ifAll" : "offeredIf")} addLabel=${t("addCondition")} trigger=${trigger} conditions=${form.all}

@@ -7,7 +7,9 @@ import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { catalog } from "../../inbox/ticket/data.js";
 import { REQUIRED } from "../../inbox/ticket/fields.js";
+import { variableList } from "../../lib/lists.js";
 import { html } from "../../lib/preact.js";
+import { LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 import { FIELD_PREFIX, THE_CALLER, splitValues } from "./model.js";
 import { actionName, actionOptions, conditionOptions, customField, enumText, fieldName, isTimed } from "./words.js";
@@ -16,21 +18,7 @@ import { actionName, actionOptions, conditionOptions, customField, enumText, fie
 /** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
 /** @typedef {import("./model.js").ActionRows} ActionRows */
 
-const FIELDS = [
-  ...[
-    "TEXT",
-    "SUBJECT",
-    "SENDER",
-    "CHANNEL",
-    "ACCOUNT",
-    "HOURS",
-    "TAGS",
-    "CUSTOMER_LEVEL",
-    "CUSTOMER_TAGS",
-    "LANGUAGE",
-  ],
-  ...["STATUS", "PRIORITY", "TYPE", "QUEUE", "DEPARTMENT", "ASSIGNEE", "SOURCE", "DISPOSITION"],
-];
+const FIELDS = LISTS["tickets.ConditionField"].filter((field) => field !== "CONDITION_FIELD_CUSTOM");
 const ACTIONS = [
   ...[
     "reply",
@@ -49,7 +37,7 @@ const ACTIONS = [
 ];
 /** A ticket can get only one of these. */
 const STATUS_ACTIONS = ["status", "snooze", "keepOpen"];
-const VARIABLES = "{{customer.name}}, {{agent.name}}, {{ticket.id}}";
+const VARIABLES = variableList(LISTS["tickets.RULE_VARIABLES"]);
 
 /** Returns true if a trigger has what a condition examines. A macro has no trigger. @param {Condition} condition @param {string | undefined} trigger */
 export function fitsTrigger({ field: examined }, trigger = "") {
@@ -76,7 +64,7 @@ function comparisonsOf(condition) {
 function blankConditions(trigger) {
   const hours = catalog.value?.hours ?? [];
   const blanks = /** @type {Condition[]} */ ([
-    ...FIELDS.map((name) => ({ field: `CONDITION_FIELD_${name}` })),
+    ...FIELDS.map((field) => ({ field })),
     ...(catalog.value?.settings?.fields ?? []).map(({ key }) => ({ field: "CONDITION_FIELD_CUSTOM", key })),
     ...hours.map((key) => ({ field: "CONDITION_FIELD_HOURS", key })),
   ]);

@@ -3,11 +3,20 @@
 import { named } from "../../components/draft.js";
 import { choiceLabel, settings as deskSettings } from "../../inbox/catalog.js";
 import { catalog } from "../../inbox/ticket/data.js";
-import { enumOptions, optionsIn, priorityOptions, staffOptions, statusOptions } from "../../inbox/ticket/fields.js";
+import {
+  STATUSES,
+  enumOptions,
+  optionsIn,
+  priorityOptions,
+  staffOptions,
+  statusOptions,
+} from "../../inbox/ticket/fields.js";
 import { nameIn } from "../../inbox/ticket/labels.js";
 import { number } from "../../lib/format.js";
+import { startingWith } from "../../lib/lists.js";
 import { accountName, hoursName, optionsFor } from "../../lib/names.js";
 import { signal } from "../../lib/preact.js";
+import { LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 import { FIELD_PREFIX, NO_ASSIGNEE, THE_ASSIGNEE, THE_CALLER, toRows } from "./model.js";
 
@@ -37,9 +46,9 @@ function timeText(minutes) {
   return number(minutes / UNITS[unit], { style: "unit", unit, unitDisplay: "long" });
 }
 
-/** A condition names an enum value in lowercase, without its prefix. @param {string} prefix @param {string[]} names @returns {Option[]} */
-function lowercaseOptions(prefix, names) {
-  return enumOptions(prefix, names).map(([value, text]) => [value.slice(prefix.length + 1).toLowerCase(), text]);
+/** A condition names an enum value in lowercase, without its prefix. @param {string} prefix @param {readonly string[]} values @returns {Option[]} */
+function lowercaseOptions(prefix, values) {
+  return enumOptions(values).map(([value, text]) => [value.slice(prefix.length + 1).toLowerCase(), text]);
 }
 
 /** @param {string | undefined} key */
@@ -55,13 +64,13 @@ function customOptions(key) {
 export function conditionOptions({ field, key }) {
   switch (field) {
     case "CONDITION_FIELD_CHANNEL":
-      return lowercaseOptions("TICKET_CHANNEL", ["EMAIL", "CHAT", "MESSENGER", "PHONE"]);
+      return lowercaseOptions("TICKET_CHANNEL", startingWith(LISTS["tickets.TicketChannel"], ["TICKET_CHANNEL_EMAIL"]));
     case "CONDITION_FIELD_STATUS":
-      return lowercaseOptions("TICKET_STATUS", ["NEW", "OPEN", "PENDING", "SNOOZED", "RESOLVED"]);
+      return lowercaseOptions("TICKET_STATUS", STATUSES);
     case "CONDITION_FIELD_PRIORITY":
-      return lowercaseOptions("TICKET_PRIORITY", ["LOW", "NORMAL", "HIGH", "URGENT"]);
+      return lowercaseOptions("TICKET_PRIORITY", LISTS["tickets.TicketPriority"]);
     case "CONDITION_FIELD_SOURCE":
-      return lowercaseOptions("TICKET_SOURCE", ["CONVERSATION", "MANUAL", "RULE", "BOT", "OFFLINE_MESSAGE", "SURVEY"]);
+      return lowercaseOptions("TICKET_SOURCE", LISTS["tickets.TicketSource"]);
     case "CONDITION_FIELD_ACCOUNT":
       return optionsFor(catalog.value?.accounts ?? [], accountName);
     case "CONDITION_FIELD_QUEUE":

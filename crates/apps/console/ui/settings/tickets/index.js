@@ -15,11 +15,12 @@ import { html } from "../../lib/preact.js";
 import { catalog, refreshCatalog, write } from "../../inbox/ticket/data.js";
 import { staffOptions } from "../../inbox/ticket/fields.js";
 import { minorUnits } from "../../inbox/ticket/labels.js";
+import { LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
-import { LISTS } from "./lists.js";
+import { TICKET_LISTS } from "./lists.js";
 import { t } from "./messages.js";
 
-/** @typedef {keyof typeof LISTS} ListName */
+/** @typedef {keyof typeof TICKET_LISTS} ListName */
 /** @typedef {{name?: string, key?: string}} Entry */
 
 /** @param {Input<tickets.TicketSettings>} settings @param {Int64} revision */
@@ -52,7 +53,7 @@ function edit(name, entry) {
     blank,
     fields,
     tidy = (values) => values,
-  } = /** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]);
+  } = /** @type {import("./lists.js").ListSpec<Entry>} */ (TICKET_LISTS[name]);
   const initial = entry ?? blank;
   showForm({
     title: entry?.name ?? t(`${name}Add`),
@@ -100,7 +101,7 @@ function Entries({ name }) {
       actions: (entry) => actions(name, entry, entry === rows[0]),
       columns: [
         [shared("name"), (entry) => entry.name ?? ""],
-        .../** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]).columns(),
+        .../** @type {import("./lists.js").ListSpec<Entry>} */ (TICKET_LISTS[name]).columns(),
       ],
       empty: { icon: "ticket", title: shared("nothingYet") },
     })}
@@ -169,7 +170,7 @@ function Limits() {
   <//>`;
 }
 
-const VISIBILITIES = /** @type {const} */ (["AGENT_VISIBILITY_QUEUES", "AGENT_VISIBILITY_ALL", "AGENT_VISIBILITY_OWN"]);
+const VISIBILITIES = LISTS["tickets.AgentVisibility"];
 
 async function loadVisibility() {
   const { settings, revision } = await refreshCatalog();

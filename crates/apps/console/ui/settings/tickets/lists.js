@@ -6,6 +6,7 @@ import { REQUIRED, conditionFields, staffOptions } from "../../inbox/ticket/fiel
 import { label, nameIn } from "../../inbox/ticket/labels.js";
 import { t as tickets } from "../../inbox/ticket/messages.js";
 import { accountName, hoursName, optionsFor, queueName, userName } from "../../lib/names.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
@@ -20,13 +21,8 @@ import { t } from "./messages.js";
  * @property {(values: Entry) => Entry} [tidy] Removes the values of the fields that the form hides.
  */
 
-const MINUTES_MAX = 525_600;
-const FIELD_KINDS = /** @type {const} */ ([
-  "FIELD_KIND_TEXT",
-  "FIELD_KIND_NUMBER",
-  "FIELD_KIND_DATE",
-  "FIELD_KIND_CHOICE",
-]);
+const MINUTES_MAX = LIMITS["tickets.SlaPolicy.resolution_minutes.max"];
+const FIELD_KINDS = LISTS["tickets.FieldKind"];
 
 /** @param {readonly Key[]} keys @returns {import("../../components/draft.js").Option[]} */
 const optionsOf = (keys) => keys.map((key) => [key, t(key)]);
@@ -42,7 +38,8 @@ const target = (minutes) =>
       ? t("hoursCount", { count: minutes / 60 })
       : t("minutesCount", { count: minutes });
 
-const nameField = () => field("name", shared("name"), { attributes: { ...REQUIRED, maxlength: 128 } });
+const nameField = () =>
+  field("name", shared("name"), { attributes: { ...REQUIRED, maxlength: LIMITS["requests.SHORT_BYTES_MAX"] } });
 /** @param {string} path @param {string} title @param {string} [hint] */
 const staffField = (path, title, hint) => field(path, title, { kind: "checks", options: staffOptions(), hint });
 /** @param {Key} name @param {number} max @param {Key} hint */
@@ -151,4 +148,4 @@ const slaPolicies = {
   ],
 };
 
-export const LISTS = { departments, types, fields, slaPolicies };
+export const TICKET_LISTS = { departments, types, fields, slaPolicies };

@@ -10,6 +10,7 @@ import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { accountName, hoursName, optionsFor, queueName } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { accountsOf } from "../channels/accounts.js";
 import { t as shared } from "../messages.js";
 import { loadRouting, namesIn } from "../routing/config.js";
@@ -85,7 +86,7 @@ function waitingGroup(context) {
       field("waiting.waitMinutesMax", t("waitMinutes"), {
         kind: "number",
         hint: t("waitMinutesHint"),
-        attributes: { min: 0, max: 240 },
+        attributes: { min: 0, max: LIMITS["voice.Waiting.wait_minutes_max.max"] },
       }),
     ],
   };

@@ -9,6 +9,7 @@ import { ApiError } from "../../lib/connect.js";
 import { connection } from "../../lib/connection.js";
 import { useAction, useChange } from "../../lib/hooks.js";
 import { html, useEffect, useId, useRef, useState } from "../../lib/preact.js";
+import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 import { NO_PROMPT } from "./model.js";
@@ -21,7 +22,7 @@ import { SAMPLE_RATE, encodeWav } from "./wav.js";
  */
 
 /** The API's limit, which is 62 seconds. */
-const WAV_BYTES_MAX = 1_000_000;
+const WAV_BYTES_MAX = LIMITS["voice.UPLOAD_BYTES_MAX"];
 /** A minute of uncompressed studio audio fits. Decoding a larger file could exhaust the tab's memory. */
 const FILE_BYTES_MAX = 40_000_000;
 const SLOW_CALL = { timeoutMs: 30_000, patienceMs: 5_000 };

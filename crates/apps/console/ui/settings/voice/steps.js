@@ -5,6 +5,7 @@ import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { newId } from "../../lib/connection.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { t as routing } from "../routing/messages.js";
 import { t } from "./messages.js";
@@ -26,8 +27,8 @@ import { PromptControl } from "./prompt.js";
  */
 /** @template T @typedef {{label: string, path: string, context: LineContext, value: T, onChange: (value: T) => void}} PartProps */
 
-const MENUS_MAX = 20;
-const STEP_KINDS = /** @type {const} */ (["KIND_QUEUE", "KIND_MENU", "KIND_VOICEMAIL", "KIND_FORWARD", "KIND_HANG_UP"]);
+const MENUS_MAX = LIMITS["voice.Line.menus.items"];
+const STEP_KINDS = LISTS["voice.Step.Kind"];
 
 /**
  * A text field, or with `options` a select.

@@ -4,19 +4,15 @@ import { Checkbox, Field, Select } from "../../components/field.js";
 import { icon } from "../../components/icon.js";
 import { stripBidiControls } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
+import { LIMITS, LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 
 /** @typedef {Input<widget.PreChatField>} Question */
 /** @typedef {{currentTarget: HTMLInputElement}} ControlEvent */
 
 /** The limit of the API. */
-const QUESTIONS_MAX = 10;
-const KINDS = /** @type {const} */ ([
-  "PRE_CHAT_FIELD_KIND_TEXT",
-  "PRE_CHAT_FIELD_KIND_NUMBER",
-  "PRE_CHAT_FIELD_KIND_CHOICE",
-  "PRE_CHAT_FIELD_KIND_CHECKBOX",
-]);
+const QUESTIONS_MAX = LIMITS["widget.WidgetAppearance.fields.items"];
+const KINDS = LISTS["widget.PreChatFieldKind"];
 
 /** @param {{question: Question, number: number, isRepeated: boolean, onChange: (question: Question) => void, onRemove: () => void}} props */
 function QuestionEditor({ question, number, isRepeated, onChange, onRemove }) {

@@ -16,20 +16,22 @@ use crate::v1::{
 
 /// The kind of the records in which the `webhooks` service keeps its endpoints.
 const WEBHOOK_KIND: &str = "webhook";
+/// The variables in the texts of rules and macros.
+pub const RULE_VARIABLES: [&str; 3] = ["customer.name", "agent.name", "ticket.id"];
 
 /// Replaces the variables in a text. One without a value also takes the space before it, so that
 /// `Hello {{customer.name}},` still reads well.
 pub(super) fn fill(text: &str, ticket: &Ticket, agent_name: &str) -> String {
+    let values: [&str; RULE_VARIABLES.len()] =
+        [&ticket.customer_name, agent_name, &ticket.ticket_id];
     let mut filled = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("{{")
         && let Some((name, after)) = after.split_once("}}")
     {
-        let value = match name.trim() {
-            "customer.name" => ticket.customer_name.clone(),
-            "agent.name" => agent_name.to_owned(),
-            "ticket.id" => ticket.ticket_id.clone(),
-            _ => ["{{", name, "}}"].concat(),
+        let value = match RULE_VARIABLES.iter().position(|known| *known == name.trim()) {
+            Some(index) => values[index].to_owned(),
+            None => ["{{", name, "}}"].concat(),
         };
         filled.push_str(if value.is_empty() { before.trim_end_matches(' ') } else { before });
         filled.push_str(&value);
