@@ -51,7 +51,7 @@ fn lists(pool: &DescriptorPool) -> Table {
         ("routing.PRIORITY", names(keywords::PRIORITY)),
         ("routing.STRATEGY", names(keywords::STRATEGY)),
         ("routing.WRAP_UP", names(keywords::WRAP_UP)),
-        ("tickets.RULE_VARIABLES", tickets::RULE_VARIABLES.to_vec()),
+        ("tickets.RULE_VARIABLES", ticket_model::RULE_VARIABLES.to_vec()),
         ("webhooks.EVENT_TYPES", webhooks::EVENT_TYPES.to_vec()),
     ];
     let mut lists =

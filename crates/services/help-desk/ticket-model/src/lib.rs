@@ -6,9 +6,11 @@ mod entry;
 mod rules;
 mod settings;
 mod ticket;
+mod variables;
 
 pub use settings::TIER_MAX;
 pub use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
+pub use variables::{RULE_VARIABLES, fill_variables};
 
 service_kit::include_messages!("antiphon.tickets");
 

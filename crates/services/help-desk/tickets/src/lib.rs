@@ -132,7 +132,6 @@ use crate::model::Policy;
 use crate::settings::SETTINGS_ID;
 use crate::stored::{SettingsRecord, TicketRecord};
 
-pub use rules::actions::RULE_VARIABLES;
 pub use ticket_model::v1;
 
 // The nesting matches the package, because stored messages refer to public ones.

@@ -17,6 +17,7 @@ mod jobs;
 
 use opening_hours::BusinessTime;
 use service_kit::{Company, DAY_MS, MINUTE_MS, Purpose, queue_hours};
+use ticket_model::fill_variables;
 
 use self::conditions::{Facts, Occasion};
 use crate::edit::{Actor, Edit, differences};
@@ -324,7 +325,7 @@ impl Edit<'_> {
         self.add_note(&actions, &agent_name);
         if reply == Reply::Sent {
             runs.has_replied = true;
-            self.reply_automatically(actions::fill(&actions.reply, &self.ticket, &agent_name));
+            self.reply_automatically(fill_variables(&actions.reply, &self.ticket, &agent_name));
             if was_unanswered && !self.ticket.is_workable() {
                 self.rule_state.reply_sequence = self.record.last_sequence;
             }

@@ -4,6 +4,7 @@ use proto_api::v1::Refusal;
 use records::Key;
 use service_kit::require;
 use text::is_blank;
+use ticket_model::fill_variables;
 
 use crate::check;
 use crate::edit::Edit;
@@ -16,30 +17,6 @@ use crate::v1::{
 
 /// The kind of the records in which the `webhooks` service keeps its endpoints.
 const WEBHOOK_KIND: &str = "webhook";
-/// The variables in the texts of rules and macros.
-pub const RULE_VARIABLES: [&str; 3] = ["customer.name", "agent.name", "ticket.id"];
-
-/// Replaces the variables in a text. One without a value also takes the space before it, so that
-/// `Hello {{customer.name}},` still reads well.
-pub(super) fn fill(text: &str, ticket: &Ticket, agent_name: &str) -> String {
-    let values: [&str; RULE_VARIABLES.len()] =
-        [&ticket.customer_name, agent_name, &ticket.ticket_id];
-    let mut filled = String::new();
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once("{{")
-        && let Some((name, after)) = after.split_once("}}")
-    {
-        let value = match RULE_VARIABLES.iter().position(|known| *known == name.trim()) {
-            Some(index) => values[index].to_owned(),
-            None => ["{{", name, "}}"].concat(),
-        };
-        filled.push_str(if value.is_empty() { before.trim_end_matches(' ') } else { before });
-        filled.push_str(&value);
-        rest = after;
-    }
-    filled.push_str(rest);
-    filled
-}
 
 impl Policy {
     fn has_webhook(&self, id: &str) -> bool {
@@ -118,7 +95,7 @@ impl Edit<'_> {
 
     pub(super) fn add_note(&mut self, actions: &RuleActions, agent_name: &str) {
         if !is_blank(&actions.note) {
-            let text = fill(&actions.note, &self.ticket, agent_name);
+            let text = fill_variables(&actions.note, &self.ticket, agent_name);
             self.describe(&Comment { text, ..Comment::default() });
         }
     }
@@ -135,7 +112,7 @@ impl Edit<'_> {
 }
 
 pub(super) fn check_variables(field: &str, text: &str) -> Result<(), Refusal> {
-    let filled = fill(text, &Ticket::default(), "");
+    let filled = fill_variables(text, &Ticket::default(), "");
     let unknown = filled.find("{{").and_then(|at| filled[at..].split_inclusive("}}").next());
     let name = service_kit::truncate(unknown.unwrap_or_default(), 64);
     let known = "{{customer.name}}, {{agent.name}} and {{ticket.id}}";

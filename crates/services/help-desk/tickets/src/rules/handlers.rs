@@ -10,6 +10,7 @@ use requests::errors::{field_invalid, not_found, reason_text};
 use requests::validate;
 use service_kit::{CONTROL_GROUP, Scan, Stored, principal, require};
 use text::is_blank;
+use ticket_model::fill_variables;
 
 use super::conditions::{self, Facts, Occasion};
 use super::{LIST_ID, actions};
@@ -288,7 +289,7 @@ async fn apply_to(
     let wanted = applied.actions.clone().unwrap_or_default();
     let user = user_of(caller);
     let agent_name = service.staff.get(&user)?.map(|user| user.display_name).unwrap_or_default();
-    let text = actions::fill(request.reply.as_ref().unwrap_or(&wanted.reply), ticket, &agent_name);
+    let text = fill_variables(request.reply.as_ref().unwrap_or(&wanted.reply), ticket, &agent_name);
     let has_reply = !is_blank(&text);
     let mut changes = wanted.changes_at(service.context.now_ms());
     if wanted.assign_to_caller {
