@@ -89,6 +89,28 @@ test("every English text is used", () => {
   assert.deepEqual(unused, []);
 });
 
+test("every value of a generated enum has an English label", () => {
+  const keys = new Set([...textsOf("en").keys()].map((key) => key.split(".").at(-1)));
+  // Methods and custom fields have their own names. The type check covers the short names that reports use.
+  const exempt = /^(HTTP_METHOD_|REPORT_|CONDITION_FIELD_CUSTOM$)/;
+  const values = Object.values(LISTS).flat();
+  const missing = values.filter((value) => /^[A-Z_]+$/.test(value) && !exempt.test(value) && !keys.has(value));
+  assert.deepEqual(missing, []);
+});
+
+test("every enum value that a page names is in the API", () => {
+  const prefixes = [...api.matchAll(/(\w+_)UNSPECIFIED = 0/g)].map(([, prefix]) => prefix);
+  // The pages name error reasons without their prefix.
+  const declared = new Set(api.replaceAll("ERROR_REASON_", "").match(/\w+(?= = \d)/g));
+  const isUnknown = (name) =>
+    prefixes.some((prefix) => name.startsWith(prefix)) && !declared.has(name.replace("ERROR_REASON_", ""));
+  for (const [file, source] of sources) {
+    // The keys of tables, and whole strings.
+    const names = source.match(/\b[A-Z_]+(?=: )|(?<=")[A-Z_]+[A-Z](?=")/g) ?? [];
+    assert.deepEqual(names.filter(isUnknown), [], file);
+  }
+});
+
 test("a page loads the namespaces that its modules use, and no others", () => {
   const entryPoints = scripts.filter((file) => file.endsWith("main.js"));
   assert.ok(entryPoints.includes("widget/main.js"));

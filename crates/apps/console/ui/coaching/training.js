@@ -17,8 +17,9 @@ import { numberField } from "./goals.js";
 import { t } from "./messages.js";
 
 const POLL_MS = 30_000;
-/** @type {Record<string, [Parameters<typeof t>[0], string] | undefined>} */
+/** @type {Record<coaching.TrainingState, [Parameters<typeof t>[0], string] | undefined>} */
 const STATES = {
+  TRAINING_STATE_UNSPECIFIED: undefined,
   TRAINING_STATE_OPEN: ["open", "accent"],
   TRAINING_STATE_AWAITING_CONFIRMATION: ["awaiting", "warn"],
   TRAINING_STATE_COMPLETED: ["completed", "ok"],

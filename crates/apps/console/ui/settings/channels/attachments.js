@@ -10,8 +10,10 @@ import { LIMITS, LISTS } from "../../lib/server.js";
 import { t } from "./messages.js";
 
 const MIB = 2 ** 20;
-const [OFFICE, OPEN_DOCUMENT] = ["application/vnd.openxmlformats-officedocument", "application/vnd.oasis.opendocument"];
-/** The common names of the types that the cluster can detect. @type {Record<string, string>} */
+/**
+ * The common names of the types that the cluster can detect.
+ * @type {Record<(typeof LISTS)["attachments.MEDIA_TYPES"][number], string>}
+ */
 const TYPES = {
   "image/png": "PNG",
   "image/jpeg": "JPEG",
@@ -23,12 +25,12 @@ const TYPES = {
   "image/tiff": "TIFF",
   "application/pdf": "PDF",
   "text/plain": "TXT, CSV, JSON",
-  [`${OFFICE}.wordprocessingml.document`]: "Word (DOCX)",
-  [`${OFFICE}.spreadsheetml.sheet`]: "Excel (XLSX)",
-  [`${OFFICE}.presentationml.presentation`]: "PowerPoint (PPTX)",
-  [`${OPEN_DOCUMENT}.text`]: "ODT",
-  [`${OPEN_DOCUMENT}.spreadsheet`]: "ODS",
-  [`${OPEN_DOCUMENT}.presentation`]: "ODP",
+  "application/vnd.openxmlformats-officedocument.wordprocessingml.document": "Word (DOCX)",
+  "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet": "Excel (XLSX)",
+  "application/vnd.openxmlformats-officedocument.presentationml.presentation": "PowerPoint (PPTX)",
+  "application/vnd.oasis.opendocument.text": "ODT",
+  "application/vnd.oasis.opendocument.spreadsheet": "ODS",
+  "application/vnd.oasis.opendocument.presentation": "ODP",
   "audio/aac": "AAC",
   "audio/amr": "AMR",
   "audio/m4a": "M4A",
@@ -80,7 +82,7 @@ export function Attachments() {
         field("isRestricted", t("restrictTypes"), { kind: "flag" }),
         field("allowedTypes", t("allowedTypes"), {
           kind: "checks",
-          options: LISTS["attachments.MEDIA_TYPES"].toSorted().map((type) => [type, TYPES[type] ?? type]),
+          options: LISTS["attachments.MEDIA_TYPES"].toSorted().map((type) => [type, TYPES[type]]),
           hint: t("allowedTypesHint"),
           when: (values) => Object(values).isRestricted,
         }),
