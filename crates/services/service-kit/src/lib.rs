@@ -118,7 +118,7 @@ pub use links::{
     HelpWidgets, History, HistoryRows, Hook, Incidents, IntervalNeed, KeptFiles, Knowledge, Link,
     Links, MailAddress, MailEnvelope, Mandate, MeasureQuery, MeasureRow, MessageFile,
     MessageRelation, Models, NewRequest, NewTicket, OutboxMail, OutboxMessage, PersonalData,
-    Purpose, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions,
+    Purpose, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, ReplySources,
     SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, Schedules, Search, SearchDocument, SearchHit,
     SearchQuery, SearchSource, SenderDoubt, SpokenSegment, Standing, StatusPeriod, StoredFile,
     StoredFiles, Thread, TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask,

@@ -3,8 +3,8 @@
 //! A service provides a link with [`Link::set`], and declares those that it uses with
 //! [`use_links!`](crate::use_links). The node starts only if every declared link is provided.
 //!
-//! Links point in one direction. A service notifies those that depend on it with an event, and asks
-//! them a question through a [`Hook`]. A test refuses a new cycle.
+//! A test refuses a new cycle of links. To reach a service that depends on it, a service emits an
+//! event or offers a [`Hook`].
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -34,7 +34,7 @@ pub use history::{
     SATISFIED_SCORE_MIN, StatusPeriod,
 };
 pub use knowledge::{
-    ArticleMatch, ArticleQuery, ArticleVerdict, HelpWidget, HelpWidgets, Knowledge,
+    ArticleMatch, ArticleQuery, ArticleVerdict, HelpWidget, HelpWidgets, Knowledge, ReplySources,
 };
 pub use models::{
     ChatMessage, ChatReply, ChatRequest, ChatRole, ChatTool, Embeddings, Models, SpokenSegment,
@@ -72,6 +72,8 @@ pub struct Links {
     pub incidents: Link<dyn Incidents>,
     /// Provided by `auth`.
     pub people: Link<dyn crate::People>,
+    /// Provided by `auth`.
+    pub visitor_tokens: Link<dyn VisitorTokens>,
     /// Provided by `attachments`.
     pub kept_files: Link<dyn KeptFiles>,
     /// Provided by `customers`.
@@ -102,15 +104,15 @@ pub struct Links {
     pub portable_replies: Link<dyn Portable>,
     /// Provided by `tickets`.
     pub portable_threads: Link<dyn Portable>,
-    /// A hook of `attachments`, implemented by `tickets`.
-    pub file_keepers: Hook<dyn FileKeepers>,
-    /// A hook of `channels`, implemented by `auth`.
-    pub visitor_tokens: Hook<dyn VisitorTokens>,
-    /// A hook of `tickets`, implemented by `voice`.
+    /// Provided by `tickets`.
+    pub file_keepers: Link<dyn FileKeepers>,
+    /// A hook of `assist`. Without it, suggested replies have no sources.
+    pub reply_sources: Hook<dyn ReplySources>,
+    /// A hook of `tickets`. Without it, no conversation has a call.
     pub calls: Hook<dyn Calls>,
-    /// A hook of `coaching`, implemented by `workforce`.
+    /// A hook of `coaching`. Without it, scorecards have no adherence.
     pub schedules: Hook<dyn Schedules>,
-    /// A hook of `coaching`, implemented by `quality`.
+    /// A hook of `coaching`. Without it, scorecards have no quality score.
     pub quality: Hook<dyn Quality>,
     /// The tables of the scheduled data export, which `backup` writes.
     pub export_tables: Arc<parking_lot::Mutex<Vec<crate::ExportTable>>>,
@@ -124,12 +126,6 @@ pub struct Links {
 
 /// A reference to another service. It is weak, because every service holds all links.
 pub struct Link<T: ?Sized>(Arc<OnceLock<Weak<T>>>);
-
-/// An extension point of one service, which a service that depends on it implements.
-///
-/// Its trait has one method, which writes nothing and never calls back into the hook's service. It
-/// is declared and set like a link, so the node does not start without an implementation.
-pub type Hook<T> = Link<T>;
 
 impl<T: ?Sized> Clone for Link<T> {
     fn clone(&self) -> Self {
@@ -157,6 +153,40 @@ impl<T: ?Sized> Link<T> {
     pub fn get(&self) -> Result<Arc<T>, Refusal> {
         let service = self.0.get().and_then(Weak::upgrade);
         service.ok_or_else(|| not_leader(None))
+    }
+}
+
+/// An optional extension point of one service, which any other service can implement.
+///
+/// Its trait has one method. Its service works without an implementation, and does not declare it.
+pub struct Hook<T: ?Sized>(Link<T>);
+
+impl<T: ?Sized> Clone for Hook<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T: ?Sized> Default for Hook<T> {
+    fn default() -> Self {
+        Self(Link::default())
+    }
+}
+
+impl<T: ?Sized> Hook<T> {
+    /// Installs the implementation while its service registers. See [`Link::set`].
+    pub fn set(&self, implementation: &Arc<T>) {
+        self.0.set(implementation);
+    }
+
+    /// Returns the implementation, or `None` if none was installed.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint if the implementation has shut down, so that the caller
+    /// does not mistake that for an empty answer.
+    pub fn get(&self) -> Result<Option<Arc<T>>, Refusal> {
+        let Self(link) = self;
+        link.0.get().is_some().then(|| link.get()).transpose()
     }
 }
 

@@ -7,11 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::testing::MemoryTickets;
-use crate::{Links, Registry, Tickets};
+use crate::{Hook, Links, Registry, Tickets};
 
 /// The only services that may depend on each other. `ARCHITECTURE.md` gives the reasons.
-const ALLOWED_CYCLES: [&[&str]; 2] =
-    [&["assist", "knowledge"], &["channels", "customers", "tickets"]];
+const ALLOWED_CYCLE: [&str; 5] = ["attachments", "auth", "channels", "customers", "tickets"];
 
 #[test]
 fn check_names_a_declared_link_unless_its_provider_is_alive() {
@@ -27,6 +26,17 @@ fn check_names_a_declared_link_unless_its_provider_is_alive() {
 
     drop(provider);
     assert_eq!(registry.check_links(), Err(error));
+}
+
+#[test]
+fn hook_is_optional_but_fails_once_its_implementation_is_gone() {
+    let hook = Hook::<u32>::default();
+    assert_eq!(hook.get().unwrap(), None);
+    let implementation = Arc::new(7);
+    hook.set(&implementation);
+    assert_eq!(hook.get().unwrap().as_deref(), Some(&7));
+    drop(implementation);
+    assert!(hook.get().is_err());
 }
 
 /// What the code of one service does with the fields of [`Links`].
@@ -106,7 +116,8 @@ fn services() -> BTreeMap<String, Wiring> {
 
 #[test]
 fn every_service_declares_exactly_the_links_that_it_uses() {
-    for (name, wiring) in services() {
+    for (name, mut wiring) in services() {
+        wiring.used.retain(|link| field_trait(link, "Link").is_some());
         assert_eq!(wiring.declared, wiring.used, "correct `use_links!` in {name}");
     }
 }
@@ -119,7 +130,7 @@ fn dependencies(services: &BTreeMap<String, Wiring>) -> Dependencies<'_> {
     let mut dependencies = BTreeSet::new();
     for (user_name, user) in services {
         for (provider_name, provider) in services {
-            for link in user.declared.intersection(&provider.provided) {
+            for link in user.used.intersection(&provider.provided) {
                 if field_trait(link, "Hook").is_some() {
                     dependencies.insert((provider_name.as_str(), user_name.as_str()));
                 } else {
@@ -157,16 +168,19 @@ fn services_form_no_new_cycle() {
             cycles.insert(Vec::from_iter(cycle));
         }
     }
-    let allowed = BTreeSet::from(ALLOWED_CYCLES.map(|cycle| cycle.to_vec()));
+    let allowed = BTreeSet::from([ALLOWED_CYCLE.to_vec()]);
     assert_eq!(cycles, allowed, "replace a link of the new cycle with an event or a `Hook`");
 }
 
 #[test]
-fn hook_has_one_user_and_one_method() {
+fn hook_has_one_user_one_implementer_and_one_method() {
     let code = product_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     let mut hooks = BTreeSet::new();
-    for link in services().into_values().flat_map(|wiring| wiring.declared) {
-        let Some(name) = field_trait(&link, "Hook") else { continue };
+    let services = services();
+    for link in services.values().flat_map(|wiring| &wiring.used) {
+        let Some(name) = field_trait(link, "Hook") else { continue };
+        let implementers = services.values().filter(|wiring| wiring.provided.contains(link));
+        assert_eq!(implementers.count(), 1, "one service must implement the hook `{link}`");
         assert!(hooks.insert(name), "two services use the hook `{link}`");
         let (_, methods) = code.split_once(&format!("pubtrait{name}:")).unwrap();
         let (first, rest) = methods.split_once(';').unwrap();

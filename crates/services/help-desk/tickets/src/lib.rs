@@ -158,7 +158,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     service_kit::use_links!(
         registry,
         context.links,
-        [calls, channels, customers, files, kept_files, search]
+        [channels, customers, files, kept_files, search]
     );
     let links = &context.links;
     let context = context.clone();

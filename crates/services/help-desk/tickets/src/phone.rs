@@ -51,7 +51,10 @@ impl Service {
         if !self.context.is_phone_line(&customer.account) {
             return Ok(None);
         }
-        self.context.links.calls.get()?.latest(customer, conversation_id).await.map(Some)
+        let Some(calls) = self.context.links.calls.get()? else {
+            return Ok(Some(CallFacts::default()));
+        };
+        calls.latest(customer, conversation_id).await.map(Some)
     }
 
     /// Returns true if one of a ticket's open conversations has a call in progress.

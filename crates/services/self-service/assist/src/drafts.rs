@@ -138,9 +138,9 @@ async fn articles(assist: &Assist, dialogue: &Dialogue, messages: &[Message]) ->
         limit: ARTICLES_MAX,
         record_miss: false,
     };
-    let mut found = match assist.context.links.knowledge.get() {
-        Ok(knowledge) => knowledge.search_public(&query).await.unwrap_or_default(),
-        Err(_) => Vec::new(),
+    let mut found = match assist.context.links.reply_sources.get() {
+        Ok(Some(hook)) => hook.sources(&query).await.unwrap_or_default(),
+        Ok(None) | Err(_) => Vec::new(),
     };
     found.retain(|article| article.confidence_percent >= CONFIDENCE_PERCENT_MIN);
     found

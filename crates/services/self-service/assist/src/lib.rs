@@ -47,7 +47,7 @@ struct Assist {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    service_kit::use_links!(registry, context.links, [dialogues, knowledge]);
+    service_kit::use_links!(registry, context.links, [dialogues]);
     let assist = Assist::start(context, &registry.metrics);
     registry.serve(&v1::SCHEMA, HANDLERS, assist);
 }

@@ -16,7 +16,7 @@ use requests::methods::Handlers;
 use serde_json::{Value, json};
 use service_kit::{
     ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
-    Dialogue, Dialogues, Knowledge, Models as _, PersonalData as _, SecretPurpose, Transaction,
+    Dialogue, Dialogues, ReplySources, Models as _, PersonalData as _, SecretPurpose, Transaction,
 };
 use service_testkit::{SAMPLE_ROUTING, TestNode, agent_principal, parse_routing, provide};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -79,14 +79,8 @@ impl Server {
 }
 
 #[async_trait::async_trait]
-impl Knowledge for Server {
-    async fn public_article(&self, _: &str) -> Option<ArticleMatch> {
-        None
-    }
-
-    async fn record_rejection(&self, _: &ArticleQuery) {}
-
-    async fn search_public(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
+impl ReplySources for Server {
+    async fn sources(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
         assert_eq!((&*query.account, &*query.text), ("web-de", QUESTION));
         let article = |(id, confidence_percent): (&str, u32)| ArticleMatch {
             id: id.to_owned(),
@@ -173,7 +167,7 @@ impl Fixture {
 
         let server = Arc::new(Server::default());
         server.say("Hallo", "stop");
-        provide!(node, server, [knowledge, dialogues]);
+        provide!(node, server, [reply_sources, dialogues]);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let serving = server.clone();

@@ -60,6 +60,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let service = Service::new(context, staff);
     let link: Arc<dyn Knowledge> = service.clone();
     context.links.knowledge.set(&link);
+    context.links.reply_sources.set(&(service.clone() as _));
     context.links.portable_articles.set(&(service.clone() as _));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     context.links.personal_data.lock().push(Arc::downgrade(&personal_data));

@@ -17,7 +17,7 @@ use requests::errors::{RefusalExt as _, internal, refusal};
 use requests::limits::{self, PageLimits};
 use requests::network::client_network;
 use service_kit::{
-    ArticleMatch, ArticleQuery, Entity as _, Knowledge, Snapshot, Stored, principal,
+    ArticleMatch, ArticleQuery, Entity as _, Knowledge, ReplySources, Snapshot, Stored, principal,
 };
 
 use crate::budget::Turn;
@@ -294,6 +294,13 @@ impl Service {
             });
         }
         Ok(v1::SearchArticlesResponse { hits, semantic })
+    }
+}
+
+#[async_trait::async_trait]
+impl ReplySources for Service {
+    async fn sources(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal> {
+        self.search_public(query).await
     }
 }
 

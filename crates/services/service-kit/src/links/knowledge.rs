@@ -84,6 +84,13 @@ pub trait Knowledge: Send + Sync {
     async fn record_rejection(&self, query: &ArticleQuery);
 }
 
+/// Supplies the texts on which a suggested reply is based.
+#[async_trait::async_trait]
+pub trait ReplySources: Send + Sync {
+    /// Returns the best matches that a customer may read, best first, within about one second.
+    async fn sources(&self, query: &ArticleQuery) -> Result<Vec<ArticleMatch>, Refusal>;
+}
+
 /// The widget whose look the help center has, and whose channel account receives its contact form.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HelpWidget {

@@ -81,7 +81,7 @@ pub trait Forecasts: Send + Sync {
     async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal>;
 }
 
-/// Reads and changes published schedules.
+/// Supplies the adherence on scorecards.
 #[async_trait::async_trait]
 pub trait Schedules: Send + Sync {
     /// Returns the adherence, from 0 to 1, of each agent who was scheduled in up to 35 days.
@@ -120,7 +120,7 @@ pub trait Coaching: Send + Sync {
     fn is_new_agent(&self, agent: &str) -> bool;
 }
 
-/// Reads the results of quality reviews.
+/// Supplies the quality score on scorecards.
 #[async_trait::async_trait]
 pub trait Quality: Send + Sync {
     /// Returns each reviewed agent's mean score, from 0 to 1, over the reviews that were submitted

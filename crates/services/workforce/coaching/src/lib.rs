@@ -40,7 +40,7 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    service_kit::use_links!(registry, context.links, [history, quality, schedules]);
+    service_kit::use_links!(registry, context.links, [history]);
     let service =
         Arc::new(Service { context: context.clone(), figures: scorecards::Cache::default() });
     let link: Arc<dyn Coaching> = service.clone();

@@ -12,7 +12,7 @@ use jiff::{Timestamp, ToSpan as _};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal};
-use service_kit::{Dimension, MeasureQuery, MeasureRow, agent_profile, principal};
+use service_kit::{Dimension, HistoryRows, MeasureQuery, MeasureRow, agent_profile, principal};
 use types::routing_config::RoutingConfig;
 
 use crate::settings::SETTINGS_ID;
@@ -123,11 +123,20 @@ async fn figures(service: &Service, wall_ms: Range<u64>) -> Result<Figures, Refu
         group_by: vec![Dimension::Agent],
         ..MeasureQuery::default()
     };
-    let (totals, reviews, adherence) = futures::try_join!(
-        history.measures(&query),
-        quality.agent_scores(wall_ms.clone()),
-        schedules.adherence(wall_ms.clone()),
-    )?;
+    let reviews = async {
+        match &quality {
+            Some(hook) => hook.agent_scores(wall_ms.clone()).await,
+            None => Ok(HistoryRows::default()),
+        }
+    };
+    let adherence = async {
+        match &schedules {
+            Some(hook) => hook.adherence(wall_ms.clone()).await,
+            None => Ok(Vec::new()),
+        }
+    };
+    let (totals, reviews, adherence) =
+        futures::try_join!(history.measures(&query), reviews, adherence)?;
     let missing = totals.missing_sites.into_iter();
     let figures = Figures {
         start_wall_ms: wall_ms.start,

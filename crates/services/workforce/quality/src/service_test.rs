@@ -217,7 +217,7 @@ impl Fixture {
     }
 
     async fn scores(&self) -> Vec<(String, f64)> {
-        let link = self.context.links.quality.get().unwrap();
+        let link = self.context.links.quality.get().unwrap().unwrap();
         link.agent_scores(0..u64::MAX).await.unwrap().rows
     }
 }
@@ -438,7 +438,7 @@ async fn list_names_a_missing_cell_and_scores_name_its_site() {
     let listed = listed.await.unwrap();
     assert_eq!(listed.reviews.len(), 1);
     assert_eq!(listed.missing_cells, ["c2"]);
-    let link = fixture.context.links.quality.get().unwrap();
+    let link = fixture.context.links.quality.get().unwrap().unwrap();
     assert_eq!(link.agent_scores(0..u64::MAX).await.unwrap().missing_sites, ["sha"]);
 }
 

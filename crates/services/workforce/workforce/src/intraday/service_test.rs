@@ -496,7 +496,7 @@ async fn adherence_forgives_only_short_deviations() {
     assert_eq!(own.unwrap().agents, rows[1..]);
 
     fixture.advance_to(at(1, 0));
-    let schedules = fixture.service.context.links.schedules.get().unwrap();
+    let schedules = fixture.service.context.links.schedules.get().unwrap().unwrap();
     let expected = [("ann".to_owned(), 0.95), ("ben".to_owned(), 0.125)];
     assert_eq!(schedules.adherence(at(0, 0)..at(7, 0)).await.unwrap(), expected);
 }
