@@ -85,7 +85,7 @@ fn request<R: Rpc>(call: &ForwardCall) -> Result<R, Refusal> {
 
 /// The objects that a supervisor's request names.
 #[derive(Default)]
-struct Named {
+struct RequestTargets {
     conversation: Option<String>,
     agent: Option<String>,
     to_queue: Option<String>,
@@ -93,7 +93,7 @@ struct Named {
     paused_queue: Option<String>,
 }
 
-impl Named {
+impl RequestTargets {
     /// Returns the objects that the call names, or `None` if the method is unknown here.
     fn by(call: &ForwardCall) -> Result<Option<Self>, Refusal> {
         let mut named = Self::default();
@@ -206,7 +206,7 @@ impl LeaderHandler {
         if scope.is_unlimited() || !call.method.contains(".SupervisorService/") {
             return Ok(());
         }
-        let Some(named) = Named::by(call)? else {
+        let Some(named) = RequestTargets::by(call)? else {
             return StaffScope::require(false, "this method");
         };
         if let Some(id) = &named.conversation {

@@ -371,11 +371,12 @@ impl Forwarder {
             }
             _ => {}
         }
-        let news = hinted.is_some_and(|leader| self.shared.routes.record_hint(group, leader));
+        let is_new_hint =
+            hinted.is_some_and(|leader| self.shared.routes.record_hint(group, leader));
         if Instant::now() + RETRY_TIME_MIN >= retry.deadline {
             return false;
         }
-        let retry_at_once = news && !std::mem::replace(&mut retry.hint_followed, true);
+        let retry_at_once = is_new_hint && !std::mem::replace(&mut retry.hint_followed, true);
         if !retry_at_once {
             let pause = self.shared.env.random.jitter(RETRY_DELAY, RETRY_JITTER);
             self.shared.routes.changed(group, pause).await;

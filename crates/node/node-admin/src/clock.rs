@@ -19,7 +19,7 @@ use ports::Problems;
 use storage::files;
 use tokio::time::{Instant, sleep};
 
-use self::timeline::{Doubt, Reading, Saved, Timeline};
+use self::timeline::{Reading, Saved, SuspectJump, Timeline};
 
 const FILE: &str = "clock";
 /// How often the last known time is written to disk.
@@ -91,14 +91,14 @@ impl ClusterClock {
     /// Returns what the machine's clock shows, if this is a single node that holds deletion because
     /// that clock has jumped.
     pub fn unconfirmed_ms(&self) -> Option<u64> {
-        self.doubt().map(|_| self.machine.now_ms())
+        self.suspect_jump().map(|_| self.machine.now_ms())
     }
 
     /// Reports a hold on deletion to `problems`, and saves the time in `dir`. Never returns.
     pub async fn report_and_save(self: Arc<Self>, env: Env, dir: PathBuf, problems: Problems) {
         let mut last_save = None;
         loop {
-            problems.set("clock", self.doubt().map(describe));
+            problems.set("clock", self.suspect_jump().map(describe));
             let saved = self.timeline.lock().to_saved(self.read());
             if let Some(saved) = saved {
                 // Apart from the passing of time, this changes only with a step, a hold or a join.
@@ -118,8 +118,8 @@ impl ClusterClock {
         }
     }
 
-    fn doubt(&self) -> Option<Doubt> {
-        self.timeline.lock().doubt(self.read())
+    fn suspect_jump(&self) -> Option<SuspectJump> {
+        self.timeline.lock().suspect_jump(self.read())
     }
 
     fn read(&self) -> Reading {
@@ -195,11 +195,11 @@ fn parse(text: &str) -> Option<Saved> {
     })
 }
 
-fn describe(doubt: Doubt) -> String {
-    let direction = if doubt.jump_ms > 0 { "forward" } else { "back" };
-    let jump = approximately(doubt.jump_ms.abs());
-    let remaining = approximately(doubt.remaining_ms);
-    let time = match doubt.is_followed {
+fn describe(suspect: SuspectJump) -> String {
+    let direction = if suspect.jump_ms > 0 { "forward" } else { "back" };
+    let jump = approximately(suspect.jump_ms.abs());
+    let remaining = approximately(suspect.remaining_ms);
+    let time = match suspect.is_followed {
         true => "",
         false => " and the node keeps its former time",
     };

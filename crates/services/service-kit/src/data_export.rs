@@ -33,7 +33,7 @@ impl ExportTable {
     /// Returns the index keys that a record with rows on these distinct days must have.
     pub fn index_keys(&self, days: &[u64]) -> Vec<String> {
         if days.len() > INDEXED_DAYS_MAX {
-            return vec![self.scattered_key()];
+            return vec![self.many_days_key()];
         }
         let mut keys = Vec::from_iter(days.iter().map(|day| self.day_key(*day)));
         if !keys.is_empty() {
@@ -49,7 +49,7 @@ impl ExportTable {
 
     /// Returns the index key of the records that have too many days for a key each. Every export
     /// reads them.
-    pub fn scattered_key(&self) -> String {
+    pub fn many_days_key(&self) -> String {
         format!("@scattered/{}", self.name)
     }
 }

@@ -31,7 +31,6 @@ mod disk_room;
 mod entity;
 pub mod erasures;
 mod fence;
-mod identity_doubt;
 mod idle;
 pub mod kinds;
 mod links;
@@ -78,6 +77,7 @@ mod store_test;
 mod takeover;
 pub mod testing;
 mod transaction;
+mod unverified_access;
 mod vault;
 
 use std::fmt::Display;
@@ -108,19 +108,18 @@ pub use directory::{
 pub use disk_room::{report_disk_room, spare_disk_bytes, table_disk_bytes};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use fence::Fence;
-pub use identity_doubt::IdentityDoubt;
 pub use links::{
     Address, ArticleMatch, ArticleQuery, ArticleVerdict, AssetKind, CallFacts, Calls,
     ChannelChange, ChannelInfo, Channels, ChatMention, ChatMessage, ChatReply, ChatRequest,
-    ChatRole, ChatTool, Coaching, CodeMessage, ConversationTags, Crm, CrmOrder, CustomerProfile,
-    CustomerRequests, Customers, DataSubject, DeferredWork, Delivery, Dialogue, Dialogues,
-    Dimension, EarlierMessage, Embeddings, Envelope, FileKeepers, Files, Forecasts, HelpWidget,
-    HelpWidgets, History, HistoryRows, Hook, Incidents, IntervalNeed, KeptFiles, Knowledge, Link,
-    Links, MailAddress, MailEnvelope, Mandate, MeasureQuery, MeasureRow, MessageFile,
+    ChatRole, ChatTool, Coaching, CodeMessage, ConversationTags, Crm, CrmOrder, CustomerAccess,
+    CustomerProfile, CustomerRequests, Customers, DataSubject, DeferredWork, Delivery, Dialogue,
+    Dialogues, Dimension, EarlierMessage, Embeddings, Envelope, FileKeepers, Files, Forecasts,
+    HelpWidget, HelpWidgets, History, HistoryRows, Hook, Incidents, IntervalNeed, KeptFiles,
+    Knowledge, Link, Links, MailAddress, MailEnvelope, MeasureQuery, MeasureRow, MessageFile,
     MessageRelation, Models, NewRequest, NewTicket, OutboxMail, OutboxMessage, PersonalData,
     Purpose, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, ReplySources,
-    SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, Schedules, Search, SearchDocument, SearchHit,
-    SearchQuery, SearchSource, SenderDoubt, SpokenSegment, Standing, StatusPeriod, StoredFile,
+    RequestVisibility, SATISFIED_SCORE_MIN, STAFF_THREAD_PREFIX, Schedules, Search, SearchDocument,
+    SearchHit, SearchQuery, SearchSource, SenderRisk, SpokenSegment, StatusPeriod, StoredFile,
     StoredFiles, Thread, TicketOrigin, TicketSummary, Tickets, ToolCall, ToolRound, TrainingTask,
     Transcription, VERIFICATION_CODE_PREFIX, VisitorTokens, caller_label,
 };
@@ -149,6 +148,7 @@ pub use settings::{Settings, check_revision};
 pub use store::Store;
 pub use time_units::{DAY_MS, HOUR_MS, MINUTE_MS};
 pub use transaction::{Headroom, Transaction};
+pub use unverified_access::UnverifiedAccess;
 pub use vault::{SealedValue, SecretPurpose, Vault};
 // For `declare_handlers!` and `record_kind!`.
 #[doc(hidden)]

@@ -42,9 +42,9 @@ pub use models::{
 };
 pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
 pub use tickets::{
-    ChannelChange, ChatMention, CustomerRequests, Delivery, Dialogue, Dialogues, EarlierMessage,
-    Envelope, MailAddress, MailEnvelope, Mandate, MessageRelation, NewTicket, SenderDoubt,
-    Standing, Thread, TicketOrigin, TicketSummary, Tickets,
+    ChannelChange, ChatMention, CustomerAccess, CustomerRequests, Delivery, Dialogue, Dialogues,
+    EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageRelation, NewTicket,
+    RequestVisibility, SenderRisk, Thread, TicketOrigin, TicketSummary, Tickets,
 };
 pub use workforce::{
     Coaching, DeferredWork, Forecasts, IntervalNeed, Quality, QueueNeed, RegionFacts, Regions,
@@ -418,7 +418,10 @@ pub trait Customers: Send + Sync {
 
     /// Returns only the level and the tags of [`Self::find`]. On a node with a replica of the
     /// customer's cell, this needs no quorum, and can miss the latest change.
-    async fn find_standing(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+    async fn find_level_and_tags(
+        &self,
+        identity: &Address,
+    ) -> Result<Option<CustomerProfile>, Refusal> {
         self.find(identity).await
     }
 

@@ -57,7 +57,7 @@ impl Catalog {
 
 /// How well two tags of the same language agree. A greater value is a better fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Fit {
+pub struct LocaleMatch {
     is_equal: bool,
     has_same_characters: bool,
     shared_subtags: usize,
@@ -65,10 +65,10 @@ pub struct Fit {
 
 /// Rates how well two language tags agree, or returns `None` if their languages differ. Ignores
 /// case, and accepts `_` for `-`.
-pub fn fit(one: &str, other: &str) -> Option<Fit> {
+pub fn fit(one: &str, other: &str) -> Option<LocaleMatch> {
     let one = subtags(one);
     let other = subtags(other);
-    (one.first() == other.first()).then(|| Fit {
+    (one.first() == other.first()).then(|| LocaleMatch {
         is_equal: one == other,
         has_same_characters: is_traditional_chinese(&one) == is_traditional_chinese(&other),
         shared_subtags: one.iter().filter(|subtag| other.contains(subtag)).count(),

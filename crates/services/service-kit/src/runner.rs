@@ -304,13 +304,13 @@ impl Runner {
             let led: BTreeMap<_, _> =
                 self.replicas().filter(|(_, replica)| replica.is_leader()).collect();
             // A task finishes only by panicking, and is then started again.
-            tasks.retain(|group, task: &mut Leading| {
+            tasks.retain(|group, task: &mut LeaderTask| {
                 led.contains_key(group) && !task.0.is_finished()
             });
             for (group, replica) in led {
                 let start =
                     || self.context.env.edge.spawn("workers", self.clone().lead(group, replica));
-                tasks.entry(group).or_insert_with(|| Leading(start()));
+                tasks.entry(group).or_insert_with(|| LeaderTask(start()));
             }
             sleep(UPKEEP_INTERVAL).await;
         }
@@ -326,7 +326,7 @@ impl Runner {
         let retention =
             Enforcer { context: &self.context, group, replica: &*replica, timers: &self.timers };
         let mut loops: Vec<BoxFuture<'_, ()>> = vec![
-            Box::pin(self.run_upkeep(group, &*replica)),
+            Box::pin(self.run_maintenance(group, &*replica)),
             Box::pin(retention.run()),
             Box::pin(idle.watch(&*replica, &*self.context.env.clock, POLL_INTERVAL)),
         ];
@@ -487,7 +487,7 @@ impl Runner {
     }
 
     /// Deletes expired records and consumed events, and maintains the subscription to message events.
-    async fn run_upkeep(self: &Arc<Self>, group: u32, replica: &dyn RecordReplica) {
+    async fn run_maintenance(self: &Arc<Self>, group: u32, replica: &dyn RecordReplica) {
         let store = &self.context.store;
         let log = platform::Throttle::default();
         let mut deleted = DeletionLog::new(group);
@@ -495,9 +495,10 @@ impl Runner {
             let runner = self.clone();
             let plan = move |records: &Snapshot| {
                 runner.observe(group, records);
-                Ok((runner.misdated_timers(&records.0), runner.upkeep(group, records)))
+                Ok((runner.misdated_timers(&records.0), runner.maintenance(group, records)))
             };
-            let (misdated, upkeep) = store.read(replica.records(), plan).await.unwrap_or_default();
+            let (misdated, maintenance) =
+                store.read(replica.records(), plan).await.unwrap_or_default();
             let timers = misdated.txn.puts.len();
             if timers > 0 {
                 match store.commit(group, misdated).await {
@@ -508,13 +509,13 @@ impl Runner {
                     Err(refused) => log_failure(&log, (group, "timers"), &refused),
                 }
             }
-            let expired = upkeep.txn.deletes.clone();
+            let expired = maintenance.txn.deletes.clone();
             let feed_start = *replica.records().feed_range().start();
-            let has_backlog = upkeep.txn.deletes.len() > BATCH_MAX / 4
-                || upkeep.txn.trim_feed_through >= feed_start + TRIMMED_EVENTS_MAX / 2;
-            let result = match upkeep.is_empty() {
+            let has_backlog = maintenance.txn.deletes.len() > BATCH_MAX / 4
+                || maintenance.txn.trim_feed_through >= feed_start + TRIMMED_EVENTS_MAX / 2;
+            let result = match maintenance.is_empty() {
                 true => Ok(None),
-                false => store.commit(group, upkeep).await,
+                false => store.commit(group, maintenance).await,
             };
             match &result {
                 Ok(Some(_)) => deleted.add(&expired),
@@ -568,9 +569,9 @@ impl Runner {
         }
     }
 
-    fn upkeep(&self, group: u32, records: &Snapshot) -> Transaction {
-        let mut upkeep = Transaction::default();
-        let txn = &mut upkeep.txn;
+    fn maintenance(&self, group: u32, records: &Snapshot) -> Transaction {
+        let mut maintenance = Transaction::default();
+        let txn = &mut maintenance.txn;
         let clock = &self.context.env.clock;
         let expired = records.0.kinds().flat_map(|kind| records.0.expired(kind, clock.now_ms()));
         let count = if clock.may_delete() { BATCH_MAX / 2 } else { 0 };
@@ -601,7 +602,7 @@ impl Runner {
             (false, true) => txn.deletes.push(subscription),
             _ => {}
         }
-        upkeep
+        maintenance
     }
 
     /// Adds the [`METRICS`] of the local replicas to a page.
@@ -718,9 +719,9 @@ async fn fire(
 }
 
 /// The task that runs one group's workers and timers. Dropping it stops them.
-struct Leading(platform::Task<()>);
+struct LeaderTask(platform::Task<()>);
 
-impl Drop for Leading {
+impl Drop for LeaderTask {
     fn drop(&mut self) {
         self.0.abort();
     }

@@ -142,9 +142,9 @@ export class Conversation {
   markRead() {
     const read = Number(this.items.peek().at(-1)?.sequence ?? 0);
     if (read <= this.shared.peek().read) return;
-    const hasNews = this.unread.peek() > 0;
+    const hasUnread = this.unread.peek() > 0;
     this.update({ read });
-    if (hasNews) this.#indicate(Date.now() - this.#typingSentMs < TYPING_REPEAT_MS, read);
+    if (hasUnread) this.#indicate(Date.now() - this.#typingSentMs < TYPING_REPEAT_MS, read);
   }
 
   /** @param {boolean} typing */

@@ -56,7 +56,7 @@ pub(super) struct Saved {
 
 /// A large jump of a single node's clock, because of which deletion is on hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Doubt {
+pub(super) struct SuspectJump {
     /// How far the machine's clock has jumped. It is negative for a jump back.
     pub(super) jump_ms: i64,
     /// Whether the node's time has followed the jump.
@@ -260,11 +260,11 @@ impl Timeline {
         self.is_alone
     }
 
-    pub(super) fn doubt(&self, reading: Reading) -> Option<Doubt> {
+    pub(super) fn suspect_jump(&self, reading: Reading) -> Option<SuspectJump> {
         let is_large = |step: &Step| self.is_alone && step.by_ms.abs() > JUMP_MS_MAX;
         let pending = self.pending.filter(is_large);
         let step = pending.or(self.hold)?;
-        Some(Doubt {
+        Some(SuspectJump {
             jump_ms: step.by_ms,
             is_followed: pending.is_none(),
             remaining_ms: (step.at_ms + HOLD_MS - reading.running_ms).max(0),
@@ -277,7 +277,7 @@ impl Timeline {
         self.is_checked().then(|| Saved {
             now_ms: self.now_ms(reading),
             is_alone: self.is_alone,
-            is_waiting: self.doubt(reading).is_some_and(|doubt| !doubt.is_followed),
+            is_waiting: self.suspect_jump(reading).is_some_and(|suspect| !suspect.is_followed),
             jump_ms: self.hold.map_or(0, |hold| hold.by_ms),
             hold_ms: self.hold.map_or(0, remaining_ms),
         })

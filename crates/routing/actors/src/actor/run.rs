@@ -116,7 +116,7 @@ fn propose_customer_disconnected(core: &Arc<CellCore>, conversation: Conversatio
     drop(proposer::submit(core, proposal));
 }
 
-enum Wake {
+enum LoopEvent {
     Proposed(ProposalOrigin, Outcome),
     Message(Option<ActorMessage>),
     Timer,
@@ -128,12 +128,12 @@ impl ConversationActor {
         while self.check_serving() {
             let mut retry_presence = false;
             match self.next_wake(&mut receiver, check.as_mut()).await {
-                Wake::Proposed(origin, outcome) => {
+                LoopEvent::Proposed(origin, outcome) => {
                     retry_presence = self.on_proposal_done(origin, outcome)
                 }
-                Wake::Message(Some(message)) => self.handle_message(message),
-                Wake::Message(None) => break,
-                Wake::Timer => {
+                LoopEvent::Message(Some(message)) => self.handle_message(message),
+                LoopEvent::Message(None) => break,
+                LoopEvent::Timer => {
                     check.as_mut().reset(Instant::now() + self.idle_timeout());
                     self.streams.remove_closed();
                     self.presence.request_check();
@@ -170,15 +170,15 @@ impl ConversationActor {
         &mut self,
         receiver: &mut mailbox::Receiver<ActorMessage>,
         check: Pin<&mut Sleep>,
-    ) -> Wake {
+    ) -> LoopEvent {
         let has_capacity = self.proposals.len() < PROPOSALS_MAX;
         // Every branch that is not ready registers a waker, so the busiest branches come first.
         tokio::select! {
             biased;
-            Some((origin, outcome)) = self.proposals.next() => Wake::Proposed(origin, outcome),
-            message = receiver.recv(), if has_capacity => Wake::Message(message),
-            () = self.self_ref.wakeup.notified(), if !has_capacity => Wake::Message(Some(ActorMessage::Wake)),
-            () = check => Wake::Timer,
+            Some((origin, outcome)) = self.proposals.next() => LoopEvent::Proposed(origin, outcome),
+            message = receiver.recv(), if has_capacity => LoopEvent::Message(message),
+            () = self.self_ref.wakeup.notified(), if !has_capacity => LoopEvent::Message(Some(ActorMessage::Wake)),
+            () = check => LoopEvent::Timer,
         }
     }
 

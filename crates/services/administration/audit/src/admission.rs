@@ -59,13 +59,13 @@ impl Allowance {
 type Identity = ([String; 4], Vec<(String, String)>);
 
 /// The events of one class in the current period.
-struct Seen {
+struct DedupWindow {
     period: Duration,
     started_at: Instant,
     events: BTreeSet<Identity>,
 }
 
-impl Seen {
+impl DedupWindow {
     /// Remembers an event, and returns true if it is the first of its kind in this period.
     fn is_first(&mut self, event: &AuditEvent, now: Instant) -> bool {
         if now - self.started_at >= self.period || self.events.len() >= REMEMBERED_MAX {
@@ -82,21 +82,21 @@ pub(crate) struct Admission {
     /// Failed sign-ins have their own allowance, so that they cannot hide refused staff actions.
     failed_sign_ins: Allowance,
     other_refusals: Allowance,
-    sign_ins: Seen,
-    reads: Seen,
-    denials: Seen,
+    sign_ins: DedupWindow,
+    reads: DedupWindow,
+    denials: DedupWindow,
 }
 
 impl Admission {
     pub(crate) fn new(now: Instant) -> Self {
         let full = || Allowance { tokens: REFUSAL_BURST, refilled_at: now };
-        let seen = |period| Seen { period, started_at: now, events: BTreeSet::new() };
+        let window = |period| DedupWindow { period, started_at: now, events: BTreeSet::new() };
         Self {
             failed_sign_ins: full(),
             other_refusals: full(),
-            sign_ins: seen(SIGN_IN_PERIOD),
-            reads: seen(POLLING_PERIOD),
-            denials: seen(POLLING_PERIOD),
+            sign_ins: window(SIGN_IN_PERIOD),
+            reads: window(POLLING_PERIOD),
+            denials: window(POLLING_PERIOD),
         }
     }
 
@@ -121,12 +121,12 @@ impl Admission {
         }
         let is_read =
             ["Get", "List", "Explain", "Search"].iter().any(|verb| method.starts_with(verb));
-        let seen = match service {
+        let window = match service {
             SIGN_IN_SERVICE => &mut self.sign_ins,
             _ if is_read => &mut self.reads,
             _ => return Verdict::Record,
         };
-        match seen.is_first(event, now) {
+        match window.is_first(event, now) {
             true => Verdict::Record,
             false => Verdict::Repeat,
         }

@@ -47,13 +47,13 @@ pub(crate) struct Target {
 }
 
 /// The objects that the retained backups may refer to.
-struct Needed {
+struct ReferencedObjects {
     names: ObjectNames,
     /// The newest retained backup whose index is not there. It may refer to any object up to its own.
     unknown_through: String,
 }
 
-impl Needed {
+impl ReferencedObjects {
     fn contains(&self, name: &str) -> bool {
         self.names.contains(name) || backup_id_of(name) <= self.unknown_through.as_str()
     }
@@ -269,7 +269,7 @@ impl Service {
     }
 
     /// Returns the names of the objects that the retained parts refer to.
-    async fn needed(&self, storage: &Storage, job: &Prune) -> Result<Needed> {
+    async fn needed(&self, storage: &Storage, job: &Prune) -> Result<ReferencedObjects> {
         let existing = storage.list().await?.files;
         let mut names = ObjectNames::default();
         let mut unknown_through = "";
@@ -291,7 +291,7 @@ impl Service {
                 }
             }
         }
-        Ok(Needed { names, unknown_through: unknown_through.to_owned() })
+        Ok(ReferencedObjects { names, unknown_through: unknown_through.to_owned() })
     }
 }
 

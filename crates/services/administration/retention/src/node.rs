@@ -74,20 +74,20 @@ enum Step {
 
 /// Why an attempt has not completed the purge. A failure is the greater obstacle.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Obstacle {
+enum Blocker {
     /// Another node is copying this cell's records, which can rightly take hours.
     Turn(u32),
     /// A step has failed for this reason.
     Failed(String),
 }
 
-impl From<String> for Obstacle {
+impl From<String> for Blocker {
     fn from(reason: String) -> Self {
         Self::Failed(reason)
     }
 }
 
-impl Obstacle {
+impl Blocker {
     fn describe(&self) -> String {
         match self {
             Self::Turn(cell) => {
@@ -170,7 +170,7 @@ impl Service {
                 failing_since = None;
                 self.context.problems.set(STUCK_TOPIC, None);
             }
-            if let Err(Obstacle::Failed(reason)) = result
+            if let Err(Blocker::Failed(reason)) = result
                 && failing_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_AFTER
             {
                 let problem = format!("the purge has been waiting for minutes: {reason}");
@@ -183,7 +183,7 @@ impl Service {
         }
     }
 
-    async fn attempt(&self, run: &mut Run) -> Result<(), Obstacle> {
+    async fn attempt(&self, run: &mut Run) -> Result<(), Blocker> {
         self.mark(CONTROL_GROUP, run.purge).await?;
         let mut marks = Vec::new();
         for cell in &run.cells {
@@ -201,15 +201,15 @@ impl Service {
             }
         }
         // If another node is copying a cell's records, continue with the next cell.
-        let mut obstacle = None;
+        let mut blocker = None;
         for (cell, revision) in marks {
             if !run.done.contains(&Step::Records(cell)) {
                 let rewritten = self.rewrite_in_turn(cell, revision).await;
                 run.done.extend(rewritten.is_ok().then_some(Step::Records(cell)));
-                obstacle = obstacle.max(rewritten.err());
+                blocker = blocker.max(rewritten.err());
             }
         }
-        obstacle.map_or(Ok(()), Err)?;
+        blocker.map_or(Ok(()), Err)?;
         if !run.done.contains(&Step::Logs) {
             self.storage.purge_logs().await?;
             run.done.insert(Step::Logs);
@@ -258,10 +258,10 @@ impl Service {
     }
 
     /// Copies a cell's records unless another of its replicas is doing so.
-    async fn rewrite_in_turn(&self, cell: u32, revision: u64) -> Result<(), Obstacle> {
+    async fn rewrite_in_turn(&self, cell: u32, revision: u64) -> Result<(), Blocker> {
         let taken = self.take_turn(cell).await;
         let Some(turn) = taken.map_err(|refused| unavailable(CONTROL_GROUP, &refused))? else {
-            return Err(Obstacle::Turn(cell));
+            return Err(Blocker::Turn(cell));
         };
         let rewritten = self.storage.rewrite_records(cell, revision).await;
         let mut writes = Transaction::default();
@@ -297,7 +297,7 @@ impl Service {
 
     /// Stores the result of an attempt if it differs from the previous one, and waits until the
     /// local replica has it.
-    async fn report(&self, run: &Run, result: &Result<(), Obstacle>) -> Result<(), String> {
+    async fn report(&self, run: &Run, result: &Result<(), Blocker>) -> Result<(), String> {
         let store = &self.context.store;
         let node = self.context.node_name.clone();
         let before = store.local_control().get::<Report>(&node).ok().flatten();
@@ -311,8 +311,8 @@ impl Service {
                 waiting_for: String::new(),
                 replicas_completed,
             },
-            Err(obstacle) => {
-                let waiting_for = truncate(&obstacle.describe(), REASON_BYTES_MAX).to_owned();
+            Err(blocker) => {
+                let waiting_for = truncate(&blocker.describe(), REASON_BYTES_MAX).to_owned();
                 Report { node, waiting_for, replicas_completed, ..before.clone() }
             }
         };

@@ -76,7 +76,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn has_news(&self) -> bool {
+    fn has_updates(&self) -> bool {
         !self.events.is_empty() || self.missed.is_some()
     }
 
@@ -109,8 +109,8 @@ impl Reader<'_> {
     }
 
     /// Reads until there is something to report. If the group fails, the next call reports it.
-    async fn wait_for_news(&mut self) {
-        while !self.has_news() {
+    async fn wait_for_updates(&mut self) {
+        while !self.has_updates() {
             if self.read().await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -152,10 +152,10 @@ async fn list(
         }
     };
     let Answers { found: mut readers, missing_cells, .. } = ask_groups(&groups, read).await;
-    if !readers.iter().any(Reader::has_news) && Instant::now() < deadline {
+    if !readers.iter().any(Reader::has_updates) && Instant::now() < deadline {
         let mut waits = vec![sleep_until(deadline).boxed()];
         for reader in &mut readers {
-            waits.push(reader.wait_for_news().boxed());
+            waits.push(reader.wait_for_updates().boxed());
         }
         select_all(waits).await;
     }

@@ -42,7 +42,7 @@ pub(crate) struct Session {
     bytes_left: usize,
     supports_idle: bool,
     /// True if the server has announced mail since the latest search began.
-    has_news: bool,
+    has_new_mail: bool,
     /// The mailbox's `UIDVALIDITY`.
     pub validity: u32,
     /// No mail had a higher UID when the mailbox was opened.
@@ -84,7 +84,7 @@ impl Session {
             reply_bytes_max: REPLY_BYTES_MAX,
             bytes_left: REPLY_BYTES_MAX,
             supports_idle: false,
-            has_news: false,
+            has_new_mail: false,
             validity: 0,
             initial_uid: 0,
         };
@@ -135,7 +135,7 @@ impl Session {
 
     /// Returns the UIDs that match `criteria`, in ascending order.
     pub async fn search(&mut self, criteria: &str) -> Result<Vec<u32>, ProviderError> {
-        self.has_news = false;
+        self.has_new_mail = false;
         let reply = self.require(&format!("UID SEARCH {criteria}"), "failed to search").await?;
         let mut uids = Vec::new();
         for raw in reply.iter().filter(|raw| starts_with(raw, "* SEARCH")) {
@@ -218,7 +218,7 @@ impl Session {
 
     /// Waits until there may be new mail, or until `deadline`.
     pub async fn wait(&mut self, deadline: Instant) -> Result<(), ProviderError> {
-        if self.has_news {
+        if self.has_new_mail {
             return Ok(());
         }
         if !self.supports_idle {
@@ -236,7 +236,7 @@ impl Session {
                 return Ok(());
             }
         }
-        while !self.has_news
+        while !self.has_new_mail
             && tokio::time::timeout_at(deadline, self.wire.readable()).await.is_ok()
         {
             let response = self.read().await?;
@@ -309,7 +309,7 @@ impl Session {
             *byte = b' ';
         }
         let last_word = response.trim_ascii_end().rsplit(|byte| *byte == b' ').next();
-        self.has_news |= last_word.is_some_and(|word| word.eq_ignore_ascii_case(b"EXISTS"));
+        self.has_new_mail |= last_word.is_some_and(|word| word.eq_ignore_ascii_case(b"EXISTS"));
         Ok(response)
     }
 }

@@ -47,7 +47,7 @@ pub fn read_mail(raw: &Bytes, own_address: &str) -> Option<Event> {
         let status = DeliveryStatus::Bounced { reason: failure, recipients: report.recipients };
         return Some(Event::Report(DeliveryReport { provider_id, status }));
     }
-    if let Some((cause, reason)) = doubt(&mail, kind, own_address) {
+    if let Some((cause, reason)) = suspension_cause(&mail, kind, own_address) {
         return suspend(cause, reason);
     }
     let content = content::read(&mail, is_reply(&mail));
@@ -99,7 +99,7 @@ fn suspended(raw: &Bytes, mail: &Part<'_>, own_address: &str, reason: &str) -> S
 }
 
 /// Returns why a person must look at a mail before it becomes a message.
-fn doubt(
+fn suspension_cause(
     mail: &Part<'_>,
     kind: Kind,
     own_address: &str,

@@ -20,14 +20,14 @@ pub(crate) const CUSTOM_SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 /// A request that the fake received.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct RecordedRequest {
     /// The method and the target, such as `GET /a?b`.
     pub(crate) line: String,
     pub(crate) headers: http::HeaderMap,
     pub(crate) body: String,
 }
 
-impl Seen {
+impl RecordedRequest {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap()
     }
@@ -38,7 +38,7 @@ impl Seen {
 pub(crate) struct Fake {
     pub(crate) url: String,
     responses: Arc<Mutex<VecDeque<String>>>,
-    seen: Arc<Mutex<Vec<Seen>>>,
+    seen: Arc<Mutex<Vec<RecordedRequest>>>,
 }
 
 impl Fake {
@@ -80,14 +80,14 @@ impl Fake {
     }
 
     /// Removes and returns the requests so far, of which there must be exactly `N`.
-    pub(crate) fn take<const N: usize>(&self) -> [Seen; N] {
+    pub(crate) fn take<const N: usize>(&self) -> [RecordedRequest; N] {
         std::mem::take(&mut *self.seen.lock()).try_into().unwrap()
     }
 }
 
-async fn read_request(stream: impl AsyncRead + Unpin) -> Seen {
+async fn read_request(stream: impl AsyncRead + Unpin) -> RecordedRequest {
     let mut lines = BufReader::new(stream).lines();
-    let mut seen = Seen::default();
+    let mut seen = RecordedRequest::default();
     let line = lines.next_line().await.unwrap().unwrap();
     seen.line = line.replace(" HTTP/1.1", "");
     while let Some((name, value)) = lines.next_line().await.unwrap().unwrap().split_once(": ") {

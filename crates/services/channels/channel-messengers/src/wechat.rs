@@ -100,10 +100,10 @@ struct WeChat {
 }
 
 /// The result of a call whose error code, if it has one, is not interpreted yet.
-type Coded<T> = Result<Result<T, i64>, ProviderError>;
+type RawResult<T> = Result<Result<T, i64>, ProviderError>;
 
 impl WeChat {
-    async fn call(&self, request: RequestBuilder) -> Coded<Value> {
+    async fn call(&self, request: RequestBuilder) -> RawResult<Value> {
         let reply = self.api.call(request).await?;
         match reply.json["errcode"].as_i64() {
             _ if !reply.is_success() || !reply.json.is_object() => Err(reply.unexpected()),
@@ -130,7 +130,7 @@ impl WeChat {
     }
 
     /// Makes a call with the cached token, and repeats it once with a new token if that was stale.
-    async fn with_token<T, F: Future<Output = Coded<T>>>(
+    async fn with_token<T, F: Future<Output = RawResult<T>>>(
         &self,
         call: impl Fn(String) -> F,
     ) -> Result<T, ProviderError> {

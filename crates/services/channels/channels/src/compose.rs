@@ -8,7 +8,7 @@ use requests::validate;
 use requests::visibility::PARTICIPANT_NOTICE;
 use service_kit::{
     Address, EarlierMessage, Envelope, MailAddress, MailEnvelope, MessageFile, MessageRelation,
-    SenderDoubt, truncate,
+    SenderRisk, truncate,
 };
 
 use crate::model::{hash, identity};
@@ -217,14 +217,14 @@ impl Incoming {
     }
 
     /// Returns why a mail may not be from the person that it names.
-    pub(crate) fn doubt(&self) -> Option<SenderDoubt> {
+    pub(crate) fn sender_risk(&self) -> Option<SenderRisk> {
         let mail = self.mail.as_ref()?;
         if mail.fails_checks {
-            Some(SenderDoubt::FailedChecks)
+            Some(SenderRisk::FailedChecks)
         } else if mail.is_form {
-            Some(SenderDoubt::ContactForm)
+            Some(SenderRisk::ContactForm)
         } else {
-            (self.role() == SenderRole::Stranger).then_some(SenderDoubt::NewParticipant)
+            (self.role() == SenderRole::Stranger).then_some(SenderRisk::NewParticipant)
         }
     }
 
@@ -278,10 +278,10 @@ impl Incoming {
             }
             RelationKind::Reaction => format!("[Reaction] {body}"),
         };
-        let warning = match self.doubt() {
-            Some(SenderDoubt::FailedChecks) => "[This mail failed the sender checks.]",
-            Some(SenderDoubt::ContactForm) => "[This mail came through a contact form.]",
-            Some(SenderDoubt::NewParticipant) | None => "",
+        let warning = match self.sender_risk() {
+            Some(SenderRisk::FailedChecks) => "[This mail failed the sender checks.]",
+            Some(SenderRisk::ContactForm) => "[This mail came through a contact form.]",
+            Some(SenderRisk::NewParticipant) | None => "",
         };
         // Intake rules and offers read the subject of a new request.
         let starts_ticket = self.ticket_id.is_empty() && !self.is_late_file;
@@ -322,7 +322,7 @@ impl Incoming {
             references: mail.references.clone(),
             html: mail.html.as_ref().map(FileReference::to_attachment),
             original: mail.original.as_ref().map(FileReference::to_attachment),
-            doubt: self.doubt(),
+            sender_risk: self.sender_risk(),
             is_bulk: mail.is_bulk || self.is_automatic,
         });
         Envelope { message_id: self.id.clone(), text, files: files.collect(), mail, relation }

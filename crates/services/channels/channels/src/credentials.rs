@@ -42,7 +42,7 @@ impl Outgoing {
 }
 
 /// The credentials that an inbound mail names.
-struct Returned {
+struct QuotedCredentials {
     /// Those of the mails that it answers.
     answered: Vec<Credential>,
     /// Those in its bodies and files.
@@ -51,7 +51,7 @@ struct Returned {
     is_copy: bool,
 }
 
-impl Returned {
+impl QuotedCredentials {
     /// Searches a mail. `parent_token` is the reply token of the latest of our mails that it answers.
     fn find(context: &ServiceContext, raw: &[u8], parent_token: Option<&str>) -> Self {
         let mail = SearchableMail::read(raw);
@@ -84,7 +84,7 @@ impl Returned {
 }
 
 /// What may be kept of an inbound mail.
-enum Kept {
+enum StorableMail {
     Everything,
     OwnWords,
     /// Only an entry in the list of suspended messages, with this cause.
@@ -140,21 +140,21 @@ impl Service {
         raw: Bytes,
         parent_token: Option<String>,
         is_automatic: bool,
-    ) -> Result<Kept, Refusal> {
+    ) -> Result<StorableMail, Refusal> {
         let context = self.context.clone();
-        let find = move || Returned::find(&context, &raw, parent_token.as_deref());
+        let find = move || QuotedCredentials::find(&context, &raw, parent_token.as_deref());
         let returned = self.context.env.compute.run(find).await;
         for credential in returned.exposed(is_automatic) {
             self.context.revoke_credential(credential).await?;
         }
         Ok(if returned.all().next().is_none() {
-            Kept::Everything
+            StorableMail::Everything
         } else if is_automatic || returned.is_copy {
-            Kept::Nothing(SuspensionCause::Automatic)
+            StorableMail::Nothing(SuspensionCause::Automatic)
         } else if returned.all().any(Credential::is_for_staff) {
-            Kept::Nothing(SuspensionCause::Credential)
+            StorableMail::Nothing(SuspensionCause::Credential)
         } else {
-            Kept::OwnWords
+            StorableMail::OwnWords
         })
     }
 
@@ -174,9 +174,9 @@ impl Service {
         let raw = mail.original.clone();
         let parent_token = message.reply_tokens.first().cloned();
         match self.revoke_returned(raw.clone(), parent_token, message.is_automatic).await? {
-            Kept::Everything => Ok(Some(message)),
-            Kept::OwnWords => Ok(Some(self.own_words(message).await)),
-            Kept::Nothing(cause) => {
+            StorableMail::Everything => Ok(Some(message)),
+            StorableMail::OwnWords => Ok(Some(self.own_words(message).await)),
+            StorableMail::Nothing(cause) => {
                 self.suspend_without_content(account, &message.sender, &raw, cause).await?;
                 Ok(None)
             }
@@ -190,9 +190,9 @@ impl Service {
     ) -> Result<Option<Suspended>, Refusal> {
         let is_automatic = data.cause == channel_adapter::SuspensionCause::Automatic;
         match self.revoke_returned(data.raw.clone(), None, is_automatic).await? {
-            Kept::Everything => return Ok(Some(data)),
-            Kept::OwnWords => Box::pin(self.suspend_own_words(account, &data)).await?,
-            Kept::Nothing(cause) => {
+            StorableMail::Everything => return Ok(Some(data)),
+            StorableMail::OwnWords => Box::pin(self.suspend_own_words(account, &data)).await?,
+            StorableMail::Nothing(cause) => {
                 self.suspend_without_content(account, &data.sender, &data.raw, cause).await?
             }
         }

@@ -10,14 +10,16 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
 use service_kit::{
-    Address, IdentityDoubt, OutboxMail, OutboxMessage, Thread, Transaction, agent_profile,
+    Address, OutboxMail, OutboxMessage, Thread, Transaction, UnverifiedAccess, agent_profile,
     has_ended, locales, locate_conversation, not_allowed, principal, require, retry_on_conflict,
     sees_everything,
 };
 
 use crate::model::{WEEK_MS, hash, identity};
 use crate::service::{Service, no_adapter, value_or_default};
-use crate::stored::{Account, Heard, Purpose, Redeemed, Routing, Seen, Template, Wake};
+use crate::stored::{
+    Account, DedupMarker, LastInbound, OutboxTask, Purpose, RedeemedLink, Routing, Template,
+};
 use crate::tokens::{RESUME_TTL_MS, Resume, invalid_link, revocation_id};
 use crate::v1::{self, Route, RouteChange, RouteChangeCause};
 
@@ -179,12 +181,12 @@ impl Service {
             return Err(not_allowed("the customer has another open conversation at that address"));
         }
         // A message that the outbox has not seen yet is older than this choice.
-        let heard = store.get::<Heard>(thread.cell, id).await?;
-        routing.heard_id = value_or_default(heard.as_ref()).message_id;
+        let last_inbound = store.get::<LastInbound>(thread.cell, id).await?;
+        routing.last_inbound_id = value_or_default(last_inbound.as_ref()).message_id;
         routing.moved_conversation_id.clone_from(&thread.conversation_id);
         routing.apply(change);
         let mut writes = self.routing_writes(thread, stored.as_ref(), &mut routing).await;
-        writes.put(&Wake::of_ticket(id, &to.account, self.context.now_ms()));
+        writes.put(&OutboxTask::of_ticket(id, &to.account, self.context.now_ms()));
         Ok(writes)
     }
 
@@ -332,7 +334,7 @@ async fn send_template(
     let store = &service.context.store;
     let message_id = scoped_id(call, &request.request_id)?;
     let thread = service.managed_thread(&request.ticket_id, &request.conversation_id, call).await?;
-    if store.get::<Seen>(thread.cell, &message_id).await?.is_some() {
+    if store.get::<DedupMarker>(thread.cell, &message_id).await?.is_some() {
         return Ok(v1::SendTemplateResponse {});
     }
     let route = service.routing(&thread).await?.route.filter(|route| !route.is_widget);
@@ -364,7 +366,7 @@ async fn send_template(
         parameters: request.parameters.clone(),
     });
     let mut writes = Transaction::default();
-    writes.create(&Seen { id: message_id, wall_ms: service.context.now_ms() }).use_reserve();
+    writes.create(&DedupMarker { id: message_id, wall_ms: service.context.now_ms() }).use_reserve();
     service.add_to_outbox(&mut writes, &queued);
     // After a conflict, another attempt of this request has enqueued the template.
     store.commit(thread.cell, writes).await?;
@@ -511,19 +513,20 @@ async fn use_link(
     service: &Service,
     id: &str,
     resume: &Resume,
-    redeemed: &Redeemed,
+    redeemed: &RedeemedLink,
 ) -> Result<bool, Refusal> {
     let store = &service.context.store;
     let tickets = service.context.links.tickets.get()?;
     let (cell, _) = locate_conversation(id)?;
-    match store.get::<Redeemed>(cell, &redeemed.id).await? {
+    match store.get::<RedeemedLink>(cell, &redeemed.id).await? {
         Some(earlier) if earlier.value.request_id == redeemed.request_id => return Ok(true),
         Some(_) => return Err(invalid_link()),
         None => {}
     }
     let mut writes = Transaction::default();
     if let Some(thread) = tickets.thread_of_conversation(id).await? {
-        let revoked = store.get::<Seen>(thread.cell, &revocation_id(&thread.ticket_id)).await?;
+        let revoked =
+            store.get::<DedupMarker>(thread.cell, &revocation_id(&thread.ticket_id)).await?;
         let issued_ms = resume.expires_wall_ms.saturating_sub(RESUME_TTL_MS);
         if revoked.is_some_and(|revoked| issued_ms < revoked.value.wall_ms) {
             return Err(invalid_link());
@@ -536,7 +539,7 @@ async fn use_link(
         }
     }
     // A link can be forwarded.
-    writes.create(redeemed).put(&IdentityDoubt::of_conversation(&service.context, id));
+    writes.create(redeemed).put(&UnverifiedAccess::of_conversation(&service.context, id));
     Ok(store.commit(cell, writes).await?.is_some())
 }
 
@@ -557,7 +560,7 @@ async fn redeem(
     let mut accounts = std::iter::once(&found.account).chain(&fallbacks);
     let widget_account =
         accounts.find(|account| service.control::<Account>(account).is_none()).cloned();
-    let redeemed = Redeemed {
+    let redeemed = RedeemedLink {
         id: format!("{id}/{}", resume.nonce),
         request_id: request.request_id.clone(),
         // A repeated request for a link has the same nonce and a later expiry.

@@ -10,9 +10,9 @@ use proto_api::v1::{CustomerTranscriptItem, GetTranscriptRequest, Refusal};
 use service_kit::{DAY_MS, HOUR_MS, MINUTE_MS, Stored, Thread, Transaction};
 
 use crate::model::{WEEK_MS, identity_id};
-use crate::rules::{self, Obstacle};
+use crate::rules::{self, SendRestriction};
 use crate::service::Service;
-use crate::stored::{Contact, Heard, Purpose, Queued, Routing};
+use crate::stored::{Contact, LastInbound, Purpose, Queued, Routing};
 use crate::v1::{Route, RouteChangeCause};
 
 /// How long after their last message an outage is announced to a customer.
@@ -26,7 +26,7 @@ const TAIL_ITEMS: u32 = 50;
 
 /// The result of updating a ticket's route.
 #[derive(Default)]
-pub(crate) struct Course {
+pub(crate) struct RouteDecision {
     pub(crate) routing: Routing,
     /// The precondition that the route is still this one.
     pub(crate) guard: Transaction,
@@ -54,20 +54,20 @@ impl Service {
         cell: u32,
         ticket_id: &str,
         queue: &[Stored<Queued>],
-    ) -> Result<Course, Refusal> {
+    ) -> Result<RouteDecision, Refusal> {
         let store = &self.context.store;
         let tickets = self.context.links.tickets.get()?;
-        let (thread, stored, heard) = futures::try_join!(
+        let (thread, stored, last_inbound) = futures::try_join!(
             tickets.thread(ticket_id),
             store.get::<Routing>(cell, ticket_id),
-            store.get::<Heard>(cell, ticket_id),
+            store.get::<LastInbound>(cell, ticket_id),
         )?;
         let of_message = |first: &Stored<Queued>| Thread {
             customer: first.value.customer(),
             ..Thread::default()
         };
         let Some(thread) = thread.or_else(|| queue.first().map(of_message)) else {
-            return Ok(Course::default());
+            return Ok(RouteDecision::default());
         };
         // A merged ticket's last replies still go out on its own route.
         let thread = Thread { ticket_id: ticket_id.to_owned(), cell, ..thread };
@@ -81,8 +81,8 @@ impl Service {
         }
         let started_ms = self.context.now_ms();
         let mut rerouting = Rerouting { service: self, thread, routing, queue, started_ms };
-        if let Some(heard) = heard {
-            rerouting.follow_customer(heard.value).await?;
+        if let Some(last_inbound) = last_inbound {
+            rerouting.follow_customer(last_inbound.value).await?;
         }
         if rerouting.routing.route.is_some() {
             rerouting.leave_unlinked_route().await?;
@@ -112,14 +112,14 @@ impl Rerouting<'_> {
     }
 
     /// Moves to the route on which the customer last wrote.
-    async fn follow_customer(&mut self, heard: Heard) -> Result<(), Refusal> {
-        let Some(route) = heard.route else {
+    async fn follow_customer(&mut self, last_inbound: LastInbound) -> Result<(), Refusal> {
+        let Some(route) = last_inbound.route else {
             return Ok(());
         };
-        if heard.message_id == self.routing.heard_id {
+        if last_inbound.message_id == self.routing.last_inbound_id {
             return Ok(());
         }
-        self.routing.heard_id = heard.message_id;
+        self.routing.last_inbound_id = last_inbound.message_id;
         if !self.service.claim(&mut self.routing, &route).await? {
             return Ok(());
         }
@@ -236,7 +236,7 @@ impl Rerouting<'_> {
         }
         let allowance = service.allowance(self.thread.cell, &route.identity()).await?;
         let checked = allowance.check(Purpose::Reply, 1, self.now_ms());
-        if !matches!(checked, Err(Obstacle::WindowClosed | Obstacle::QuotaUsed)) {
+        if !matches!(checked, Err(SendRestriction::WindowClosed | SendRestriction::QuotaUsed)) {
             return Ok(false);
         }
         let written_ms = self.last_written_ms().await.unwrap_or(0);
@@ -290,7 +290,7 @@ impl Rerouting<'_> {
     }
 
     /// Stores the routing if it has changed, and tells the ticket.
-    async fn save(mut self, mut stored: Option<Stored<Routing>>) -> Result<Course, Refusal> {
+    async fn save(mut self, mut stored: Option<Stored<Routing>>) -> Result<RouteDecision, Refusal> {
         let service = self.service;
         let cell = self.thread.cell;
         let has_moved = self.routing.version != stored.as_ref().map_or(0, |old| old.value.version);
@@ -324,7 +324,7 @@ impl Rerouting<'_> {
             None => guard.require_absent::<Routing>(&self.thread.ticket_id),
         };
         let again_ms = self.again_ms();
-        Ok(Course { routing: self.routing, guard, has_moved, again_ms })
+        Ok(RouteDecision { routing: self.routing, guard, has_moved, again_ms })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests for health, both levels of failover, failback and resume links.
 
 use proto_api::v1::{ErrorReason, Principal, Role};
-use service_kit::{Delivery, Entity as _, HOUR_MS, IdentityDoubt, OutboxMessage, Transaction};
+use service_kit::{Delivery, Entity as _, HOUR_MS, OutboxMessage, Transaction, UnverifiedAccess};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, mail, wait, written};
 use crate::model::WEEK_MS;
@@ -416,30 +416,30 @@ async fn mail_that_fails_the_checks_changes_no_route() {
     assert_eq!(account_of(&node, "T1-1").await, CHAT);
 }
 
-async fn is_stored(node: &Fixture, doubt: &IdentityDoubt) -> bool {
-    node.context.store.get::<IdentityDoubt>(1, &doubt.id()).await.unwrap().is_some()
+async fn is_stored(node: &Fixture, marker: &UnverifiedAccess) -> bool {
+    node.context.store.get::<UnverifiedAccess>(1, &marker.id()).await.unwrap().is_some()
 }
 
 #[tokio::test(start_paused = true)]
-async fn resume_link_casts_doubt_once_it_is_used() {
+async fn used_resume_link_marks_the_conversation_unverified() {
     let node = linked().await;
-    let doubt = IdentityDoubt::of_conversation(&node.context, "c1-1");
+    let marker = UnverifiedAccess::of_conversation(&node.context, "c1-1");
     let token = sent_link(&node).await;
-    assert!(!is_stored(&node, &doubt).await);
+    assert!(!is_stored(&node, &marker).await);
     node.call(redeeming(&node, &token)).await.unwrap();
-    assert!(is_stored(&node, &doubt).await);
+    assert!(is_stored(&node, &marker).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn mail_casts_doubt_on_a_messengers_conversation_and_its_own_sender_does_not() {
+async fn mail_marks_a_messengers_conversation_unverified_and_its_own_sender_does_not() {
     let node = linked().await;
-    let doubt = IdentityDoubt::of_conversation(&node.context, "c1-1");
+    let marker = UnverifiedAccess::of_conversation(&node.context, "c1-1");
     node.write(CHAT, "ann", "again").await;
-    assert!(!is_stored(&node, &doubt).await);
+    assert!(!is_stored(&node, &marker).await);
     node.set_down(CHAT, true);
     wait(5).await;
     node.write(MAIL, ADDRESS, "yes").await;
-    assert!(is_stored(&node, &doubt).await);
+    assert!(is_stored(&node, &marker).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -457,7 +457,7 @@ async fn mail_that_reopens_a_messengers_ticket_opens_an_unverified_conversation(
 }
 
 #[tokio::test(start_paused = true)]
-async fn mailbox_on_a_web_channel_gives_no_proof_and_casts_doubt() {
+async fn mailbox_on_a_web_channel_gives_no_proof_and_counts_as_unverified() {
     let node = Fixture::start().await;
     node.call(node.setting(WEB, &[])).await.unwrap();
     node.receive(WEB, mail(ADDRESS, "help", "hello")).await;
@@ -468,5 +468,5 @@ async fn mailbox_on_a_web_channel_gives_no_proof_and_casts_doubt() {
     let mut answer = mail(ADDRESS, "Re: help", "cancel my order");
     answer.reply_tokens.push(node.last_sent(WEB).reply_token);
     node.receive(WEB, answer).await;
-    assert!(is_stored(&node, &IdentityDoubt::of_conversation(&node.context, "c1-1")).await);
+    assert!(is_stored(&node, &UnverifiedAccess::of_conversation(&node.context, "c1-1")).await);
 }

@@ -152,7 +152,7 @@ impl Service {
     }
 
     /// Returns true if a copy of a file leaves half of the store and of the held messages' quota.
-    fn has_ample_room(&self, cell: u32, bytes: usize) -> bool {
+    fn has_spare_capacity(&self, cell: u32, bytes: usize) -> bool {
         let records = self.local_records(cell);
         let bytes = bytes as u64;
         records.0.revision() > 0
@@ -222,7 +222,7 @@ impl Service {
         let (reference, bytes) = match (&late.file.content, late.files_reference) {
             (FileContent::Remote(reference), _) => (reference.clone(), &[][..]),
             (FileContent::Inline(bytes), kept)
-                if kept.is_empty() || self.has_ample_room(cell, bytes.len()) =>
+                if kept.is_empty() || self.has_spare_capacity(cell, bytes.len()) =>
             {
                 (String::new(), &bytes[..])
             }

@@ -19,13 +19,13 @@ use requests::errors::{
 };
 use requests::{normalize, validate};
 use service_kit::{
-    Envelope, Headroom, IdentityDoubt, Thread, Transaction, locate_conversation, not_allowed,
+    Envelope, Headroom, Thread, Transaction, UnverifiedAccess, locate_conversation, not_allowed,
 };
 
 use crate::screening::Screening;
 use crate::senders::form_user;
 use crate::service::Service;
-use crate::stored::{Heard, Incoming, MailThread, RelationKind, Seen, Wake};
+use crate::stored::{DedupMarker, Incoming, LastInbound, MailThread, OutboxTask, RelationKind};
 use crate::suspended_room::no_room;
 use crate::threads::mail_thread_id;
 use crate::tokens::answers_staff_mail;
@@ -239,13 +239,13 @@ impl Service {
     /// Returns `ACCOUNT_NOT_FOUND` while the account is removed, so that the message waits.
     pub(crate) async fn is_seen(&self, incoming: &Incoming) -> Result<bool, Refusal> {
         self.context.channel_account(&incoming.account)?;
-        Ok(self.get_near::<Seen>(&incoming.identity(), &incoming.id).await?.is_some())
+        Ok(self.get_near::<DedupMarker>(&incoming.identity(), &incoming.id).await?.is_some())
     }
 
     /// Lets a redelivery be recognized in the sender's cell.
     async fn mark_seen(&self, incoming: &Incoming) -> Result<(), Refusal> {
         let mut writes = Transaction::default();
-        writes.put(&Seen { id: incoming.id.clone(), wall_ms: self.context.now_ms() });
+        writes.put(&DedupMarker { id: incoming.id.clone(), wall_ms: self.context.now_ms() });
         self.commit(self.cell_of(&incoming.identity())?, writes).await.map(drop)
     }
 
@@ -273,7 +273,7 @@ impl Service {
             (Some(cell), _) => cell,
             (None, Some(thread)) if asks_nothing => {
                 let tickets = self.context.links.tickets.get()?;
-                tickets.add_quietly(&thread.ticket_id, &arrival.envelope).await?;
+                tickets.add_without_reopening(&thread.ticket_id, &arrival.envelope).await?;
                 return self.mark_seen(incoming).await;
             }
             (None, None) if incoming.is_automatic => {
@@ -287,7 +287,7 @@ impl Service {
         };
         if let Some(thread) = thread.filter(|thread| thread.cell != cell) {
             let mut writes = Transaction::default();
-            self.add_news(&mut writes, &arrival, Some(thread));
+            self.record_sender_activity(&mut writes, &arrival, Some(thread));
             // The message is safe. Without this, held replies still leave at their next check.
             self.commit(thread.cell, writes).await.ok();
         }
@@ -312,7 +312,7 @@ impl Service {
         let mut records = self.records_of(arrival, cell, Headroom::Upkeep)?;
         let mut for_spool = None;
         if !self.is_proven(incoming) {
-            records.put(&IdentityDoubt::of_conversation(&self.context, &id));
+            records.put(&UnverifiedAccess::of_conversation(&self.context, &id));
             // The spool cannot hold that record. An `Open` marks the conversation as unverified too.
             for_spool = Some(self.open_request(incoming));
         }
@@ -392,7 +392,7 @@ impl Service {
     }
 
     /// Returns true if a sender without proof writes as the customer of a messenger or of the widget.
-    fn casts_doubt(&self, incoming: &Incoming) -> bool {
+    fn is_unverified_access(&self, incoming: &Incoming) -> bool {
         let account = incoming.owner().account;
         let has_no_adapter = self.settings(&account).adapter.is_empty();
         !self.is_proven(incoming) && (has_no_adapter || self.authenticates_senders(&account))
@@ -415,7 +415,7 @@ impl Service {
             // A redelivery differs from the first one if a file could be downloaded only once.
             ErrorReason::Spooled | ErrorReason::RequestIdReused => true,
             ErrorReason::Conflict => {
-                self.context.store.get::<Seen>(cell, &incoming.id).await?.is_some()
+                self.context.store.get::<DedupMarker>(cell, &incoming.id).await?.is_some()
             }
             _ => false,
         };
@@ -423,8 +423,8 @@ impl Service {
     }
 
     /// The spool cannot hold records, so a webhook's message is offered without them if the cell has
-    /// no leader. A polled one waits at its provider. One that casts doubt also waits, because it
-    /// must commit with its [`IdentityDoubt`]. If `for_spool` is set, the spool gets that instead.
+    /// no leader. A polled one waits at its provider. An unverified one also waits, because it
+    /// must commit with its [`UnverifiedAccess`]. If `for_spool` is set, the spool gets that instead.
     async fn call_engine<R: Rpc>(
         &self,
         request: &R,
@@ -440,7 +440,7 @@ impl Service {
             return Ok(());
         };
         if !is_leader_unavailable(&refused)
-            || self.casts_doubt(incoming)
+            || self.is_unverified_access(incoming)
             || self.connect(&incoming.account).await?.limits.polls
         {
             return Err(refused);
@@ -463,7 +463,7 @@ impl Service {
         let incoming = arrival.incoming;
         let wall_ms = self.context.now_ms();
         let mut writes = Transaction::default();
-        writes.create(&Seen { id: incoming.id.clone(), wall_ms });
+        writes.create(&DedupMarker { id: incoming.id.clone(), wall_ms });
         let tickets = self.context.links.tickets.get()?;
         tickets.attach_envelope(&mut writes, &incoming.owner(), &arrival.envelope);
         if let Some(mail) = &incoming.mail
@@ -474,30 +474,39 @@ impl Service {
             let id = mail_thread_id(incoming, &mail.message_id);
             writes.put(&MailThread { id, thread_key: incoming.thread_key.clone(), wall_ms });
         }
-        self.add_news(&mut writes, arrival, arrival.thread.filter(|thread| thread.cell == cell));
+        self.record_sender_activity(
+            &mut writes,
+            arrival,
+            arrival.thread.filter(|thread| thread.cell == cell),
+        );
         writes.use_headroom(headroom);
         Ok(writes)
     }
 
-    /// Adds that the sender has written, which opens their reply window. If they are the ticket's
+    /// Records that the sender has written, which opens their reply window. If they are the ticket's
     /// customer, its replies follow them, and those that were held go out.
-    fn add_news(&self, writes: &mut Transaction, arrival: &Arrival<'_>, thread: Option<&Thread>) {
+    fn record_sender_activity(
+        &self,
+        writes: &mut Transaction,
+        arrival: &Arrival<'_>,
+        thread: Option<&Thread>,
+    ) {
         let incoming = arrival.incoming;
-        let is_in_doubt =
+        let is_suspicious =
             incoming.mail.as_ref().is_some_and(|mail| mail.fails_checks || mail.is_form);
-        if is_in_doubt || incoming.is_late_file {
+        if is_suspicious || incoming.is_late_file {
             return;
         }
         writes.put(&self.contact_of(incoming, arrival.contact_ms));
         if let Some(thread) = thread.filter(|_| incoming.is_from_customer()) {
             let wall_ms = self.context.now_ms();
-            writes.put(&Heard {
+            writes.put(&LastInbound {
                 id: thread.ticket_id.clone(),
                 route: Some(self.route_to(&incoming.identity())),
                 message_id: incoming.id.clone(),
                 wall_ms,
             });
-            writes.put(&Wake::of_ticket(&thread.ticket_id, &incoming.account, wall_ms));
+            writes.put(&OutboxTask::of_ticket(&thread.ticket_id, &incoming.account, wall_ms));
         }
     }
 }

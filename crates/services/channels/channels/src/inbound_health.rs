@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::held::{used_bytes, waiting_key};
 use crate::model::pending_key;
 use crate::service::Service;
-use crate::stored::{Account, Held, InboundBacklog, Wake};
+use crate::stored::{Account, Held, InboundBacklog, OutboxTask};
 use crate::suspended_room;
 
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl Waiting {
         let keys = [false, true].map(|is_file| waiting_key(account, is_file));
         let first = keys.iter().find_map(|key| records.find::<Held>(key).ok()?);
         Self {
-            outbound: records.0.count(Wake::KIND, &pending_key(account)),
+            outbound: records.0.count(OutboxTask::KIND, &pending_key(account)),
             held: keys.iter().map(|key| records.0.count(Held::KIND, key)).sum(),
             reason: first.map(|stored| stored.value.reason),
         }

@@ -12,13 +12,13 @@ use service_kit::{
 
 use crate::masking::{mask_mail, mask_text};
 use crate::model::{hash, identity, identity_id, identity_key};
-use crate::rules::{self, Obstacle, millis};
+use crate::rules::{self, SendRestriction, millis};
 use crate::service::{Service, no_adapter};
 use crate::settings::is_listed;
 use crate::stored::peer_request::Action;
 use crate::stored::{
-    Account, Alias, Contact, Heard, Held, OptOut, Outgoing, OutgoingMail, Purpose, Queued, Routing,
-    Seen, SuspendedBody, Synonym, Usage,
+    Account, Alias, Contact, DedupMarker, Held, LastInbound, OptOut, Outgoing, OutgoingMail,
+    Purpose, Queued, Routing, SuspendedBody, Synonym, Usage,
 };
 use crate::tokens::revocation_id;
 use crate::v1::{Route, SuspendedMessage};
@@ -38,8 +38,8 @@ fn from_provider(error: ProviderError) -> Refusal {
         .retry(retry_ms)
 }
 
-fn from_obstacle(obstacle: Obstacle) -> Refusal {
-    not_allowed(obstacle.reason())
+fn from_restriction(restriction: SendRestriction) -> Refusal {
+    not_allowed(restriction.reason())
 }
 
 #[async_trait::async_trait]
@@ -92,7 +92,7 @@ impl Channels for Service {
     ) -> Result<(), Refusal> {
         self.remove_from_outbox(writes, cell, thread, sequence).await?;
         // An earlier resume link leads to a transcript that can have the message.
-        writes.put(&Seen { id: revocation_id(thread), wall_ms: self.context.now_ms() });
+        writes.put(&DedupMarker { id: revocation_id(thread), wall_ms: self.context.now_ms() });
         Ok(())
     }
 
@@ -123,12 +123,14 @@ impl Channels for Service {
             }
             part.key =
                 hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
-            let sent = Seen { id: part.key.clone(), wall_ms: self.context.now_ms() };
-            if !self.context.get_in_account::<Seen>(&to.account, &sent.id).await?.is_empty() {
+            let sent = DedupMarker { id: part.key.clone(), wall_ms: self.context.now_ms() };
+            if !self.context.get_in_account::<DedupMarker>(&to.account, &sent.id).await?.is_empty()
+            {
                 continue;
             }
-            allowance.check(purpose, 1, sent.wall_ms).map_err(from_obstacle)?;
-            let is_daily = allowance.spend_daily(purpose, sent.wall_ms).map_err(from_obstacle)?;
+            allowance.check(purpose, 1, sent.wall_ms).map_err(from_restriction)?;
+            let is_daily =
+                allowance.spend_daily(purpose, sent.wall_ms).map_err(from_restriction)?;
             self.call_provider(&to.account, Action::Send(part), 0).await.map_err(from_provider)?;
             self.metrics.count_outbound(&to.account, "sent");
             let mut writes = Transaction::default();
@@ -269,7 +271,7 @@ impl PersonalData for Service {
         for cell in self.context.store.cells() {
             self.erase_held(cell, identity).await?;
             self.erase_all::<Queued>(cell, identity, delete::<Queued>).await?;
-            self.erase_all::<Heard>(cell, identity, delete::<Heard>).await?;
+            self.erase_all::<LastInbound>(cell, identity, delete::<LastInbound>).await?;
             self.erase_all::<Routing>(cell, identity, delete::<Routing>).await?;
             self.erase_all::<Synonym>(cell, identity, delete::<Synonym>).await?;
             self.erase_all::<SuspendedBody>(cell, identity, crate::suspended::remove).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use channel_adapter::{Event, FileContent, InboundFile, InboundMessage, Mailbox, Suspended};
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::refusal;
-use service_kit::{DAY_MS, DataSubject, SenderDoubt};
+use service_kit::{DAY_MS, DataSubject, SenderRisk};
 
 use crate::fixture_test::{Fixture, MAIL, SALES, mail, wait};
 use crate::model::identity;
@@ -50,8 +50,8 @@ fn forged(text: &str) -> Suspended {
     }
 }
 
-fn last_doubt(node: &Fixture) -> Option<SenderDoubt> {
-    node.last_envelope().mail.unwrap().doubt
+fn last_risk(node: &Fixture) -> Option<SenderRisk> {
+    node.last_envelope().mail.unwrap().sender_risk
 }
 
 fn ticket_count(node: &Fixture) -> usize {
@@ -88,13 +88,13 @@ async fn two_subjects_are_two_tickets_and_an_answer_finds_its_own_from_any_mailb
     node.pass(400 * DAY_MS).await;
     node.receive(SALES, with_token(ANN, &token, "still missing")).await;
     assert_eq!(node.world.summary("c2-3").thread, node.world.summary("c2-1").thread);
-    assert_eq!((ticket_count(&node), last_doubt(&node)), (2, None));
+    assert_eq!((ticket_count(&node), last_risk(&node)), (2, None));
 
     node.receive(MAIL, with_token("bob@example.com", &token, "me too")).await;
     // Bob's erasure could not remove his words from Ann's transcript.
     let placeholder = "[Another participant has written. The mail is in the ticket.]";
     assert_eq!(node.texts("c2-3")[1], placeholder);
-    assert_eq!(last_doubt(&node), Some(SenderDoubt::NewParticipant));
+    assert_eq!(last_risk(&node), Some(SenderRisk::NewParticipant));
     assert_eq!(node.delivery("T2-1").await.route.unwrap().address, ANN);
     let altered = token.replacen("t2-1", "t2-2", 1);
     node.receive(MAIL, with_token("eve@example.com", &altered, "let me in")).await;
@@ -146,7 +146,7 @@ async fn users_of_a_listed_form_are_customers_who_are_marked_and_never_linked() 
     node.receive(MAIL, from_form("bob@example.com", "two")).await;
     assert_eq!(node.world.summary("c2-2").customer, ANN);
     assert_eq!(node.world.summary("c2-3").customer, "bob@example.com");
-    assert_eq!(last_doubt(&node), Some(SenderDoubt::ContactForm));
+    assert_eq!(last_risk(&node), Some(SenderRisk::ContactForm));
 
     node.receive(SALES, mail(ANN, "Offer", "three")).await;
     assert!(node.world.people.lock().is_empty());
@@ -163,7 +163,7 @@ async fn listed_form_that_names_no_user_stands_for_no_one() {
         node.receive(MAIL, message).await;
         let stored = node.last_envelope().mail.unwrap();
         assert_eq!(stored.reply_to.unwrap().address, FORM);
-        assert_eq!(stored.doubt, None);
+        assert_eq!(stored.sender_risk, None);
     }
 }
 
@@ -302,7 +302,7 @@ async fn released_mail_is_whole_and_marked_and_its_sender_can_be_allowed() {
     release(&node, &entry).await.unwrap();
     assert!(node.texts("c2-1")[0].contains("The text has 300000 bytes"));
     node.deliver(MAIL, Event::Suspended(forged("again"))).await;
-    assert_eq!((ticket_count(&node), last_doubt(&node)), (2, Some(SenderDoubt::FailedChecks)));
+    assert_eq!((ticket_count(&node), last_risk(&node)), (2, Some(SenderRisk::FailedChecks)));
     assert!(suspended(&node, false).await.is_empty());
 }
 

@@ -8,9 +8,9 @@ use service_kit::block_list::without_alias;
 use service_kit::{Address, DAY_MS, DataClass, hex};
 
 use crate::stored::{
-    Account, Alias, Contact, Health, Heard, InboundBacklog, Incoming, MailThread, OptOut,
-    PollCursor, Queued, Redeemed, Report, Routing, Seen, Sent, SiteState, SuspendedBody, Swept,
-    Synonym, Usage, Wake,
+    Account, Alias, Contact, DedupMarker, Health, InboundBacklog, Incoming, LastInbound,
+    MailThread, OptOut, OutboxTask, PollCursor, Queued, RedeemedLink, Report, Routing, Sent,
+    SiteState, SuspendedBody, SweepState, Synonym, Usage,
 };
 use crate::v1::{ChannelSettings, Route, SuspendedMessage, SuspensionCause};
 
@@ -176,7 +176,7 @@ impl Incoming {
     }
 }
 
-impl Wake {
+impl OutboxTask {
     /// Creates a record that makes the outbox look at a ticket at `now_ms`.
     pub(crate) fn of_ticket(ticket_id: &str, account: &str, now_ms: u64) -> Self {
         Self {
@@ -212,14 +212,14 @@ impl SuspendedBody {
 }
 
 /// A record of which each of an account's cells can have a version.
-pub(crate) trait Dated: service_kit::Entity {
+pub(crate) trait Timestamped: service_kit::Entity {
     /// Returns the time of this version, in Unix milliseconds.
     fn wall_ms(&self) -> u64;
 }
 
-macro_rules! dated {
+macro_rules! timestamped {
     ($($record:ty),*) => {$(
-        impl Dated for $record {
+        impl Timestamped for $record {
             fn wall_ms(&self) -> u64 {
                 self.wall_ms
             }
@@ -227,7 +227,7 @@ macro_rules! dated {
     )*};
 }
 
-dated!(Alias, Contact, MailThread, Seen, Synonym);
+timestamped!(Alias, Contact, MailThread, DedupMarker, Synonym);
 
 // These kinds are bounded by the number of accounts and sites.
 service_kit::entity!(|account| Account { kind: CHANNEL, id: account.name.clone() });
@@ -247,7 +247,7 @@ service_kit::entity!(|backlog| InboundBacklog {
     reserved: true,
     id: format!("{}/{}", backlog.account, backlog.node),
 });
-service_kit::entity!(|swept| Swept {
+service_kit::entity!(|swept| SweepState {
     kind: "channel_swept",
     reserved: true,
     id: swept.account.clone(),
@@ -265,12 +265,12 @@ service_kit::entity!(|queued| Queued {
     id: queued_id(&queued.thread, queued.sequence),
     index_keys: queued_keys(queued),
 });
-service_kit::entity!(|wake| Wake {
+service_kit::entity!(|task| OutboxTask {
     kind: "channel_wake",
     reserved: true,
-    id: wake.thread.clone(),
-    index_keys: wake_keys(wake),
-    due_at_ms: wake.due_wall_ms,
+    id: task.thread.clone(),
+    index_keys: task_keys(task),
+    due_at_ms: task.due_wall_ms,
 });
 service_kit::entity!(|report| Report {
     kind: "channel_delivery",
@@ -300,11 +300,11 @@ service_kit::entity!(|routing| Routing {
     index_keys: vec![identity_key(&routing.owner())],
     expires_at_ms: DataClass::Tickets.expiry(routing.used_wall_ms + RETENTION_MS),
 });
-service_kit::entity!(|seen| Seen {
+service_kit::entity!(|marker| DedupMarker {
     kind: "channel_seen",
     reserved: true,
-    id: seen.id.clone(),
-    expires_at_ms: seen.wall_ms + WEEK_MS,
+    id: marker.id.clone(),
+    expires_at_ms: marker.wall_ms + WEEK_MS,
 });
 service_kit::entity!(|thread| MailThread {
     kind: "channel_mail_thread",
@@ -336,12 +336,14 @@ service_kit::entity!(|usage| Usage {
     id: usage.id.clone(),
     expires_at_ms: usage.wall_ms + RETENTION_MS,
 });
-service_kit::entity!(|heard| Heard {
+service_kit::entity!(|last_inbound| LastInbound {
     kind: "channel_heard",
     reserved: true,
-    id: heard.id.clone(),
-    index_keys: Vec::from_iter(heard.route.iter().map(|route| identity_key(&route.identity()))),
-    expires_at_ms: heard.wall_ms + WEEK_MS,
+    id: last_inbound.id.clone(),
+    index_keys: Vec::from_iter(
+        last_inbound.route.iter().map(|route| identity_key(&route.identity()))
+    ),
+    expires_at_ms: last_inbound.wall_ms + WEEK_MS,
 });
 service_kit::entity!(|alias| Alias {
     kind: "channel_alias",
@@ -355,7 +357,7 @@ service_kit::entity!(|sent| Sent {
     id: sent.id.clone(),
     expires_at_ms: sent.wall_ms + RETENTION_MS + DAY_MS,
 });
-service_kit::entity!(|redeemed| Redeemed {
+service_kit::entity!(|redeemed| RedeemedLink {
     kind: "channel_redeemed",
     reserved: true,
     id: redeemed.id.clone(),
@@ -401,12 +403,12 @@ fn queued_keys(queued: &Queued) -> Vec<String> {
 }
 
 /// The first key names the account on which the thread sends.
-fn wake_keys(wake: &Wake) -> Vec<String> {
-    let accounts = [&wake.account, &wake.home_account].into_iter();
+fn task_keys(task: &OutboxTask) -> Vec<String> {
+    let accounts = [&task.account, &task.home_account].into_iter();
     let named = accounts.filter(|account| !account.is_empty());
     let mut keys = Vec::from_iter(named.map(|account| account_key(account)));
     keys.dedup();
-    keys.extend(wake.is_pending.then(|| pending_key(&wake.account)));
+    keys.extend(task.is_pending.then(|| pending_key(&task.account)));
     keys
 }
 

@@ -4,8 +4,8 @@
 //! next run. A message that waits keeps the later ones for the same account waiting. Only a template
 //! overtakes a reply that waits for the customer, because that is what templates are for.
 //!
-//! Invariant: a thread that has a message has a `Wake`. Every transaction that adds a message also
-//! makes the `Wake` due, and a run deletes it only if it has not changed.
+//! Invariant: a thread that has a message has an `OutboxTask`. Every transaction that adds a message
+//! also makes the task due, and a run deletes it only if it has not changed.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -20,11 +20,13 @@ use service_kit::{
     OutboxMail, OutboxMessage, Scan, Stored, Timer, Transaction, contended, not_allowed, truncate,
 };
 
-use crate::failover::Course;
+use crate::failover::RouteDecision;
 use crate::model::{WEEK_MS, identity, queue_prefix, queued_id};
 use crate::sending::{Outcome, Sending, Wait};
 use crate::service::Service;
-use crate::stored::{FileReference, Outgoing, OutgoingMail, Purpose, Queued, StaffMail, Wake};
+use crate::stored::{
+    FileReference, OutboxTask, Outgoing, OutgoingMail, Purpose, Queued, StaffMail,
+};
 use crate::v1::Route;
 
 /// The timers that one account may occupy, of the 64 that a cell runs.
@@ -119,18 +121,18 @@ impl Service {
     }
 
     /// Returns the record that makes the outbox look at a message's thread now.
-    fn wake_for(&self, message: &Queued) -> Wake {
+    fn task_for(&self, message: &Queued) -> OutboxTask {
         let now_ms = self.context.now_ms();
         let account = message.fixed_recipient().unwrap_or_else(|| message.customer()).account;
-        Wake {
+        OutboxTask {
             is_ticket: message.is_ticket,
             is_pending: message.is_due(now_ms),
-            ..Wake::of_ticket(&message.thread, &account, now_ms)
+            ..OutboxTask::of_ticket(&message.thread, &account, now_ms)
         }
     }
 
     pub(crate) fn add_to_outbox(&self, writes: &mut Transaction, message: &Queued) {
-        writes.overwrite(message).overwrite(&self.wake_for(message));
+        writes.overwrite(message).overwrite(&self.task_for(message));
         if let Some(mail) = StaffMail::of(message) {
             writes.overwrite(&mail);
         }
@@ -150,7 +152,7 @@ impl Service {
         let stored = stored.filter(|stored| !stored.value.is_started);
         let stored = stored.ok_or_else(|| not_allowed("the message may already have been sent"))?;
         writes.require_unchanged(&stored).delete::<Queued>(&id);
-        writes.overwrite(&self.wake_for(&stored.value));
+        writes.overwrite(&self.task_for(&stored.value));
         Ok(())
     }
 
@@ -197,7 +199,7 @@ pub(crate) struct OutboxTimer(pub(crate) Arc<Service>);
 #[async_trait::async_trait]
 impl Timer for OutboxTimer {
     fn kind(&self) -> &'static str {
-        Wake::KIND
+        OutboxTask::KIND
     }
 
     fn horizon_ms(&self) -> Option<u64> {
@@ -216,22 +218,22 @@ impl Timer for OutboxTimer {
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let service = &*self.0;
-        let due = Stored::<Wake>::decode(due)?;
+        let due = Stored::<OutboxTask>::decode(due)?;
         service.check_room_for_progress(cell)?;
         // A node that has just started may not know the accounts yet.
         service.context.routing_config()?;
-        let next = Wake {
+        let next = OutboxTask {
             thread: due.value.thread.clone(),
             is_ticket: due.value.is_ticket,
-            ..Wake::default()
+            ..OutboxTask::default()
         };
         let mut run =
-            Run { service, cell, course: Course::default(), waits: BTreeMap::new(), next };
+            Run { service, cell, decision: RouteDecision::default(), waits: BTreeMap::new(), next };
         run.execute().await?;
         // If the record has changed, there is new work and the timer fires again.
         let mut writes = Transaction::default();
         match run.next.due_wall_ms {
-            0 => writes.require_unchanged(&due).delete::<Wake>(&due.value.thread),
+            0 => writes.require_unchanged(&due).delete::<OutboxTask>(&due.value.thread),
             _ => writes.update(&due, &run.next),
         };
         writes.use_reserve();
@@ -244,11 +246,11 @@ struct Run<'a> {
     service: &'a Service,
     cell: u32,
     /// Empty unless the thread is a ticket.
-    course: Course,
+    decision: RouteDecision,
     /// Why an earlier message has not been sent, by account.
     waits: BTreeMap<String, Wait>,
     /// The next run. It is due at 0 while none is needed.
-    next: Wake,
+    next: OutboxTask,
 }
 
 impl Run<'_> {
@@ -260,13 +262,13 @@ impl Run<'_> {
         let scan = Scan { limit: PAGE_SIZE, ..Scan::prefix(Queued::KIND, Order::Id, &prefix) };
         let mut page = store.scan::<Queued>(self.cell, scan.clone()).await?;
         if self.next.is_ticket {
-            self.course = Box::pin(service.update_route(self.cell, &thread, &page.items)).await?;
-            if let Some(again_ms) = self.course.again_ms {
+            self.decision = Box::pin(service.update_route(self.cell, &thread, &page.items)).await?;
+            if let Some(again_ms) = self.decision.again_ms {
                 self.next.home_account =
-                    self.course.routing.home.clone().unwrap_or_default().account;
+                    self.decision.routing.home.clone().unwrap_or_default().account;
                 self.wake_by(again_ms);
             }
-            if self.course.has_moved {
+            if self.decision.has_moved {
                 page = store.scan(self.cell, scan.clone()).await?;
             }
         }
@@ -320,7 +322,7 @@ impl Run<'_> {
         let earlier = self.waits.get(&route.account);
         let outcome = match earlier.and_then(|wait| wait.outcome_behind(&sending.message)) {
             Some(outcome) => outcome,
-            None => sending.attempt(&route, &self.course.guard).await?,
+            None => sending.attempt(&route, &self.decision.guard).await?,
         };
         match outcome {
             Outcome::Ended(delivery) => sending.finish(&delivery, &route.account).await?,
@@ -342,7 +344,7 @@ impl Run<'_> {
     /// Returns where a message goes, or `None` if no channel carries it.
     async fn destination(&self, message: &Queued) -> Result<Option<Route>, Refusal> {
         let service = self.service;
-        let routing = &self.course.routing;
+        let routing = &self.decision.routing;
         let customer = message.customer();
         // A message waits for an account that was disconnected, as for one that is down.
         let external = |to: &Address| Route { is_widget: false, ..service.route_to(to) };

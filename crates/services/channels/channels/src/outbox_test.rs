@@ -10,7 +10,7 @@ use service_kit::{DAY_MS, Delivery, HOUR_MS, OutboxMail, OutboxMessage, Purpose,
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
 use crate::model::identity;
-use crate::stored::Wake;
+use crate::stored::OutboxTask;
 use crate::v1::{ListUndeliveredStaffMailRequest, MessageTemplate, SendTemplateRequest};
 
 /// Starts with the ticket `T1-1`, whose reply window has ended.
@@ -279,7 +279,7 @@ async fn messages_to_a_visitor_end_cleanly_or_take_a_verified_identity() {
     wait(1).await;
     assert_eq!(node.states("T1-1"), [Delivery::InWidget]);
     assert_eq!(node.sent(MAIL), ["bob"]);
-    assert_eq!(node.context.store.get::<Wake>(1, "survey/eve").await, Ok(None));
+    assert_eq!(node.context.store.get::<OutboxTask>(1, "survey/eve").await, Ok(None));
 }
 
 #[tokio::test(start_paused = true)]

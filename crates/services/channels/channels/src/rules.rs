@@ -50,7 +50,7 @@ impl Purpose {
 
 /// Why a message may not be sent to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Obstacle {
+pub(crate) enum SendRestriction {
     OptedOut,
     WindowClosed,
     QuotaUsed,
@@ -58,7 +58,7 @@ pub(crate) enum Obstacle {
     DailyLimit,
 }
 
-impl Obstacle {
+impl SendRestriction {
     /// Returns the reason that staff see.
     pub(crate) fn reason(self) -> &'static str {
         match self {
@@ -116,35 +116,39 @@ impl Allowance {
         purpose: Purpose,
         count: usize,
         now_ms: u64,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), SendRestriction> {
         if self.is_opted_out {
-            return Err(Obstacle::OptedOut);
+            return Err(SendRestriction::OptedOut);
         }
         let quota = self.limits.reply_quota.unwrap_or(u32::MAX) as usize;
-        let (needed, obstacle) = match purpose {
+        let (needed, restriction) = match purpose {
             Purpose::Template => return Ok(()),
-            Purpose::Reply | Purpose::Unspecified => (count.min(quota), Obstacle::QuotaUsed),
-            Purpose::Announcement => (count + 1, Obstacle::QuotaReserved),
-            Purpose::Notice => (count + AGENT_RESERVE as usize, Obstacle::QuotaReserved),
+            Purpose::Reply | Purpose::Unspecified => (count.min(quota), SendRestriction::QuotaUsed),
+            Purpose::Announcement => (count + 1, SendRestriction::QuotaReserved),
+            Purpose::Notice => (count + AGENT_RESERVE as usize, SendRestriction::QuotaReserved),
         };
         if self.window_end_ms().is_some_and(|end| end <= now_ms) {
-            return Err(Obstacle::WindowClosed);
+            return Err(SendRestriction::WindowClosed);
         }
         match self.replies_left().is_some_and(|left| (left as usize) < needed) {
-            true => Err(obstacle),
+            true => Err(restriction),
             false => Ok(()),
         }
     }
 
     /// Counts a message against the daily limit of automatic mail. Returns false if that limit does
     /// not apply to it.
-    pub(crate) fn spend_daily(&mut self, purpose: Purpose, now_ms: u64) -> Result<bool, Obstacle> {
+    pub(crate) fn spend_daily(
+        &mut self,
+        purpose: Purpose,
+        now_ms: u64,
+    ) -> Result<bool, SendRestriction> {
         if !purpose.is_automatic() || !self.limits.sender_is_forgeable {
             return Ok(false);
         }
         self.advance(now_ms);
         if self.usage.automatic >= AUTOMATIC_PER_DAY_MAX {
-            return Err(Obstacle::DailyLimit);
+            return Err(SendRestriction::DailyLimit);
         }
         self.usage.automatic += 1;
         Ok(true)

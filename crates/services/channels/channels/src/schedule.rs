@@ -16,7 +16,7 @@ use crate::failover::RECENT_MS;
 use crate::health::TICK;
 use crate::model::{account_key, identity, recent_prefix, ticket_cell};
 use crate::service::Service;
-use crate::stored::{Account, Contact, Health, Swept, Wake};
+use crate::stored::{Account, Contact, Health, OutboxTask, SweepState};
 
 const PAGE_SIZE: u32 = 500;
 /// The most customers of one account and cell to which an outage is announced, although no reply
@@ -62,7 +62,7 @@ impl Service {
                     self.control::<Health>(name).map_or(0, |health| health.recovered_wall_ms);
                 state += &format!(" {}/{recovered}", self.is_usable(name));
             }
-            let swept = Swept { account: name.clone(), state };
+            let swept = SweepState { account: name.clone(), state };
             // The next round repeats a sweep that failed.
             futures::future::join_all(
                 self.context.store.cells().into_iter().map(|cell| self.sweep(cell, &swept)),
@@ -72,13 +72,13 @@ impl Service {
         }
     }
 
-    async fn sweep(&self, cell: u32, swept: &Swept) -> Result<(), Refusal> {
+    async fn sweep(&self, cell: u32, swept: &SweepState) -> Result<(), Refusal> {
         let Some(records) = self.led(cell) else {
             return Ok(());
         };
         let account = swept.account.clone();
         let last =
-            self.context.store.read(records.0, move |records| records.get::<Swept>(&account));
+            self.context.store.read(records.0, move |records| records.get::<SweepState>(&account));
         if last.await?.is_some_and(|stored| stored.value == *swept) {
             return Ok(());
         }
@@ -93,12 +93,13 @@ impl Service {
 
     /// Wakes the threads that have a message for an account, or that will return to it.
     async fn wake_waiting(&self, cell: u32, account: &str) -> Result<(), Refusal> {
-        let scan = Scan { limit: PAGE_SIZE, ..Scan::index_key(Wake::KIND, &account_key(account)) };
+        let scan =
+            Scan { limit: PAGE_SIZE, ..Scan::index_key(OutboxTask::KIND, &account_key(account)) };
         let mut pages = self.context.store.pages(cell, scan);
-        while let Some(page) = pages.next_page::<Wake>().await? {
+        while let Some(page) = pages.next_page::<OutboxTask>().await? {
             let mut writes = Transaction::default();
             for stored in page {
-                writes.put(&Wake { due_wall_ms: self.context.now_ms(), ..stored.value });
+                writes.put(&OutboxTask { due_wall_ms: self.context.now_ms(), ..stored.value });
             }
             if !writes.is_empty() {
                 writes.use_reserve();
@@ -125,8 +126,8 @@ impl Service {
         let mut by_cell = BTreeMap::<u32, Transaction>::new();
         for id in found.into_iter().flatten() {
             if let Some(cell) = ticket_cell(&id) {
-                let wake = Wake::of_ticket(&id, account, self.context.now_ms());
-                by_cell.entry(cell).or_default().overwrite(&wake);
+                let task = OutboxTask::of_ticket(&id, account, self.context.now_ms());
+                by_cell.entry(cell).or_default().overwrite(&task);
             }
         }
         for (cell, writes) in by_cell {

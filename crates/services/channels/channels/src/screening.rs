@@ -14,11 +14,11 @@ use crate::budget::{Charge, Exceeded};
 use crate::model::{hash, identity};
 use crate::service::{LEADER_WAIT, Service};
 use crate::settings::is_listed;
-use crate::stored::{Incoming, Seen};
+use crate::stored::{DedupMarker, Incoming};
 use crate::v1::SuspensionCause;
 
 /// Why a message is screened out, as a cause and as a text for staff.
-pub(crate) type Objection = (SuspensionCause, &'static str);
+pub(crate) type ScreeningReason = (SuspensionCause, &'static str);
 
 /// Whether a message is checked against the block list and the budgets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ fn size_bytes(message: &InboundMessage) -> u64 {
     original.max(message.text.len() + files.sum::<usize>()) as u64
 }
 
-/// Returns the ID of the [`Seen`] record, in the account's cell, of a message that was screened out.
+/// Returns the ID of the [`DedupMarker`], in the account's cell, of a message that was screened out.
 fn screened_id(incoming: &Incoming) -> String {
     hash(&[&incoming.id, "screened"])
 }
@@ -59,16 +59,16 @@ impl Service {
         let store = &self.context.store;
         let id = screened_id(incoming);
         if store.replica(cell).is_none() {
-            let found = timeout(LEADER_WAIT, store.get::<Seen>(cell, &id)).await;
+            let found = timeout(LEADER_WAIT, store.get::<DedupMarker>(cell, &id)).await;
             return matches!(found, Ok(Ok(Some(_))));
         }
-        let found = store.read_local(cell, move |records| records.get::<Seen>(&id)).await;
+        let found = store.read_local(cell, move |records| records.get::<DedupMarker>(&id)).await;
         matches!(found, Ok(Some(_)))
     }
 
     /// Returns why a message's author is blocked, under any of their addresses, unless they are
     /// always allowed. The author of a listed form's mail is the form's user.
-    fn block_of(&self, incoming: &Incoming, message: &InboundMessage) -> Option<Objection> {
+    fn block_of(&self, incoming: &Incoming, message: &InboundMessage) -> Option<ScreeningReason> {
         let account = &incoming.account;
         let author = incoming.identity();
         if service_kit::Channels::always_allows(self, &author) {
@@ -93,7 +93,7 @@ impl Service {
         incoming: &Incoming,
         message: &InboundMessage,
         is_request: bool,
-    ) -> Option<Objection> {
+    ) -> Option<ScreeningReason> {
         let account = &incoming.account;
         // A messenger's notice, or an automatic mail without a ticket, starts no request anyway.
         if incoming.is_automatic && is_request {
@@ -145,7 +145,7 @@ impl Service {
         reason: &str,
     ) -> Result<(), Refusal> {
         let mut writes = Transaction::default();
-        writes.put(&Seen { id: screened_id(&incoming), wall_ms: self.context.now_ms() });
+        writes.put(&DedupMarker { id: screened_id(&incoming), wall_ms: self.context.now_ms() });
         if original.is_empty() {
             // A blocked sender's files must neither fill the storage nor stop the messenger.
             if message.files.is_empty() || self.has_room_for_content(&incoming.account).await? {

@@ -13,7 +13,7 @@ use service_kit::{
 
 use crate::model::{hash, identity_id};
 use crate::reports::{REASON_BYTES_MAX, failure_event, recipient_hash};
-use crate::rules::{self, Allowance, Obstacle, RETRY, millis};
+use crate::rules::{self, Allowance, RETRY, SendRestriction, millis};
 use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Outgoing, Purpose, Queued, Report, Sent, StaffMail, Template};
@@ -27,7 +27,7 @@ const RETRY_SHOWN_MS: u64 = MINUTE_MS;
 
 /// What a message waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Awaited {
+enum WaitReason {
     /// The time of its next attempt.
     Retry,
     /// The end of an outage.
@@ -39,7 +39,7 @@ enum Awaited {
 /// Why a message stays in the outbox.
 #[derive(Debug, Clone)]
 pub(crate) struct Wait {
-    awaited: Awaited,
+    awaited: WaitReason,
     reason: String,
     /// When to look at it again.
     pub(crate) until_ms: u64,
@@ -54,7 +54,7 @@ pub(crate) enum Outcome {
 
 impl Wait {
     pub(crate) fn is_for_customer(&self) -> bool {
-        self.awaited == Awaited::Customer
+        self.awaited == WaitReason::Customer
     }
 
     /// Returns what happens to a later message for the same account, or `None` if it may overtake.
@@ -96,9 +96,9 @@ impl<'a> Sending<'a> {
         self.message.queued_wall_ms.max(self.message.not_before_wall_ms)
     }
 
-    fn wait_for(&self, awaited: Awaited, reason: String) -> Outcome {
+    fn wait_for(&self, awaited: WaitReason, reason: String) -> Outcome {
         let until_ms = match awaited {
-            Awaited::Retry => self.message.retry_wall_ms,
+            WaitReason::Retry => self.message.retry_wall_ms,
             _ => RECHECK.due_by_age_ms(self.due_since_ms(), self.now_ms()),
         };
         Outcome::Waits(Wait { awaited, reason, until_ms })
@@ -168,8 +168,8 @@ impl<'a> Sending<'a> {
 
     /// Keeps the message in the outbox, and reports it as held unless it is only being retried.
     pub(crate) async fn hold(&mut self, wait: &Wait, account: &str) -> Result<(), Refusal> {
-        let is_shown =
-            wait.awaited != Awaited::Retry || self.due_since_ms() + RETRY_SHOWN_MS <= self.now_ms();
+        let is_shown = wait.awaited != WaitReason::Retry
+            || self.due_since_ms() + RETRY_SHOWN_MS <= self.now_ms();
         if is_shown && mutant!(OutboxForgetsHeld) {
             return self.remove().await;
         }
@@ -195,11 +195,11 @@ impl<'a> Sending<'a> {
     ) -> Result<Outcome, Refusal> {
         if route.is_widget {
             let reason = "the channel is down, and the customer has not opened the widget yet";
-            return Ok(self.wait_for(Awaited::Channel, reason.to_owned()));
+            return Ok(self.wait_for(WaitReason::Channel, reason.to_owned()));
         }
         if !self.service.is_usable(&route.account) {
             let reason = format!("the channel account {} is down or disabled", route.account);
-            return Ok(self.wait_for(Awaited::Channel, reason));
+            return Ok(self.wait_for(WaitReason::Channel, reason));
         }
         let route_id = identity_id(&route.identity());
         if self.message.route_id != route_id {
@@ -211,7 +211,7 @@ impl<'a> Sending<'a> {
         // No wait is longer than an hour, unless the clock has stepped back.
         let wait_ms = self.message.retry_wall_ms.saturating_sub(self.now_ms());
         if (1..=HOUR_MS).contains(&wait_ms) {
-            return Ok(self.wait_for(Awaited::Retry, self.message.error.clone()));
+            return Ok(self.wait_for(WaitReason::Retry, self.message.error.clone()));
         }
         let mut allowance = self.service.allowance(self.cell, &route.identity()).await?;
         let parts = self.parts(route, &allowance);
@@ -223,8 +223,8 @@ impl<'a> Sending<'a> {
         for (index, part) in parts.into_iter().enumerate().skip(first) {
             let needed = if index == first { count - first } else { 1 };
             let was_started = self.message.is_started;
-            if let Err(obstacle) = self.admit(&mut allowance, needed, guard) {
-                return Ok(self.obstructed(obstacle, route, allowance).await);
+            if let Err(restriction) = self.admit(&mut allowance, needed, guard) {
+                return Ok(self.handle_restriction(restriction, route, allowance).await);
             }
             // Even without a change, this keeps a former leader whose attempt was delayed by the
             // provider from marking the message as not started.
@@ -284,7 +284,7 @@ impl<'a> Sending<'a> {
         allowance: &mut Allowance,
         count: usize,
         guard: &Transaction,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), SendRestriction> {
         let purpose = self.message.purpose();
         allowance.check(purpose, count, self.now_ms())?;
         if !self.message.is_started {
@@ -372,23 +372,23 @@ impl<'a> Sending<'a> {
         self.service.metrics.count_outbound(&route.account, "retrying");
         self.message.retry_wall_ms = self.now_ms() + delay_ms;
         self.message.error.clone_from(&reason);
-        self.wait_for(Awaited::Retry, reason)
+        self.wait_for(WaitReason::Retry, reason)
     }
 
     /// Holds a reply until the customer writes again, and asks them to if the account has a template
     /// for that. Ends any other message.
-    async fn obstructed(
+    async fn handle_restriction(
         &mut self,
-        obstacle: Obstacle,
+        restriction: SendRestriction,
         route: &Route,
         mut allowance: Allowance,
     ) -> Outcome {
-        let reason = obstacle.reason();
-        if obstacle == Obstacle::OptedOut || self.message.purpose().is_automatic() {
+        let reason = restriction.reason();
+        if restriction == SendRestriction::OptedOut || self.message.purpose().is_automatic() {
             return Outcome::Ended(self.message.unsent(reason));
         }
         let Some(template) = self.reopening_template(route, &allowance) else {
-            return self.wait_for(Awaited::Customer, reason.to_owned());
+            return self.wait_for(WaitReason::Customer, reason.to_owned());
         };
         if allowance.needs_reopening(self.message.queued_wall_ms) {
             let name = format!("reopening {}", allowance.contact.wall_ms);
@@ -404,7 +404,7 @@ impl<'a> Sending<'a> {
             "" => format!("{reason}; a template has asked them to"),
             error => format!("{reason}; the template that asks them to was refused: {error}"),
         };
-        self.wait_for(Awaited::Customer, reason)
+        self.wait_for(WaitReason::Customer, reason)
     }
 
     /// Returns the account's reopening template, in the language closest to the customer's.

@@ -20,7 +20,7 @@ use crate::grants::StoredTokens;
 use crate::health::Monitor;
 use crate::inbound_health::Waiting;
 use crate::metrics::Metrics;
-use crate::model::{Dated, identity_id, secret_name};
+use crate::model::{Timestamped, identity_id, secret_name};
 use crate::rules::{self, Allowance};
 use crate::stored::{Account, Contact, Usage};
 use crate::v1::{ChannelSettings, Route};
@@ -317,14 +317,14 @@ impl Service {
 
     /// Returns the newest version of a record in the cells of an identity's account. That need not
     /// be the one in the current cell, because an account can move back.
-    pub(crate) async fn get_near<E: Dated>(
+    pub(crate) async fn get_near<E: Timestamped>(
         &self,
         identity: &Address,
         id: &str,
     ) -> Result<Option<E>, Refusal> {
         let cells = self.context.cluster.account_cells(&identity.account)?;
         let found = self.get_in::<E>(cells, id).await?;
-        Ok(found.into_iter().rev().map(|(_, record)| record).max_by_key(Dated::wall_ms))
+        Ok(found.into_iter().rev().map(|(_, record)| record).max_by_key(Timestamped::wall_ms))
     }
 
     /// Commits a transaction, and returns the new revision or `CONFLICT`.

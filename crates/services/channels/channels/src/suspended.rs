@@ -25,7 +25,7 @@ use crate::screening::Screening;
 use crate::senders::form_user;
 use crate::service::Service;
 use crate::settings::is_listed;
-use crate::stored::{Incoming, Seen, SuspendedBody};
+use crate::stored::{DedupMarker, Incoming, SuspendedBody};
 use crate::suspended_room::no_room;
 use crate::v1::{self, SuspendedMessage, SuspensionCause};
 
@@ -205,7 +205,7 @@ impl Service {
             ..self.new_entry(account, &key, reason)?
         };
         let mut writes = Transaction::default();
-        writes.create(&Seen { id: key, wall_ms: entry.received_wall_ms });
+        writes.create(&DedupMarker { id: key, wall_ms: entry.received_wall_ms });
         self.store_suspended(writes, entry, SuspendedBody::default()).await
     }
 
@@ -290,7 +290,7 @@ impl Service {
                 Err(_) => {}
             }
         }
-        writes.create(&Seen { id: key, wall_ms: entry.received_wall_ms });
+        writes.create(&DedupMarker { id: key, wall_ms: entry.received_wall_ms });
         let text_bytes_max = if is_only_listed { EXCERPT_BYTES_MAX } else { TEXT_BYTES_MAX };
         let body = SuspendedBody {
             raw: if is_only_listed { Bytes::new() } else { start },
@@ -370,7 +370,7 @@ impl Service {
         for other in others {
             let id = format!("{other}-{key}");
             let (seen, listed) = futures::try_join!(
-                self.get_available::<Seen>(other, key),
+                self.get_available::<DedupMarker>(other, key),
                 self.get_available::<SuspendedMessage>(other, &id),
             )?;
             if seen.is_some() || listed.is_some() {

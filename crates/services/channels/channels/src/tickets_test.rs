@@ -126,7 +126,7 @@ impl Tickets for World {
         self.envelopes.lock().push(envelope.clone());
     }
 
-    async fn add_quietly(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal> {
+    async fn add_without_reopening(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal> {
         self.ticket(id, |ticket| {
             if !ticket.quiet.contains(&envelope.text) {
                 ticket.quiet.push(envelope.text.clone());

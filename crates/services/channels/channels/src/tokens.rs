@@ -112,7 +112,7 @@ pub(crate) fn invalid_link() -> Refusal {
     unauthenticated("the link is invalid or has been used; ask for a new one")
 }
 
-/// Returns the ID of the `Seen` record whose time ends a ticket's earlier resume links.
+/// Returns the ID of the `DedupMarker` record whose time ends a ticket's earlier resume links.
 pub(crate) fn revocation_id(ticket_id: &str) -> String {
     hash(&[RESUME, ticket_id])
 }

@@ -109,7 +109,7 @@ impl Cell {
     }
 
     /// Makes the next command confirm the leadership again.
-    pub(crate) fn doubt_leadership(&self) {
+    pub(crate) fn require_leader_check(&self) {
         *self.confirmed.lock() = None;
     }
 
@@ -214,10 +214,10 @@ impl Controller {
 
     async fn run(mut self) {
         let mut revisions = self.cell.replica.revisions();
-        let mut upkeep = Instant::now();
+        let mut maintenance_at = Instant::now();
         loop {
-            if upkeep <= Instant::now() {
-                upkeep = Instant::now() + SETTINGS_INTERVAL;
+            if maintenance_at <= Instant::now() {
+                maintenance_at = Instant::now() + SETTINGS_INTERVAL;
                 self.connect();
                 self.reap();
             }

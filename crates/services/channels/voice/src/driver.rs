@@ -52,11 +52,11 @@ pub(crate) struct HangUp {
 #[derive(Default)]
 pub(crate) struct Mailbox {
     notify: Notify,
-    news: Mutex<News>,
+    state: Mutex<MailboxState>,
 }
 
 #[derive(Default)]
-struct News {
+struct MailboxState {
     /// The keys, with the ID of their channel.
     keys: Vec<(String, char)>,
     hang_ups: BTreeMap<String, HangUp>,
@@ -74,22 +74,23 @@ impl Mailbox {
 
     /// Wakes the driver, unless it has made this revision of the call itself.
     pub(crate) fn wake_for(&self, revision: u64) {
-        if self.news.lock().revision < revision {
+        if self.state.lock().revision < revision {
             self.wake();
         }
     }
 
     pub(crate) fn press(&self, channel_id: &str, key: char) {
-        let mut news = self.news.lock();
-        if news.keys.len() < KEYS_MAX {
-            news.keys.push((channel_id.to_owned(), key));
+        let mut state = self.state.lock();
+        if state.keys.len() < KEYS_MAX {
+            state.keys.push((channel_id.to_owned(), key));
         }
         self.wake();
     }
 
     pub(crate) fn hung_up(&self, channel_id: &str, cause: u32, is_soft: bool) {
-        let mut news = self.news.lock();
-        let known = news.hang_ups.entry(channel_id.to_owned()).or_insert(HangUp { cause, is_soft });
+        let mut state = self.state.lock();
+        let known =
+            state.hang_ups.entry(channel_id.to_owned()).or_insert(HangUp { cause, is_soft });
         if known.cause == 0 {
             known.cause = cause;
         }
@@ -97,21 +98,21 @@ impl Mailbox {
     }
 
     pub(crate) fn playback_failed(&self, playback_id: String) {
-        self.news.lock().failed_playback = playback_id;
+        self.state.lock().failed_playback = playback_id;
         self.wake();
     }
 
     pub(crate) fn has_failed(&self, playback_id: &str) -> bool {
-        self.news.lock().failed_playback == playback_id
+        self.state.lock().failed_playback == playback_id
     }
 
     pub(crate) fn hang_up_of(&self, channel_id: &str) -> Option<HangUp> {
-        self.news.lock().hang_ups.get(channel_id).copied()
+        self.state.lock().hang_ups.get(channel_id).copied()
     }
 
     /// Returns true if the call has ended or was deleted.
     pub(crate) fn is_done(&self) -> bool {
-        self.news.lock().is_done
+        self.state.lock().is_done
     }
 }
 
@@ -182,7 +183,7 @@ impl Driver {
                 }
             }
         }
-        self.mailbox.news.lock().is_done = true;
+        self.mailbox.state.lock().is_done = true;
     }
 
     async fn pass(&mut self, link: Link) -> Result<Next, Refusal> {
@@ -191,7 +192,7 @@ impl Driver {
         let Some(mut read) = read.filter(|read| read.value.stage() != Stage::Ended) else {
             return Ok(Next::Done);
         };
-        self.mailbox.news.lock().revision = read.revision;
+        self.mailbox.state.lock().revision = read.revision;
         let mut call = read.value.clone();
         self.follow(&call);
         let mut facts = self.facts(&call).await?;
@@ -244,7 +245,7 @@ impl Driver {
             Link::Up(connection) if connection.started == call.server_started => {
                 self.media.observe(&connection, call, facts).await?;
                 let customer = call.leg(Role::Customer).and_then(|leg| self.media.channel_id(leg));
-                let keys = std::mem::take(&mut self.mailbox.news.lock().keys);
+                let keys = std::mem::take(&mut self.mailbox.state.lock().keys);
                 let keys = keys.into_iter().filter(|(id, _)| Some(id.as_str()) == customer);
                 facts.keys = keys.map(|(_, key)| key).collect();
                 flow::advance(call, facts);
@@ -274,7 +275,7 @@ impl Driver {
             return Ok(false);
         };
         *read = Stored { value: call.clone(), revision };
-        self.mailbox.news.lock().revision = revision;
+        self.mailbox.state.lock().revision = revision;
         Ok(true)
     }
 
@@ -300,7 +301,7 @@ impl Driver {
     /// Follows the call's record, its conversations and its channels.
     fn follow(&mut self, call: &Call) {
         let channels = Vec::from_iter(self.media.locate(call).cloned());
-        self.mailbox.news.lock().hang_ups.retain(|id, _| channels.contains(id));
+        self.mailbox.state.lock().hang_ups.retain(|id, _| channels.contains(id));
         let mut subjects = BTreeSet::from_iter(channels.iter().map(|id| self.site.subject(id)));
         subjects.insert(call.id.clone());
         subjects.insert(call.conversation_id.clone());

@@ -76,7 +76,7 @@ impl Recording {
 
 /// The finished files on the sites' Asterisks.
 #[async_trait::async_trait]
-pub(crate) trait Shelf: Send + Sync {
+pub(crate) trait RecordingSource: Send + Sync {
     /// Returns a file, which is empty if it does not exist. Fails while it is still being written.
     async fn fetch(&self, site: &str, name: &str) -> Result<Bytes, Refusal>;
 
@@ -85,7 +85,7 @@ pub(crate) trait Shelf: Send + Sync {
 }
 
 #[async_trait::async_trait]
-impl Shelf for Service {
+impl RecordingSource for Service {
     async fn fetch(&self, site: &str, name: &str) -> Result<Bytes, Refusal> {
         let ari = Ari::new(self, &servers::of_site(&self.context, site)?).await?;
         if matches!(ari.recording_state(name).await?, RecordingState::Live) {
@@ -118,7 +118,7 @@ pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
 /// The timer of [`Recording`].
 pub(crate) struct Recorder {
     context: ServiceContext,
-    shelf: Arc<dyn Shelf>,
+    source: Arc<dyn RecordingSource>,
     /// The provider of the links, which do not keep it alive.
     _calls: Arc<CallRecords>,
 }
@@ -177,12 +177,12 @@ impl Timer for Recorder {
 
 impl Recorder {
     /// Creates the timer, and provides the links to calls.
-    pub(crate) fn new(context: &ServiceContext, shelf: Arc<dyn Shelf>) -> Self {
+    pub(crate) fn new(context: &ServiceContext, source: Arc<dyn RecordingSource>) -> Self {
         let calls = Arc::new(CallRecords(context.clone()));
         context.links.calls.set(&(calls.clone() as Arc<dyn Calls>));
         let personal_data: Arc<dyn PersonalData> = calls.clone();
         context.links.personal_data.lock().push(Arc::downgrade(&personal_data));
-        Self { context: context.clone(), shelf, _calls: calls }
+        Self { context: context.clone(), source, _calls: calls }
     }
 
     /// Returns a recording's call, unless its customer was erased.
@@ -205,7 +205,7 @@ impl Recorder {
             (Step::Unspecified | Step::Delete, call) => {
                 let site = call.as_ref().map(|call| call.site.as_str());
                 for name in recording.names() {
-                    self.shelf.delete(site, name).await?;
+                    self.source.delete(site, name).await?;
                 }
                 Ok((!recording.attachment_id.is_empty()).then_some(Step::Transcribe))
             }
@@ -221,7 +221,7 @@ impl Recorder {
     async fn fetch(&self, recording: &Recording, call: &Call) -> Result<Option<Bytes>, Refusal> {
         let mut files = Vec::new();
         for name in recording.names() {
-            files.push(self.shelf.fetch(&call.site, name).await?);
+            files.push(self.source.fetch(&call.site, name).await?);
         }
         let duration_ms = recording.ended_wall_ms.saturating_sub(recording.started_wall_ms);
         let merged = self.context.env.compute.run(move || audio::merge(&files, duration_ms)).await;

@@ -18,7 +18,7 @@ use service_testkit::{TestNode, deref_to_node, provide};
 
 use crate::audio;
 use crate::notes::CallRecords;
-use crate::recordings::{Recorder, Shelf};
+use crate::recordings::{Recorder, RecordingSource};
 use crate::stored::{Call, Recording, Stage};
 
 const CONVERSATION: &str = "c1-1";
@@ -36,7 +36,7 @@ struct State {
 struct World(Mutex<State>);
 
 #[async_trait::async_trait]
-impl Shelf for World {
+impl RecordingSource for World {
     async fn fetch(&self, _: &str, name: &str) -> Result<Bytes, Refusal> {
         let state = self.0.lock();
         let file = state.on_asterisk.get(name).cloned().unwrap_or_default();

@@ -94,7 +94,7 @@ impl Site {
         let is_entry = applications.iter().any(|name| name == ari::ENTRY_APPLICATION);
         loop {
             // Connecting displaces the current controller.
-            cell.doubt_leadership();
+            cell.require_leader_check();
             if cell.confirm_leadership().await.is_ok() {
                 let ended = match connect(&cell, &server, &applications).await {
                     Ok((connection, events)) => {

@@ -27,7 +27,7 @@ pub const METRICS: &[MetricDesc] = &[UNDER_REPLICATED];
 
 /// Everything that decides whether a file needs another copy.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Circumstances {
+pub(crate) struct ReplicationInputs {
     nodes: Vec<ClusterNode>,
     pub(crate) cells: Vec<u32>,
     /// The accounts whose files may not be stored everywhere.
@@ -39,7 +39,7 @@ pub(crate) struct Circumstances {
 /// The result of a sweep.
 #[derive(Debug, Clone)]
 pub(crate) struct Finding {
-    pub(crate) circumstances: Circumstances,
+    pub(crate) inputs: ReplicationInputs,
     /// The number of files that have too few copies.
     pub(crate) short_files: u64,
     /// Why copying failed, if it was tried.
@@ -66,11 +66,11 @@ impl Health {
 }
 
 impl Attachments {
-    pub(crate) fn circumstances(&self) -> Circumstances {
+    pub(crate) fn inputs(&self) -> ReplicationInputs {
         let config = self.context.cluster.routing_config();
         let accounts = config.iter().flat_map(|config| &config.channel_accounts);
         let restricted = accounts.filter(|(_, account)| !account.residency.is_anywhere());
-        Circumstances {
+        ReplicationInputs {
             nodes: self.context.cluster.nodes(),
             cells: self.context.store.cells(),
             residencies: restricted
@@ -91,9 +91,8 @@ impl Attachments {
 
     /// Returns true if a sweep has found enough copies of every file, and nothing has changed since.
     pub(crate) fn is_settled(&self) -> bool {
-        let now = self.circumstances();
-        let is_complete =
-            |finding: &Finding| finding.circumstances == now && finding.short_files == 0;
+        let now = self.inputs();
+        let is_complete = |finding: &Finding| finding.inputs == now && finding.short_files == 0;
         self.health.latest.lock().as_ref().is_some_and(is_complete)
     }
 
@@ -107,7 +106,7 @@ impl Attachments {
 
 impl ProblemSource for Attachments {
     fn problems(&self) -> Vec<String> {
-        let now = self.circumstances();
+        let now = self.inputs();
         let latest = self.health.latest.lock().clone();
         let problem = match latest {
             Some(finding) if finding.short_files > 0 => {
@@ -118,7 +117,7 @@ impl ProblemSource for Attachments {
                 let state = finding.error.unwrap_or("copying is in progress".to_owned());
                 Some(format!("{subject} too few copies: {state}"))
             }
-            Some(finding) if finding.circumstances == now => None,
+            Some(finding) if finding.inputs == now => None,
             _ => (self.knows_files(&now.cells))
                 .then(|| "the copies of its files are being checked".to_owned()),
         };

@@ -404,7 +404,7 @@ impl LocalFiles {
     }
 
     /// Waits until the transfers that exist now have finished, or are old enough to be deleted.
-    pub(crate) async fn outwait_transfers(&self) -> io::Result<()> {
+    pub(crate) async fn wait_for_transfers(&self) -> io::Result<()> {
         let names = Vec::from_iter(self.transfers.lock().keys().cloned());
         loop {
             self.remove_unfinished().await?;

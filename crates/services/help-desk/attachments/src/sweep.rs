@@ -21,7 +21,7 @@ use types::routing_config::Residency;
 
 use crate::Attachments;
 use crate::copies::{Spread, allows};
-use crate::health::{Circumstances, Finding};
+use crate::health::{Finding, ReplicationInputs};
 use crate::model::parse_blob;
 use crate::stored::peer_request::Operation;
 use crate::stored::{File, Removal};
@@ -97,7 +97,7 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
         let mut next_measurement = next + MEASURE_INTERVAL;
         let mut failures = 0;
         while let Some(service) = weak.upgrade() {
-            let now = Some(service.circumstances());
+            let now = Some(service.inputs());
             if now != swept {
                 swept = now;
                 next = Instant::now();
@@ -138,9 +138,9 @@ fn unchecked(error: impl std::fmt::Display) -> String {
 impl service_kit::LocalCopies for Attachments {
     async fn purge(&self) -> Result<(), String> {
         self.local.count().await.map_err(unchecked)?;
-        self.local.outwait_transfers().await.map_err(unchecked)?;
-        let circumstances = self.circumstances();
-        let tally = self.pass(&circumstances, Pass::Purge).await;
+        self.local.wait_for_transfers().await.map_err(unchecked)?;
+        let inputs = self.inputs();
+        let tally = self.pass(&inputs, Pass::Purge).await;
         if let Some(error) = tally.map_err(unchecked)?.cell_error {
             return Err(unchecked(error));
         }
@@ -171,14 +171,14 @@ impl Attachments {
     pub(crate) async fn sweep(&self) -> io::Result<bool> {
         self.local.count().await?;
         self.local.remove_unfinished().await?;
-        let circumstances = self.circumstances();
-        let mut tally = self.pass(&circumstances, Pass::Count).await?;
+        let inputs = self.inputs();
+        let mut tally = self.pass(&inputs, Pass::Count).await?;
         if tally.repairs > 0 {
-            self.publish(&circumstances, &tally);
-            let repair_error = self.pass(&circumstances, Pass::Repair).await?.repair_error;
-            tally = Tally { repair_error, ..self.pass(&circumstances, Pass::Count).await? };
+            self.publish(&inputs, &tally);
+            let repair_error = self.pass(&inputs, Pass::Repair).await?.repair_error;
+            tally = Tally { repair_error, ..self.pass(&inputs, Pass::Count).await? };
         }
-        self.publish(&circumstances, &tally);
+        self.publish(&inputs, &tally);
         if tally.unknown_files > 0 {
             tracing::info!(
                 files = tally.unknown_files,
@@ -191,18 +191,18 @@ impl Attachments {
         Ok(tally.repairs == 0 && tally.cell_error.is_none())
     }
 
-    fn publish(&self, circumstances: &Circumstances, tally: &Tally) {
+    fn publish(&self, inputs: &ReplicationInputs, tally: &Tally) {
         if tally.cell_error.is_none() || tally.short_files > 0 {
             self.health.publish(Finding {
-                circumstances: circumstances.clone(),
+                inputs: inputs.clone(),
                 short_files: tally.short_files,
                 error: tally.repair_error.clone(),
             });
         }
     }
 
-    async fn pass(&self, circumstances: &Circumstances, pass: Pass) -> io::Result<Tally> {
-        let known = circumstances.cells.iter().copied().chain(self.local.cells().await?);
+    async fn pass(&self, inputs: &ReplicationInputs, pass: Pass) -> io::Result<Tally> {
+        let known = inputs.cells.iter().copied().chain(self.local.cells().await?);
         let mut cells = BTreeMap::from_iter(known.map(|cell| (cell, BTreeSet::new())));
         for blob in self.local.unsharded_blobs().await? {
             if let Some(cell) = parse_blob(&blob).map(|parsed| parsed.cell) {

@@ -8,8 +8,8 @@ use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{
-    Address, AgentVisibility, Entity as _, RequestFacts, Standing, Stored, may_see, not_allowed,
-    principal, sees_everything,
+    Address, AgentVisibility, Entity as _, RequestFacts, RequestVisibility, Stored, may_see,
+    not_allowed, principal, sees_everything,
 };
 
 use crate::Service;
@@ -80,16 +80,16 @@ impl Service {
         let requests = context.links.customer_requests.get()?;
         let mut reads = FuturesUnordered::new();
         for identity in identities {
-            reads.push(requests.standing(caller, identity));
+            reads.push(requests.request_visibility(caller, identity));
         }
         let is_served = |identity: &Address| context.may_see_account(caller, &identity.account);
         let mut verdict = Ok(identities.iter().any(is_served));
         // A cell that is down does not hide a customer who has a visible request in another.
-        while let Some(standing) = reads.next().await {
-            match standing {
-                Ok(Standing::Visible) => return Ok(true),
-                Ok(Standing::Hidden) => verdict = verdict.and(Ok(false)),
-                Ok(Standing::NoRequests) => {}
+        while let Some(visibility) = reads.next().await {
+            match visibility {
+                Ok(RequestVisibility::Visible) => return Ok(true),
+                Ok(RequestVisibility::Hidden) => verdict = verdict.and(Ok(false)),
+                Ok(RequestVisibility::NoRequests) => {}
                 Err(refused) => verdict = Err(refused),
             }
         }
@@ -164,8 +164,8 @@ impl Service {
         identity: &Address,
     ) -> Result<bool, Refusal> {
         let requests = self.context.links.customer_requests.get()?;
-        let standing = requests.standing(caller, identity).await?;
-        Ok(standing == Standing::Visible || self.serves_now(caller, identity).await)
+        let visibility = requests.request_visibility(caller, identity).await?;
+        Ok(visibility == RequestVisibility::Visible || self.serves_now(caller, identity).await)
     }
 
     /// Returns true if an identity has made requests, and the caller sees none of them.
@@ -178,8 +178,8 @@ impl Service {
             return Ok(false);
         }
         let requests = self.context.links.customer_requests.get()?;
-        let standing = requests.standing(caller, identity).await?;
-        Ok(standing == Standing::Hidden && !self.serves_now(caller, identity).await)
+        let visibility = requests.request_visibility(caller, identity).await?;
+        Ok(visibility == RequestVisibility::Hidden && !self.serves_now(caller, identity).await)
     }
 
     /// Refuses to put a hidden identity in a profile, through which the caller would then see it.

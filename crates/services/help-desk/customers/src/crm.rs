@@ -193,7 +193,7 @@ async fn get_records(
     };
     // The answer about a part of the profile must not replace its level.
     if is_whole {
-        service.store_standing(&found, &body).await;
+        service.store_level_and_tags(&found, &body).await;
     }
     Ok(v1::GetCrmRecordsResponse {
         configured: true,
@@ -207,7 +207,7 @@ async fn get_records(
 impl Profile {
     /// Takes the level and the tags from the CRM's answer. A value that it lacks, or that is invalid,
     /// changes nothing. Its tags replace those of its last answer, and leave those of staff.
-    fn adopt_standing(&mut self, answer: &Value) {
+    fn apply_level_and_tags(&mut self, answer: &Value) {
         let mut details = self.details();
         let level = answer["level"].as_str().map(normalize::metadata);
         if let Some(level) = level.filter(|level| validate::name_or_empty("level", level).is_ok()) {
@@ -235,9 +235,9 @@ impl Profile {
 impl Service {
     /// Stores the level and the tags of the CRM's answer, without extending the profile's retention.
     /// After a conflict, the next answer stores them.
-    async fn store_standing(&self, found: &Stored<Profile>, answer: &Value) {
+    async fn store_level_and_tags(&self, found: &Stored<Profile>, answer: &Value) {
         let mut profile = found.value.clone();
-        profile.adopt_standing(answer);
+        profile.apply_level_and_tags(answer);
         let is_due = profile != found.value && self.check_unlocked(&profile).is_ok();
         let Some(cell) = cell_of(&profile.id).ok().filter(|_| is_due) else {
             return;
@@ -250,7 +250,7 @@ impl Service {
     }
 
     /// Returns a customer's details with the CRM's level and tags, or `None` if no CRM answers.
-    pub(crate) async fn ask_for_standing(
+    pub(crate) async fn fetch_level_and_tags(
         &self,
         identity: &Address,
     ) -> Result<Option<Details>, Refusal> {
@@ -282,9 +282,9 @@ impl Service {
         };
         self.crm.with_breaker(account, CircuitBreaker::record_success);
         if let Some(found) = &found {
-            self.store_standing(found, &answer).await;
+            self.store_level_and_tags(found, &answer).await;
         }
-        profile.adopt_standing(&answer);
+        profile.apply_level_and_tags(&answer);
         Ok(Some(profile.details()))
     }
 }
@@ -439,13 +439,13 @@ mod tests {
     fn answer_replaces_its_own_tags_and_leaves_those_of_staff() {
         let mut profile = Profile::new("cus_1_a".to_owned(), 0);
         profile.details.get_or_insert_default().tags = vec!["friendly".to_owned()];
-        profile.adopt_standing(&json!({"level": "gold", "tags": ["VIP", "overdue", 7, ""]}));
+        profile.apply_level_and_tags(&json!({"level": "gold", "tags": ["VIP", "overdue", 7, ""]}));
         assert_eq!(profile.details().tags, ["friendly", "vip", "overdue"]);
-        profile.adopt_standing(&json!({"tags": ["vip", "friendly"]}));
-        profile.adopt_standing(&json!({"level": 3}));
+        profile.apply_level_and_tags(&json!({"tags": ["vip", "friendly"]}));
+        profile.apply_level_and_tags(&json!({"level": 3}));
         assert_eq!(profile.details().level, "gold");
         assert_eq!(profile.details().tags, ["friendly", "vip"]);
-        profile.adopt_standing(&json!({"level": "", "tags": []}));
+        profile.apply_level_and_tags(&json!({"level": "", "tags": []}));
         assert_eq!(profile.details().level, "");
         assert_eq!(profile.details().tags, ["friendly"]);
     }

@@ -178,7 +178,10 @@ impl Customers for Service {
         }))
     }
 
-    async fn find_standing(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+    async fn find_level_and_tags(
+        &self,
+        identity: &Address,
+    ) -> Result<Option<CustomerProfile>, Refusal> {
         let store = &self.context.store;
         for cell in self.context.cluster.account_cells(&identity.account)? {
             let id = hash_of(identity);
@@ -195,7 +198,7 @@ impl Customers for Service {
     }
 
     async fn find_with_crm(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
-        let current = Box::pin(self.ask_for_standing(identity)).await?;
+        let current = Box::pin(self.fetch_level_and_tags(identity)).await?;
         let found = self.find(identity).await?;
         Ok(match current {
             Some(Details { level, tags, .. }) => {

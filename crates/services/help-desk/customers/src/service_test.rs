@@ -86,11 +86,19 @@ impl PersonalData for Others {
 /// Agents see every customer, except those on the account `web-de`.
 #[async_trait::async_trait]
 impl CustomerRequests for Others {
-    async fn standing(&self, _: &Principal, identity: &Address) -> Result<Standing, Refusal> {
+    async fn request_visibility(
+        &self,
+        _: &Principal,
+        identity: &Address,
+    ) -> Result<RequestVisibility, Refusal> {
         if identity.customer == "silent" {
-            return Ok(Standing::NoRequests);
+            return Ok(RequestVisibility::NoRequests);
         }
-        Ok(if identity.account == "web-de" { Standing::Hidden } else { Standing::Visible })
+        Ok(if identity.account == "web-de" {
+            RequestVisibility::Hidden
+        } else {
+            RequestVisibility::Visible
+        })
     }
     async fn check_contact(&self, _: &Principal, _: &Address) -> Result<(), Refusal> {
         Ok(())
@@ -336,7 +344,7 @@ async fn import_joins_automatic_profiles_and_can_be_repeated() {
     assert_eq!(fixture.proven(MAIL).await, [at("app-us:ann")]);
     assert_eq!(fixture.level(MAIL).await.unwrap(), "gold");
     let customers = fixture.context.links.customers.get().unwrap();
-    assert_eq!(customers.find_standing(&at(MAIL)).await.unwrap().unwrap().level, "gold");
+    assert_eq!(customers.find_level_and_tags(&at(MAIL)).await.unwrap().unwrap().level, "gold");
     fixture.import(ANN).await;
     assert_eq!(fixture.get("c1-1").await.unwrap(), before);
 }

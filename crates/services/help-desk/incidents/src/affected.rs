@@ -22,9 +22,9 @@ use service_kit::{
     PersonalData, Scan, Snapshot, Stored, Timer, Transaction, locales,
 };
 
-use crate::notices::{self, Shown};
+use crate::notices::{self, VisibleIncident};
 use crate::stored::{Affected, IncidentRecord, Sighting, Sweep};
-use crate::{Service, follow_up, model, promptly, texts};
+use crate::{Service, follow_up, model, texts, with_leader_timeout};
 
 /// How long an affected customer is kept, in milliseconds.
 pub(crate) const RETENTION_MS: u64 = 90 * DAY_MS;
@@ -105,7 +105,7 @@ pub(crate) fn handle_event(
         moved,
         queue: queue.to_owned(),
     };
-    let concerns = |shown: &Shown| {
+    let concerns = |shown: &VisibleIncident| {
         seen.is_during(&shown.record) && shown.record.covers(view.config.as_deref(), account, queue)
     };
     let is_relevant = moved || view.incidents.iter().any(concerns);
@@ -140,7 +140,7 @@ impl Timer for SightingTimer {
         let due = Stored::<Sighting>::decode(due)?;
         let view = service.board.view();
         let seen = &due.value;
-        let was_open = |shown: &&Shown| seen.is_during(&shown.record);
+        let was_open = |shown: &&VisibleIncident| seen.is_during(&shown.record);
         let incidents: Vec<_> = view.incidents.iter().filter(was_open).collect();
         if !incidents.is_empty()
             && let Some(found) = conversation(service, &seen.conversation_id).await?
@@ -225,7 +225,7 @@ fn is_backlog(service: &Service, incident: &IncidentRecord, found: &Conversation
 /// Records a conversation's customer if it is in scope, and posts the notice once.
 async fn record(
     service: &Service,
-    shown: &Shown,
+    shown: &VisibleIncident,
     found: &ConversationSummary,
     seen: &Sighting,
 ) -> Result<(), Refusal> {
@@ -250,7 +250,7 @@ async fn record(
         wall_ms: service.context.now_ms(),
         ..Affected::default()
     };
-    let before = promptly(store.get::<Affected>(cell, &new.id())).await?;
+    let before = with_leader_timeout(store.get::<Affected>(cell, &new.id())).await?;
     let mut after = before.as_ref().map_or(new, |stored| stored.value.clone());
     after.abandoned |= seen.abandoned;
     after.moved |= seen.moved;
@@ -262,16 +262,16 @@ async fn record(
     let mut writes = Transaction::default();
     writes.create_or_update(before.as_ref(), &after);
     if before.is_none() && !shown.record.is_open() {
-        promptly(follow_up::restart(service, cell, after.incident, &mut writes)).await?;
+        with_leader_timeout(follow_up::restart(service, cell, after.incident, &mut writes)).await?;
     }
-    let committed = promptly(store.commit(cell, writes)).await?;
+    let committed = with_leader_timeout(store.commit(cell, writes)).await?;
     committed.map(drop).ok_or_else(outcome_unknown)
 }
 
 /// Posts the notice if the customer waits on an external channel that works. Returns true if so.
 async fn post_notice(
     service: &Service,
-    shown: &Shown,
+    shown: &VisibleIncident,
     found: &ConversationSummary,
 ) -> Result<bool, Refusal> {
     let language = locales::closest(&found.language);

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::edit::Edit;
 use crate::stored::{IncidentRecord, Outage, Source};
 use crate::v1::{IncidentDetails, IncidentKind, IncidentScope, Notice, Severity};
-use crate::{Service, model, promptly};
+use crate::{Service, model, with_leader_timeout};
 
 /// How long every node of a site must be unreachable before the site counts as down, and how long
 /// one must be reachable before it counts as recovered.
@@ -71,7 +71,7 @@ pub(crate) async fn watch_sites(service: &Service) {
         }
         if !writes.is_empty() {
             // After a failure, the next check finds the same changes.
-            promptly(store.commit(CONTROL_GROUP, writes)).await.ok();
+            with_leader_timeout(store.commit(CONTROL_GROUP, writes)).await.ok();
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::edit::Edit;
 use crate::model::{self, contains, label, part_id, parts_of};
 use crate::stored::{EntryRecord, IncidentRecord, ScriptRecord};
 use crate::v1::{self, IncidentDetails, IncidentState};
-use crate::{Service, playbooks, promptly, texts};
+use crate::{Service, playbooks, texts, with_leader_timeout};
 
 /// Maximum number of reported incidents, and separately of scheduled and open ones.
 const ACTIVE_MAX: usize = 50;
@@ -54,7 +54,7 @@ impl Service {
     /// Scans the control group through its leader, or else in the local replica.
     pub(crate) async fn scan_control<E: Entity>(&self, scan: Scan) -> Result<Page<E>, Refusal> {
         let store = &self.context.store;
-        let found = promptly(store.scan(CONTROL_GROUP, scan.clone())).await;
+        let found = with_leader_timeout(store.scan(CONTROL_GROUP, scan.clone())).await;
         found.or_else(|_| store.local_control().scan(scan))
     }
 
@@ -62,7 +62,7 @@ impl Service {
     pub(crate) async fn parts<E: Entity>(&self, number: u64) -> Result<Vec<E>, Refusal> {
         let store = &self.context.store;
         let read = store.scan_values(CONTROL_GROUP, parts_of::<E>(number));
-        let found = promptly(read).await;
+        let found = with_leader_timeout(read).await;
         found.or_else(|_| store.local_control().scan_values(parts_of::<E>(number)))
     }
 
@@ -71,7 +71,7 @@ impl Service {
         let store = &self.context.store;
         let number = model::parse_id(id)?;
         let id = model::record_id(number);
-        let found = promptly(store.get::<IncidentRecord>(CONTROL_GROUP, &id)).await;
+        let found = with_leader_timeout(store.get::<IncidentRecord>(CONTROL_GROUP, &id)).await;
         let found = found.or_else(|_| store.local_control().get(&id))?;
         Ok(found.ok_or_else(|| model::missing(number))?.value)
     }

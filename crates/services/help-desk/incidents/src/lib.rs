@@ -88,7 +88,9 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
 }
 
 /// Fails with `QUORUM_LOST` if a call to a group's leader takes longer than [`LEADER_WAIT`].
-async fn promptly<T>(call: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
+async fn with_leader_timeout<T>(
+    call: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
     let result = tokio::time::timeout(LEADER_WAIT, call).await;
     result.unwrap_or_else(|_| Err(quorum_lost()))
 }

@@ -25,7 +25,7 @@ use crate::model::{self, contains};
 use crate::stored::IncidentRecord;
 use crate::texts;
 use crate::v1::{self, AlternativeChannel, CustomerNotice, IncidentKind};
-use crate::{Service, affected, promptly};
+use crate::{Service, affected, with_leader_timeout};
 
 /// How long a call waits for a change, in milliseconds.
 const WAIT_MS: u64 = 8_000;
@@ -41,7 +41,7 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(50);
 
 /// An incident that is open or was resolved recently.
 #[derive(PartialEq)]
-pub(crate) struct Shown {
+pub(crate) struct VisibleIncident {
     pub(crate) record: IncidentRecord,
     /// The notice by language. Empty if customers see nothing.
     pub(crate) notices: BTreeMap<&'static str, CustomerNotice>,
@@ -52,13 +52,17 @@ pub(crate) struct Shown {
 /// The open incidents, most severe first, and then the resolved ones, newest first.
 #[derive(Default)]
 pub(crate) struct View {
-    pub(crate) incidents: Vec<Shown>,
+    pub(crate) incidents: Vec<VisibleIncident>,
     pub(crate) config: Option<Arc<RoutingConfig>>,
 }
 
 impl View {
     /// Returns the open incidents whose scope includes an account or a queue.
-    pub(crate) fn covering(&self, account: &str, queue: &str) -> impl Iterator<Item = &Shown> {
+    pub(crate) fn covering(
+        &self,
+        account: &str,
+        queue: &str,
+    ) -> impl Iterator<Item = &VisibleIncident> {
         self.incidents.iter().filter(move |shown| {
             shown.record.is_open() && shown.record.covers(self.config.as_deref(), account, queue)
         })
@@ -159,7 +163,7 @@ pub(crate) fn channel_info(service: &Service, account: &str) -> Option<ChannelIn
 }
 
 /// Renders an incident's notice.
-pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
+pub(crate) fn show(service: &Service, record: IncidentRecord) -> VisibleIncident {
     let source = record.source.as_ref();
     let down = source.and_then(|source| channel_info(service, &source.account));
     let down = down.unwrap_or_default();
@@ -206,7 +210,11 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
     let notice = record.notice().or(standard.as_ref());
     let languages = locales::languages().into_iter();
     let notices = languages.filter_map(|language| Some((language, render(notice?, language))));
-    Shown { notices: notices.collect(), fallback_accounts: down.fallback_accounts, record }
+    VisibleIncident {
+        notices: notices.collect(),
+        fallback_accounts: down.fallback_accounts,
+        record,
+    }
 }
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
@@ -234,7 +242,7 @@ async fn own_queue(
     if caller.role() != Role::Customer || id.is_empty() || !access.reaches(id) {
         return None;
     }
-    let found = promptly(affected::conversation(service, id));
+    let found = with_leader_timeout(affected::conversation(service, id));
     let found = found.await.ok()??;
     (access.allows(&found.account, &found.customer)).then_some(found.queue)
 }

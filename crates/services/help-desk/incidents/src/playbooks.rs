@@ -18,7 +18,7 @@ use crate::handlers::too_many;
 use crate::model;
 use crate::stored::{PlaybookRecord, Step};
 use crate::v1::{self, IncidentState, Playbook};
-use crate::{Service, promptly};
+use crate::{Service, with_leader_timeout};
 
 const PLAYBOOKS_MAX: usize = 100;
 
@@ -110,7 +110,7 @@ fn all() -> Scan {
 
 async fn list(service: &Service) -> Result<v1::ListPlaybooksResponse, Refusal> {
     let store = &service.context.store;
-    let found = promptly(store.scan_all::<PlaybookRecord>(CONTROL_GROUP, all())).await;
+    let found = with_leader_timeout(store.scan_all::<PlaybookRecord>(CONTROL_GROUP, all())).await;
     let found = found.or_else(|_| store.local_control().all())?;
     let playbooks = found.into_iter().map(|found| Playbook {
         revision: found.revision,

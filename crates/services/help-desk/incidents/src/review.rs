@@ -95,7 +95,7 @@ async fn send(
 async fn count(service: &Service, cell: u32, incident: u64) -> Result<Impact, Refusal> {
     let mut pages = service.context.store.pages(cell, parts_of::<Affected>(incident));
     let mut impact = Impact::default();
-    while let Some(page) = crate::promptly(pages.next_page::<Affected>()).await? {
+    while let Some(page) = crate::with_leader_timeout(pages.next_page::<Affected>()).await? {
         for affected in page.iter().map(|stored| &stored.value) {
             impact.customers += 1;
             impact.abandoned += u64::from(affected.abandoned);

@@ -1,13 +1,13 @@
 //! Finds the tickets that a caller may see, and the customers that they see through them.
 //!
-//! Invariant: a ticket shows its customer only to the staff that its [`Mandate`] covers. Work that
+//! Invariant: a ticket shows its customer only to staff that its [`CustomerAccess`] covers. Work that
 //! staff create for themselves therefore neither gives nor prolongs any access.
 
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{not_found, permission_denied, quorum_lost};
 use service_kit::{
-    Address, AgentVisibility, CELL_WAIT, CustomerRequests, Entity as _, Mandate, Order,
-    RequestFacts, Scan, Standing, Stored, sees_everything,
+    Address, AgentVisibility, CELL_WAIT, CustomerAccess, CustomerRequests, Entity as _, Order,
+    RequestFacts, RequestVisibility, Scan, Stored, sees_everything,
 };
 use tokio::time::timeout;
 
@@ -21,13 +21,13 @@ const OUTSIDE: &str =
 
 impl TicketRecord {
     /// Returns who may see the ticket's customer and act for them.
-    pub(crate) fn mandate(&self) -> Mandate {
+    pub(crate) fn customer_access(&self) -> CustomerAccess {
         if !self.shows_customer {
-            Mandate::None
+            CustomerAccess::None
         } else if self.staff_creator.is_empty() {
-            Mandate::FromCustomer
+            CustomerAccess::FromCustomer
         } else {
-            Mandate::FromStaff(self.staff_creator.clone())
+            CustomerAccess::FromStaff(self.staff_creator.clone())
         }
     }
 
@@ -75,30 +75,35 @@ impl Service {
     /// Returns true if the caller sees a request of this identity. A failure counts as false.
     pub(crate) async fn sees_customer(&self, caller: &Principal, identity: &Address) -> bool {
         sees_everything(caller)
-            || matches!(self.standing(caller, identity).await, Ok(Standing::Visible))
+            || matches!(
+                self.request_visibility(caller, identity).await,
+                Ok(RequestVisibility::Visible)
+            )
     }
 
-    async fn scan_standing(
+    async fn scan_visibility(
         &self,
         caller: &Principal,
         identity: &Address,
-    ) -> Result<Standing, Refusal> {
+    ) -> Result<RequestVisibility, Refusal> {
         let policy = self.policy()?;
         let prefix = Dimension::Customer(&customer_key(identity)).prefix();
-        let mut standing = Standing::NoRequests;
+        let mut visibility = RequestVisibility::NoRequests;
         for cell in self.cells_of(identity)? {
             let scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
             let mut pages = self.context.store.pages(cell, scan);
             while let Some(page) = pages.next_page::<TicketRecord>().await? {
-                for found in page.iter().filter(|found| found.value.mandate().covers(caller)) {
+                for found in
+                    page.iter().filter(|found| found.value.customer_access().covers(caller))
+                {
                     if policy.shows(caller, &found.value) {
-                        return Ok(Standing::Visible);
+                        return Ok(RequestVisibility::Visible);
                     }
-                    standing = Standing::Hidden;
+                    visibility = RequestVisibility::Hidden;
                 }
             }
         }
-        Ok(standing)
+        Ok(visibility)
     }
 
     /// Returns true if the caller sees a request of the customer. A customer without requests can be
@@ -111,38 +116,40 @@ impl Service {
         if !policy.may_see(caller, &RequestFacts::given_on(&identity.account)) {
             return Ok(false);
         }
-        let (standing, has_profile) = self.profile_standing(caller, identity).await?;
-        if standing == Standing::Visible {
+        let (visibility, has_profile) = self.profile_visibility(caller, identity).await?;
+        if visibility == RequestVisibility::Visible {
             return Ok(true);
         }
         let is_unknown = !has_profile && caller.role() == Role::Agent;
         let is_served = policy.may_see(caller, &RequestFacts::new_on(&identity.account));
-        Ok(standing == Standing::NoRequests && (is_unknown || is_served))
+        Ok(visibility == RequestVisibility::NoRequests && (is_unknown || is_served))
     }
 
-    /// Returns the caller's standing with all identities of a customer, and whether a profile was
+    /// Returns what the caller sees of all identities of a customer, and whether a profile was
     /// found. None is looked up if the identity itself is visible.
-    async fn profile_standing(
+    async fn profile_visibility(
         &self,
         caller: &Principal,
         identity: &Address,
-    ) -> Result<(Standing, bool), Refusal> {
-        let mut standing = self.standing(caller, identity).await?;
-        if standing == Standing::Visible {
-            return Ok((standing, false));
+    ) -> Result<(RequestVisibility, bool), Refusal> {
+        let mut visibility = self.request_visibility(caller, identity).await?;
+        if visibility == RequestVisibility::Visible {
+            return Ok((visibility, false));
         }
-        if standing == Standing::NoRequests && self.is_alias_of_hidden(caller, identity).await? {
-            return Ok((Standing::Hidden, false));
+        if visibility == RequestVisibility::NoRequests
+            && self.is_alias_of_hidden(caller, identity).await?
+        {
+            return Ok((RequestVisibility::Hidden, false));
         }
         let known = self.profile(identity).await?.map(|profile| profile.identities);
         for other in known.as_deref().unwrap_or_default() {
-            match self.standing(caller, other).await? {
-                Standing::Visible => return Ok((Standing::Visible, true)),
-                Standing::Hidden => standing = Standing::Hidden,
-                Standing::NoRequests => {}
+            match self.request_visibility(caller, other).await? {
+                RequestVisibility::Visible => return Ok((RequestVisibility::Visible, true)),
+                RequestVisibility::Hidden => visibility = RequestVisibility::Hidden,
+                RequestVisibility::NoRequests => {}
             }
         }
-        Ok((standing, known.is_some()))
+        Ok((visibility, known.is_some()))
     }
 
     /// Returns true if other addresses of the same mailbox, such as `ann@` for `ann+x@`, have made
@@ -156,17 +163,17 @@ impl Service {
             return Ok(false);
         }
         let base = base_of(identity);
-        let of_base = self.standing(caller, &base).await?;
+        let of_base = self.request_visibility(caller, &base).await?;
         let store = &self.context.store;
         let scan = Scan::index_key(TicketRecord::KIND, &alias_key(&base));
         let pages = store.ask_cells(|cell| store.scan::<TicketRecord>(cell, scan.clone())).await;
         let aliased = Vec::from_iter(pages.found.into_iter().flat_map(|page| page.items));
         let policy = self.policy()?;
-        let is_shown = of_base == Standing::Visible
+        let is_shown = of_base == RequestVisibility::Visible
             || aliased.iter().any(|found| {
-                found.value.mandate().covers(caller) && policy.shows(caller, &found.value)
+                found.value.customer_access().covers(caller) && policy.shows(caller, &found.value)
             });
-        Ok(!is_shown && (of_base == Standing::Hidden || !aliased.is_empty()))
+        Ok(!is_shown && (of_base == RequestVisibility::Hidden || !aliased.is_empty()))
     }
 
     /// Refuses a reply or a forward that adds a customer whose requests are hidden from the caller.
@@ -193,7 +200,7 @@ impl Service {
                 continue;
             }
             let identity = Address { account: ticket.account.clone(), customer };
-            if self.profile_standing(caller, &identity).await?.0 == Standing::Hidden {
+            if self.profile_visibility(caller, &identity).await?.0 == RequestVisibility::Hidden {
                 return Err(permission_denied(OUTSIDE));
             }
         }
@@ -203,8 +210,12 @@ impl Service {
 
 #[async_trait::async_trait]
 impl CustomerRequests for Service {
-    async fn standing(&self, caller: &Principal, identity: &Address) -> Result<Standing, Refusal> {
-        let found = timeout(CELL_WAIT, self.scan_standing(caller, identity)).await;
+    async fn request_visibility(
+        &self,
+        caller: &Principal,
+        identity: &Address,
+    ) -> Result<RequestVisibility, Refusal> {
+        let found = timeout(CELL_WAIT, self.scan_visibility(caller, identity)).await;
         found.map_err(|_| quorum_lost())?
     }
 

@@ -1,7 +1,7 @@
 //! Tests that tickets show staff only the customers that they serve.
 
 use proto_api::v1::ErrorReason::{NotFound, PermissionDenied};
-use service_kit::{AgentVisibility, CustomerRequests as _, Standing};
+use service_kit::{AgentVisibility, CustomerRequests as _, RequestVisibility};
 
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address, staff};
 use crate::v1::{self, CreateTicketRequest, TicketChanges};
@@ -22,17 +22,17 @@ async fn foreign_request(fixture: &Fixture, account: &str) -> String {
     fixture.call("root", request).await.unwrap().ticket.unwrap().ticket_id
 }
 
-async fn standing(fixture: &Fixture, account: &str) -> Standing {
-    fixture.service.standing(&staff(GRACE), &address(account, "bob")).await.unwrap()
+async fn request_visibility(fixture: &Fixture, account: &str) -> RequestVisibility {
+    fixture.service.request_visibility(&staff(GRACE), &address(account, "bob")).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn ticket_that_an_agent_creates_does_not_show_its_customer() {
     let fixture = Fixture::start();
     fixture.call(GRACE, ticket_for("web-us", "bob")).await.unwrap();
-    assert_eq!(standing(&fixture, "web-us").await, Standing::NoRequests);
+    assert_eq!(request_visibility(&fixture, "web-us").await, RequestVisibility::NoRequests);
     let id = foreign_request(&fixture, "web-us").await;
-    assert_eq!(standing(&fixture, "web-us").await, Standing::Hidden);
+    assert_eq!(request_visibility(&fixture, "web-us").await, RequestVisibility::Hidden);
     assert_eq!(fixture.read(GRACE, &id).await, Err(NotFound));
 }
 
@@ -61,7 +61,10 @@ async fn setting_applies_to_tickets_and_is_readable_outside_the_service() {
         assert_eq!(AgentVisibility::from_replica(&control.0), setting);
         assert_eq!(fixture.read(GRACE, &foreign).await.is_ok(), expected[0]);
         assert_eq!(fixture.read(GRACE, &shared).await.is_ok(), expected[1]);
-        assert_eq!(standing(&fixture, "web-cn").await == Standing::Visible, expected[0]);
+        assert_eq!(
+            request_visibility(&fixture, "web-cn").await == RequestVisibility::Visible,
+            expected[0]
+        );
     }
 }
 
@@ -85,5 +88,5 @@ async fn ticket_that_an_agent_creates_does_not_prolong_their_access() {
     show(v1::AgentVisibility::All).await.unwrap();
     fixture.call(GRACE, ticket_for("web-us", "bob")).await.unwrap();
     show(v1::AgentVisibility::Queues).await.unwrap();
-    assert_eq!(standing(&fixture, "web-us").await, Standing::Hidden);
+    assert_eq!(request_visibility(&fixture, "web-us").await, RequestVisibility::Hidden);
 }

@@ -135,7 +135,7 @@ async fn request_compensation(
         let amount_minor = request.amount_minor;
         let mut is_paid = false;
         if let Some(payouts) = &payouts
-            && edit.record.mandate().allows_acting(caller)
+            && edit.record.customer_access().allows_acting(caller)
             && is_within_limit(&edit, payouts, amount_minor)
         {
             let ticket_id = edit.ticket.ticket_id.clone();

@@ -19,7 +19,7 @@ use crate::files::PATH_MS;
 use crate::mail::{ComposedMail, company_zone, mailboxes, prefixed, quote_heading, quoted_mail};
 use crate::messages::{Comment, UNDO_MS};
 use crate::model::{Policy, user_of};
-use crate::stored::{Attention, EntryRecord, MailParts, Signature, TicketRecord};
+use crate::stored::{EntryRecord, MailParts, RoutingState, Signature, TicketRecord};
 use crate::v1::{
     self, EntryKind, MailHeaders, Mailbox, NewComment, NewMail, Ticket, TicketChanges,
     TicketChannel, TicketSource, TicketStatus,
@@ -265,7 +265,7 @@ impl Service {
         self.check_contact(caller, recipient).await?;
         Ok(TicketRecord {
             ticket: Some(ticket),
-            attention: Some(Attention { is_routed: true, ..Attention::default() }),
+            routing: Some(RoutingState { is_routed: true, ..RoutingState::default() }),
             shows_customer: Box::pin(self.sees_customer(caller, recipient)).await,
             staff_creator: caller.label(),
             ..TicketRecord::default()

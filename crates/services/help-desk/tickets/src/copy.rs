@@ -300,20 +300,20 @@ impl Copier<'_, '_> {
         if !self.conversation.outbound || self.call.unwrap_or_default().is_inbound {
             self.edit.record.mark_requested();
         }
-        let attention = &mut self.edit.attention;
-        if self.cursor.is_ended || attention.open.iter().any(|open| open.conversation_id == *id) {
+        let routing = &mut self.edit.routing;
+        if self.cursor.is_ended || routing.open.iter().any(|open| open.conversation_id == *id) {
             return;
         }
-        attention.latest_conversation_id.clone_from(id);
-        attention.open.push(OpenConversation { conversation_id: id.clone(), ..Default::default() });
+        routing.latest_conversation_id.clone_from(id);
+        routing.open.push(OpenConversation { conversation_id: id.clone(), ..Default::default() });
         self.edit.link(id);
     }
 
     /// Returns true if the ticket takes its assignee and its queue from this conversation.
     fn leads(&self) -> bool {
-        let attention = &self.edit.attention;
-        let first = attention.open.first().map(|open| &open.conversation_id);
-        *first.unwrap_or(&attention.latest_conversation_id) == self.conversation.conversation_id
+        let routing = &self.edit.routing;
+        let first = routing.open.first().map(|open| &open.conversation_id);
+        *first.unwrap_or(&routing.latest_conversation_id) == self.conversation.conversation_id
     }
 
     fn take(&mut self, piece: &Piece) {
@@ -433,7 +433,7 @@ impl Copier<'_, '_> {
         let content = self.entry(piece);
         let edit = &mut *self.edit;
         let message_id = &content.entry().message_id;
-        let echoes = &mut edit.attention.echoes;
+        let echoes = &mut edit.routing.echoes;
         if let Some(position) = echoes.iter().position(|echo| echo.message_id == *message_id) {
             echoes.remove(position);
             return;
@@ -478,8 +478,8 @@ impl Copier<'_, '_> {
     fn follow_agent(&mut self, agent: &str) {
         let earlier = std::mem::replace(&mut self.cursor.agent, agent.to_owned());
         // A person's choice that the conversation has not followed yet comes first.
-        let attention = &self.edit.attention;
-        let is_overruled = attention.moves_assignee && attention.is_assigned_by_hand;
+        let routing = &self.edit.routing;
+        let is_overruled = routing.moves_assignee && routing.is_assigned_by_hand;
         if earlier == agent || !self.leads() || is_overruled {
             return;
         }
@@ -497,13 +497,13 @@ impl Copier<'_, '_> {
         edit.forget(&self.conversation.conversation_id);
         if is_service(&piece.author) && self.conversation.close_reason != FOLLOW_REASON {
             // An erasure ends a conversation like this, and must not be answered with a new one.
-            edit.attention.is_routed = false;
+            edit.routing.is_routed = false;
         }
-        if edit.attention.open.is_empty() {
-            edit.attention.is_kept = false;
+        if edit.routing.open.is_empty() {
+            edit.routing.is_kept = false;
             // An open ticket stays with its agent, because a new conversation would ring at once.
             let stays = self.call.is_some() && self.conversation.close_reason != FOLLOW_REASON;
-            edit.attention.is_assigned_by_hand |= stays && !edit.ticket.assignee.is_empty();
+            edit.routing.is_assigned_by_hand |= stays && !edit.ticket.assignee.is_empty();
             if let Some(status) = status.filter(|_| edit.ticket.is_workable()) {
                 edit.move_to(status);
             }
@@ -523,16 +523,16 @@ impl Copier<'_, '_> {
         let stops_waiting = piece.author.kind() == AuthorKind::Customer
             && cursor.has_left_bot
             && cursor.agent.is_empty();
-        if edit.attention.awaits_call && !is_by_staff && !stops_waiting {
+        if edit.routing.awaits_call && !is_by_staff && !stops_waiting {
             return None;
         }
         let unseen_ms = edit.exchange.unseen_wall_ms;
-        if is_service(&piece.author) || edit.attention.is_kept || piece.wall_ms < unseen_ms {
+        if is_service(&piece.author) || edit.routing.is_kept || piece.wall_ms < unseen_ms {
             return None;
         }
         let last_author = edit.exchange.last_author();
         let has_left_bot = cursor.has_left_bot
-            || edit.attention.is_assigned_by_hand
+            || edit.routing.is_assigned_by_hand
             || self.conversation.state() == ConversationState::Abandoned;
         let is_answered_by_bot = last_author == ActorKind::Bot && !has_left_bot;
         let is_resolved = match piece.author.kind() {
@@ -560,8 +560,8 @@ impl Copier<'_, '_> {
         }
         if self.leads() {
             let edit = &mut *self.edit;
-            edit.attention.is_attended = observed.is_live && observed.left_wall_ms == 0;
-            if observed.queue != earlier.queue && !edit.attention.moves_queue {
+            edit.routing.is_attended = observed.is_live && observed.left_wall_ms == 0;
+            if observed.queue != earlier.queue && !edit.routing.moves_queue {
                 edit.follow_queue(&observed.queue);
             }
         }
@@ -582,7 +582,7 @@ impl Copier<'_, '_> {
 
     fn finish(&mut self) {
         let id = &self.conversation.conversation_id;
-        let mut open = self.edit.attention.open.iter_mut();
+        let mut open = self.edit.routing.open.iter_mut();
         if let Some(open) = open.find(|open| open.conversation_id == *id) {
             open.sequence = self.cursor.sequence;
             open.is_live = self.observed.is_live;

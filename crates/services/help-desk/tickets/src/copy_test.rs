@@ -13,7 +13,7 @@ use crate::copy::{Batch, copy};
 use crate::edit::{Actor, Edit};
 use crate::engine_test::author;
 use crate::model::Policy;
-use crate::stored::{Attention, CopyCursor, TicketRecord};
+use crate::stored::{CopyCursor, RoutingState, TicketRecord};
 use crate::v1::{SlaState, Ticket, TicketChanges, TicketChannel, TicketStatus as Status};
 
 const START_MS: u64 = 1_000 * DAY_MS;
@@ -70,8 +70,8 @@ fn with_copy<T>(page: api::SupervisorServiceGetTranscriptResponse, then: fn(Edit
         created_wall_ms: batch.first_wall_ms(),
         ..Ticket::default()
     };
-    let attention = Some(Attention { is_routed: true, ..Attention::default() });
-    let record = TicketRecord { ticket: Some(ticket), attention, ..TicketRecord::default() };
+    let routing = Some(RoutingState { is_routed: true, ..RoutingState::default() });
+    let record = TicketRecord { ticket: Some(ticket), routing, ..TicketRecord::default() };
     let mut edit = Edit::create(&policy, record, &TicketChanges::default(), Actor::customer());
     copy(&mut edit, &mut CopyCursor::default(), &batch);
     then(edit)

@@ -33,7 +33,7 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
 pub(crate) enum ProfileRead {
     Whole,
     /// Only the level and the tags, which need no quorum.
-    Standing,
+    LevelAndTags,
 }
 
 /// Returns the values that a ticket takes from a conversation.
@@ -212,7 +212,7 @@ impl Service {
                 *value = one_line(given, limits::SHORT_BYTES_MAX);
             }
         }
-        let language = self.add_standing(ticket, ProfileRead::Whole).await;
+        let language = self.add_level_and_tags(ticket, ProfileRead::Whole).await;
         if ticket.language.is_empty() && !ticket.internal {
             ticket.language = language;
         }
@@ -222,17 +222,21 @@ impl Service {
     /// language, which is empty if it is unknown. A slow answer is left out.
     ///
     /// The ticket waits for the CRM only if a rule or an SLA policy depends on the answer.
-    pub(crate) async fn add_standing(&self, ticket: &mut Ticket, read: ProfileRead) -> String {
+    pub(crate) async fn add_level_and_tags(
+        &self,
+        ticket: &mut Ticket,
+        read: ProfileRead,
+    ) -> String {
         let identity = ticket.identity();
         let customers = self.context.links.customers.get().ok();
         let Some(customers) = customers.filter(|_| !identity.customer.is_empty()) else {
             return String::new();
         };
-        let asks_crm = self.policy().is_ok_and(|policy| policy.depends_on_standing());
+        let asks_crm = self.policy().is_ok_and(|policy| policy.depends_on_level_or_tags());
         let lookup = match read {
             _ if asks_crm => customers.find_with_crm(&identity),
             ProfileRead::Whole => customers.find(&identity),
-            ProfileRead::Standing => customers.find_standing(&identity),
+            ProfileRead::LevelAndTags => customers.find_level_and_tags(&identity),
         };
         let Ok(Ok(Some(profile))) = timeout(CELL_WAIT, lookup).await else {
             return String::new();
@@ -300,9 +304,9 @@ impl Service {
         let cause = model::hash(&["service", &new.key]);
         let note = note_of(new);
         let keep = |edit: &mut Edit| {
-            let is_news = edit.keep_open(&cause, TicketSource::Bot);
-            note.iter().filter(|_| is_news).for_each(|note| edit.describe(note));
-            Ok(is_news)
+            let is_change = edit.keep_open(&cause, TicketSource::Bot);
+            note.iter().filter(|_| is_change).for_each(|note| edit.describe(note));
+            Ok(is_change)
         };
         self.change_as(Actor::system(), &id, keep).await?;
         Ok(id)

@@ -263,9 +263,9 @@ async fn mark_read(
         (id, seen.map_or(0, |entry| entry.sequence))
     };
     let advance = |edit: &mut Edit| {
-        let is_news = sequence > edit.ticket.customer_read_sequence;
+        let is_change = sequence > edit.ticket.customer_read_sequence;
         edit.ticket.customer_read_sequence = sequence;
-        Ok(is_news)
+        Ok(is_change)
     };
     service.change_as(Actor::system(), &id, advance).await?;
     Ok(v1::MarkMyTicketReadResponse {})

@@ -2,7 +2,7 @@
 
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::{ErrorReason, Principal};
-use service_kit::{IdentityDoubt, SenderDoubt, locate_conversation};
+use service_kit::{SenderRisk, UnverifiedAccess, locate_conversation};
 
 use crate::engine_test::author;
 use crate::fixture_test::{Fixture, GRACE, VERA, customer};
@@ -87,9 +87,10 @@ async fn verified_customer_sees_their_genuine_mail_within_the_residency() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, VERA, "mail:1", mail(VERA, "genuine", |_| {})).await;
     let mut hidden = Vec::new();
-    for (text, doubt) in [("form", SenderDoubt::ContactForm), ("forged", SenderDoubt::FailedChecks)]
+    for (text, sender_risk) in
+        [("form", SenderRisk::ContactForm), ("forged", SenderRisk::FailedChecks)]
     {
-        let doubtful = mail(VERA, text, |mail| mail.doubt = Some(doubt));
+        let doubtful = mail(VERA, text, |mail| mail.sender_risk = Some(sender_risk));
         hidden.push(deliver(&fixture, VERA, &format!("mail:{text}"), doubtful).await);
     }
     let abroad = fixture.create(|request| {
@@ -115,7 +116,7 @@ async fn customer_sees_only_the_mails_that_they_wrote_or_received() {
     let aside = ReplyToTicketRequest { mail: to_courier, ..answer(&id, Status::Open) };
     fixture.call(GRACE, aside).await.unwrap();
     deliver(&fixture, VERA, "mail:1", mail(courier, "aside", |_| {})).await;
-    let forged = mail(VERA, "forged", |mail| mail.doubt = Some(SenderDoubt::FailedChecks));
+    let forged = mail(VERA, "forged", |mail| mail.sender_risk = Some(SenderRisk::FailedChecks));
     deliver(&fixture, VERA, "mail:1", forged).await;
     fixture.pass(1).await;
     let found = fixture.call_as(vera(), by_id(&id)).await.unwrap();
@@ -191,15 +192,15 @@ async fn reply_with_the_token_of_a_link_opens_an_unverified_conversation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reply_with_the_token_of_a_link_casts_doubt_on_a_verified_conversation() {
+async fn reply_with_the_token_of_a_link_marks_a_verified_conversation_unverified() {
     let fixture = Fixture::start();
     let (open, id) = leave_message(&fixture).await;
     fixture.engine.edit(&open, |found| found.summary.verified = true);
     let caller = Principal { conversation_id: open.clone(), ..ann() };
     fixture.call_as(caller, reply(&id)).await.unwrap();
     let (cell, _) = locate_conversation(&open).unwrap();
-    let doubt = fixture.service.context.store.get::<IdentityDoubt>(cell, &open).await.unwrap();
-    assert!(doubt.is_some());
+    let marker = fixture.service.context.store.get::<UnverifiedAccess>(cell, &open).await.unwrap();
+    assert!(marker.is_some());
 }
 
 #[tokio::test(start_paused = true)]

@@ -81,7 +81,7 @@ struct Rollback {
 }
 
 impl Edit<'_> {
-    /// Records a report about an entry and the `others` in its mail. Returns false if it is no news.
+    /// Records a report about an entry and the `others` in its mail. Returns false if it is not new.
     fn report(
         &mut self,
         read: &Stored<EntryRecord>,
@@ -99,9 +99,9 @@ impl Edit<'_> {
         let has_new_reason = earlier == state && reason != earlier_reason;
         let is_held_again = state == ReplyState::Held && has_new_reason;
         let has_remark = state == ReplyState::Sent && !reason.is_empty();
-        let is_news =
+        let is_change =
             rank(state) > rank(earlier) || is_held_again || (has_remark && has_new_reason);
-        if !is_news {
+        if !is_change {
             return false;
         }
         let mut changed = read.value.clone();
@@ -172,7 +172,7 @@ impl Edit<'_> {
         // if the customer has written since, or if this cancellation has ended its conversation.
         let needs_conversation =
             self.ticket.channel() == TicketChannel::Messenger && self.ticket.is_workable();
-        self.attention.is_assigned_by_hand |= !needs_conversation
+        self.routing.is_assigned_by_hand |= !needs_conversation
             && self.ticket.assignee == self.actor.user
             && self.exchange.customer_sequence < sequence;
         self.reopen();
@@ -301,7 +301,7 @@ async fn cancel(
         let channels = service.context.links.channels.get()?;
         channels.cancel(&mut writes, cell, &id, request.sequence).await?;
         let conversation_id = &read.value.entry().conversation_id;
-        let open = &found.value.attention().open;
+        let open = &found.value.routing().open;
         let is_open = open.iter().any(|other| other.conversation_id == *conversation_id);
         if is_open && found.value.ticket().channel() == TicketChannel::Messenger {
             // A transcript cannot change, and a resume link shows that of the open conversation.

@@ -19,7 +19,7 @@ use crate::entities::{customer_key, part_id, parts_prefix};
 use crate::event_facts;
 use crate::model::{Policy, label, user_of};
 use crate::stored::{
-    Attention, EntryRecord, Exchange, Job, JobKind, LatestTicket, MailThread, Notification,
+    EntryRecord, Exchange, Job, JobKind, LatestTicket, MailThread, Notification, RoutingState,
     RuleState, SlaClock, TicketRecord,
 };
 use crate::v1::{
@@ -112,7 +112,7 @@ pub(crate) struct Edit<'a> {
     pub(crate) actor: Actor,
     pub(crate) ticket: Ticket,
     pub(crate) clock: SlaClock,
-    pub(crate) attention: Attention,
+    pub(crate) routing: RoutingState,
     pub(crate) exchange: Exchange,
     pub(crate) mail: MailThread,
     pub(crate) rule_state: RuleState,
@@ -221,7 +221,7 @@ impl<'a> Edit<'a> {
             followed_queue: ticket.queue.clone(),
             ticket,
             clock: record.clock.take().unwrap_or_default(),
-            attention: record.attention.take().unwrap_or_default(),
+            routing: record.routing.take().unwrap_or_default(),
             exchange: record.exchange.take().unwrap_or_default(),
             mail: record.mail.take().unwrap_or_default(),
             rule_state: record.rule_state.take().unwrap_or_default(),
@@ -289,7 +289,7 @@ impl<'a> Edit<'a> {
             let sequence = sequence.to_string();
             let public = is_public.to_string();
             let mut facts = vec![("sequence", &*sequence), ("public", &*public)];
-            let open = self.attention.open.first().map(|open| &open.conversation_id);
+            let open = self.routing.open.first().map(|open| &open.conversation_id);
             // A reply that is undone and sent again answers the conversation that it had ended.
             let undone = Some(&self.exchange.undone_conversation_id).filter(|id| !id.is_empty());
             let waiting =
@@ -349,7 +349,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn notify_or_supervisors(&mut self, kind: NotificationKind, users: &[String]) {
         if users.is_empty() {
             // Supervisors watch queues on the wallboard, and a backlog would flood them.
-            if !self.attention.is_routed || self.actor.kind == ActorKind::Staff {
+            if !self.routing.is_routed || self.actor.kind == ActorKind::Staff {
                 self.notify_supervisors(kind);
             }
             return;
@@ -408,7 +408,7 @@ impl<'a> Edit<'a> {
         let chosen = number.and_then(|number| staff.get(number.checked_rem(staff.len())?));
         if let Some(user) = chosen.filter(|_| !staff.contains(&self.ticket.assignee)) {
             self.assign(user);
-            self.attention.is_assigned_by_hand &= self.actor.kind == ActorKind::Staff;
+            self.routing.is_assigned_by_hand &= self.actor.kind == ActorKind::Staff;
         }
     }
 
@@ -463,7 +463,7 @@ impl<'a> Edit<'a> {
     pub(crate) fn set(&mut self, changes: &TicketChanges) {
         if let Some(assignee) = &changes.assignee {
             self.assign(assignee);
-            self.attention.is_assigned_by_hand =
+            self.routing.is_assigned_by_hand =
                 self.actor.kind == ActorKind::Staff && !self.ticket.assignee.is_empty();
         }
         if !changes.link_conversation_id.is_empty() {
@@ -510,8 +510,8 @@ impl<'a> Edit<'a> {
         let before = self.ticket.clone();
         (self.ticket.assignee, self.ticket.assignee_name) = self.policy.names_of_agent(agent);
         self.followed_assignee.clone_from(&self.ticket.assignee);
-        self.attention.moves_assignee = false;
-        self.attention.is_assigned_by_hand &= before.assignee == self.ticket.assignee;
+        self.routing.moves_assignee = false;
+        self.routing.is_assigned_by_hand &= before.assignee == self.ticket.assignee;
         self.involve(&self.followed_assignee.clone());
         self.log_changes(&before);
     }
@@ -524,17 +524,17 @@ impl<'a> Edit<'a> {
 
     /// Notes the changes of the assignee and the queue that the conversation must follow.
     fn note_moves(&mut self) {
-        self.attention.moves_assignee |= self.ticket.assignee != self.followed_assignee;
-        self.attention.moves_queue |= self.ticket.queue != self.followed_queue;
+        self.routing.moves_assignee |= self.ticket.assignee != self.followed_assignee;
+        self.routing.moves_queue |= self.ticket.queue != self.followed_queue;
     }
 
     /// Removes a conversation from the open ones, and returns true if it was among them.
     pub(crate) fn forget(&mut self, conversation_id: &str) -> bool {
-        let attention = &mut self.attention;
-        let count = attention.open.len();
-        attention.open.retain(|open| open.conversation_id != conversation_id);
-        attention.echoes.retain(|echo| echo.conversation_id != conversation_id);
-        attention.open.len() < count
+        let routing = &mut self.routing;
+        let count = routing.open.len();
+        routing.open.retain(|open| open.conversation_id != conversation_id);
+        routing.echoes.retain(|echo| echo.conversation_id != conversation_id);
+        routing.open.len() < count
     }
 
     /// Keeps the ticket active beyond the end of its conversation. Returns false if it is merged or
@@ -546,7 +546,7 @@ impl<'a> Edit<'a> {
         }
         push_recent(&mut self.record.applied, cause, APPLIED_MAX);
         self.ticket.set_source(source);
-        self.attention.is_kept = !self.attention.open.is_empty();
+        self.routing.is_kept = !self.routing.open.is_empty();
         if !self.ticket.is_active() {
             self.reopen();
         }
@@ -605,20 +605,20 @@ impl<'a> Edit<'a> {
     /// Shows the open conversation in the ticket, and adds the jobs that continue the edit elsewhere.
     fn plan_conversations(&mut self) {
         self.note_moves();
-        let attention = &mut self.attention;
-        if attention.open.is_empty() {
-            attention.moves_assignee = false;
-            attention.moves_queue = false;
-            attention.is_attended = false;
+        let routing = &mut self.routing;
+        if routing.open.is_empty() {
+            routing.moves_assignee = false;
+            routing.moves_queue = false;
+            routing.is_attended = false;
         }
-        attention.is_kept &= self.ticket.is_workable();
-        let open = attention.open.first().cloned().unwrap_or_default();
+        routing.is_kept &= self.ticket.is_workable();
+        let open = routing.open.first().cloned().unwrap_or_default();
         self.ticket.conversation_id = open.conversation_id;
         self.ticket.conversation_sequence = open.sequence;
         self.ticket.live = open.is_live;
         self.ticket.with_bot = open.is_with_bot;
         let prefix = parts_prefix(&self.ticket.ticket_id);
-        if self.attention.lags(&self.ticket) {
+        if self.routing.lags(&self.ticket) {
             let job = Job { id: format!("{prefix}follow"), ..self.job(JobKind::FollowTicket) };
             self.writes.put(&job);
         }
@@ -683,13 +683,13 @@ impl<'a> Edit<'a> {
         self.ticket.resolved_wall_ms = self.policy.now_ms;
         self.ticket.with_supervisor = false;
         self.ticket.awaits_reply = false;
-        self.attention.awaits_call = false;
+        self.routing.awaits_call = false;
         let flag = |is_set: bool| if is_set { "true" } else { "" };
-        let conversation_id = self.attention.latest_conversation_id.clone();
+        let conversation_id = self.routing.latest_conversation_id.clone();
         let mut facts = vec![
             ("conversation", conversation_id.as_str()),
             ("staffReplied", flag(self.exchange.reply_sequence != 0)),
-            ("attended", flag(self.attention.is_attended)),
+            ("attended", flag(self.routing.is_attended)),
         ];
         facts.retain(|(_, value)| !value.is_empty());
         self.emit("ticket.resolved", &facts);
@@ -718,7 +718,7 @@ impl<'a> Edit<'a> {
         if is_moved || has_comment {
             self.record.public_wall_ms = self.policy.now_ms;
         }
-        if !is_moved || has_comment || self.attention.is_routed {
+        if !is_moved || has_comment || self.routing.is_routed {
             return;
         }
         let is_by_staff = self.actor.kind == ActorKind::Staff;
@@ -747,7 +747,7 @@ impl<'a> Edit<'a> {
         let mut writes = self.writes;
         record.ticket = Some(ticket.clone());
         record.clock = Some(self.clock);
-        record.attention = Some(self.attention);
+        record.routing = Some(self.routing);
         record.exchange = Some(self.exchange);
         record.mail = Some(self.mail);
         record.rule_state = Some(self.rule_state);
@@ -823,7 +823,7 @@ pub(crate) fn differences(before: &Ticket, after: &Ticket) -> Vec<FieldChange> {
         .collect()
 }
 
-/// Returns the notice about a new status, or `None` if that is no news for the customer.
+/// Returns the notice about a new status, or `None` if the customer needs none.
 fn progress_message(before: Option<&Ticket>, ticket: &Ticket, is_by_staff: bool) -> Option<String> {
     let key = match (before.map(Ticket::status), ticket.status()) {
         (None, TicketStatus::New | TicketStatus::Open) => "server.tickets.received",

@@ -15,9 +15,9 @@ use service_kit::{Address, DAY_MS, DataClass};
 
 use crate::model;
 use crate::stored::{
-    Attention, Audience, CopyCursor, EntryRecord, EnvelopeRecord, Exchange, Job, JobKind,
-    LatestTicket, MailThread, MergeCursor, Notification, Payouts, ReplyAddress, Rescan,
-    Restatement, SavedViews, Signature, TicketRecord, Wake,
+    Audience, CopyCursor, EntryRecord, EnvelopeRecord, Exchange, Job, JobKind, LatestTicket,
+    MailThread, MergeCursor, Notification, Payouts, ReplyAddress, Rescan, Restatement,
+    RoutingState, SavedViews, Signature, SyncTask, TicketRecord,
 };
 use crate::v1::{
     ActorKind, EntryKind, NotificationKind, Ticket, TicketEntry, TicketSource, TicketStatus,
@@ -252,9 +252,9 @@ impl TicketRecord {
         self.ticket.as_ref().unwrap_or(&EMPTY)
     }
 
-    pub(crate) fn attention(&self) -> &Attention {
-        static EMPTY: LazyLock<Attention> = LazyLock::new(Attention::default);
-        self.attention.as_ref().unwrap_or(&EMPTY)
+    pub(crate) fn routing(&self) -> &RoutingState {
+        static EMPTY: LazyLock<RoutingState> = LazyLock::new(RoutingState::default);
+        self.routing.as_ref().unwrap_or(&EMPTY)
     }
 
     pub(crate) fn exchange(&self) -> &Exchange {
@@ -269,7 +269,7 @@ impl TicketRecord {
 
     /// Returns the `OpenRequest.thread` with which a new conversation joins the ticket.
     pub(crate) fn thread_key(&self) -> String {
-        match self.attention().thread.as_str() {
+        match self.routing().thread.as_str() {
             "" => format!("{}{}", model::TICKET_THREAD, self.ticket().ticket_id),
             thread => thread.to_owned(),
         }
@@ -403,11 +403,11 @@ service_kit::entity!(|cursor| CopyCursor {
     expires_at_ms: cursor.expires_wall_ms,
 });
 
-service_kit::entity!(|wake| Wake {
+service_kit::entity!(|sync_task| SyncTask {
     kind: "ticket_wake",
     reserved: true,
-    id: wake.conversation_id.clone(),
-    due_at_ms: wake.due_wall_ms,
+    id: sync_task.conversation_id.clone(),
+    due_at_ms: sync_task.due_wall_ms,
 });
 
 service_kit::entity!(|rescan| Rescan {

@@ -103,7 +103,7 @@ impl Edit<'_> {
         let latest_id = is_waiting.then(|| self.exchange.customer_conversation_id.clone());
         for id in [earlier_id.filter(|_| is_first), latest_id].into_iter().flatten() {
             let listed = &mut self.exchange.unanswered_conversation_ids;
-            let is_open = self.attention.open.iter().any(|open| open.conversation_id == id);
+            let is_open = self.routing.open.iter().any(|open| open.conversation_id == id);
             let is_new = !id.is_empty() && !is_open && !listed.contains(&id);
             if is_new && listed.len() < CONVERSATIONS_MAX {
                 listed.push(id.clone());

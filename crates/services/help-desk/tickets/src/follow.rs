@@ -14,7 +14,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, is_target_unavailable, is_transient, refusal};
 use requests::validate;
 use service_kit::{
-    CELL_WAIT, Entity as _, IdentityDoubt, Transaction, contended, locate_conversation,
+    CELL_WAIT, Entity as _, Transaction, UnverifiedAccess, contended, locate_conversation,
     not_allowed, principal,
 };
 use types::ids::ATTACHMENTS_MAX;
@@ -23,13 +23,13 @@ use crate::Service;
 use crate::copy::{FOLLOW_REASON, SYSTEM, owner};
 use crate::edit::{Actor, Edit};
 use crate::messages::Comment;
-use crate::stored::{Attention, Echo, TicketRecord};
+use crate::stored::{Echo, RoutingState, TicketRecord};
 use crate::v1::{ActorKind, Ticket, TicketAttachment, TicketChannel};
 
 /// The number of replies that a customer can write to a ticket before staff answer.
 const CUSTOMER_STREAK_MAX: u32 = 50;
 
-impl Attention {
+impl RoutingState {
     /// Returns true if the ticket's conversations do not match it.
     pub(crate) fn lags(&self, ticket: &Ticket) -> bool {
         match self.open.as_slice() {
@@ -89,25 +89,25 @@ impl Service {
     /// Opens, closes and transfers conversations until they match their ticket.
     pub(crate) async fn follow(&self, id: &str) -> Result<(), Refusal> {
         let mut record = self.read(id).await?.1.value;
-        if !record.attention().lags(record.ticket()) {
+        if !record.routing().lags(record.ticket()) {
             return Ok(());
         }
-        for echo in &record.attention().echoes {
+        for echo in &record.routing().echoes {
             self.echo(&record, echo).await?;
         }
         // This is read first, because the end of a call can leave a request for a callback.
         let is_in_call = self.is_in_call(&record).await?;
         // The ticket must have the customer's latest messages before it decides.
         let mut conversations = Vec::new();
-        for open in &record.attention().open {
+        for open in &record.routing().open {
             conversations.extend(self.sync_open(id, &open.conversation_id).await?);
         }
-        if !record.attention().open.is_empty() {
+        if !record.routing().open.is_empty() {
             record = self.read(id).await?.1.value;
         }
-        let attention = record.attention();
-        let Some((first, extra)) = attention.open.split_first() else {
-            if attention.lags(record.ticket()) {
+        let routing = record.routing();
+        let Some((first, extra)) = routing.open.split_first() else {
+            if routing.lags(record.ticket()) {
                 let opened = self.open_conversation(&record, None).await?;
                 self.sync(&opened).await?;
             }
@@ -128,9 +128,9 @@ impl Service {
         let Some(conversation) = conversations.iter().find(is_first) else {
             return Ok(());
         };
-        if !record.ticket().is_workable() && attention.echoes.is_empty() {
+        if !record.ticket().is_workable() && routing.echoes.is_empty() {
             self.end_conversation(&first.conversation_id).await?;
-        } else if (attention.moves_assignee || attention.moves_queue) && !first.is_with_bot {
+        } else if (routing.moves_assignee || routing.moves_queue) && !first.is_with_bot {
             self.transfer(&record, conversation).await?;
         }
         Ok(())
@@ -155,9 +155,9 @@ impl Service {
         // An earlier attempt may have succeeded, and its message must not be copied as a new one.
         self.sync_open(&id, &echo.conversation_id).await?;
         let give_up = |edit: &mut Edit| {
-            let count = edit.attention.echoes.len();
-            edit.attention.echoes.retain(|other| other != echo);
-            Ok(edit.attention.echoes.len() < count)
+            let count = edit.routing.echoes.len();
+            edit.routing.echoes.retain(|other| other != echo);
+            Ok(edit.routing.echoes.len() < count)
         };
         self.change_as(Actor::system(), &id, give_up).await
     }
@@ -165,7 +165,7 @@ impl Service {
     /// Returns the conversation whose attributes and language a ticket's next one takes. It is
     /// empty on a channel, where the engine adds the current attributes from the profile.
     async fn inherited(&self, record: &TicketRecord) -> ConversationSummary {
-        let id = match record.attention().latest_conversation_id.as_str() {
+        let id = match record.routing().latest_conversation_id.as_str() {
             // A ticket that was split off has only the conversation of its message.
             "" => record.exchange().customer_conversation_id.as_str(),
             latest => latest,
@@ -270,7 +270,7 @@ impl Service {
         let ticket = record.ticket();
         let id = &conversation.conversation_id;
         let agent = self.policy()?.agent_of(&ticket.assignee);
-        let is_by_hand = record.attention().is_assigned_by_hand;
+        let is_by_hand = record.routing().is_assigned_by_hand;
         if ticket.assignee.is_empty() {
             return self.transfer_to(id, Target::ToQueue(ticket.queue.clone())).await;
         }
@@ -282,7 +282,7 @@ impl Service {
         };
         if agent.is_empty() {
             Ok(false)
-        } else if agent == conversation.agent && !record.attention().moves_queue {
+        } else if agent == conversation.agent && !record.routing().moves_queue {
             Ok(true)
         } else {
             Ok(is_worthwhile && self.transfer_to(id, Target::ToAgent(agent)).await?)
@@ -297,14 +297,14 @@ impl Service {
         conversation: &ConversationSummary,
     ) -> Result<(), Refusal> {
         let ticket = record.ticket();
-        let attention = record.attention();
+        let routing = record.routing();
         let id = &conversation.conversation_id;
-        let is_in_queue = !attention.moves_queue
+        let is_in_queue = !routing.moves_queue
             || ticket.queue == conversation.queue
             || self.transfer_to(id, Target::ToQueue(ticket.queue.clone())).await?;
         let is_with_assignee =
-            !attention.moves_assignee || self.transfer_to_assignee(record, conversation).await?;
-        let is_stranded = !is_in_queue || (!is_with_assignee && attention.is_assigned_by_hand);
+            !routing.moves_assignee || self.transfer_to_assignee(record, conversation).await?;
+        let is_stranded = !is_in_queue || (!is_with_assignee && routing.is_assigned_by_hand);
         let ends = is_stranded && conversation.asynchronous;
         if ends {
             self.end_conversation(id).await?;
@@ -313,8 +313,8 @@ impl Service {
             if edit.ticket.assignee != ticket.assignee || edit.ticket.queue != ticket.queue {
                 return Ok(false);
             }
-            edit.attention.moves_assignee = false;
-            edit.attention.moves_queue = false;
+            edit.routing.moves_assignee = false;
+            edit.routing.moves_queue = false;
             if !ends && !is_in_queue {
                 edit.follow_queue(&conversation.queue);
             }
@@ -434,7 +434,7 @@ impl Service {
             if let Some(open) = open.as_ref().filter(|open| open.verified && !is_verified) {
                 let (cell, id) = locate_conversation(&open.conversation_id)?;
                 let mut writes = Transaction::default();
-                writes.put(&IdentityDoubt::of_conversation(&self.context, &id));
+                writes.put(&UnverifiedAccess::of_conversation(&self.context, &id));
                 self.context.store.commit(cell, writes).await?;
             }
             let conversation_id = match open {

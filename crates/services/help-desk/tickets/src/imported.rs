@@ -15,7 +15,7 @@ use crate::create::from_identity;
 use crate::entities::cause_key;
 use crate::link::mail_of;
 use crate::model::{Policy, one_line};
-use crate::stored::{Attention, EntryRecord, Imported, TicketRecord};
+use crate::stored::{EntryRecord, Imported, RoutingState, TicketRecord};
 use crate::v1::{ActorKind, EntryKind, Ticket, TicketPriority, TicketSource, TicketStatus};
 
 /// The limits of `TicketChanges.fields`.
@@ -41,14 +41,14 @@ pub(crate) fn first_record(policy: &Policy, thread: &Thread) -> TicketRecord {
     });
     // Like a ticket that was assigned by hand, it gets a conversation when its customer writes, and
     // sends no notices about its status.
-    let attention = Attention {
+    let routing = RoutingState {
         is_routed: !ticket.internal,
         is_assigned_by_hand: !ticket.internal,
-        ..Attention::default()
+        ..RoutingState::default()
     };
     TicketRecord {
         cause: import_key(thread),
-        attention: Some(attention),
+        routing: Some(routing),
         is_doubtful: thread.doubtful,
         shows_customer: !ticket.internal,
         imported: Some(Imported { source_id: thread.id.clone(), sequence: 0 }),

@@ -47,7 +47,7 @@ use crate::{Shared, replica, views};
 
 /// The shortest time between two responses, in which changes are coalesced.
 const RESPONSE_PAUSE: Duration = Duration::from_millis(200);
-/// How long a stream waits for news before it sends an empty response.
+/// How long a stream waits for updates before it sends an empty response.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a `reset` waits for the check that the caller may still see their open ticket.
 const RECHECK_WAIT: Duration = Duration::from_secs(1);
@@ -133,7 +133,7 @@ impl Subscription {
             return WatchInboxResponse { stream_id: self.id.clone(), ..self.subscriber.take() };
         }
         sleep(RESPONSE_PAUSE).await;
-        timeout(KEEPALIVE_INTERVAL, self.subscriber.news()).await.ok();
+        timeout(KEEPALIVE_INTERVAL, self.subscriber.wait_for_update()).await.ok();
         let response = self.subscriber.take();
         if response.reset {
             self.recheck_open_ticket().await;

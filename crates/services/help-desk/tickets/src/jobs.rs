@@ -1,6 +1,6 @@
 //! Work that needs another cell or service.
 //!
-//! The worker turns conversation events into wakes for Sync and into jobs, and edits create other
+//! The worker turns conversation events into tasks for Sync and into jobs, and edits create other
 //! jobs. A job's timer runs it until it succeeds, possibly more than once, so every job is idempotent.
 
 use futures::stream::{self, StreamExt as _};
@@ -18,7 +18,7 @@ use crate::entities::Dimension;
 use crate::messages::Comment;
 use crate::model::ACTIVE;
 use crate::stored::{Job, JobKind, TicketRecord};
-use crate::sync::wake_for;
+use crate::sync::sync_task_for;
 use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{
     EntryKind, NotificationKind, RuleTrigger, TicketChanges, TicketFollowUp, TicketFollowUpState,
@@ -54,8 +54,8 @@ impl Worker for Jobs {
         if fact("synthetic") == "true" {
             return Ok(());
         }
-        if let Some(wake) = wake_for(entry) {
-            writes.overwrite(&wake).use_reserve();
+        if let Some(sync_task) = sync_task_for(entry) {
+            writes.overwrite(&sync_task).use_reserve();
         }
         let job = |kind: JobKind| Job {
             id: format!("event/{}/{}", entry.wall_ms, entry.sequence),
@@ -143,13 +143,13 @@ impl Jobs {
             return Ok(());
         };
         let keep = |edit: &mut Edit| {
-            let is_news = !edit.attention.awaits_call && edit.require_editable().is_ok();
-            edit.attention.awaits_call = true;
+            let is_change = !edit.routing.awaits_call && edit.require_editable().is_ok();
+            edit.routing.awaits_call = true;
             edit.record.mark_requested();
             if !edit.ticket.is_active() {
                 edit.reopen();
             }
-            Ok(is_news)
+            Ok(is_change)
         };
         self.0.change_as(Actor::system(), &id, keep).await
     }
@@ -168,7 +168,7 @@ impl Jobs {
             if !edit.ticket.is_workable() && edit.require_editable().is_ok() {
                 edit.reopen();
                 edit.apply(&TicketChanges { assignee: user.clone(), ..TicketChanges::default() });
-                edit.attention.is_assigned_by_hand = user.is_some();
+                edit.routing.is_assigned_by_hand = user.is_some();
             }
             edit.notify_or_supervisors(NotificationKind::FollowUpDue, user.as_slice());
             Ok(true)

@@ -182,9 +182,9 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     registry.timers.push(Arc::new(notifications::Collector(service.clone())));
     registry.timers.push(Arc::new(notifications::DigestSender(service.clone())));
     registry.timers.push(Arc::new(sweep::Sweeper(service.clone())));
-    registry.timers.push(Arc::new(sync::Waker(service.clone())));
+    registry.timers.push(Arc::new(sync::SyncTimer(service.clone())));
     registry.timers.push(Arc::new(rescan::Rescanner(service.clone())));
-    registry.timers.push(Arc::new(restate::Restater(service.clone())));
+    registry.timers.push(Arc::new(restate::RestatementTimer(service.clone())));
     (registry.timers).push(Arc::new(lifecycle::Lifecycle(service)));
 }
 

@@ -8,7 +8,7 @@ use requests::{limits, normalize};
 use service_kit::mail_fields::is_own;
 use service_kit::{
     Address, ChannelChange, ChatMention, DAY_MS, Delivery, Entity as _, Envelope, MINUTE_MS,
-    MailAddress, MailEnvelope, MessageRelation, NewTicket, Scan, SenderDoubt, Stored, Thread,
+    MailAddress, MailEnvelope, MessageRelation, NewTicket, Scan, SenderRisk, Stored, Thread,
     TicketSummary, Tickets, Transaction, ask_groups, retry_on_conflict, truncate,
 };
 
@@ -56,11 +56,11 @@ pub(crate) fn mail_of(mail: &MailEnvelope, is_quiet: bool) -> (MailHeaders, Mail
     let list = |all: &[MailAddress]| -> Vec<Mailbox> {
         all.iter().take(LISTED_ADDRESSES_MAX).map(mailbox).collect()
     };
-    let warning = match mail.doubt {
+    let warning = match mail.sender_risk {
         None => SenderWarning::Unspecified,
-        Some(SenderDoubt::FailedChecks) => SenderWarning::FailedChecks,
-        Some(SenderDoubt::ContactForm) => SenderWarning::ContactForm,
-        Some(SenderDoubt::NewParticipant) => SenderWarning::NewParticipant,
+        Some(SenderRisk::FailedChecks) => SenderWarning::FailedChecks,
+        Some(SenderRisk::ContactForm) => SenderWarning::ContactForm,
+        Some(SenderRisk::NewParticipant) => SenderWarning::NewParticipant,
     };
     let headers = MailHeaders {
         from: Some(mailbox(&mail.from)),
@@ -262,7 +262,7 @@ impl Service {
         let record = &found.value;
         let ticket = record.ticket();
         let is_open = !ticket.conversation_id.is_empty();
-        let latest = &record.attention().latest_conversation_id;
+        let latest = &record.routing().latest_conversation_id;
         // A queue would skip the bot, which also gets the next question after one that it answered.
         let was_left_to_bot =
             !ticket.is_active() && record.exchange().last_author() == ActorKind::Bot;
@@ -398,7 +398,7 @@ impl Tickets for Service {
             _ => self.context.store.get::<EntryRecord>(cell, &reply_id).await?,
         };
         Ok(Some(TicketSummary {
-            mandate: found.value.mandate(),
+            customer_access: found.value.customer_access(),
             customer: ticket.identity(),
             is_resolved: ticket.status() == v1::TicketStatus::Resolved && !ticket.spam,
             has_staff_reply: exchange.reply_sequence != 0,
@@ -491,7 +491,7 @@ impl Tickets for Service {
         });
     }
 
-    async fn add_quietly(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal> {
+    async fn add_without_reopening(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal> {
         self.add_once(id, Actor::customer(), entry_of(envelope, true)).await.map(drop)
     }
 

@@ -3,7 +3,7 @@
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest};
 use service_kit::{
     DataSubject, Delivery, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail,
-    PersonalData as _, SenderDoubt, Tickets as _, Transaction,
+    PersonalData as _, SenderRisk, Tickets as _, Transaction,
 };
 
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address};
@@ -84,7 +84,7 @@ async fn each_thread_is_one_ticket_and_a_late_answer_finds_it() {
         let found = fixture.service.thread_of_mail(&sender, &list(&["one"])).await.unwrap();
         assert_eq!(found.map(|thread| thread.key).as_deref(), key);
     }
-    fixture.service.add_quietly(&first, &mail(ANN, "away", |_| {})).await.unwrap();
+    fixture.service.add_without_reopening(&first, &mail(ANN, "away", |_| {})).await.unwrap();
     assert_eq!(fixture.ticket(&first).await.status(), Status::Resolved);
     assert_eq!(deliver(&fixture, ANN, "mail:a", mail(ANN, "three", |_| {})).await, first);
     assert_eq!(fixture.ticket(&first).await.status(), Status::Open);
@@ -313,7 +313,7 @@ async fn only_the_latest_mail_is_quoted_to_a_new_recipient_and_only_with_the_cus
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "private", |_| {})).await;
     let intruding = mail(EVE, "pay-me", |mail| {
-        mail.doubt = Some(SenderDoubt::NewParticipant);
+        mail.sender_risk = Some(SenderRisk::NewParticipant);
         mail.subject = "New bank account".to_owned();
         mail.cc = vec![person(ANN)];
         mail.reply_to = Some(person(COURIER));
@@ -343,7 +343,7 @@ async fn customer_gets_neither_the_subject_nor_the_text_of_a_mail_between_others
     let answered = mail(COURIER, "yes", |mail| mail.subject = "Re: Fraud?".to_owned());
     deliver(&fixture, ANN, "mail:a", answered).await;
     let intruding = mail(EVE, "pay-me", |mail| {
-        mail.doubt = Some(SenderDoubt::NewParticipant);
+        mail.sender_risk = Some(SenderRisk::NewParticipant);
         mail.subject = "New bank account".to_owned();
         mail.cc = vec![person(ANN)];
     });
@@ -444,7 +444,7 @@ async fn mail_of_another_sender_is_never_the_customers() {
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
     reply_with(&fixture, &id, to(&[EVE])).await;
     deliver(&fixture, ANN, "mail:a", mail(EVE, "agreed", |_| {})).await;
-    fixture.service.add_quietly(&id, &mail(EVE, "away", |_| {})).await.unwrap();
+    fixture.service.add_without_reopening(&id, &mail(EVE, "away", |_| {})).await.unwrap();
     let entries = fixture.read("root", &id).await.unwrap().entries;
     for (text, participant) in [("one", None), ("agreed", Some(EVE)), ("away", Some(EVE))] {
         let entry = entries.iter().find(|entry| entry.text == text).unwrap();

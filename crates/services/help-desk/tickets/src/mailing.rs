@@ -174,7 +174,7 @@ impl Service {
         let email = self.current_email(&identity).await?;
         if email.confirmed && found.value.ticket().live {
             let answer_sequence = found.value.exchange().answer_sequence;
-            // The visitor may have written since, and the messages of a live chat wake nothing.
+            // The visitor may have written since, and the messages of a live chat start no Sync.
             self.sync_open(id, &found.value.ticket().conversation_id).await?;
             found = self.read(id).await?.1;
             // A newer answer has started the time again.

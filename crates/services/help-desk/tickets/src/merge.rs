@@ -11,7 +11,8 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use service_kit::{
-    Entity as _, Mandate, Order, Scan, Stored, not_allowed, principal, require, retry_on_conflict,
+    CustomerAccess, Entity as _, Order, Scan, Stored, not_allowed, principal, require,
+    retry_on_conflict,
 };
 
 use crate::copy::{DEFAULT_SUBJECT, subject_of};
@@ -19,7 +20,7 @@ use crate::edit::{Actor, Edit};
 use crate::entities::{part_id, parts_prefix};
 use crate::link::REDIRECTS_MAX;
 use crate::model::{Policy, label};
-use crate::stored::{Attention, EntryRecord, MergeCursor, Owner, TicketRecord};
+use crate::stored::{EntryRecord, MergeCursor, Owner, RoutingState, TicketRecord};
 use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, ReplyState, Ticket, TicketChanges, TicketChannel,
     TicketStatus,
@@ -119,7 +120,7 @@ impl Edit<'_> {
             && entry.actor_kind() == ActorKind::Customer
             && !content.is_quiet;
         if is_new_request {
-            self.attend(&copied);
+            self.mark_awaiting_staff(&copied);
             self.exchange.unseen_wall_ms = self.policy.now_ms;
         }
     }
@@ -154,13 +155,13 @@ impl Edit<'_> {
         }
         if source.redirects {
             // A request to one mailbox grants nothing for the same address on another.
-            if source.mandate() == Mandate::FromCustomer
+            if source.customer_access() == CustomerAccess::FromCustomer
                 && source.ticket().identity() == self.ticket.identity()
             {
                 self.record.mark_requested();
             }
             self.ticket.awaits_reply |= source.ticket().awaits_reply;
-            self.attention.is_routed |= source.attention().is_routed;
+            self.routing.is_routed |= source.routing().is_routed;
             self.mail.include(source.mail());
         } else if is_same_customer(source.ticket(), &self.ticket) {
             self.mail.set_apart(source.mail(), &self.ticket.customer);
@@ -323,7 +324,7 @@ fn split_record(source: &TicketRecord, ticket_id: String, subject: String) -> Ti
     };
     TicketRecord {
         ticket: Some(ticket),
-        attention: Some(Attention { is_routed: true, ..Attention::default() }),
+        routing: Some(RoutingState { is_routed: true, ..RoutingState::default() }),
         shows_customer: source.shows_customer,
         staff_creator: source.staff_creator.clone(),
         ..TicketRecord::default()
@@ -371,7 +372,7 @@ async fn split(
         let mut copy = copy_of(&content, &old, &edit.ticket);
         edit.start_thread(&mut copy);
         let copied = edit.push(copy).entry().clone();
-        edit.attend(&copied);
+        edit.mark_awaiting_staff(&copied);
         log(&mut edit);
         let (writes, ticket) = service.finish(edit)?;
         Ok((writes, v1::SplitTicketResponse { ticket: Some(ticket) }))

@@ -1,7 +1,7 @@
 //! Tests of merges and splits.
 
 use proto_api::v1::{CustomerAttribute, ErrorReason};
-use service_kit::{DataSubject, Delivery, Mandate, PersonalData as _, Tickets as _};
+use service_kit::{CustomerAccess, DataSubject, Delivery, PersonalData as _, Tickets as _};
 
 use crate::fixture_test::{Fixture, address};
 use crate::mail_test::{ANN, deliver, mail, person, reply_with, to};
@@ -214,7 +214,7 @@ async fn split_chat_keeps_the_queue_the_language_and_the_attributes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn merge_gives_a_mandate_only_for_the_identity_that_has_written() {
+async fn merge_grants_access_only_for_the_identity_that_has_written() {
     for (account, customer, is_granted) in
         [("mail-us", ANN, true), ("mail-vip", ANN, false), ("mail-us", BOB, false)]
     {
@@ -226,7 +226,11 @@ async fn merge_gives_a_mandate_only_for_the_identity_that_has_written() {
         });
         let own = own.await;
         merge(&fixture, &written, &own).await.unwrap();
-        let mandate = fixture.service.read(&own).await.unwrap().1.value.mandate();
-        assert_eq!(mandate == Mandate::FromCustomer, is_granted, "{account}, {customer}");
+        let customer_access = fixture.service.read(&own).await.unwrap().1.value.customer_access();
+        assert_eq!(
+            customer_access == CustomerAccess::FromCustomer,
+            is_granted,
+            "{account}, {customer}"
+        );
     }
 }

@@ -118,7 +118,7 @@ impl Edit<'_> {
             preview: self.ticket.preview.clone(),
             responded: self.clock.responded,
             reply_sequence: self.exchange.reply_sequence,
-            conversation_id: self.attention.latest_conversation_id.clone(),
+            conversation_id: self.routing.latest_conversation_id.clone(),
         });
         self.ticket.preview = content.entry().excerpt();
         self.ticket.awaits_reply = false;
@@ -183,12 +183,12 @@ impl Edit<'_> {
         let entry = self.write(content).entry().clone();
         if !is_quiet {
             self.exchange.refuses_automatic_mail = !may_answer;
-            self.attend(&entry);
+            self.mark_awaiting_staff(&entry);
         }
     }
 
     /// Makes the ticket wait for staff because of an inbound message.
-    pub(crate) fn attend(&mut self, entry: &TicketEntry) {
+    pub(crate) fn mark_awaiting_staff(&mut self, entry: &TicketEntry) {
         if let Some(mark) = &self.record.spam
             && !mark.conversation_id.is_empty()
             && mark.conversation_id == entry.conversation_id
@@ -196,7 +196,7 @@ impl Edit<'_> {
             return;
         }
         self.restore_from_spam();
-        let was_set_aside = !self.ticket.is_workable() || self.attention.is_assigned_by_hand;
+        let was_set_aside = !self.ticket.is_workable() || self.routing.is_assigned_by_hand;
         if entry.public {
             self.ticket.preview = entry.excerpt();
         }
@@ -204,14 +204,14 @@ impl Edit<'_> {
             self.record.is_doubtful = entry.is_doubtful();
         }
         let is_first = self.exchange.customer_sequence == 0 && self.exchange.reply_sequence == 0;
-        if is_first && self.attention.is_routed {
+        if is_first && self.routing.is_routed {
             self.triggers.push(RuleTrigger::Created);
         }
         self.triggers.push(RuleTrigger::CustomerWrote);
         self.ticket.awaits_reply = true;
         self.record.customer_streak += 1;
-        self.attention.is_routed = true;
-        self.attention.is_assigned_by_hand = false;
+        self.routing.is_routed = true;
+        self.routing.is_assigned_by_hand = false;
         self.exchange.set_last_author(ActorKind::Customer);
         self.exchange.customer_sequence = entry.sequence;
         self.exchange.customer_conversation_id.clone_from(&entry.conversation_id);

@@ -36,7 +36,7 @@ impl Edit<'_> {
         let is_served = call.answered_wall_ms != 0;
         // The caller has hung up while waiting, and has asked for nothing.
         let is_abandoned = !conversation.asynchronous;
-        let is_open = call.is_unfinished || self.attention.is_kept || self.ticket.awaits_reply;
+        let is_open = call.is_unfinished || self.routing.is_kept || self.ticket.awaits_reply;
         (!is_open && (is_served || is_abandoned)).then_some(TicketStatus::Resolved)
     }
 }
@@ -60,7 +60,7 @@ impl Service {
     /// Returns true if one of a ticket's open conversations has a call in progress.
     pub(crate) async fn is_in_call(&self, record: &TicketRecord) -> Result<bool, Refusal> {
         let customer = record.ticket().identity();
-        for open in &record.attention().open {
+        for open in &record.routing().open {
             let call = self.call_in(&customer, &open.conversation_id).await?;
             if call.is_some_and(|call| call.is_in_progress) {
                 return Ok(true);

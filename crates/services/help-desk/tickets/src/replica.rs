@@ -29,10 +29,10 @@ pub(crate) const METHOD: &str = "tickets.replica";
 /// after its leader.
 const CATCH_UP_WAIT: Duration = Duration::from_millis(50);
 
-type Answering<'a> = BoxFuture<'a, Result<ReplicaAnswer, Refusal>>;
+type AnswerFuture<'a> = BoxFuture<'a, Result<ReplicaAnswer, Refusal>>;
 
 /// Runs a read that sees every acknowledged write, at the cost of one quorum read.
-pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> Answering<'_> {
+pub(crate) fn ask_current(service: &Service, cell: u32, kind: Kind) -> AnswerFuture<'_> {
     Box::pin(async move {
         // Every query returns the revision, and this one needs no disk.
         let barrier = Query::Receipt(METHOD.to_owned());
@@ -106,7 +106,7 @@ fn read_page(records: &Snapshot, policy: &Policy, query: PageQuery) -> Result<Ti
 }
 
 /// Answers a query from this node's replica. The inbox answers those for changes.
-pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answering<'a> {
+pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> AnswerFuture<'a> {
     Box::pin(async move {
         let context = &service.context;
         let records = snapshot(context, query).await?;

@@ -1,4 +1,4 @@
-//! Wakes the conversations whose events were dropped from a full feed.
+//! Schedules Sync for the conversations whose events were dropped from a full feed.
 //!
 //! A rescan lists the cell's open conversations, and then those that ended during the gap, whether
 //! or not they are archived. Sync ignores what it has copied, so waking too many does no harm.
@@ -12,7 +12,7 @@ use service_kit::{
 
 use crate::Shared;
 use crate::entities::SINGLETON_ID;
-use crate::stored::{Rescan, Wake};
+use crate::stored::{Rescan, SyncTask};
 
 const PAGE_SIZE: u32 = 250;
 /// How far the clocks of a cell's leaders may differ.
@@ -88,10 +88,10 @@ impl Timer for Rescanner {
         for found in conversations.into_iter().filter(|found| !found.synthetic) {
             let (home, conversation_id) = locate_conversation(&found.conversation_id)?;
             if home == cell {
-                writes.overwrite(&Wake {
+                writes.overwrite(&SyncTask {
                     conversation_id,
                     due_wall_ms: now_ms,
-                    woken_wall_ms: now_ms,
+                    requested_wall_ms: now_ms,
                 });
             }
         }

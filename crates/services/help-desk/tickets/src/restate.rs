@@ -71,9 +71,9 @@ fn restate(read: &Stored<TicketRecord>, writes: &mut Transaction) {
 }
 
 /// The timer of [`Restatement`].
-pub(crate) struct Restater(pub(crate) Shared);
+pub(crate) struct RestatementTimer(pub(crate) Shared);
 
-impl Restater {
+impl RestatementTimer {
     /// Restates a page of the cell's tickets, and returns the next step if there is one.
     async fn page(
         &self,
@@ -104,7 +104,7 @@ impl Restater {
 }
 
 #[async_trait::async_trait]
-impl Timer for Restater {
+impl Timer for RestatementTimer {
     fn kind(&self) -> &'static str {
         Restatement::KIND
     }

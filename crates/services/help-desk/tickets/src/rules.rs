@@ -19,7 +19,7 @@ use opening_hours::BusinessTime;
 use service_kit::{Company, DAY_MS, MINUTE_MS, Purpose, queue_hours};
 use ticket_model::fill_variables;
 
-use self::conditions::{Facts, Occasion};
+use self::conditions::{Facts, RuleEvent};
 use crate::edit::{Actor, Edit, differences};
 use crate::model::Policy;
 use crate::stored::{EntryRecord, Job, JobKind, MacrosRecord, RuleRuns, RuleState, RulesRecord};
@@ -77,7 +77,7 @@ impl Policy {
     }
 
     /// Returns true if an SLA policy or a rule examines the customer's level or tags.
-    pub(crate) fn depends_on_standing(&self) -> bool {
+    pub(crate) fn depends_on_level_or_tags(&self) -> bool {
         let mut slas = self.settings.sla_policies.iter().filter_map(|sla| sla.conditions.as_ref());
         slas.any(|conditions| !conditions.customer_levels.is_empty())
             || self.rules().iter().any(|rule| {
@@ -106,7 +106,7 @@ impl RuleState {
     fn due_ms(&self, policy: &Policy, ticket: &Ticket, rule: &Rule) -> Option<u64> {
         let since_ms = self.period_ms(rule.trigger());
         let has_run = self.runs_of(rule).is_some_and(|runs| runs.period_wall_ms == since_ms);
-        let facts = Facts { policy, ticket, occasion: &Occasion::default() };
+        let facts = Facts { policy, ticket, rule_event: &RuleEvent::default() };
         // A chat stays live for a while after its visitor has left. Running now would keep the
         // status, and use up the rule's one run.
         let awaits_end_of_chat =
@@ -146,17 +146,17 @@ impl Edit<'_> {
     pub(crate) fn automate(&mut self, rules: &[Rule], before: Option<&Ticket>) {
         self.note_activity(before);
         self.note_periods();
-        let occasion = self.occasion(rules);
-        let triggered = rules.iter().filter(|rule| self.is_triggered(rule, before, &occasion));
+        let rule_event = self.rule_event(rules);
+        let triggered = rules.iter().filter(|rule| self.is_triggered(rule, before, &rule_event));
         let (first, others): (Vec<&Rule>, Vec<&Rule>) =
             triggered.partition(|rule| rule.trigger() == RuleTrigger::Created);
-        self.run_matching(first, &occasion);
+        self.run_matching(first, &rule_event);
         let is_unassigned = self.ticket.assignee.is_empty() && self.given.assignee.is_none();
         // A queue chooses the agent of a ticket that has a conversation.
-        if self.is_new() && is_unassigned && !self.ticket.problem && !self.attention.is_routed {
+        if self.is_new() && is_unassigned && !self.ticket.problem && !self.routing.is_routed {
             self.assign_within_tier();
         }
-        self.run_matching(others, &occasion);
+        self.run_matching(others, &rule_event);
     }
 
     /// Restarts the periods and the limits that the work of staff ends.
@@ -202,30 +202,30 @@ impl Edit<'_> {
         }
     }
 
-    fn occasion(&self, rules: &[Rule]) -> Occasion {
-        let mut occasion = Occasion { texts: Vec::new(), disposition: self.disposition.clone() };
+    fn rule_event(&self, rules: &[Rule]) -> RuleEvent {
+        let mut rule_event = RuleEvent { texts: Vec::new(), disposition: self.disposition.clone() };
         if !rules.iter().any(|rule| rule.tests(ConditionField::Text)) {
-            return occasion;
+            return rule_event;
         }
         if self.is_new() || self.triggers.contains(&RuleTrigger::Created) {
-            occasion.add_text(&self.ticket.subject);
+            rule_event.add_text(&self.ticket.subject);
         }
         // The description of a ticket that staff have logged stands for the customer's words.
-        let is_logged = self.is_new() && !self.attention.is_routed;
+        let is_logged = self.is_new() && !self.routing.is_routed;
         for content in self.entries.iter().filter(|content| !content.is_quiet) {
             let entry = content.entry();
             let is_request = is_logged || entry.actor_kind() == ActorKind::Customer;
             if is_request && entry.kind() == EntryKind::Comment {
-                occasion.add_text(&entry.text);
+                rule_event.add_text(&entry.text);
             }
         }
-        occasion
+        rule_event
     }
 
-    fn is_triggered(&self, rule: &Rule, before: Option<&Ticket>, occasion: &Occasion) -> bool {
+    fn is_triggered(&self, rule: &Rule, before: Option<&Ticket>, rule_event: &RuleEvent) -> bool {
         match rule.trigger() {
             RuleTrigger::Matched => before.is_none_or(|ticket| {
-                !Facts { policy: self.policy, ticket, occasion }.meet(&rule.conditions)
+                !Facts { policy: self.policy, ticket, rule_event }.meet(&rule.conditions)
             }),
             RuleTrigger::Created if self.is_new() => true,
             // A chat can have its ticket before its first message.
@@ -239,19 +239,19 @@ impl Edit<'_> {
         }
     }
 
-    fn matches(&self, rule: &Rule, occasion: &Occasion) -> bool {
+    fn matches(&self, rule: &Rule, rule_event: &RuleEvent) -> bool {
         let policy = self.policy;
         let ticket = &self.ticket;
         if rule.trigger().is_timed() {
             let due_ms = self.rule_state.due_ms(policy, ticket, rule);
             return due_ms.is_some_and(|due_ms| due_ms <= policy.now_ms);
         }
-        ticket.is_subject_to_rules() && Facts { policy, ticket, occasion }.meet(&rule.conditions)
+        ticket.is_subject_to_rules() && Facts { policy, ticket, rule_event }.meet(&rule.conditions)
     }
 
     /// Runs each rule once, in order, as soon as the ticket meets its conditions.
-    fn run_matching(&mut self, mut waiting: Vec<&Rule>, occasion: &Occasion) {
-        while let Some(at) = waiting.iter().position(|rule| self.matches(rule, occasion)) {
+    fn run_matching(&mut self, mut waiting: Vec<&Rule>, rule_event: &RuleEvent) {
+        while let Some(at) = waiting.iter().position(|rule| self.matches(rule, rule_event)) {
             let rule = waiting.remove(at);
             let cause = std::mem::replace(&mut self.actor, Actor::rule(&rule.name));
             self.run_within_limits(rule, &cause);
@@ -302,7 +302,7 @@ impl Edit<'_> {
             Reply::Unneeded => {}
         }
         let was_unanswered = self.is_unanswered();
-        if self.would_bury(rule, &changes, cause, reply) {
+        if self.would_hide_request(rule, &changes, cause, reply) {
             changes.set_status(TicketStatus::Unspecified);
             outcomes.push(RuleOutcome::StatusKept);
         }
@@ -352,7 +352,7 @@ impl Edit<'_> {
     }
 
     /// Returns true if a rule's status would end a live chat, or hide a request without a decision.
-    fn would_bury(
+    fn would_hide_request(
         &self,
         rule: &Rule,
         changes: &TicketChanges,
@@ -363,7 +363,7 @@ impl Edit<'_> {
         if matches!(status, TicketStatus::Unspecified | TicketStatus::Open) {
             return false;
         }
-        if self.attention.open.first().is_some_and(|open| open.is_live) {
+        if self.routing.open.first().is_some_and(|open| open.is_live) {
             return true;
         }
         let is_decided = match rule.trigger() {
@@ -380,7 +380,7 @@ impl Edit<'_> {
 
     fn reply_automatically(&mut self, text: String) {
         let is_in_chat = !self.is_external() && self.ticket.is_workable();
-        let open = self.attention.open.first().filter(|_| is_in_chat);
+        let open = self.routing.open.first().filter(|_| is_in_chat);
         let Some(open) = open.filter(|_| text.len() <= NOTICE_BYTES_MAX) else {
             self.answer_automatically(EntryRecord::comment(&text, true), Purpose::Announcement);
             return;

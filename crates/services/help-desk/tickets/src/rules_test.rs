@@ -101,7 +101,7 @@ async fn conditions_examine_text_sender_hours_and_level_regardless_of_case() {
 #[tokio::test(start_paused = true)]
 async fn ticket_waits_for_the_crm_only_if_an_enabled_rule_or_an_sla_needs_the_answer() {
     let fixture = Fixture::start();
-    let waits = || fixture.service.policy().unwrap().depends_on_standing();
+    let waits = || fixture.service.policy().unwrap().depends_on_level_or_tags();
     let is_vip = condition(Field::CustomerTags, Comparison::Is, &["vip"]);
     let vip = rule("VIP", Trigger::Created, &[is_vip], tagging("vip"));
     fixture.set_rules(vec![vip.clone()]).await.unwrap();

@@ -1,6 +1,6 @@
 //! Sync: copies what conversations gain into their tickets. The rules are in [`crate::copy`].
 //!
-//! A [`Wake`] in the conversation's cell asks for a copy. The entries commit together with the
+//! A [`SyncTask`] in the conversation's cell asks for a copy. The entries commit together with the
 //! conversation's [`CopyCursor`], which is in the ticket's cell. The two cells differ after a region
 //! has moved.
 //!
@@ -27,7 +27,9 @@ use crate::edit::{Actor, Edit};
 use crate::entities::{cause_key, customer_key, envelope_id};
 use crate::jobs::RETRY;
 use crate::model::TICKET_THREAD;
-use crate::stored::{Attention, CopyCursor, EnvelopeRecord, LatestTicket, TicketRecord, Wake};
+use crate::stored::{
+    CopyCursor, EnvelopeRecord, LatestTicket, RoutingState, SyncTask, TicketRecord,
+};
 use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{GetTicketRequest, TicketChanges, TicketChannel, TicketSource};
 use crate::{Service, Shared};
@@ -35,9 +37,9 @@ use crate::{Service, Shared};
 /// The number of envelopes that one batch reads.
 const ENVELOPES_MAX: usize = 32;
 
-/// Returns the wake that an event calls for, if any. Messages between two connected people call for
+/// Returns the task that an event calls for, if any. Messages between two connected people call for
 /// none.
-pub(crate) fn wake_for(entry: &FeedEvent) -> Option<Wake> {
+pub(crate) fn sync_task_for(entry: &FeedEvent) -> Option<SyncTask> {
     let has = |name: &str| !event_fact(&entry.event, name).is_empty();
     let is_asynchronous = has("asynchronous");
     let is_arrival = match entry.event.kind.as_str() {
@@ -58,21 +60,21 @@ pub(crate) fn wake_for(entry: &FeedEvent) -> Option<Wake> {
         | "note.created" => false,
         _ => return None,
     };
-    Some(Wake {
+    Some(SyncTask {
         conversation_id: entry.event.subject.clone(),
         // Live chats and replies do not wait behind a burst of mail.
         due_wall_ms: if is_asynchronous && is_arrival { entry.wall_ms.max(1) } else { 1 },
-        woken_wall_ms: entry.wall_ms,
+        requested_wall_ms: entry.wall_ms,
     })
 }
 
-/// The timer of [`Wake`].
-pub(crate) struct Waker(pub(crate) Shared);
+/// The timer of [`SyncTask`].
+pub(crate) struct SyncTimer(pub(crate) Shared);
 
 #[async_trait::async_trait]
-impl Timer for Waker {
+impl Timer for SyncTimer {
     fn kind(&self) -> &'static str {
-        Wake::KIND
+        SyncTask::KIND
     }
 
     fn horizon_ms(&self) -> Option<u64> {
@@ -80,17 +82,17 @@ impl Timer for Waker {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let due = Stored::<Wake>::decode(due)?;
+        let due = Stored::<SyncTask>::decode(due)?;
         let id = &due.value.conversation_id;
         let mut writes = Transaction::default();
-        match self.0.run_sync(id, Options { wake: Some(&due), ..Options::default() }).await {
-            Ok(synced) if synced.has_deleted_wake => return Ok(()),
+        match self.0.run_sync(id, Options { sync_task: Some(&due), ..Options::default() }).await {
+            Ok(synced) if synced.has_deleted_task => return Ok(()),
             Err(refused) if !is_conversation_gone(&refused) => {
                 let now_ms = self.0.context.now_ms();
-                let due_wall_ms = RETRY.due_by_age_ms(due.value.woken_wall_ms, now_ms);
-                writes.update(&due, &Wake { due_wall_ms, ..due.value.clone() })
+                let due_wall_ms = RETRY.due_by_age_ms(due.value.requested_wall_ms, now_ms);
+                writes.update(&due, &SyncTask { due_wall_ms, ..due.value.clone() })
             }
-            _ => writes.require_unchanged(&due).delete::<Wake>(id),
+            _ => writes.require_unchanged(&due).delete::<SyncTask>(id),
         };
         writes.use_reserve();
         self.0.context.store.commit(cell, writes).await.map(drop)
@@ -102,29 +104,29 @@ pub(crate) struct Synced {
     pub(crate) conversation: ConversationSummary,
     /// `None` if it has no ticket.
     pub(crate) ticket_id: Option<String>,
-    has_deleted_wake: bool,
+    has_deleted_task: bool,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Options<'a> {
     /// True to create the ticket even if the conversation is still empty.
     is_forced: bool,
-    /// A wake to delete with the last batch, which saves a commit.
-    wake: Option<&'a Stored<Wake>>,
+    /// A task to delete with the last batch, which saves a commit.
+    sync_task: Option<&'a Stored<SyncTask>>,
     /// True to leave the customer's previous conversation alone, which bounds the recursion.
     skips_previous: bool,
 }
 
 /// What became of one batch.
 enum Step {
-    Done { ticket_id: Option<String>, has_deleted_wake: bool },
+    Done { ticket_id: Option<String>, has_deleted_task: bool },
     More,
     Conflict,
 }
 
 impl Step {
     fn unchanged(ticket_id: Option<String>) -> Self {
-        Self::Done { ticket_id, has_deleted_wake: false }
+        Self::Done { ticket_id, has_deleted_task: false }
     }
 }
 
@@ -248,14 +250,14 @@ impl Service {
                     let position = self.position(id).await?;
                     let conversation = position.batch.conversation.clone();
                     match self.copy_batch(position, options).await? {
-                        Step::Done { ticket_id, has_deleted_wake } => {
-                            return Ok(Synced { conversation, ticket_id, has_deleted_wake });
+                        Step::Done { ticket_id, has_deleted_task } => {
+                            return Ok(Synced { conversation, ticket_id, has_deleted_task });
                         }
                         Step::More => {}
                         Step::Conflict => break,
                     }
                 }
-                options.wake = None;
+                options.sync_task = None;
             })
         })
     }
@@ -522,7 +524,7 @@ impl Service {
             Box::pin(self.describe_call(&mut ticket, &position.batch)).await;
         }
         self.look_up_reach(&mut ticket).await;
-        self.add_standing(&mut ticket, ProfileRead::Standing).await;
+        self.add_level_and_tags(&mut ticket, ProfileRead::LevelAndTags).await;
         if ticket.channel() == TicketChannel::Chat && conversation.asynchronous {
             ticket.set_source(TicketSource::OfflineMessage);
         }
@@ -532,7 +534,7 @@ impl Service {
             ticket: Some(ticket),
             // Without a thread, the cursor keeps the ticket from being created twice.
             cause: if thread.is_empty() { String::new() } else { cause },
-            attention: Some(Attention { is_routed: true, thread, ..Attention::default() }),
+            routing: Some(RoutingState { is_routed: true, thread, ..RoutingState::default() }),
             ..TicketRecord::default()
         })
     }
@@ -587,14 +589,18 @@ impl Service {
         };
         let (mut writes, _) = self.finish(edit)?;
         writes.create_or_update(read.as_ref(), &cursor).use_headroom(headroom);
-        let wake = options.wake.filter(|_| batch.is_complete && cell == home);
-        if let Some(wake) = wake {
-            writes.require_unchanged(wake).delete::<Wake>(&wake.value.conversation_id);
+        let sync_task = options.sync_task.filter(|_| batch.is_complete && cell == home);
+        if let Some(sync_task) = sync_task {
+            writes
+                .require_unchanged(sync_task)
+                .delete::<SyncTask>(&sync_task.value.conversation_id);
         }
         Ok(match self.commit_copy((cell, writes), (home, &envelope_ids)).await? {
             false => Step::Conflict,
             true if !batch.is_complete => Step::More,
-            true => Step::Done { ticket_id: Some(ticket_id), has_deleted_wake: wake.is_some() },
+            true => {
+                Step::Done { ticket_id: Some(ticket_id), has_deleted_task: sync_task.is_some() }
+            }
         })
     }
 

@@ -260,7 +260,7 @@ async fn reaction_finds_a_message_that_is_not_copied_yet_and_awaits_no_reply() {
         relation: Some(MessageRelation::Reaction(earlier)),
         ..Envelope::default()
     };
-    fixture.service.add_quietly(&id, &reaction).await.unwrap();
+    fixture.service.add_without_reopening(&id, &reaction).await.unwrap();
     let found = fixture.read("root", &id).await.unwrap();
     let relation = found.entries.iter().find_map(|entry| entry.relation.as_ref());
     assert_eq!(relation.unwrap().excerpt, "two");

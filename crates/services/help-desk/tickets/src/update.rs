@@ -97,7 +97,7 @@ pub(crate) fn check_fit(
 
 /// How much of a ticket the caller has seen.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Seen {
+pub(crate) struct ReadPosition {
     /// The last entry, or 0 for those that the ticket has when the request arrives.
     pub(crate) sequence: u32,
     /// The conversation whose stream the caller reads.
@@ -119,7 +119,7 @@ pub(crate) struct Update {
     pub(crate) mail: NewMail,
     /// True to give an unassigned ticket to the caller.
     pub(crate) assigns: bool,
-    pub(crate) seen: Seen,
+    pub(crate) seen: ReadPosition,
     /// The macro that has supplied the changes and the comment.
     pub(crate) applied_macro: Option<v1::Macro>,
 }
@@ -127,13 +127,13 @@ pub(crate) struct Update {
 /// What an update has done before its transaction. This happens once, however often that is tried.
 struct Prepared {
     comment: Option<Comment>,
-    seen: Seen,
+    seen: ReadPosition,
     /// True if the update itself may have changed the ticket, by a sync or by a message.
     has_synced: bool,
 }
 
 impl Edit<'_> {
-    fn has_unseen_message(&self, seen: &Seen) -> bool {
+    fn has_unseen_message(&self, seen: &ReadPosition) -> bool {
         let exchange = &self.exchange;
         let was_streamed = !seen.conversation_id.is_empty()
             && exchange.customer_conversation_id == seen.conversation_id
@@ -145,13 +145,13 @@ impl Edit<'_> {
     fn plan_echo(&mut self, comment: &Comment, sequence: u32, agent: &str) {
         let is_public_mail = comment.mail.as_ref().is_some_and(|mail| !mail.is_private);
         let is_own = !agent.is_empty() && self.ticket.assignee == self.actor.user;
-        let attention = &mut self.attention;
-        if let Some(open) = attention.open.first()
+        let routing = &mut self.routing;
+        if let Some(open) = routing.open.first()
             && is_public_mail
             && is_own
-            && attention.echoes.len() < ECHOES_MAX
+            && routing.echoes.len() < ECHOES_MAX
         {
-            attention.echoes.push(Echo {
+            routing.echoes.push(Echo {
                 conversation_id: open.conversation_id.clone(),
                 sequence,
                 message_id: comment.message_id.clone(),
@@ -356,8 +356,8 @@ impl Service {
         }
         edit.apply(&changes);
         // Staff keep a ticket open beyond its call by choosing that status.
-        let has_call = edit.ticket.is_phone() && !edit.attention.open.is_empty();
-        edit.attention.is_kept |= has_call && changes.status() == TicketStatus::Open;
+        let has_call = edit.ticket.is_phone() && !edit.routing.open.is_empty();
+        edit.routing.is_kept |= has_call && changes.status() == TicketStatus::Open;
         if let Some(applied) = &update.applied_macro {
             edit.complete_macro(applied);
         }
@@ -411,7 +411,7 @@ async fn update(
         revision: changes.is_some().then_some(request.revision),
         changes: changes.unwrap_or_default(),
         comment: request.comment.clone(),
-        seen: Seen { item: request.seen_conversation_sequence, ..Seen::default() },
+        seen: ReadPosition { item: request.seen_conversation_sequence, ..ReadPosition::default() },
         ..Update::default()
     };
     Ok(v1::UpdateTicketResponse { ticket: execute(service, update, call).await?.ticket })
@@ -440,7 +440,7 @@ async fn reply(
         }),
         mail: request.mail.clone().unwrap_or_default(),
         assigns: true,
-        seen: Seen {
+        seen: ReadPosition {
             sequence: request.seen_sequence,
             item: request.seen_conversation_sequence,
             conversation_id: String::new(),

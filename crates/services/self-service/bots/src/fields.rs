@@ -25,7 +25,7 @@ const PROTESTS: &str = "already told you|just told you|told you already|i alread
 
 /// What a customer replies to the question for a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum FieldReply {
     Value(String),
     /// The customer asks something instead.
     Question,
@@ -106,7 +106,7 @@ pub(crate) fn find(field: &BotField, said: &str) -> Option<String> {
     let is_evident = |place: &Range<usize>| {
         let value = &said[place.clone()];
         let is_introduced = || introduces_reference(&said[..place.start]);
-        match sought_format(field) {
+        match expected_format(field) {
             FieldFormat::Phone => {
                 (value.starts_with('+') || count_digits(value) >= 9) && !is_introduced()
             }
@@ -136,7 +136,7 @@ pub(crate) fn mentioned(field: &BotField, said: &str) -> Vec<String> {
 
 /// Returns true if any text is a value of the field.
 pub(crate) fn is_free(field: &BotField) -> bool {
-    matches!(sought_format(field), FieldFormat::Unspecified | FieldFormat::Text)
+    matches!(expected_format(field), FieldFormat::Unspecified | FieldFormat::Text)
 }
 
 /// Returns the names and values that [`find`] finds, except for a value that fits several fields.
@@ -148,9 +148,9 @@ pub(crate) fn find_all(fields: &[BotField], said: &str) -> Vec<(String, String)>
 }
 
 /// Interprets the message that follows a field's question.
-pub(crate) fn read(field: &BotField, text: &str) -> Heard {
+pub(crate) fn read(field: &BotField, text: &str) -> FieldReply {
     if let Some(choice) = selected_choice(field, text) {
-        return Heard::Value(choice);
+        return FieldReply::Value(choice);
     }
     let normalized = intent::normalize(text);
     let is_skipped =
@@ -159,23 +159,23 @@ pub(crate) fn read(field: &BotField, text: &str) -> Heard {
     let is_protest = !text.contains(char::is_numeric)
         && PROTESTS.split('|').any(|phrase| normalized.contains(phrase));
     let value = match intent::of(text) {
-        Some(Intent::Person) => return Heard::Person,
-        Some(Intent::Anger) => return Heard::Anger,
-        Some(Intent::Leaving) => return Heard::Declined,
-        _ if is_skipped || intent::is_declining(text) => return Heard::Declined,
-        Some(Intent::Greeting | Intent::Thanks | Intent::Wait) => return Heard::Invalid,
-        _ if is_protest => return Heard::Invalid,
+        Some(Intent::Person) => return FieldReply::Person,
+        Some(Intent::Anger) => return FieldReply::Anger,
+        Some(Intent::Leaving) => return FieldReply::Declined,
+        _ if is_skipped || intent::is_declining(text) => return FieldReply::Declined,
+        Some(Intent::Greeting | Intent::Thanks | Intent::Wait) => return FieldReply::Invalid,
+        _ if is_protest => return FieldReply::Invalid,
         _ if is_free && intent::is_question(text) => None,
         _ if is_free && (intent::is_deferring(text) || intent::is_evading(text)) => None,
         _ if is_free => validate(field, text),
-        Some(Intent::No) => return Heard::Declined,
+        Some(Intent::No) => return FieldReply::Declined,
         Some(Intent::Yes) => None,
         None | Some(Intent::Orders) => stated_value(field, text),
     };
     match value {
-        Some(value) => Heard::Value(value),
-        None if intent::is_question(text) => Heard::Question,
-        None => Heard::Invalid,
+        Some(value) => FieldReply::Value(value),
+        None if intent::is_question(text) => FieldReply::Question,
+        None => FieldReply::Invalid,
     }
 }
 
@@ -197,7 +197,7 @@ fn stated_value(field: &BotField, text: &str) -> Option<String> {
         let places = places(field, &stated).into_iter();
         only(places.filter_map(|place| validate(field, &stated[place])))
     };
-    let value = match sought_format(field) {
+    let value = match expected_format(field) {
         FieldFormat::Choice => named_choice(field, &stated),
         FieldFormat::Reference => within().or_else(whole),
         _ => whole().or_else(within),
@@ -207,7 +207,7 @@ fn stated_value(field: &BotField, text: &str) -> Option<String> {
 }
 
 /// Returns the format to look for. A text field with a name such as "Order number" is a reference.
-fn sought_format(field: &BotField) -> FieldFormat {
+fn expected_format(field: &BotField) -> FieldFormat {
     let name = words(&field.name);
     let is_text = matches!(field.format(), FieldFormat::Unspecified | FieldFormat::Text);
     match is_text && strip_reference_name(&name).is_some_and(<[String]>::is_empty) {
@@ -238,7 +238,7 @@ fn introduces_reference(before: &str) -> bool {
 
 /// Returns the places in a text that may hold a value.
 fn places(field: &BotField, text: &str) -> Vec<Range<usize>> {
-    let (expression, is_value): (&str, fn(&str) -> bool) = match sought_format(field) {
+    let (expression, is_value): (&str, fn(&str) -> bool) = match expected_format(field) {
         FieldFormat::Unspecified | FieldFormat::Text | FieldFormat::Choice => return Vec::new(),
         FieldFormat::Email => ("[0-9A-Za-z][0-9A-Za-z._%+'-]*@[0-9A-Za-z.-]*[A-Za-z]", is_email),
         FieldFormat::Phone => ("[+(]?[0-9][0-9 ()./-]*[0-9]", is_phone),
@@ -252,7 +252,7 @@ fn places(field: &BotField, text: &str) -> Vec<Range<usize>> {
     };
     // Without a digit, only an introduction tells a reference from a word in capitals.
     let is_word = |place: &Range<usize>| {
-        sought_format(field) == FieldFormat::Reference
+        expected_format(field) == FieldFormat::Reference
             && count_digits(&text[place.clone()]) == 0
             && !(text.contains(char::is_lowercase) && introduces_reference(&text[..place.start]))
     };

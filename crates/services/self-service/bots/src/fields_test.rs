@@ -1,6 +1,6 @@
 //! Tests for the values of fields.
 
-use crate::fields::{self, Heard};
+use crate::fields::{self, FieldReply};
 use crate::v1::{BotField, FieldFormat};
 
 fn field(format: FieldFormat) -> BotField {
@@ -44,25 +44,25 @@ fn value_is_found_in_earlier_messages_only_if_it_is_evident() {
 #[test]
 fn reply_is_a_value_only_if_it_states_one() {
     use FieldFormat::{Choice, Email, Pattern, Phone, Reference, Text};
-    let value = |value: &str| Heard::Value(value.to_owned());
+    let value = |value: &str| FieldReply::Value(value.to_owned());
     let cases = [
         (Text, "12 Hill Road,\nLeeds", value("12 Hill Road, Leeds")),
         (Text, "it does not work", value("it does not work")),
-        (Text, "can I bring my cat", Heard::Question),
-        (Text, "可以带宠物吗", Heard::Question),
-        (Text, "Sorry, I don't have it", Heard::Declined),
-        (Text, "let me talk to a human", Heard::Person),
+        (Text, "can I bring my cat", FieldReply::Question),
+        (Text, "可以带宠物吗", FieldReply::Question),
+        (Text, "Sorry, I don't have it", FieldReply::Declined),
+        (Text, "let me talk to a human", FieldReply::Person),
         (Reference, "Sure, it's 88231. Can I add a bag?", value("88231")),
         (Reference, "QWXZPL", value("QWXZPL")),
-        (Reference, "Is flight LH1234 on time?", Heard::Question),
-        (Reference, "THANKS", Heard::Invalid),
+        (Reference, "Is flight LH1234 on time?", FieldReply::Question),
+        (Reference, "THANKS", FieldReply::Invalid),
         (Email, "Can you use jo@example.com?", value("jo@example.com")),
-        (Email, "jo@example", Heard::Invalid),
+        (Email, "jo@example", FieldReply::Invalid),
         (Phone, "it is (030) 123-456", value("(030) 123-456")),
         (Pattern, "ab1234.", value("AB1234")),
         (Choice, "2", value("Business")),
         (Choice, "economy please", value("Economy")),
-        (Choice, "What does business cost?", Heard::Question),
+        (Choice, "What does business cost?", FieldReply::Question),
     ];
     for (format, text, expected) in cases {
         assert_eq!(fields::read(&field(format), text), expected, "{text}");
@@ -103,9 +103,9 @@ fn reply_that_puts_off_or_evades_is_not_free_text() {
     let replies = "let me ask my wife|hmm, I have to check with my boss|I'll get back to you|ok|\
         same as my billing address|just use the one on file|dunno|我问一下我老婆|跟上次一样";
     for text in replies.split('|') {
-        assert_eq!(fields::read(&field, text), Heard::Invalid, "{text}");
+        assert_eq!(fields::read(&field, text), FieldReply::Invalid, "{text}");
     }
     for text in ["Rose Cottage, Mill Lane", "leave it at the gate", "The One Tower, 5 Bay Road"] {
-        assert_eq!(fields::read(&field, text), Heard::Value(text.to_owned()));
+        assert_eq!(fields::read(&field, text), FieldReply::Value(text.to_owned()));
     }
 }

@@ -4,7 +4,7 @@
 
 use service_kit::{ArticleMatch, ArticleVerdict, CrmOrder, locales};
 
-use crate::fields::{self, Heard};
+use crate::fields::{self, FieldReply};
 use crate::intent::{self, Intent};
 use crate::stored::{Call, Choice, Effect, Field, Reason, Session, Stage};
 use crate::texts::{self, join, line, shorten};
@@ -163,7 +163,7 @@ impl Dialogue<'_> {
     }
 
     /// Handles what the customer has written. `text` is empty if they sent only files.
-    pub(crate) fn hear(&mut self, text: &str) -> Step {
+    pub(crate) fn handle_message(&mut self, text: &str) -> Step {
         self.session.turns = self.session.turns.saturating_add(1);
         let choices = std::mem::take(&mut self.session.choices);
         if self.session.stage() == Stage::Collecting {
@@ -209,12 +209,17 @@ impl Dialogue<'_> {
             Some(Intent::Yes) if choices.iter().any(is_suggestion) => {
                 return self.narrow_down(choices);
             }
-            Some(intent) => self.hear_remark(intent, text, choices),
+            Some(intent) => self.handle_remark(intent, text, choices),
         })
     }
 
     /// Handles a message that asks nothing. The choices stay open unless it settles them.
-    fn hear_remark(&mut self, intent: Intent, text: &str, choices: Vec<Choice>) -> Option<String> {
+    fn handle_remark(
+        &mut self,
+        intent: Intent,
+        text: &str,
+        choices: Vec<Choice>,
+    ) -> Option<String> {
         let offers = |effect| choices.iter().any(|choice| choice.effect() == effect);
         let has_answered = offers(Effect::Accept);
         let ready = self.text("server.bots.ready");
@@ -245,7 +250,7 @@ impl Dialogue<'_> {
         match chosen.effect() {
             Effect::Unspecified | Effect::Skip => self.ask(&chosen.label),
             Effect::ShowArticle => Step::Ask(Query::Article(chosen.article_id)),
-            // These belong to a request, which `hear_with` handles.
+            // These belong to a request, which `handle_message_with` handles.
             Effect::StartProcedure | Effect::Confirm | Effect::Stop | Effect::Correct => {
                 self.ask(&chosen.label)
             }
@@ -522,14 +527,16 @@ impl Dialogue<'_> {
                     self.note_question(text);
                 }
                 match fields::read(field, text) {
-                    Heard::Value(value) => {
+                    FieldReply::Value(value) => {
                         self.session.set_field(&field.name, &value);
                         self.take_values(text);
                     }
-                    heard @ (Heard::Question | Heard::Invalid) if !self.session.asked_again => {
+                    parsed @ (FieldReply::Question | FieldReply::Invalid)
+                        if !self.session.asked_again =>
+                    {
                         self.session.asked_again = true;
-                        let remark = match heard {
-                            Heard::Question => self.text("server.bots.questionNoted"),
+                        let remark = match parsed {
+                            FieldReply::Question => self.text("server.bots.questionNoted"),
                             _ => self.text("server.bots.invalid"),
                         };
                         let question = fields::question(field, &self.session.language);

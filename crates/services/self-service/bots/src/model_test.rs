@@ -43,7 +43,7 @@ impl Chat {
 
     /// Returns the reply to a message that matches these articles.
     fn say(&mut self, text: &str, found: &[ArticleMatch]) -> String {
-        let reply = match self.dialogue().hear(text) {
+        let reply = match self.dialogue().handle_message(text) {
             Step::Reply(reply) => reply,
             Step::Ask(_) => self.dialogue().receive(Answer::Articles(found.to_vec())),
         };
@@ -74,7 +74,10 @@ fn best_three_matches_become_choices_and_implausible_ones_a_handoff() {
     let reply = chat.say("my dog's bag", &found);
     assert!(reply.ends_with("[2] Pets\n[3] Visa\n[4] None of these\n[0] Talk to a person"));
     assert!(chat.say("yes", &[]).starts_with("Which of these do you mean?\n\n[1] Bags"));
-    assert_eq!(chat.dialogue().hear("pets"), Step::Ask(Query::Article("pets".to_owned())));
+    assert_eq!(
+        chat.dialogue().handle_message("pets"),
+        Step::Ask(Query::Article("pets".to_owned()))
+    );
     let reply = chat.say("qwerty", &found[2..]);
     assert!(reply.ends_with("in other words?\n\n[0] Talk to a person"), "{reply}");
     chat.say("asdf", &[]);
@@ -86,7 +89,7 @@ fn chosen_suggestion_is_shown_even_if_it_was_the_last_answer() {
     let mut chat = Chat::default();
     chat.say("How many bags?", &[article("Bags", 90)]);
     chat.say("And a stroller?", &[article("Bags", 40)]);
-    assert_eq!(chat.dialogue().hear("yes"), Step::Ask(Query::Article("bags".to_owned())));
+    assert_eq!(chat.dialogue().handle_message("yes"), Step::Ask(Query::Article("bags".to_owned())));
     let reply = chat.dialogue().receive(Answer::Chosen(article("Bags", 0))).unwrap();
     assert!(reply.starts_with("All about Bags."), "{reply}");
 }
@@ -212,7 +215,7 @@ fn position_in_words_chooses_a_suggestion_and_never_confirms() {
         chat.say("my dog's bag", &found);
         assert!(chat.say("one second", &[]).starts_with("All right."));
         assert!(chat.say("thanks", &[]).starts_with("You are welcome."));
-        assert_eq!(chat.dialogue().hear(text), Step::Ask(Query::Article(id.to_owned())));
+        assert_eq!(chat.dialogue().handle_message(text), Step::Ask(Query::Article(id.to_owned())));
     }
     assert_eq!(chosen(&[choice("Yes, confirm", Effect::Confirm)], "the first one"), None);
 }
@@ -233,7 +236,7 @@ fn pause_or_bare_ok_leaves_the_answer_unconfirmed() {
 fn thanks_after_a_lookup_does_not_restart_the_chat() {
     let mut chat = Chat::default();
     chat.bot.order_lookup = true;
-    chat.dialogue().hear("Has my order shipped yet?");
+    chat.dialogue().handle_message("Has my order shipped yet?");
     chat.dialogue().receive(Answer::Orders(Vec::new()));
     assert!(chat.say("ok thanks", &[]).starts_with("You are welcome."));
 }

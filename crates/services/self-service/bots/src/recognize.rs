@@ -99,7 +99,7 @@ fn terms(text: &str) -> Vec<String> {
 }
 
 /// Returns 1 for equal terms, less for another form of a word or a typing mistake, and else 0.
-fn likeness(one: &str, other: &str) -> f32 {
+fn similarity(one: &str, other: &str) -> f32 {
     if one == other {
         return 1.0;
     }
@@ -117,8 +117,8 @@ fn likeness(one: &str, other: &str) -> f32 {
     if is_form || is_mistyped { 0.85 } else { 0.0 }
 }
 
-fn best_likeness<'a>(term: &str, others: impl IntoIterator<Item = &'a String>) -> f32 {
-    others.into_iter().map(|other| likeness(term, other)).fold(0.0, f32::max)
+fn best_similarity<'a>(term: &str, others: impl IntoIterator<Item = &'a String>) -> f32 {
+    others.into_iter().map(|other| similarity(term, other)).fold(0.0, f32::max)
 }
 
 /// Returns true if the message has one of the listed words, and no example has one.
@@ -185,13 +185,13 @@ pub(crate) fn rank<'a>(procedures: &'a [Procedure], text: &str) -> Vec<Candidate
     };
     let mut candidates = Vec::new();
     for (procedure, own) in procedures.iter().zip(&examples) {
-        let known: f32 = said.iter().map(|term| best_likeness(term, own.iter().flatten())).sum();
+        let known: f32 = said.iter().map(|term| best_similarity(term, own.iter().flatten())).sum();
         if known == 0.0 {
             continue;
         }
         let explained = known / said.len() as f32;
         let covered = |example: &Vec<String>| {
-            let found = example.iter().map(|term| weight(term) * best_likeness(term, &said));
+            let found = example.iter().map(|term| weight(term) * best_similarity(term, &said));
             let total: f32 = example.iter().map(weight).sum();
             // One word alone is weak evidence if the message says more.
             let strength = if example.len() == 1 { explained } else { 1.0 };

@@ -5,7 +5,7 @@
 
 use service_kit::{ArticleMatch, ArticleVerdict, locales};
 
-use crate::fields::{self, Heard};
+use crate::fields::{self, FieldReply};
 use crate::intent::{self, Intent};
 use crate::model::{Answer, Dialogue, Step, TURNS_MAX, choice, chosen, remember};
 use crate::procedures::{Denial, NOT_FOUND};
@@ -96,11 +96,16 @@ impl Session {
 }
 
 impl Dialogue<'_> {
-    /// Like [`Self::hear`], with procedures. `is_early` is true if the customer wrote before the
-    /// bot's latest message was shown.
-    pub(crate) fn hear_with(&mut self, offer: &Offer, text: &str, is_early: bool) -> Step {
+    /// Like [`Self::handle_message`], with procedures. `is_early` is true if the customer wrote
+    /// before the bot's latest message was shown.
+    pub(crate) fn handle_message_with(
+        &mut self,
+        offer: &Offer,
+        text: &str,
+        is_early: bool,
+    ) -> Step {
         if self.session.stage() != Stage::Unspecified || self.session.turns >= TURNS_MAX {
-            return self.hear(text);
+            return self.handle_message(text);
         }
         let picked = chosen(&self.session.choices, text);
         if self.session.request.is_some() {
@@ -140,7 +145,7 @@ impl Dialogue<'_> {
                     None => self.leave(Reason::LowConfidence),
                 })
             }
-            _ => self.hear(text),
+            _ => self.handle_message(text),
         }
     }
 
@@ -397,19 +402,19 @@ impl Dialogue<'_> {
             return self.ask(text);
         }
         if request.step() == RequestStep::Confirming {
-            return self.hear_confirmation(offer, &call, (text, picked), is_early);
+            return self.handle_confirmation(offer, &call, (text, picked), is_early);
         }
         if request.asked_field.is_empty() {
-            return self.hear_correction(offer, &call, text, &picked.unwrap_or_default());
+            return self.handle_correction(offer, &call, text, &picked.unwrap_or_default());
         }
         match offer.fields(&call).iter().find(|field| field.name == request.asked_field) {
-            Some(field) => self.hear_value(offer, &call, field, text),
+            Some(field) => self.handle_value(offer, &call, field, text),
             // The procedure has been edited.
             None => Step::Reply(self.resume(offer, "")),
         }
     }
 
-    fn hear_value(&mut self, offer: &Offer, call: &Call, asked: &BotField, text: &str) -> Step {
+    fn handle_value(&mut self, offer: &Offer, call: &Call, asked: &BotField, text: &str) -> Step {
         let own = offer.fields(call);
         let words = intent::normalize(text);
         if intent::of(text) == Some(Intent::Wait)
@@ -434,10 +439,10 @@ impl Dialogue<'_> {
         }
         Step::Reply(match fields::read(asked, text) {
             _ if text.is_empty() => self.mistake(offer, "server.bots.invalid"),
-            Heard::Value(_) if fields::is_free(asked) && correction::corrects_itself(text) => {
+            FieldReply::Value(_) if fields::is_free(asked) && correction::corrects_itself(text) => {
                 self.resume(offer, "")
             }
-            Heard::Value(value) => {
+            FieldReply::Value(value) => {
                 // A part of this value, such as a house number, is no value of another field.
                 found.retain(|(name, other)| {
                     !call.values.contains_key(name) && !value.contains(other.as_str())
@@ -445,16 +450,18 @@ impl Dialogue<'_> {
                 found.push((asked.name.clone(), value));
                 self.accept(offer, found)
             }
-            Heard::Question => return self.ask(text),
-            Heard::Declined if WITHDRAWING.split('|').any(|phrase| phrase == words) => self.stop(),
-            Heard::Declined => self.mistake(offer, "server.bots.needValue"),
-            Heard::Person => self.give_up(offer, Reason::Requested),
-            Heard::Anger => self.give_up(offer, Reason::Anger),
-            Heard::Invalid => self.mistake(offer, "server.bots.invalid"),
+            FieldReply::Question => return self.ask(text),
+            FieldReply::Declined if WITHDRAWING.split('|').any(|phrase| phrase == words) => {
+                self.stop()
+            }
+            FieldReply::Declined => self.mistake(offer, "server.bots.needValue"),
+            FieldReply::Person => self.give_up(offer, Reason::Requested),
+            FieldReply::Anger => self.give_up(offer, Reason::Anger),
+            FieldReply::Invalid => self.mistake(offer, "server.bots.invalid"),
         })
     }
 
-    fn hear_confirmation(
+    fn handle_confirmation(
         &mut self,
         offer: &Offer,
         call: &Call,
@@ -474,11 +481,17 @@ impl Dialogue<'_> {
             }
             return Step::Reply(None);
         }
-        self.hear_correction(offer, call, text, &picked)
+        self.handle_correction(offer, call, text, &picked)
     }
 
     /// Handles anything but a confirmation. What may be a correction is taken or asked for.
-    fn hear_correction(&mut self, offer: &Offer, call: &Call, text: &str, picked: &Choice) -> Step {
+    fn handle_correction(
+        &mut self,
+        offer: &Offer,
+        call: &Call,
+        text: &str,
+        picked: &Choice,
+    ) -> Step {
         let own = offer.fields(call);
         let corrected = correction::read(own, call, text);
         let is_confirming = self.session.request.as_ref().map(PendingRequest::step)
@@ -506,10 +519,10 @@ impl Dialogue<'_> {
             _ if is_asking && (named.is_none() || text.contains(['?', '？', '؟'])) => {
                 return self.ask(text);
             }
-            (_, heard) => match (named, heard) {
+            (_, recognized) => match (named, recognized) {
                 _ if is_repetition && is_confirming => self.mistake(offer, "server.bots.notYet"),
                 (Some(field), _) => self.ask_again(offer, &field.name),
-                _ if heard == Some(Intent::No) || intent::is_declining(text) => self.stop(),
+                _ if recognized == Some(Intent::No) || intent::is_declining(text) => self.stop(),
                 (_, Some(Intent::Wait)) if is_confirming => self.resume(offer, ""),
                 (_, Some(Intent::Yes | Intent::Thanks | Intent::Greeting)) if is_confirming => {
                     self.mistake(offer, "server.bots.notYet")

@@ -67,7 +67,7 @@ impl Chat {
 
     fn turn(&mut self, text: &str, is_early: bool, answer: Answer) -> String {
         let offer = self.offer.clone();
-        let reply = match self.dialogue().hear_with(&offer, text, is_early) {
+        let reply = match self.dialogue().handle_message_with(&offer, text, is_early) {
             Step::Reply(reply) => reply,
             Step::Ask(Query::Question(asked)) => {
                 self.dialogue().receive_with(&offer, &asked, answer)

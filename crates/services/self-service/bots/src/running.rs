@@ -17,7 +17,7 @@ use crate::model::Dialogue;
 use crate::procedures::Denial;
 use crate::request::Offer;
 use crate::stored::{Proposal, Run, Session, Stage};
-use crate::turn::{Turn, is_overtaken, needs_fallback};
+use crate::turn::{Turn, is_stale, needs_fallback};
 use crate::v1::Bot;
 
 /// How long after their message a customer is notified that the call is still running.
@@ -64,7 +64,7 @@ impl Service {
             self.start_request(cell, turn, stored, session).await?
         } else {
             let finishing = self.finish_run(cell, &request.run_id);
-            Ok(self.with_patience(cell, turn, &language, finishing).await?)
+            Ok(self.with_delay_notice(cell, turn, &language, finishing).await?)
         };
         let current = self.context.store.get::<Session>(cell, &session.conversation_id).await?;
         let run_of = |session: &Session| session.request.as_ref().map(|own| own.run_id.clone());
@@ -108,7 +108,7 @@ impl Service {
         let run_id = run.run_id.clone();
         writes.create_or_update(stored, &*session);
         let starting = self.start_run(cell, run, writes);
-        match self.with_patience(cell, turn, &session.language, starting).await {
+        match self.with_delay_notice(cell, turn, &session.language, starting).await {
             Ok(run) => Ok(Ok(Some(run))),
             // A full store must not keep the customer from the queue.
             Err(refused) if needs_fallback(&refused) => {
@@ -122,7 +122,7 @@ impl Service {
     }
 
     /// Awaits a call, and tells the customer if it takes long.
-    async fn with_patience<T>(
+    async fn with_delay_notice<T>(
         &self,
         cell: u32,
         turn: &Turn,
@@ -139,7 +139,7 @@ impl Service {
         let action = (format!("{}-wait", turn.sequence), Action::Reply(text));
         let read = (&turn.conversation, turn.sequence);
         let (result, told) = join(call, self.act(cell, read, action, Transaction::default())).await;
-        if let Some(refused) = told.err().filter(|refused| !is_overtaken(refused)) {
+        if let Some(refused) = told.err().filter(|refused| !is_stale(refused)) {
             let reason = refused.reason().as_str_name();
             tracing::debug!(reason, "a bot cannot ask its customer to wait");
         }

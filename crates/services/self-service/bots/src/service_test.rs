@@ -105,13 +105,13 @@ impl World {
         if self.with(id, |conversation| conversation.summary.owner_epoch) != request.owner_epoch {
             return Err(refusal(ErrorReason::StaleOwnerEpoch, "stale"));
         }
-        let is_overtaken = |conversation: &mut Conversation| {
+        let is_stale = |conversation: &mut Conversation| {
             if let Some(text) = conversation.last_moment.take() {
                 conversation.push(author::Kind::Customer, text, 0);
             }
             conversation.customer_sequence > request.read_sequence
         };
-        if matches!(request.action, Some(Action::Close(_))) && self.with(id, is_overtaken) {
+        if matches!(request.action, Some(Action::Close(_))) && self.with(id, is_stale) {
             return Err(refusal(ErrorReason::Conflict, "overtaken"));
         }
         if !call.attached_txn.is_empty() {

@@ -97,7 +97,7 @@ impl Service {
             offer_threshold_percent: ArticleMatch::OFFER_THRESHOLD_PERCENT,
             ..TestBotResponse::default()
         };
-        let step = dialogue.hear_with(&turn.offer, text, false);
+        let step = dialogue.handle_message_with(&turn.offer, text, false);
         match step {
             Step::Reply(reply) => describe(dialogue.session, reply, &mut response),
             Step::Ask(Query::Orders(_)) => response.set_outcome(TestOutcome::Orders),

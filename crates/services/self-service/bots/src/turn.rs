@@ -73,7 +73,7 @@ pub(crate) fn new_session(conversation: &ConversationSummary) -> Session {
 }
 
 /// Returns true if the conversation or its session changed during the turn.
-pub(crate) fn is_overtaken(refused: &Refusal) -> bool {
+pub(crate) fn is_stale(refused: &Refusal) -> bool {
     use ErrorReason::{Conflict, ConversationClosed, StaleOwnerEpoch};
     matches!(refused.reason(), Conflict | ConversationClosed | StaleOwnerEpoch)
 }
@@ -81,7 +81,7 @@ pub(crate) fn is_overtaken(refused: &Refusal) -> bool {
 /// Returns true if the bot must do without a refused action. A customer is waiting, so this includes
 /// a refusal that passes eventually, such as that of a full store.
 pub(crate) fn needs_fallback(refused: &Refusal) -> bool {
-    !is_transient(refused) && !is_overtaken(refused)
+    !is_transient(refused) && !is_stale(refused)
 }
 
 fn idle_at_ms(session: &Session) -> u64 {
@@ -110,7 +110,7 @@ impl Timer for Service {
         let next_ms = match self.serve(cell, id).await {
             Ok(next_ms) => next_ms,
             Err(refusal) if is_conversation_gone(&refusal) => None,
-            Err(refusal) if is_overtaken(&refusal) => Some(self.context.now_ms() + POLL_MS),
+            Err(refusal) if is_stale(&refusal) => Some(self.context.now_ms() + POLL_MS),
             Err(refusal) if needs_fallback(&refusal) => {
                 let reason = refusal.reason().as_str_name();
                 tracing::warn!(conversation = id, reason, "a bot cannot act, and will retry");
@@ -255,7 +255,7 @@ impl Service {
             // The customer now answers a person, so a yes must not confirm the bot's request.
             _ if turn.has_staff_reply => dialogue.leave(Reason::Supervisor),
             _ if !turn.bot.enabled => dialogue.leave(Reason::Disabled),
-            Some(text) => match dialogue.hear_with(&turn.offer, text, turn.is_early) {
+            Some(text) => match dialogue.handle_message_with(&turn.offer, text, turn.is_early) {
                 Step::Reply(reply) => reply,
                 Step::Ask(query) => {
                     let question = match &query {

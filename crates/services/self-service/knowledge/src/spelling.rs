@@ -68,7 +68,7 @@ impl Dictionary {
     fn nearest(&self, typed: &str, stem: &str) -> Option<&str> {
         let has_long_stem = stem.chars().count() >= LETTERS_MIN;
         let is_near = |target: &&Target| {
-            is_slip(typed, &target.spelling) || (has_long_stem && is_slip(stem, &target.stem))
+            is_typo(typed, &target.spelling) || (has_long_stem && is_typo(stem, &target.stem))
         };
         let best = self.0.iter().filter(is_near).max_by_key(|target| target.articles);
         best.map(|target| target.spelling.as_str())
@@ -79,7 +79,7 @@ impl Dictionary {
 ///
 /// A short word with a replaced letter, or any word with another first letter, is more often a
 /// different word than a mistake.
-fn is_slip(typed: &str, meant: &str) -> bool {
+fn is_typo(typed: &str, meant: &str) -> bool {
     let (mut typed, mut meant) = (typed.chars(), meant.chars());
     let mut shared = 0;
     while typed.clone().next().is_some_and(|letter| meant.as_str().starts_with(letter)) {

@@ -66,12 +66,12 @@ pub struct TicketSummary {
     /// When the ticket was created.
     pub created_wall_ms: u64,
     /// Who may act for the customer because of this ticket.
-    pub mandate: Mandate,
+    pub customer_access: CustomerAccess,
 }
 
 /// Which of the staff who see a ticket may also see its customer, and act for them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Mandate {
+pub enum CustomerAccess {
     /// No one. The customer has not written, and the ticket's creator could not see them.
     #[default]
     None,
@@ -81,7 +81,7 @@ pub enum Mandate {
     FromCustomer,
 }
 
-impl Mandate {
+impl CustomerAccess {
     /// Returns true if the caller may see the customer. Work that the caller has created for
     /// themselves never allows that, whatever their role.
     pub fn covers(&self, caller: &Principal) -> bool {
@@ -125,7 +125,7 @@ pub trait Dialogues: Send + Sync {
 
 /// What a caller sees of the requests that one identity has made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum RequestVisibility {
     /// The caller sees at least one.
     Visible,
     /// There are requests, and the caller sees none of them.
@@ -142,7 +142,11 @@ pub trait CustomerRequests: Send + Sync {
     ///
     /// # Errors
     /// Returns a refusal with a retry hint if the identity's cell does not answer.
-    async fn standing(&self, caller: &Principal, identity: &Address) -> Result<Standing, Refusal>;
+    async fn request_visibility(
+        &self,
+        caller: &Principal,
+        identity: &Address,
+    ) -> Result<RequestVisibility, Refusal>;
 
     /// Checks that the caller may start a ticket, a mail or a conversation with a customer. The
     /// customer's answer would go to the caller, and so show them the customer.
@@ -190,7 +194,7 @@ pub struct MailAddress {
 
 /// Why a mail may not be from the person that it names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SenderDoubt {
+pub enum SenderRisk {
     /// It failed the sender checks.
     FailedChecks,
     /// Its customer was taken from the `Reply-To` of a contact form.
@@ -222,7 +226,7 @@ pub struct MailEnvelope {
     /// The original mail.
     pub original: Option<Attachment>,
     /// Why the sender is in doubt.
-    pub doubt: Option<SenderDoubt>,
+    pub sender_risk: Option<SenderRisk>,
     /// True if it must get no automatic answer.
     pub is_bulk: bool,
 }
@@ -345,7 +349,7 @@ pub trait Tickets: Send + Sync {
 
     /// Adds a customer's message that asks for nothing, such as an out-of-office reply or a
     /// reaction. It does not reopen the ticket. This is idempotent by the message's ID.
-    async fn add_quietly(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal>;
+    async fn add_without_reopening(&self, id: &str, envelope: &Envelope) -> Result<(), Refusal>;
 
     /// Adds a note by the system, with files of the ticket's customer. It neither reopens the ticket
     /// nor notifies anyone. This is idempotent by the message's ID.

@@ -152,7 +152,7 @@ impl Tickets for MemoryTickets {
 
     fn attach_envelope(&self, _: &mut Transaction, _: &Address, _: &Envelope) {}
 
-    async fn add_quietly(&self, _: &str, _: &Envelope) -> Result<(), Refusal> {
+    async fn add_without_reopening(&self, _: &str, _: &Envelope) -> Result<(), Refusal> {
         unsupported()
     }
 

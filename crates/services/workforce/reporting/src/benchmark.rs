@@ -12,7 +12,7 @@ use requests::errors::{internal, records_unreadable};
 use service_kit::{DAY_MS, Entity, HOUR_MS, MINUTE_MS};
 
 use crate::calendar::too_many_rows;
-use crate::cells::Gathered;
+use crate::cells::CellResults;
 use crate::facts::{Entry, Names, Series, pack_all};
 use crate::reports::Plan;
 use crate::stored::{BotOutcome, CellRows, Fact, Presence, StatusDay};
@@ -223,7 +223,7 @@ pub async fn report(
             found.map_err(records_unreadable)?.map(|rows| rows.encode_to_vec())
         })
     });
-    let mut found = Gathered::default();
+    let mut found = CellResults::default();
     for encoded in try_join_all(parts).await? {
         let part =
             CellRows::decode(&*encoded).map_err(|_| internal("a scan's result is corrupt"))?;

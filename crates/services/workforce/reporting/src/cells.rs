@@ -45,7 +45,7 @@ pub trait Placement: Send + Sync {
 
 /// The results of all cells.
 #[derive(Debug, Default)]
-pub(crate) struct Gathered {
+pub(crate) struct CellResults {
     /// The rows, ordered by position and key. Several cells can have a row with the same ones.
     pub(crate) rows: Vec<Row>,
     pub(crate) total: u32,
@@ -55,7 +55,7 @@ pub(crate) struct Gathered {
     pub(crate) gaps: Vec<ReportGap>,
 }
 
-impl Gathered {
+impl CellResults {
     /// Returns the gaps of both results, each once.
     pub(crate) fn gaps_with(&self, other: &Self) -> Vec<ReportGap> {
         let all = self.gaps.iter().chain(&other.gaps);
@@ -75,14 +75,14 @@ impl Gathered {
 
 impl Reporting {
     /// Scans all cells, which can take minutes. Fails only if the result has too many rows.
-    pub(crate) async fn gather(&self, scan: &CellScan) -> Result<Gathered, Refusal> {
+    pub(crate) async fn gather(&self, scan: &CellScan) -> Result<CellResults, Refusal> {
         let cells = self.context.store.cells();
         let read = |cell| self.scan_parts(cell, scan.parts());
         let answers = ask_groups_within(SCAN_WAIT, &cells, read).await;
         let site_of = |cell| self.placement.home_site(cell).unwrap_or_else(|| group_name(cell));
         let missing = cells.into_iter().filter(|cell| !answers.cells.contains(cell));
         let missing_sites = missing.map(site_of).collect();
-        let mut all = Gathered { missing_sites, ..Gathered::default() };
+        let mut all = CellResults { missing_sites, ..CellResults::default() };
         for (cell, found) in answers.cells.into_iter().zip(answers.found) {
             let gaps = found.gaps.iter().flat_map(|gap| ReportGap::decode(&**gap));
             for gap in gaps.filter(|gap| gap.affects(&scan.period())) {

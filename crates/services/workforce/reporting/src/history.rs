@@ -11,9 +11,9 @@ use service_kit::{
 
 use crate::Reporting;
 use crate::calendar::WALL_MS_MAX;
-use crate::cells::Gathered;
+use crate::cells::CellResults;
 use crate::facts::describes_agents;
-use crate::jobs::promptly;
+use crate::jobs::with_attempt_timeout;
 use crate::measures::{MEASURES, Sum, Sums};
 use crate::scan::SEPARATOR;
 use crate::stored::{CellScan, NameFilter, Output};
@@ -95,7 +95,7 @@ fn only(property: ReportGrouping, name: &str) -> NameFilter {
     NameFilter { property: property.into(), names: vec![name.to_owned()] }
 }
 
-impl Gathered {
+impl CellResults {
     /// Counts a site as missing if a gap is in the period. This is for figures that people are
     /// judged by. Estimates for whole queues tolerate a gap in the past.
     fn require_complete(&mut self, wall_ms: &Range<u64>) {
@@ -143,7 +143,7 @@ impl History for Reporting {
             measures: vec![SEGMENT_MEASURE.to_owned()],
             ..CellScan::default()
         };
-        let found = promptly(self.gather(&scan)).await?;
+        let found = with_attempt_timeout(self.gather(&scan)).await?;
         let counted = [Sum::Offered, Sum::Messaging, Sum::Deferred];
         Ok(found.convert(&counted, |slot, _, sums| QueueDemand {
             queue: queue.to_owned(),

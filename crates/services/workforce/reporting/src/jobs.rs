@@ -34,7 +34,8 @@ const POLL_WAIT: Duration = Duration::from_millis(1_500);
 const _: () = assert!(POLL_WAIT.as_millis() < service_kit::CELL_WAIT.as_millis());
 /// The pause before [`until_done`] asks again.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// How long [`promptly`] waits. A client allows 5 s, of which the response may need 0.5 s.
+/// How long [`with_attempt_timeout`] waits. A client allows 5 s, of which the response may
+/// need 0.5 s.
 const CLIENT_WAIT: Duration = Duration::from_millis(4_400);
 /// How long after the last call for it a queued scan may still start.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
@@ -71,7 +72,7 @@ where
 ///
 /// # Errors
 /// Returns `RESOURCE_EXHAUSTED` with a retry hint after that time. The scans continue.
-pub(crate) async fn promptly<T>(
+pub(crate) async fn with_attempt_timeout<T>(
     work: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Refusal> {
     timeout(CLIENT_WAIT, work).await.unwrap_or_else(|_| Err(still_computing()))

@@ -29,7 +29,7 @@ const WAITING_CLASS: &str = "w";
 
 /// The blocks that a scan needs.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Wanted {
+pub(crate) struct BlockFilter {
     pub(crate) segments: bool,
     pub(crate) tickets: bool,
     /// True to include the tickets from before the period that are still unresolved.
@@ -84,7 +84,7 @@ fn stream(records: &Records, scan: Scan) -> impl Iterator<Item = Arc<Record>> + 
 pub(crate) fn fact_blocks<'a>(
     records: &'a Records,
     period: &Range<u64>,
-    wanted: Wanted,
+    wanted: BlockFilter,
 ) -> impl Iterator<Item = Result<FactBlock, Refusal>> + use<'a> {
     let Range { start, end } = *period;
     let scan = |class: &str, hours: Range<u64>| Scan {

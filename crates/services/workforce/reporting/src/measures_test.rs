@@ -4,7 +4,7 @@ use proto_api::v1::Principal;
 use records::{Records, Time, Txn};
 use service_kit::{DAY_MS, HOUR_MS, MINUTE_MS};
 
-use crate::cells::Gathered;
+use crate::cells::CellResults;
 use crate::facts::{Entry, Names, Series, pack_all};
 use crate::reports::Plan;
 use crate::scan_test::record;
@@ -41,7 +41,7 @@ fn report(facts: &[Fact], query: ReportQuery) -> RunReportResponse {
     let plan = Plan::new(query, &Principal::default(), NOW_MS).unwrap();
     let scan = plan.scan(&plan.period).unwrap();
     let rows = scan.parts().into_iter().flat_map(|part| part.run(&records, NOW_MS).unwrap().rows);
-    let found = Gathered { rows: rows.collect(), ..Gathered::default() };
+    let found = CellResults { rows: rows.collect(), ..CellResults::default() };
     plan.assemble((&scan, &found), None).unwrap()
 }
 

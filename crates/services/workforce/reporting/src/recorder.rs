@@ -175,7 +175,8 @@ fn record_gap(
         data: vec![("fromWallMs".to_owned(), gap.from_wall_ms.to_string())],
     });
     let period = gap.from_wall_ms.saturating_sub(OPEN_MS_MAX)..gap.to_wall_ms;
-    let wanted = lookup::Wanted { segments: true, tickets: true, backlog: true, waiting: false };
+    let wanted =
+        lookup::BlockFilter { segments: true, tickets: true, backlog: true, waiting: false };
     for block in lookup::fact_blocks(&records.0, &period, wanted) {
         let block = block?;
         let series = Series::of_block(&block.id);

@@ -15,9 +15,9 @@ use service_kit::{
 };
 
 use crate::calendar::{Calendar, Intervals, ROWS_MAX, too_many_rows};
-use crate::cells::Gathered;
+use crate::cells::CellResults;
 use crate::facts::describes_agents;
-use crate::jobs::promptly;
+use crate::jobs::with_attempt_timeout;
 use crate::measures::{MEASURES, Measure, Sum, Sums};
 use crate::scan::{INDEX_SEPARATOR, SKIPPED, UNGROUPED};
 use crate::stored::{CellScan, NameFilter, Output, Row};
@@ -35,13 +35,13 @@ service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
     v1::ListReportMeasuresRequest => Ok(measures()),
     v1::RunReportRequest => {
         let plan = Plan::of_call(service, request.query.as_ref(), call)?;
-        let report = promptly(service.report(&plan, request.compare)).await?;
+        let report = with_attempt_timeout(service.report(&plan, request.compare)).await?;
         check_size(report.encoded_len(), "export it as CSV, or choose fewer measures")?;
         Ok(report)
     },
     v1::ExportReportRequest => {
         let plan = Plan::of_call(service, request.query.as_ref(), call)?;
-        let report = promptly(service.report(&plan, false)).await?;
+        let report = with_attempt_timeout(service.report(&plan, false)).await?;
         let csv = export::csv(&plan, &report);
         check_size(csv.len(), "choose fewer measures, rows or intervals")?;
         Ok(v1::ExportReportResponse {
@@ -212,10 +212,10 @@ impl Plan {
     /// Turns the results of the scans into a report. `earlier` is the period to compare with.
     pub(crate) fn assemble(
         &self,
-        (scan, found): (&CellScan, &Gathered),
-        earlier: Option<(&CellScan, &Gathered)>,
+        (scan, found): (&CellScan, &CellResults),
+        earlier: Option<(&CellScan, &CellResults)>,
     ) -> Result<v1::RunReportResponse, Refusal> {
-        let nothing = Gathered::default();
+        let nothing = CellResults::default();
         let compare = earlier.is_some();
         let (earlier_scan, earlier) = earlier.unwrap_or((scan, &nothing));
         let mut sums = found.sums();
@@ -305,7 +305,7 @@ async fn rising_topics(
         measures: vec!["handled".to_owned()],
         ..Plan::of_call(service, request.query.as_ref(), call)?
     };
-    let report = promptly(service.report(&plan, true)).await?;
+    let report = with_attempt_timeout(service.report(&plan, true)).await?;
     let rows = report.rows.into_iter().filter(|row| !row.key.is_empty());
     let rising = rows.filter_map(|row| {
         let now = *row.values.get("handled")?;
@@ -354,7 +354,7 @@ async fn drill_down(
     };
     let is_other = |slot: &&mut u32| request.hour_of_week.is_some_and(|hour| hour != **slot);
     (scan.slots.iter_mut().filter(is_other)).for_each(|slot| *slot = SKIPPED);
-    let found = promptly(service.gather(&scan)).await?;
+    let found = with_attempt_timeout(service.gather(&scan)).await?;
     let (page, rest) = found.rows.split_at(found.rows.len().min(size));
     let last = page.last().filter(|_| !rest.is_empty());
     let caller = principal(call)?;

@@ -54,9 +54,9 @@ const TEAM: usize = 3;
 const CHANNEL: usize = 4;
 const DISPOSITION: usize = 6;
 
-struct Dice(Random);
+struct SampleRng(Random);
 
-impl Dice {
+impl SampleRng {
     /// Returns a number from 0 to 1, excluding both.
     fn unit(&self) -> f64 {
         (self.0.below(1 << 32) as f64 + 0.5) / (1_u64 << 32) as f64
@@ -144,21 +144,21 @@ struct Step<'a> {
     now_ms: u64,
     /// The agents who serve the queue, as [`Company::loads`] returns them.
     loads: Vec<(usize, f64)>,
-    dice: Dice,
+    rng: SampleRng,
 }
 
 impl<'a> Step<'a> {
     /// Generates a first visit to the queue that no agent has accepted.
     fn open(&self, channel: &'a str) -> Entry<'a> {
-        let dice = &self.dice;
+        let rng = &self.rng;
         let flow = self.flow;
         let age_days = (self.now_ms - self.start_ms) as f64 / DAY_MS as f64;
-        let is_rising = dice.chance(0.01 + 0.16 * (1.0 - age_days / RISING_DAYS).max(0.0));
-        let topic = dice.pick(&TOPICS).filter(|_| !is_rising).unwrap_or(RISING_TOPIC);
+        let is_rising = rng.chance(0.01 + 0.16 * (1.0 - age_days / RISING_DAYS).max(0.0));
+        let topic = rng.pick(&TOPICS).filter(|_| !is_rising).unwrap_or(RISING_TOPIC);
         let site = flow.site.as_str();
         let fact = Fact {
             index: 1,
-            opened_wall_ms: self.start_ms + dice.0.below(STEP_MS),
+            opened_wall_ms: self.start_ms + rng.0.below(STEP_MS),
             is_first: true,
             is_offered: true,
             ..Fact::default()
@@ -169,7 +169,7 @@ impl<'a> Step<'a> {
     fn open_chat(&self) -> Entry<'a> {
         let config = self.config;
         let accounts = &self.flow.accounts;
-        let account = &accounts[self.dice.0.below(accounts.len() as u64) as usize];
+        let account = &accounts[self.rng.0.below(accounts.len() as u64) as usize];
         let account = config.channel_accounts.get(account);
         self.open(account.map_or("", |account| account.channel.as_str()))
     }
@@ -177,7 +177,7 @@ impl<'a> Step<'a> {
     /// Generates the bot's segment that ends when `visit` would begin.
     fn bot(&self, visit: &Entry<'a>, is_handed_off: bool) -> Entry<'a> {
         let ended_wall_ms = visit.fact.opened_wall_ms;
-        let duration_ms = 30_000 + self.dice.0.below(MINUTE_MS);
+        let duration_ms = 30_000 + self.rng.0.below(MINUTE_MS);
         let percentile = duration_ms % 100;
         let (outcome, reason) = match is_handed_off {
             true => (BotOutcome::HandedOff, handoff_reason(percentile)),
@@ -231,7 +231,7 @@ impl<'a> Step<'a> {
         self.assign(segment, member);
         let fact = &mut segment.fact;
         self.end_wait(fact, wait_ms);
-        let reply_ms = 5_000 + self.dice.exponential(18_000.0 * pace(member)) as u64;
+        let reply_ms = 5_000 + self.rng.exponential(18_000.0 * pace(member)) as u64;
         fact.business_reply_ms = reply_ms.min(talk_ms) as u32;
         fact.reply_ms = Some(fact.business_reply_ms);
         fact.handle_ms = talk_ms as u32;
@@ -240,27 +240,27 @@ impl<'a> Step<'a> {
 
     /// Records the wrap-up and the customer's score in the last segment of a conversation.
     fn conclude(&self, segment: &mut Entry<'a>, member: usize) {
-        let dice = &self.dice;
-        segment.names.0[DISPOSITION] = dice.pick(&DISPOSITIONS).unwrap_or_default();
-        segment.fact.wrap_up_ms = (WRAP_UP_MS / 2 + dice.0.below(WRAP_UP_MS)) as u32;
+        let rng = &self.rng;
+        segment.names.0[DISPOSITION] = rng.pick(&DISPOSITIONS).unwrap_or_default();
+        segment.fact.wrap_up_ms = (WRAP_UP_MS / 2 + rng.0.below(WRAP_UP_MS)) as u32;
         segment.fact.handle_ms += segment.fact.wrap_up_ms;
-        if dice.0.below(100) < SURVEY_PERCENT {
-            segment.fact.score = score((100.0 * dice.unit().powf(pace(member))) as u64);
+        if rng.0.below(100) < SURVEY_PERCENT {
+            segment.fact.score = score((100.0 * rng.unit().powf(pace(member))) as u64);
         }
     }
 
     /// Returns the segments of a chat that a member accepts. A transfer divides the work between
     /// two agents, so it does not change the load.
     fn serve(&self, mut first: Entry<'a>, member: usize, wait_ms: u64) -> Vec<Entry<'a>> {
-        let dice = &self.dice;
-        let factor = pace(member) * (0.5 + dice.exponential(0.5));
+        let rng = &self.rng;
+        let factor = pace(member) * (0.5 + rng.exponential(0.5));
         let talk_ms = ((HANDLE_MS - WRAP_UP_MS) as f64 * factor) as u64;
         let early_ms = talk_ms / 4;
         let transfer_wall_ms = first.fact.opened_wall_ms + wait_ms + early_ms;
         // A later transfer could find the colleague on a break.
         let is_transferred =
-            dice.chance(0.16 - 0.1 * talent(member)) && transfer_wall_ms < self.start_ms + STEP_MS;
-        let colleague = dice.pick_member(&self.loads);
+            rng.chance(0.16 - 0.1 * talent(member)) && transfer_wall_ms < self.start_ms + STEP_MS;
+        let colleague = rng.pick_member(&self.loads);
         let colleague = colleague.filter(|colleague| is_transferred && *colleague != member);
         self.answer(
             &mut first,
@@ -270,7 +270,7 @@ impl<'a> Step<'a> {
         );
         first.fact.business_response_ms = first.fact.wait_ms + first.fact.business_reply_ms;
         first.fact.response_ms = Some(first.fact.business_response_ms);
-        first.fact.is_repeated = dice.chance(0.17 - 0.09 * talent(member));
+        first.fact.is_repeated = rng.chance(0.17 - 0.09 * talent(member));
         let Some(colleague) = colleague else {
             self.conclude(&mut first, member);
             return vec![first];
@@ -284,7 +284,7 @@ impl<'a> Step<'a> {
             ..Fact::default()
         };
         let mut second = Entry { fact, names: first.names };
-        self.answer(&mut second, colleague, dice.duration_ms(6_000), talk_ms - early_ms);
+        self.answer(&mut second, colleague, rng.duration_ms(6_000), talk_ms - early_ms);
         self.conclude(&mut second, colleague);
         vec![first, second]
     }
@@ -296,16 +296,16 @@ impl<'a> Step<'a> {
 
     /// Generates a chat that is answered or abandoned.
     fn offered_chat(&self) -> Request<'a> {
-        let dice = &self.dice;
+        let rng = &self.rng;
         let mut visit = self.open_chat();
         let mut segments = Vec::new();
-        if dice.chance(HANDED_OVER_SHARE) {
+        if rng.chance(HANDED_OVER_SHARE) {
             segments.push(self.bot(&visit, true));
             visit.fact.is_first = false;
         }
-        let wait_ms = dice.duration_ms(if dice.chance(DELAYED_SHARE) { 45_000 } else { 4_000 });
-        let patience_ms = dice.duration_ms(self.flow.patience_ms);
-        match dice.pick_member(&self.loads).filter(|_| wait_ms <= patience_ms) {
+        let wait_ms = rng.duration_ms(if rng.chance(DELAYED_SHARE) { 45_000 } else { 4_000 });
+        let patience_ms = rng.duration_ms(self.flow.patience_ms);
+        match rng.pick_member(&self.loads).filter(|_| wait_ms <= patience_ms) {
             Some(member) => segments.extend(self.serve(visit, member, wait_ms)),
             None => {
                 visit.fact.is_abandoned = true;
@@ -325,8 +325,8 @@ impl<'a> Step<'a> {
                 is_request: true,
                 ..Fact::default()
             };
-            if last.fact.is_answered && self.dice.chance(LENGTHY_SHARE) {
-                let business_ms = HOUR_MS + self.dice.duration_ms(6 * HOUR_MS);
+            if last.fact.is_answered && self.rng.chance(LENGTHY_SHARE) {
+                let business_ms = HOUR_MS + self.rng.duration_ms(6 * HOUR_MS);
                 ticket = self.resolve(Entry { fact, names: last.names }, business_ms);
             } else if !last.fact.is_abandoned {
                 fact.ended_wall_ms = last.fact.ended_wall_ms;
@@ -344,8 +344,8 @@ impl<'a> Step<'a> {
         let mut periods = Vec::new();
         let mut total_ms = business_ms;
         let mut resolved_wall_ms = self.flow.after_business_time(created_wall_ms, business_ms);
-        if self.dice.chance(REOPENED_SHARE) {
-            let pause_ms = MINUTE_MS + self.dice.duration_ms(3 * HOUR_MS);
+        if self.rng.chance(REOPENED_SHARE) {
+            let pause_ms = MINUTE_MS + self.rng.duration_ms(3 * HOUR_MS);
             let opened_wall_ms = self.flow.after_business_time(resolved_wall_ms, pause_ms);
             if opened_wall_ms < self.now_ms {
                 let earlier = Fact { ended_wall_ms: resolved_wall_ms, is_resolved: true, ..fact };
@@ -357,7 +357,7 @@ impl<'a> Step<'a> {
                     prior_age_s: ((opened_wall_ms - created_wall_ms) / 1_000) as u32,
                     ..Fact::default()
                 };
-                let further_ms = MINUTE_MS + self.dice.duration_ms(2 * HOUR_MS);
+                let further_ms = MINUTE_MS + self.rng.duration_ms(2 * HOUR_MS);
                 total_ms += pause_ms + further_ms;
                 resolved_wall_ms = self.flow.after_business_time(opened_wall_ms, further_ms);
             }
@@ -380,8 +380,8 @@ impl<'a> Step<'a> {
         let calendar_ms = |business_ms| {
             self.flow.after_business_time(opened_wall_ms, business_ms) - opened_wall_ms
         };
-        let business_wait_ms = self.dice.duration_ms(100 * MINUTE_MS);
-        let reply_ms = 2 * MINUTE_MS + self.dice.duration_ms(4 * MINUTE_MS);
+        let business_wait_ms = self.rng.duration_ms(100 * MINUTE_MS);
+        let reply_ms = 2 * MINUTE_MS + self.rng.duration_ms(4 * MINUTE_MS);
         let business_ms = business_wait_ms + reply_ms;
         let wait_ms = calendar_ms(business_wait_ms);
         let response_ms = calendar_ms(business_ms);
@@ -409,7 +409,7 @@ impl<'a> Step<'a> {
         };
         if !common.is_waiting {
             let loads = self.company.loads(self.flow, opened_wall_ms + wait_ms);
-            let member = self.dice.pick_member(&loads)?;
+            let member = self.rng.pick_member(&loads)?;
             self.assign(&mut segment, member);
             let fact = &mut segment.fact;
             fact.wait_ms = wait_ms as u32;
@@ -457,13 +457,13 @@ pub(crate) fn traffic<'a>(
         let mail_channel = mail_channel(config, flow);
         for start_ms in steps(period) {
             let loads = company.loads(flow, start_ms);
-            let dice = Dice(Random::from_seed(start_ms + number));
-            let step = Step { config, company, flow, start_ms, now_ms: period.end, loads, dice };
-            for _ in 0..arrivals(total_load(&step.loads) * scale, &step.dice.0) {
+            let rng = SampleRng(Random::from_seed(start_ms + number));
+            let step = Step { config, company, flow, start_ms, now_ms: period.end, loads, rng };
+            for _ in 0..arrivals(total_load(&step.loads) * scale, &step.rng.0) {
                 requests.push(step.offered_chat());
-                requests.extend(step.dice.chance(ENDED_WITH_BOT_SHARE).then(|| step.bot_chat()));
+                requests.extend(step.rng.chance(ENDED_WITH_BOT_SHARE).then(|| step.bot_chat()));
             }
-            if let Some(channel) = mail_channel.filter(|_| step.dice.chance(mail_chance)) {
+            if let Some(channel) = mail_channel.filter(|_| step.rng.chance(mail_chance)) {
                 requests.extend(step.mail(channel));
             }
         }

@@ -10,7 +10,7 @@ use service_kit::{DAY_MS, Stored};
 use crate::blocks::FactTable;
 use crate::calendar::{ROWS_MAX, WALL_MS_MAX};
 use crate::facts::{Names, Series, describes_agents, status_prefix};
-use crate::lookup::{self, Wanted};
+use crate::lookup::{self, BlockFilter};
 use crate::measures::{Measure, Section, Sum, Sums};
 use crate::stored::{CellRows, CellScan, Fact, Output, Part, Presence, Row, StatusDay};
 use crate::sums::{Moment, Rules};
@@ -307,13 +307,13 @@ impl CellScan {
     }
 
     /// Returns the blocks that this part of the scan reads for some measures.
-    fn wanted(&self, ids: &[String]) -> Wanted {
+    fn wanted(&self, ids: &[String]) -> BlockFilter {
         let is_ticket = |measure: &Measure| measure.section == Section::Tickets;
         let needs_tickets =
             |measure: &Measure| is_ticket(measure) || measure.basis() == Sum::Scored;
         let tickets = self.part() != Part::Segments && Measure::chosen(ids).any(needs_tickets);
         let segments = self.part() != Part::Rest && !Measure::chosen(ids).all(is_ticket);
-        Wanted {
+        BlockFilter {
             segments: segments && !self.only_waiting,
             waiting: segments && self.only_waiting,
             tickets,
@@ -321,7 +321,7 @@ impl CellScan {
         }
     }
 
-    fn timeline(&self, now_ms: u64, wanted: Wanted) -> Timeline<'_> {
+    fn timeline(&self, now_ms: u64, wanted: BlockFilter) -> Timeline<'_> {
         Timeline {
             edges: &self.edges,
             slots: &self.slots,

@@ -35,7 +35,7 @@ service_kit::include_messages!("antiphon.wallboard", stored);
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
     service_kit::use_links!(registry, context.links, [history]);
-    registry.workers.push(Arc::new(sampler::Waker));
+    registry.workers.push(Arc::new(sampler::SamplingScheduler));
     registry.timers.push(Arc::new(sampler::Sampler(context.clone())));
     let service = handlers::Service::new(context.clone());
     registry.serve(&v1::SCHEMA, &[handlers::declare], service);

@@ -32,9 +32,9 @@ fn next_due_ms(cell: u32, wall_ms: u64) -> u64 {
 }
 
 /// Keeps the cell's sampling timer running while there is activity.
-pub(crate) struct Waker;
+pub(crate) struct SamplingScheduler;
 
-impl Worker for Waker {
+impl Worker for SamplingScheduler {
     fn name(&self) -> &'static str {
         "wallboard"
     }
@@ -68,7 +68,8 @@ pub(crate) struct Sampler(pub(crate) ServiceContext);
 impl Sampler {
     /// Returns true if the cell's feed shows activity that the worker has not noted yet.
     async fn is_worker_behind(&self, cell: u32) -> Result<bool, Refusal> {
-        let backlog = move |records: &Snapshot| WorkerBacklog::of(&Waker, cell, records);
+        let backlog =
+            move |records: &Snapshot| WorkerBacklog::of(&SamplingScheduler, cell, records);
         Ok(self.0.store.read_local(cell, backlog).await?.pending_wall_ms.is_some())
     }
 

@@ -24,6 +24,9 @@ const MARKERS: &[(&[&str], &str)] = &[
     (&["floor plan", "floor plans"], "routing configuration"),
     (&["heir", "heirs"], "transfer target"),
     (&["door", "doors"], "forwarder or client"),
+    (&["cast doubt", "casts doubt"], "marks as unverified"),
+    (&["add news", "has news", "is news"], "update or change"),
+    (&["outwait"], "wait for"),
     (&["whoever", "whom"], "the role, such as the caller"),
     (PRONOUNS, "the role, such as no agent"),
 ];

@@ -27,12 +27,12 @@ export function isContested(seen, current, entries, changes, streamSequence = 0)
   /** @param {tickets.TicketEntry} entry */
   const wasOnStream = ({ conversationId, conversationSequence }) =>
     streamSequence > 0 && conversationId === current.conversationId && Number(conversationSequence) <= streamSequence;
-  const hasNews = entries.some(
+  const isStale = entries.some(
     (entry) =>
       entry.sequence > seen.lastSequence &&
       entry.kind === "ENTRY_KIND_COMMENT" &&
       entry.actorKind === "ACTOR_KIND_CUSTOMER" &&
       !wasOnStream(entry),
   );
-  return hasNews || (current.status !== "TICKET_STATUS_OPEN" && differs(seen.status, current.status, changes.status));
+  return isStale || (current.status !== "TICKET_STATUS_OPEN" && differs(seen.status, current.status, changes.status));
 }

@@ -384,7 +384,7 @@ impl Service {
             }
             Ok(())
         };
-        self.fold(records, Scan::index_key(table.kind, &table.scattered_key()), days, add).await
+        self.fold(records, Scan::index_key(table.kind, &table.many_days_key()), days, add).await
     }
 
     /// Returns the file of each of these days.
@@ -414,7 +414,7 @@ impl Service {
             let filled = self.fold(records, scan, file, add).await?;
             files.extend(filled);
         }
-        self.fold(records, Scan::index_key(table.kind, &table.scattered_key()), files, add).await
+        self.fold(records, Scan::index_key(table.kind, &table.many_days_key()), files, add).await
     }
 
     /// Passes every record of a scan to `add`, a page at a time and at the pace of backups.

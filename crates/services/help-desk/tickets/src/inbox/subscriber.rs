@@ -110,7 +110,7 @@ pub(super) enum CountState {
 pub(super) struct Subscriber {
     pub(super) caller: Principal,
     state: Mutex<State>,
-    news: Notify,
+    updated: Notify,
 }
 
 struct State {
@@ -238,12 +238,12 @@ impl Subscriber {
             open_ticket: None,
             sent_presence: Presence::default(),
         };
-        Self { caller, state: Mutex::new(state), news: Notify::new() }
+        Self { caller, state: Mutex::new(state), updated: Notify::new() }
     }
 
     /// Waits until the next response may have content.
-    pub(super) async fn news(&self) {
-        self.news.notified().await;
+    pub(super) async fn wait_for_update(&self) {
+        self.updated.notified().await;
     }
 
     /// Removes and returns the next response.
@@ -278,20 +278,20 @@ impl Subscriber {
         let policy = state.policy.clone();
         let shown = state.focus.clone();
         let focus = Focus::new(&policy, &self.caller, &state.views, shown.as_deref());
-        let mut has_news = false;
+        let mut has_updates = false;
         for change in changes {
             if !state.may_learn_of(&self.caller, change) {
                 continue;
             }
             if focus.includes(change) || state.has_open(&change.ticket_id) {
                 state.count_states.insert(cell, CountState::Due);
-                has_news |= state.add(&self.caller, change);
+                has_updates |= state.add(&self.caller, change);
             } else if let Some(count @ CountState::Current) = state.count_states.get_mut(&cell) {
                 *count = CountState::Outdated { since: Instant::now() };
             }
         }
-        if has_news {
-            self.news.notify_one();
+        if has_updates {
+            self.updated.notify_one();
         }
     }
 
@@ -316,7 +316,7 @@ impl Subscriber {
                 && state.may_learn_of(&self.caller, change)
                 && state.add(&self.caller, change)
             {
-                self.news.notify_one();
+                self.updated.notify_one();
             }
         }
     }
@@ -373,7 +373,7 @@ impl Subscriber {
         state.is_stale = false;
         state.last_reset = Instant::now();
         state.pending.reset = true;
-        self.news.notify_one();
+        self.updated.notify_one();
     }
 
     pub(super) fn tick(&self, tick: &Tick<'_>) {
@@ -385,11 +385,11 @@ impl Subscriber {
         if !state.topics.is_empty() && state.pending.topics.is_empty() && now >= state.next_topics {
             state.pending.topics = Vec::from_iter(std::mem::take(&mut state.topics));
             state.next_topics = now + TOPICS_INTERVAL;
-            self.news.notify_one();
+            self.updated.notify_one();
         }
         if state.missing_cells != tick.missing_cells {
             state.missing_cells = tick.missing_cells.to_vec();
-            self.news.notify_one();
+            self.updated.notify_one();
         }
         let presence = match &state.open_ticket {
             Some(open) => tick.viewers.colleagues(&open.ticket_id, &self.caller.name),
@@ -398,7 +398,7 @@ impl Subscriber {
         if presence != state.sent_presence {
             state.pending.presence = Some(presence.clone());
             state.sent_presence = presence;
-            self.news.notify_one();
+            self.updated.notify_one();
         }
     }
 
@@ -447,7 +447,7 @@ impl Subscriber {
         if totals != state.sent_views {
             state.pending.views.clone_from(&totals);
             state.sent_views = totals;
-            self.news.notify_one();
+            self.updated.notify_one();
         }
     }
 

@@ -3,7 +3,7 @@
 //! It keeps a follower for each running cell. With each tick, it also follows the control group,
 //! shares presence, and grants a few stale streams their `reset`.
 //!
-//! The messages of a live chat wake no Sync, and only its agent has a stream of them. While someone
+//! The messages of a live chat start no Sync, and only its agent has a stream of them. While someone
 //! else has its ticket open, the watcher therefore runs Sync, whose copies reach them as changes.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -23,14 +23,14 @@ fn normalize(text: &str) -> String {
 
 /// What has just happened to a ticket.
 #[derive(Debug, Default)]
-pub(crate) struct Occasion {
+pub(crate) struct RuleEvent {
     /// The customer's new messages, normalized.
     pub(super) texts: Vec<String>,
     /// The code of a disposition that was just set, or empty.
     pub(super) disposition: String,
 }
 
-impl Occasion {
+impl RuleEvent {
     pub(super) fn add_text(&mut self, text: &str) {
         self.texts.push(normalize(text));
     }
@@ -40,7 +40,7 @@ impl Occasion {
 pub(crate) struct Facts<'a> {
     pub(crate) policy: &'a Policy,
     pub(crate) ticket: &'a Ticket,
-    pub(crate) occasion: &'a Occasion,
+    pub(crate) rule_event: &'a RuleEvent,
 }
 
 impl Facts<'_> {
@@ -54,7 +54,7 @@ impl Facts<'_> {
     fn holds(&self, condition: &RuleCondition) -> bool {
         let field = condition.field();
         let actual: Cow<'_, [String]> = match field {
-            ConditionField::Text => Cow::Borrowed(self.occasion.texts.as_slice()),
+            ConditionField::Text => Cow::Borrowed(self.rule_event.texts.as_slice()),
             _ => Cow::Owned(self.values(condition).iter().map(|value| normalize(value)).collect()),
         };
         let wanted: Vec<String> = condition.values.iter().map(|value| normalize(value)).collect();
@@ -103,7 +103,7 @@ impl Facts<'_> {
             ConditionField::Language => ticket.language.clone(),
             ConditionField::Hours => self.opening_state(&condition.key).to_owned(),
             ConditionField::Source => ticket.source().as_str_name().replace("TICKET_SOURCE_", ""),
-            ConditionField::Disposition => self.occasion.disposition.clone(),
+            ConditionField::Disposition => self.rule_event.disposition.clone(),
         };
         vec![value]
     }

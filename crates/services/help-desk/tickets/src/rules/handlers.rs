@@ -12,14 +12,14 @@ use service_kit::{CONTROL_GROUP, Scan, Stored, principal, require};
 use text::is_blank;
 use ticket_model::fill_variables;
 
-use super::conditions::{self, Facts, Occasion};
+use super::conditions::{self, Facts, RuleEvent};
 use super::{LIST_ID, actions};
 use crate::customer::public_entries;
 use crate::list::{self, Selection};
 use crate::model::{self, ACTIVE, Policy, user_of};
 use crate::settings::await_local;
 use crate::stored::{EntryRecord, Job, JobKind, MacrosRecord, RulesRecord, TicketRecord};
-use crate::update::{self, CONCURRENT_UPDATES, Seen, Update};
+use crate::update::{self, CONCURRENT_UPDATES, ReadPosition, Update};
 use crate::v1::{
     self, ActorKind, ConditionField, Macro, NewComment, Rule, RuleMatch, RuleTrigger, Ticket,
     TicketFilter, TicketStatus,
@@ -136,31 +136,31 @@ async fn set_rules(
 }
 
 /// Returns the messages that a rule would have examined in a ticket.
-async fn past_occasion(
+async fn past_rule_event(
     service: &Service,
     rule: &Rule,
     ticket: &Ticket,
-) -> Result<Occasion, Refusal> {
-    let mut occasion = Occasion::default();
+) -> Result<RuleEvent, Refusal> {
+    let mut rule_event = RuleEvent::default();
     if !rule.tests(ConditionField::Text) {
-        return Ok(occasion);
+        return Ok(rule_event);
     }
     let is_first_only = rule.trigger() == RuleTrigger::Created;
     let (cell, id) = service.locate(&ticket.ticket_id)?;
     let scan = Scan { reverse: !is_first_only, limit: PREVIEWED_MESSAGES, ..public_entries(&id) };
     let page = service.context.store.scan::<EntryRecord>(cell, scan).await?;
     if rule.trigger() != RuleTrigger::CustomerReplied {
-        occasion.add_text(&ticket.subject);
+        rule_event.add_text(&ticket.subject);
     }
     for content in page.items.iter().map(|found| &found.value) {
         if content.entry().actor_kind() == ActorKind::Customer && !content.is_quiet {
-            occasion.add_text(&content.entry().text);
+            rule_event.add_text(&content.entry().text);
             if is_first_only {
                 break;
             }
         }
     }
-    Ok(occasion)
+    Ok(rule_event)
 }
 
 async fn try_rule(
@@ -178,8 +178,8 @@ async fn try_rule(
             policy.now_ms = ticket.created_wall_ms;
             ticket.set_status(TicketStatus::New);
         }
-        let occasion = past_occasion(service, rule, &ticket).await?;
-        let facts = Facts { policy: &policy, ticket: &ticket, occasion: &occasion };
+        let rule_event = past_rule_event(service, rule, &ticket).await?;
+        let facts = Facts { policy: &policy, ticket: &ticket, rule_event: &rule_event };
         (record.ticket().is_subject_to_rules() && facts.meet(&rule.conditions)).then_some(0)
     };
     Ok(due_ms.map(|due_wall_ms| RuleMatch { ticket: record.ticket, due_wall_ms }))
@@ -220,7 +220,8 @@ async fn preview(
 impl Policy {
     /// Returns true if a ticket meets the conditions of a macro.
     pub(crate) fn offers_macro(&self, candidate: &Macro, ticket: &Ticket) -> bool {
-        Facts { policy: self, ticket, occasion: &Occasion::default() }.meet(&candidate.conditions)
+        Facts { policy: self, ticket, rule_event: &RuleEvent::default() }
+            .meet(&candidate.conditions)
     }
 }
 
@@ -303,7 +304,7 @@ async fn apply_to(
         changes: update::checked(service, changes, call).await?,
         comment: has_reply.then(|| NewComment { text, public: true, attachment_ids: Vec::new() }),
         assigns: has_reply && !hands_over && request.tickets.len() == 1,
-        seen: Seen {
+        seen: ReadPosition {
             sequence: target.seen_sequence,
             item: target.seen_conversation_sequence,
             conversation_id: String::new(),

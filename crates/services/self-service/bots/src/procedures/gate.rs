@@ -63,8 +63,8 @@ pub(super) struct Subject {
     /// The conversations of that ticket.
     pub(super) ticket_conversation_ids: Vec<String>,
     pub(super) is_synthetic: bool,
-    /// True if the staff user who asks may act for the customer. See [`service_kit::Mandate`].
-    pub(super) has_mandate: bool,
+    /// True if the staff user who asks may act for the customer. See [`service_kit::CustomerAccess`].
+    pub(super) may_act: bool,
 }
 
 /// Who asks for a call.
@@ -92,15 +92,15 @@ fn canonical(procedure: &Procedure, call: &Call) -> Result<Call, Denial> {
 
 /// Checks that a staff user with this role may run a procedure for a subject.
 fn authorize_staff(procedure: &Procedure, subject: &Subject, role: Role) -> Result<(), Denial> {
-    if !subject.has_mandate {
+    if !subject.may_act {
         return Err(Denial::Unavailable(
             "staff have created this request, and the customer has not written in it",
         ));
     }
-    if !procedure.lets_run(role) {
+    if !procedure.is_runnable_by(role) {
         return Err(Denial::Forbidden("your role may not run this procedure"));
     }
-    if subject.proof == Proof::Vouched && !procedure.lets_vouch(role) {
+    if subject.proof == Proof::Vouched && !procedure.allows_vouching_by(role) {
         return Err(Denial::Forbidden(
             "your role may run this procedure only for a verified customer",
         ));

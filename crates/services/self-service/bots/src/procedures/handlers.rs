@@ -111,7 +111,7 @@ async fn find_subject(
     let found = service.context.managed_conversation(&id, call).await?;
     let subject = Subject {
         customer: Address::of(&found),
-        has_mandate: !found.outbound || has_ticket_mandate(service, &found, call).await?,
+        may_act: !found.outbound || may_act_on_ticket(service, &found, call).await?,
         proof: proof(service.is_verified(&found).await?),
         language: found.language,
         conversation_id: id,
@@ -123,7 +123,7 @@ async fn find_subject(
 
 /// Returns true if the caller may act for the customer of a conversation's ticket. A ticket that
 /// opens again gets a conversation in which its customer has not written.
-async fn has_ticket_mandate(
+async fn may_act_on_ticket(
     service: &Service,
     conversation: &ConversationSummary,
     call: &ForwardCall,
@@ -135,7 +135,7 @@ async fn has_ticket_mandate(
     let ticket = tickets.get(&thread.ticket_id).await?.unwrap_or_default();
     // After a merge, the ticket can be that of another identity.
     Ok(ticket.customer == Address::of(conversation)
-        && ticket.mandate.allows_acting(principal(call)?))
+        && ticket.customer_access.allows_acting(principal(call)?))
 }
 
 async fn find_ticket_subject(
@@ -167,7 +167,7 @@ async fn find_ticket_subject(
     }
     let subject = Subject {
         proof: proof(service.is_ticket_verified(&ticket).await?),
-        has_mandate: ticket.mandate.allows_acting(caller),
+        may_act: ticket.customer_access.allows_acting(caller),
         customer: ticket.customer,
         language: ticket.language,
         ticket_id: thread.ticket_id,
@@ -199,7 +199,7 @@ async fn list_runnable(
         collected_values.retain(|name, _| procedure.fields.iter().any(|field| field.name == *name));
         v1::RunnableProcedure {
             needs_vouching: procedure.needs_verified() && !customer_verified,
-            may_vouch: procedure.lets_vouch(role),
+            may_vouch: procedure.allows_vouching_by(role),
             name: procedure.name,
             titles: procedure.titles,
             description: procedure.description,
@@ -210,12 +210,12 @@ async fn list_runnable(
         }
     };
     let mut procedures = service.runnable_procedures(&subject.customer.account)?;
-    procedures.retain(|procedure| subject.has_mandate && procedure.lets_run(role));
+    procedures.retain(|procedure| subject.may_act && procedure.is_runnable_by(role));
     let procedures = procedures.into_iter().map(describe).collect();
     Ok(v1::ListRunnableProceduresResponse {
         procedures,
         customer_verified,
-        awaits_customer: !subject.has_mandate,
+        awaits_customer: !subject.may_act,
     })
 }
 

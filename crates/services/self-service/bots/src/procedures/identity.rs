@@ -1,12 +1,12 @@
 //! Decides whether the customer of a conversation or a ticket is who its ID says.
 //!
 //! The proof is stored when a conversation is opened. The rules here can only take it away: for an
-//! account whose senders can be forged, and for a conversation that has an [`IdentityDoubt`].
+//! account whose senders can be forged, and for a conversation that has an [`UnverifiedAccess`].
 
 use proto_api::v1::{ConversationSummary, Refusal};
 use requests::errors::is_conversation_gone;
 use service_kit::block_list::ANONYMOUS_PREFIX;
-use service_kit::{Address, IdentityDoubt, TicketSummary, locate_conversation};
+use service_kit::{Address, TicketSummary, UnverifiedAccess, locate_conversation};
 
 use crate::Service;
 
@@ -37,7 +37,7 @@ impl Service {
             return Ok(false);
         }
         let (cell, id) = locate_conversation(&conversation.conversation_id)?;
-        Ok(self.context.store.get::<IdentityDoubt>(cell, &id).await?.is_none())
+        Ok(self.context.store.get::<UnverifiedAccess>(cell, &id).await?.is_none())
     }
 
     /// Returns true if the customer has written on a ticket, and only in verified conversations.

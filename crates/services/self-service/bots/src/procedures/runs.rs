@@ -11,8 +11,8 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::refusal;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DAY_MS, DataClass, Entity as _, IdentityDoubt, Scan, Stored, Transaction, contended,
-    locate_conversation, one_line, retry_on_conflict, short_hash,
+    Address, DAY_MS, DataClass, Entity as _, Scan, Stored, Transaction, UnverifiedAccess,
+    contended, locate_conversation, one_line, retry_on_conflict, short_hash,
 };
 use tokio::time::timeout;
 
@@ -125,7 +125,7 @@ impl Service {
             writes.create(&run);
             if run.proof() == Proof::Verified && !run.conversation_id.is_empty() {
                 // Someone else may have entered the conversation since the gate was passed.
-                writes.require_absent::<IdentityDoubt>(&run.conversation_id);
+                writes.require_absent::<UnverifiedAccess>(&run.conversation_id);
             }
         }
         if !writes.is_empty() && store.commit(cell, writes).await?.is_none() {

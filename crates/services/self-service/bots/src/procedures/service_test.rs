@@ -15,8 +15,9 @@ use requests::errors::not_found;
 use requests::methods::Handlers;
 use service_kit::testing::{self, MemoryAuditLog, MemoryTickets};
 use service_kit::{
-    Address, CONTROL_GROUP, Dialogue, Dialogues, Entity as _, IdentityDoubt, Mandate,
-    OutboundPause, SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _, Transaction,
+    Address, CONTROL_GROUP, CustomerAccess, Dialogue, Dialogues, Entity as _, OutboundPause,
+    SecretPurpose, ServiceContext, TicketSummary, Tickets, Timer as _, Transaction,
+    UnverifiedAccess,
 };
 use service_testkit::{
     SAMPLE_ROUTING, TestNode, agent_principal, conversation_response, deref_to_node, provide,
@@ -172,7 +173,7 @@ impl Fixture {
         let ticket = TicketSummary {
             customer: Address::of(&conversation("c1-1")),
             conversation_ids: vec!["c1-1".to_owned()],
-            mandate: Mandate::FromCustomer,
+            customer_access: CustomerAccess::FromCustomer,
             ..TicketSummary::default()
         };
         tickets.0.lock().tickets.insert(TICKET.to_owned(), ticket);
@@ -297,7 +298,7 @@ async fn change_needs_the_confirmation_of_exactly_its_values() {
 async fn anonymous_visitor_mail_and_doubted_conversation_are_not_verified() {
     let fixture = Fixture::new().await;
     let admitted = fixture.confirm(&fixture.turn("c1-1").await, &call("A1")).unwrap();
-    fixture.put(1, &IdentityDoubt::of_conversation(&fixture.service.context, "c1-1")).await;
+    fixture.put(1, &UnverifiedAccess::of_conversation(&fixture.service.context, "c1-1")).await;
     for id in ["c1-1", "c1-2", "c1-3"] {
         let turn = fixture.turn(id).await;
         assert_eq!(fixture.confirm(&turn, &call("A1")), Err(Denial::Unverified), "{id}");
@@ -337,8 +338,8 @@ async fn agent_must_vouch_for_an_unverified_customer_and_the_call_says_so() {
 async fn work_that_an_agent_has_created_runs_nothing() {
     let fixture = Fixture::new().await;
     fixture.edit(|procedure| procedure.set_vouched_by(StaffGroup::Agents)).await;
-    let own = Mandate::FromStaff("user:noah".to_owned());
-    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().mandate = own;
+    let own = CustomerAccess::FromStaff("user:noah".to_owned());
+    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().customer_access = own;
     for id in ["c1-4", TICKET] {
         let request = v1::RunProcedureRequest { vouched: true, ..request(id, "A1") };
         assert_eq!(fixture.run_as("noah", &request).await, Err(ErrorReason::NotAllowed), "{id}");
@@ -408,16 +409,16 @@ async fn daily_limit_of_a_bot_counts_changes_in_the_accounts_other_cells() {
 #[tokio::test]
 async fn ticket_that_a_colleague_has_created_runs_nothing() {
     let fixture = Fixture::new().await;
-    let mandate = Mandate::FromStaff("user:olivia".to_owned());
-    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().mandate = mandate;
+    let customer_access = CustomerAccess::FromStaff("user:olivia".to_owned());
+    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().customer_access = customer_access;
     assert_eq!(fixture.run_as("noah", &request(TICKET, "A1")).await, Err(ErrorReason::NotAllowed));
 }
 
 #[tokio::test]
 async fn ticket_that_an_integration_has_filed_runs_procedures() {
     let fixture = Fixture::new().await;
-    let mandate = Mandate::FromStaff("key:shop".to_owned());
-    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().mandate = mandate;
+    let customer_access = CustomerAccess::FromStaff("key:shop".to_owned());
+    fixture.tickets.0.lock().tickets.get_mut(TICKET).unwrap().customer_access = customer_access;
     fixture.run_as("noah", &request(TICKET, "A1")).await.unwrap();
 }
 

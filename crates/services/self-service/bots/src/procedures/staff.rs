@@ -30,12 +30,12 @@ impl StaffGroup {
 }
 
 impl Procedure {
-    pub(super) fn lets_run(&self, role: Role) -> bool {
+    pub(super) fn is_runnable_by(&self, role: Role) -> bool {
         self.run_by().or(StaffGroup::Agents).includes(role)
     }
 
     /// An agent can pose as an unverified customer, so by default they cannot vouch for a change.
-    pub(super) fn lets_vouch(&self, role: Role) -> bool {
+    pub(super) fn allows_vouching_by(&self, role: Role) -> bool {
         let default = if self.changes { StaffGroup::Supervisors } else { StaffGroup::Agents };
         self.vouched_by().or(default).includes(role)
     }
@@ -50,13 +50,13 @@ impl Procedure {
 
     /// Returns true if this version lets a role do something that `before` does not.
     fn grants_more(&self, before: Option<&Self>, role: Role) -> bool {
-        let is_runnable = |procedure: &Self| procedure.enabled && procedure.lets_run(role);
+        let is_runnable = |procedure: &Self| procedure.enabled && procedure.is_runnable_by(role);
         let is_covered = before.is_some_and(|before| {
             is_runnable(before)
                 && before.has_same_request(self)
                 && before.fields == self.fields
                 && self.accounts.iter().all(|account| before.accounts.contains(account))
-                && (before.lets_vouch(role) || !self.lets_vouch(role))
+                && (before.allows_vouching_by(role) || !self.allows_vouching_by(role))
                 && (self.needs_verified() || !before.needs_verified())
                 && self.runs_per_day() <= before.runs_per_day()
         });

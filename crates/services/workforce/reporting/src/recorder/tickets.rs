@@ -276,8 +276,9 @@ impl Reporting {
             update.continue_from(last, &previous);
         }
         // A ticket that was resolved before an import, or whose facts have expired, stays out.
-        let is_news = matches!(entry.event.kind.as_str(), "ticket.created" | "ticket.resolved");
-        if all.is_empty() && !update.is_active() && !is_news {
+        let is_milestone =
+            matches!(entry.event.kind.as_str(), "ticket.created" | "ticket.resolved");
+        if all.is_empty() && !update.is_active() && !is_milestone {
             return Ok(());
         }
         let index = all.last().map_or(0, |last| last.index + u32::from(update.reopens(last)));

@@ -7,7 +7,7 @@ use crate::ServiceContext;
 
 /// Exists once a conversation was entered without proof of identity, such as by mail or by a link.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct IdentityDoubt {
+pub struct UnverifiedAccess {
     /// The ID of the conversation.
     #[prost(string, tag = "1")]
     id: String,
@@ -15,14 +15,14 @@ pub struct IdentityDoubt {
     expiry: u64,
 }
 
-crate::entity!(|doubt| IdentityDoubt {
+crate::entity!(|marker| UnverifiedAccess {
     kind: "identity_doubt",
     reserved: true,
-    id: doubt.id.clone(),
-    expires_at_ms: doubt.expiry,
+    id: marker.id.clone(),
+    expires_at_ms: marker.expiry,
 });
 
-impl IdentityDoubt {
+impl UnverifiedAccess {
     /// Returns the mark of a conversation, whose ID must be in the canonical form.
     pub fn of_conversation(context: &ServiceContext, conversation_id: &str) -> Self {
         Self { id: conversation_id.to_owned(), expiry: context.expiry_after_archive_ms(0) }
