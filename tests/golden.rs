@@ -126,9 +126,10 @@ async fn check_data_directory(release: &str) -> anyhow::Result<()> {
         shown.await.is_ok()
     })
     .await?;
-    match RELEASES.last() == Some(&release) {
-        true => check_search_index(&machine, node).await,
-        false => Ok(()),
+    if RELEASES.last() == Some(&release) {
+        check_search_index(&machine, node).await
+    } else {
+        Ok(())
     }
 }
 

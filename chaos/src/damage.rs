@@ -121,10 +121,7 @@ pub(crate) fn files(data: &Path, kind: DataFile) -> Vec<PathBuf> {
 fn collect_files(dir: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
-        match path.is_dir() {
-            true => collect_files(&path, found),
-            false => found.push(path),
-        }
+        if path.is_dir() { collect_files(&path, found) } else { found.push(path) }
     }
 }
 

@@ -148,9 +148,10 @@ fn run_all(scenarios: Vec<Scenario>, args: &RunArgs) -> anyhow::Result<ExitCode>
     });
     wan::remove_stale();
     machine::remove_stale();
-    let no_wan_reason = match args.process_level {
-        true => Some("--process-level was given".to_owned()),
-        false => wan::check_support().err().map(|why| format!("{why:#}")),
+    let no_wan_reason = if args.process_level {
+        Some("--process-level was given".to_owned())
+    } else {
+        wan::check_support().err().map(|why| format!("{why:#}"))
     };
     if let Some(why) = &no_wan_reason {
         eprintln!("running on loopback without a simulated WAN: {why}");
@@ -204,10 +205,7 @@ async fn shutdown_signal() {
 fn apply_overrides(mut scenario: Scenario, args: &RunArgs) -> Scenario {
     scenario.rounds = args.rounds.unwrap_or(scenario.rounds);
     scenario.seed = args.seed.unwrap_or(scenario.seed);
-    match args.smoke {
-        true => scenario.into_smoke(),
-        false => scenario,
-    }
+    if args.smoke { scenario.into_smoke() } else { scenario }
 }
 
 async fn run_one(
@@ -237,10 +235,7 @@ async fn run_one(
     if args.smoke {
         ran.report.deviations.push("smoke run, with less load and a shorter duration".to_owned());
     }
-    let folder = match single {
-        true => args.out.clone(),
-        false => args.out.join(&scenario.name),
-    };
+    let folder = if single { args.out.clone() } else { args.out.join(&scenario.name) };
     write(&ran, &folder)?;
     Ok(ran.report)
 }

@@ -216,13 +216,14 @@ impl Wan {
             for to in self.switch.ends() {
                 let enabled = [from, to].contains(&&observer);
                 let (one, other) = (from.0 % sites, to.0 % sites);
-                let link = match enabled {
-                    true => Link::default(),
-                    false => Link {
+                let link = if enabled {
+                    Link::default()
+                } else {
+                    Link {
                         delay_us: scenario.delay_us(one, other),
                         rate_kbit: scenario.rate_kbit(one, other),
                         ..Link::default()
-                    },
+                    }
                 };
                 self.links.push(((*from, *to), link));
                 self.switch.set(*from, *to, link);

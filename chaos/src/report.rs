@@ -351,9 +351,10 @@ impl ScenarioReport {
             push_line(format!("  VIOLATION {violation}"));
         }
         push_line(format!("  requirements: {}", verdict(&self.required_missed)));
-        push_line(match self.has_goal {
-            true => format!("  goal: {}", verdict(&self.goal_missed)),
-            false => "  goal: none".to_owned(),
+        push_line(if self.has_goal {
+            format!("  goal: {}", verdict(&self.goal_missed))
+        } else {
+            "  goal: none".to_owned()
         });
         text
     }
@@ -456,10 +457,7 @@ fn after(ms: Option<f64>) -> String {
 }
 
 fn verdict(missed: &[String]) -> String {
-    match missed.is_empty() {
-        true => "met".to_owned(),
-        false => format!("NOT MET: {}", missed.join("; ")),
-    }
+    if missed.is_empty() { "met".to_owned() } else { format!("NOT MET: {}", missed.join("; ")) }
 }
 
 fn reasons(reasons: &BTreeMap<String, usize>) -> String {

@@ -129,9 +129,10 @@ fn longer(one: Option<f64>, other: Option<f64>) -> Option<f64> {
 /// Fails if the cluster cannot be started or the load cannot be ramped up. Invariant violations are
 /// reported in the output, not as errors.
 pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOutput> {
-    let network = match options.use_namespaces {
-        true => TestNetwork::wan(scenario)?,
-        false => TestNetwork::loopback(scenario)?,
+    let network = if options.use_namespaces {
+        TestNetwork::wan(scenario)?
+    } else {
+        TestNetwork::loopback(scenario)?
     };
     let dir = TempDir::with_prefix(format!("antiphon-chaos-{}-", std::process::id()))?;
     let machines = machine::create_all(scenario, dir.path())?;
@@ -229,9 +230,10 @@ impl<'r> ScenarioRun<'r> {
             starts_alone: scenario.grows,
             routing_config: Some(config_path),
         };
-        let binary = match scenario.needs.contains(&Prerequisite::OldBinary) {
-            true => options.old_binary()?,
-            false => &options.antiphon,
+        let binary = if scenario.needs.contains(&Prerequisite::OldBinary) {
+            options.old_binary()?
+        } else {
+            &options.antiphon
         };
         let cluster = LocalCluster::start(binary, dir, &setup).await?;
         if scenario.nodes > 1 {
@@ -352,16 +354,15 @@ impl<'r> ScenarioRun<'r> {
         }
         let heals = faults.last().is_some_and(|fault| fault.what.is_recovery());
         let healed = Instant::now();
-        let converged = match heals {
-            true => self.wait_converged(ends).await,
-            false => Convergence::default(),
-        };
+        let converged =
+            if heals { self.wait_converged(ends).await } else { Convergence::default() };
         sleep_until(ends).await;
         let is_well = converged.healthy_ms.is_some();
         let is_last = number + 1 == self.scenario.rounds;
-        let converged = match heals && !is_last {
-            true => converged.at_least(healed.elapsed().as_secs_f64() * 1e3),
-            false => converged,
+        let converged = if heals && !is_last {
+            converged.at_least(healed.elapsed().as_secs_f64() * 1e3)
+        } else {
+            converged
         };
         self.healing = Some((healed, converged)).filter(|_| heals);
         round.ended_us = self.checker.now_us();
@@ -595,11 +596,12 @@ impl<'r> ScenarioRun<'r> {
                 continue;
             };
             let cell = group_of(&status, &cell);
-            let is_well = match nodes.len() == self.injector.cluster.nodes.len() {
-                true => self.injector.cluster.is_healthy(&status),
+            let is_well = if nodes.len() == self.injector.cluster.nodes.len() {
+                self.injector.cluster.is_healthy(&status)
+            } else {
                 // With a node missing, the cluster is never fully healthy, so it is enough that it
                 // serves.
-                false => status.health() != api::Health::Down,
+                status.health() != api::Health::Down
             };
             if is_well && wanted.is_none() {
                 wanted = cell.map(|cell| cell.committed);
@@ -701,9 +703,10 @@ impl<'r> ScenarioRun<'r> {
 
     /// Adds `result` to the report, as a passed check or as a violation.
     fn record_check(&mut self, has_passed: bool, result: String) {
-        match has_passed {
-            true => self.report.checks_passed.push(result),
-            false => self.report.violation_details.push(result),
+        if has_passed {
+            self.report.checks_passed.push(result)
+        } else {
+            self.report.violation_details.push(result)
         }
     }
 

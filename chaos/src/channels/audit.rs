@@ -223,9 +223,12 @@ mod tests {
         log: &[(u64, Adapter, &str)],
     ) -> Findings {
         let customer = Customer { number: 1, home: Custom, is_active: true, has_fallback };
-        let line = |text: &str| match text.starts_with('q') {
-            true => Line::Customer(text.to_owned()),
-            false => Line::Reply(text.to_owned(), 20_000),
+        let line = |text: &str| {
+            if text.starts_with('q') {
+                Line::Customer(text.to_owned())
+            } else {
+                Line::Reply(text.to_owned(), 20_000)
+            }
         };
         let logged = log.iter().map(|(at_ms, adapter, text)| Logged {
             at_us: at_ms * 1_000,

@@ -94,9 +94,10 @@ impl Mail {
             Some(id) => format!("Re: Order {thread}\r\nIn-Reply-To: <{id}>"),
             None => format!("Order {thread}"),
         };
-        let content = match number.is_multiple_of(HTML_ONE_IN) {
-            true => format!("text/html\r\n\r\n<p>{REQUEST}{number}</p><p>{QUESTION}</p>"),
-            false => format!("text/plain\r\n\r\n{REQUEST}{number}\r\n\r\n{QUESTION}"),
+        let content = if number.is_multiple_of(HTML_ONE_IN) {
+            format!("text/html\r\n\r\n<p>{REQUEST}{number}</p><p>{QUESTION}</p>")
+        } else {
+            format!("text/plain\r\n\r\n{REQUEST}{number}\r\n\r\n{QUESTION}")
         };
         format!(
             "From: {}\r\nTo: {MAILBOX}\r\nMessage-ID: <{}>\r\nSubject: {subject}\r\n\
@@ -110,10 +111,13 @@ impl Mail {
 impl Log {
     /// Creates the log of a mailbox with this many mails.
     pub(super) fn with_backlog(count: usize) -> Self {
-        let mail = |number: usize| match (number + 1).is_multiple_of(FOLLOW_UP_ONE_IN) {
-            // Every even number is that of a first mail.
-            true => Mail::follow_up(number / 4 * 2),
-            false => Mail::first(number),
+        let mail = |number: usize| {
+            if (number + 1).is_multiple_of(FOLLOW_UP_ONE_IN) {
+                // Every even number is that of a first mail.
+                Mail::follow_up(number / 4 * 2)
+            } else {
+                Mail::first(number)
+            }
         };
         Self { mails: (0..count).map(mail).collect(), ..Self::default() }
     }

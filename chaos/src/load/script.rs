@@ -24,9 +24,10 @@ pub type Dialogues = Vec<Arc<Dialogue>>;
 pub fn read(files: &[PathBuf]) -> anyhow::Result<Dialogues> {
     let samples = ["dialogues-en.jsonl", "dialogues-zh.jsonl"];
     let folder = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data"));
-    let read = match files.is_empty() {
-        true => dialogue::read(&samples.map(|name| folder.join(name))),
-        false => dialogue::read(files),
+    let read = if files.is_empty() {
+        dialogue::read(&samples.map(|name| folder.join(name)))
+    } else {
+        dialogue::read(files)
     };
     Ok(read?)
 }

@@ -155,9 +155,12 @@ impl Desk {
         let request = json!({"callId": call_id, "action": action});
         let api = &self.agents[usize::from(index)];
         api.change("voice.v1.CallService/ControlCall", request).await?;
-        let is_audible = || match is_held {
-            true => self.trunk.hears(Party::Caller(index), None),
-            false => self.talk(index, index),
+        let is_audible = || {
+            if is_held {
+                self.trunk.hears(Party::Caller(index), None)
+            } else {
+                self.talk(index, index)
+            }
         };
         until(&format!("{action} had no effect on {call_id}"), is_audible).await
     }

@@ -321,9 +321,10 @@ fn answered_dialog(uri: &str, invite: &str) -> Option<Dialog> {
 
 fn tagged_recipient(request: &str) -> String {
     let recipient = header(request, "To");
-    match recipient.contains(";tag=") {
-        true => recipient.to_owned(),
-        false => format!("{recipient};tag=chaos"),
+    if recipient.contains(";tag=") {
+        recipient.to_owned()
+    } else {
+        format!("{recipient};tag=chaos")
     }
 }
 

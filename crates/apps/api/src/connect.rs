@@ -128,9 +128,10 @@ where
         let document = || openapi::document(schemas.pool(), &schemas.schemas).to_string().into();
         return response(JSON, schemas.openapi.get_or_init(document).clone());
     }
-    let request = match content_type(request.headers()).starts_with("application/connect+") {
-        true => request,
-        false => messages::prefetch(request).await,
+    let request = if content_type(request.headers()).starts_with("application/connect+") {
+        request
+    } else {
+        messages::prefetch(request).await
     };
     let Some(method) = schemas.method(request.uri().path()) else {
         let message = format!("no RPC has this path; {OPENAPI_PATH} lists the RPCs");
@@ -159,11 +160,12 @@ where
         }
         Err(refused) => refused.into_http(),
     };
-    match streaming {
-        true => stream_response(grpc, &method, encoding),
-        false => unary_response(grpc, &method, encoding)
+    if streaming {
+        stream_response(grpc, &method, encoding)
+    } else {
+        unary_response(grpc, &method, encoding)
             .await
-            .unwrap_or_else(|failed| errors::unary(&failed)),
+            .unwrap_or_else(|failed| errors::unary(&failed))
     }
 }
 
@@ -207,12 +209,8 @@ fn request_body(
     (input, limit): (MessageDescriptor, usize),
     (encoding, streaming): (Encoding, bool),
 ) -> AxumBody {
-    match streaming {
-        false => AxumBody::from_stream(stream::once(async move {
-            let message = messages::read_whole(body, (&input, limit), encoding).await?;
-            Ok::<_, Status>(envelope(0, &message))
-        })),
-        true => AxumBody::from_stream(stream::try_unfold(
+    if streaming {
+        AxumBody::from_stream(stream::try_unfold(
             Envelopes::new(body, limit),
             move |mut envelopes| {
                 let input = input.clone();
@@ -223,7 +221,12 @@ fn request_body(
                     Ok(Some((envelope(0, &encoding.decode(&input, message)?), envelopes)))
                 }
             },
-        )),
+        ))
+    } else {
+        AxumBody::from_stream(stream::once(async move {
+            let message = messages::read_whole(body, (&input, limit), encoding).await?;
+            Ok::<_, Status>(envelope(0, &message))
+        }))
     }
 }
 

@@ -60,10 +60,7 @@ pub fn routes(
 
 /// Applies the API's origin policy to plain HTTP routes.
 pub fn with_cors(routes: axum::Router, origins: OriginPolicy) -> axum::Router {
-    match routes.has_routes() {
-        true => routes.route_layer(OriginFilterLayer::new(origins)),
-        false => routes,
-    }
+    if routes.has_routes() { routes.route_layer(OriginFilterLayer::new(origins)) } else { routes }
 }
 
 /// Adds the [`ClientNetwork`] to the requests of plain HTTP routes.

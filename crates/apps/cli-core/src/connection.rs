@@ -77,9 +77,10 @@ impl Target {
     /// context only supplies the CA, so the command also works if the contexts cannot be read.
     pub fn from_args(args: &AddrArgs) -> Result<Self, CliError> {
         let is_optional = !args.addr.is_empty() && args.token.is_some() && args.context.is_none();
-        match is_optional {
-            true => Self::resolve(args, &Contexts::load().unwrap_or_default()),
-            false => Self::resolve(args, &Contexts::load()?),
+        if is_optional {
+            Self::resolve(args, &Contexts::load().unwrap_or_default())
+        } else {
+            Self::resolve(args, &Contexts::load()?)
         }
     }
 
@@ -161,16 +162,14 @@ impl Target {
         let host = host_and_port(address);
         // An address that the cluster reported has no scheme, and inherits that of the first one.
         let mut given = self.addresses.iter().map(String::as_str);
-        let written = match host == address && !given.clone().any(|own| own == address) {
-            true => given.next().unwrap_or(address),
-            false => address,
+        let written = if host == address && !given.clone().any(|own| own == address) {
+            given.next().unwrap_or(address)
+        } else {
+            address
         };
         let is_plain = written.starts_with(HTTP)
             || (!written.starts_with(HTTPS) && is_loopback(host) && self.ca_pem.is_none());
-        match is_plain {
-            true => host.to_owned(),
-            false => format!("{HTTPS}{host}"),
-        }
+        if is_plain { host.to_owned() } else { format!("{HTTPS}{host}") }
     }
 }
 

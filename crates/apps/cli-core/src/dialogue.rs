@@ -90,10 +90,7 @@ pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, ReadDialog
             dialogues.push(Arc::new(dialogue));
         }
     }
-    match dialogues.is_empty() {
-        true => Err(ReadDialoguesError::Empty),
-        false => Ok(dialogues),
-    }
+    if dialogues.is_empty() { Err(ReadDialoguesError::Empty) } else { Ok(dialogues) }
 }
 
 fn parse(line: &str) -> Result<Dialogue, String> {

@@ -46,10 +46,7 @@ pub fn state_with_flags(conversation: &api::ConversationSummary) -> String {
     ];
     let set: Vec<&str> =
         flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| *flag).collect();
-    match set.is_empty() {
-        true => label.to_owned(),
-        false => format!("{label} ({})", set.join(", ")),
-    }
+    if set.is_empty() { label.to_owned() } else { format!("{label} ({})", set.join(", ")) }
 }
 
 #[cfg(test)]

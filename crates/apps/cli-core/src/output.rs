@@ -67,10 +67,7 @@ pub fn sanitize(text: &str) -> String {
 
 /// Ends `text` with a line break. Unless its `format` string has several lines, it has no other.
 pub fn to_line(format: &str, text: String) -> String {
-    match format.contains('\n') {
-        true => text + "\n",
-        false => sanitize(&text) + "\n",
-    }
+    if format.contains('\n') { text + "\n" } else { sanitize(&text) + "\n" }
 }
 
 /// Returns what is written for `text`. Its only escape sequences are the CLI's own styles.

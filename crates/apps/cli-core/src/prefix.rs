@@ -100,10 +100,7 @@ pub enum ResolveMode {
 impl ResolveMode {
     /// Returns the mode for a change, given whether `--yes` was passed.
     pub fn for_change(yes: bool) -> Self {
-        match yes {
-            true => Self::UnconfirmedChange,
-            false => Self::ConfirmedChange,
-        }
+        if yes { Self::UnconfirmedChange } else { Self::ConfirmedChange }
     }
 
     /// Returns true if `input` may be expanded as a prefix of a conversation ID.
@@ -153,9 +150,10 @@ pub async fn conversation(
 }
 
 fn conversation_not_found(input: &str) -> CliError {
-    let message = match is_full_id(input) {
-        true => format!("conversation {input} not found"),
-        false => format!("{input} is not a full conversation ID, which --yes requires"),
+    let message = if is_full_id(input) {
+        format!("conversation {input} not found")
+    } else {
+        format!("{input} is not a full conversation ID, which --yes requires")
     };
     CliError::new(message)
         .with_reason("CONVERSATION_NOT_FOUND")

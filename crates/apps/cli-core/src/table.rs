@@ -127,9 +127,10 @@ pub fn pluralize(number: u64, singular: &str, plural: &str) -> String {
 /// Sanitizes `text` and truncates it to at most `width` characters.
 pub fn truncate(text: &str, width: usize) -> String {
     let clean = sanitize(text);
-    match clean.chars().count() > width {
-        true => clean.chars().take(width.saturating_sub(1)).chain(['…']).collect(),
-        false => clean,
+    if clean.chars().count() > width {
+        clean.chars().take(width.saturating_sub(1)).chain(['…']).collect()
+    } else {
+        clean
     }
 }
 

@@ -68,10 +68,7 @@ impl Terminal {
     }
 
     fn paint(self, code: &str, text: &str) -> String {
-        match self.colored {
-            true => output::styled(code, text),
-            false => sanitize(text),
-        }
+        if self.colored { output::styled(code, text) } else { sanitize(text) }
     }
 
     /// Returns `text` on one line, in green if color is enabled.

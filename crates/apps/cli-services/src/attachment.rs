@@ -111,10 +111,8 @@ pub(crate) async fn transfer(
     for address in &target.addresses {
         let endpoint = target.endpoint(address);
         let is_tls = endpoint.starts_with("https://");
-        let url = match is_tls {
-            true => format!("{endpoint}{path}"),
-            false => format!("http://{endpoint}{path}"),
-        };
+        let url =
+            if is_tls { format!("{endpoint}{path}") } else { format!("http://{endpoint}{path}") };
         let client = http_client(target, is_tls).context("cannot create an HTTP client")?;
         let exchange = async {
             let request = client.request(method.clone(), url).body(body.clone());

@@ -74,9 +74,10 @@ async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
         request.page_token = page.next_page_token;
         for entry in page.entries {
             request.page_size = request.page_size.saturating_sub(1);
-            match is_table {
-                true => rows.push(entry),
-                false => json::print_line("antiphon.audit.v1.AuditEntry", &entry)?,
+            if is_table {
+                rows.push(entry)
+            } else {
+                json::print_line("antiphon.audit.v1.AuditEntry", &entry)?
             }
         }
         if request.page_token.is_empty() || request.page_size == 0 {

@@ -77,9 +77,10 @@ pub(crate) fn parse_schedule_ms(text: &str, days_max: u64) -> Result<u64, String
         Some(Ok(days)) => u64::from(days) * 86_400,
         _ => parse_duration(text)?.as_secs(),
     };
-    match (60..=days_max * 86_400).contains(&seconds) {
-        true => Ok(seconds * 1_000),
-        false => Err(format!("must be `off`, or from 1m to {days_max}d")),
+    if (60..=days_max * 86_400).contains(&seconds) {
+        Ok(seconds * 1_000)
+    } else {
+        Err(format!("must be `off`, or from 1m to {days_max}d"))
     }
 }
 
@@ -100,9 +101,10 @@ impl DestinationArgs {
         cells: &mut Vec<api::CellDestination>,
     ) -> Result<(), CliError> {
         let Some(url) = self.to else {
-            return match self.s3.destination("") == api::Destination::default() {
-                true => Ok(()),
-                false => Err(CliError::usage("the settings of a destination need --to")),
+            return if self.s3.destination("") == api::Destination::default() {
+                Ok(())
+            } else {
+                Err(CliError::usage("the settings of a destination need --to"))
             };
         };
         let destination = Some(api::Destination {
@@ -327,13 +329,14 @@ async fn create(conn: &CliConnection, args: CreateArgs) -> Result<Exit, CliError
         adopt_url: args.adopt.unwrap_or_default(),
     };
     let started = conn.client.call(request).await?;
-    let backup = match args.no_wait {
-        true => api::Backup {
+    let backup = if args.no_wait {
+        api::Backup {
             backup_id: started.backup_id,
             state: BackupState::Running.into(),
             ..api::Backup::default()
-        },
-        false => wait_for(conn, &started.backup_id).await?,
+        }
+    } else {
+        wait_for(conn, &started.backup_id).await?
     };
     if backup.state() == BackupState::Failed {
         let failure =

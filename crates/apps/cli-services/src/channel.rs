@@ -222,10 +222,7 @@ async fn test(args: TestArgs) -> Result<Exit, CliError> {
     }
     let is_reached = tested.probes.iter().all(|probe| probe.error.is_empty());
     let is_working = tested.send_error.is_empty() && tested.inbound_error.is_empty();
-    Ok(match is_reached && is_working {
-        true => Exit::Ok,
-        false => Exit::Degraded,
-    })
+    Ok(if is_reached && is_working { Exit::Ok } else { Exit::Degraded })
 }
 
 /// List the adapters, or the options of one adapter.
@@ -256,10 +253,8 @@ async fn adapters(conn: &CliConnection, args: AdaptersArgs) -> Result<(), CliErr
     let mut table = new_table(&["OPTION", "FLAG", "DEFAULT", "DESCRIPTION"]);
     for option in adapter.options {
         let flag = if option.secret { "--secret" } else { "--option" };
-        let default = match option.required {
-            true => "(required)".to_owned(),
-            false => or_dash(&option.default_value),
-        };
+        let default =
+            if option.required { "(required)".to_owned() } else { or_dash(&option.default_value) };
         table.add_row([option.name, flag.to_owned(), default, option.description]);
     }
     out!("{}", render_table(&table));

@@ -161,10 +161,7 @@ fn conclude(missing_sites: &[String], gaps: &[api::ReportGap], has_sample: bool)
     for warning in &warnings {
         eprintln!("warning: {warning}");
     }
-    match warnings.is_empty() {
-        true => Exit::Ok,
-        false => Exit::Degraded,
-    }
+    if warnings.is_empty() { Exit::Ok } else { Exit::Degraded }
 }
 
 /// Expands a queue or agent prefix. A name that does not resolve is used unchanged, because it may

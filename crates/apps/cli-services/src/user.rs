@@ -455,9 +455,10 @@ fn read_new_password() -> Result<String, CliError> {
 
 /// Prompts without echo on a terminal, and otherwise reads a line from stdin.
 pub(crate) fn read_hidden(prompt: &str) -> Result<String, CliError> {
-    match std::io::stdin().is_terminal() {
-        true => Ok(rpassword::prompt_password(prompt)?),
-        false => Ok(read_line()?),
+    if std::io::stdin().is_terminal() {
+        Ok(rpassword::prompt_password(prompt)?)
+    } else {
+        Ok(read_line()?)
     }
 }
 

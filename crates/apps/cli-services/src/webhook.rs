@@ -88,9 +88,10 @@ fn print_list(listed: api::ListWebhooksResponse) {
     ]);
     for status in listed.webhooks {
         let webhook = status.webhook.unwrap_or_default();
-        let types = match webhook.event_types.is_empty() {
-            true => "default".to_owned(),
-            false => webhook.event_types.join(","),
+        let types = if webhook.event_types.is_empty() {
+            "default".to_owned()
+        } else {
+            webhook.event_types.join(",")
         };
         table.add_row([
             webhook.webhook_id,

@@ -131,9 +131,10 @@ async fn sign_out(args: AgentSignOutArgs, terminal: Terminal) -> Result<Exit, Cl
 async fn move_agent(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let agent = prefix::agent(&conn, args.name, ResolveMode::for_change(args.yes)).await?;
-    let destination = match args.to.reset {
-        true => "back to their configured assignment",
-        false => "to a new assignment for this login session",
+    let destination = if args.to.reset {
+        "back to their configured assignment"
+    } else {
+        "to a new assignment for this login session"
     };
     terminal.confirm(&format!("Move agent {agent} {destination}?"), args.yes)?;
     let request = api::ReassignAgentRequest {

@@ -274,9 +274,10 @@ pub struct NodeConfigArgs {
 
 /// Refuses a list, which other commands take in a flag of the same name.
 fn parse_one_site(text: &str) -> Result<String, &'static str> {
-    match text.contains(',') {
-        true => Err("a node belongs to one site, whose name has no comma"),
-        false => Ok(text.to_owned()),
+    if text.contains(',') {
+        Err("a node belongs to one site, whose name has no comma")
+    } else {
+        Ok(text.to_owned())
     }
 }
 

@@ -78,10 +78,7 @@ async fn show(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError
     }
     let halted =
         |group: &api::GroupView| group.members.iter().any(|member| member.halted.is_some());
-    match status.groups.iter().any(halted) {
-        true => Ok(Exit::Degraded),
-        false => Ok(Exit::Ok),
-    }
+    if status.groups.iter().any(halted) { Ok(Exit::Degraded) } else { Ok(Exit::Ok) }
 }
 
 /// Renders one row per replica, followed by the reason for each replica that has stopped applying

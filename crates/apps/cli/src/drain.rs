@@ -130,9 +130,10 @@ pub async fn resume(scope: DrainScope, args: ResumeArgs) -> Result<Exit, CliErro
 
 fn resume_summary(scope: DrainScope, name: &str, nodes: &[api::NodeView]) -> String {
     let is_reachable = nodes.iter().any(|node| node.reachable && scope.includes(name, node));
-    let outlook = match is_reachable {
-        true => "is accepting clients; leadership will move back within a few minutes",
-        false => "is resumed, but cannot serve until it is reachable (see `antiphon status`)",
+    let outlook = if is_reachable {
+        "is accepting clients; leadership will move back within a few minutes"
+    } else {
+        "is resumed, but cannot serve until it is reachable (see `antiphon status`)"
     };
     format!("{} {name} {outlook}", scope.as_str())
 }

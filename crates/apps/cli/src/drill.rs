@@ -44,12 +44,11 @@ async fn run_end_drill(args: DrillEndArgs) -> Result<Exit, CliError> {
     let connection = CliConnection::from_args(&args.conn)?;
     end_drill(&connection.client, &args.site).await?;
     let drill_nodes = DrillNodes::split(&status(&connection.client).await?, &args.site);
-    match recovered(&connection.client, &drill_nodes).await {
-        true => {
-            eprintln!("all nodes of site {} are reachable", args.site);
-            Ok(Exit::Ok)
-        }
-        false => Err(still_unreachable(&args.site)),
+    if recovered(&connection.client, &drill_nodes).await {
+        eprintln!("all nodes of site {} are reachable", args.site);
+        Ok(Exit::Ok)
+    } else {
+        Err(still_unreachable(&args.site))
     }
 }
 
@@ -284,10 +283,7 @@ async fn watch_failovers(
                 return;
             }
         }
-        let pause = match leaderless.is_empty() {
-            true => POLL_INTERVAL * 10,
-            false => POLL_INTERVAL,
-        };
+        let pause = if leaderless.is_empty() { POLL_INTERVAL * 10 } else { POLL_INTERVAL };
         sleep(pause).await;
     }
 }

@@ -69,9 +69,8 @@ fn table(layout: &GetLayoutResponse) -> String {
     names.extend(is_staged.then_some("STAGED VOTERS"));
     let mut table = new_table(&names);
     for cell in &layout.cells {
-        let format_if_changed = |sites: &[String], baseline: &[String]| match sites == baseline {
-            true => "unchanged".to_owned(),
-            false => sites.join(", "),
+        let format_if_changed = |sites: &[String], baseline: &[String]| {
+            if sites == baseline { "unchanged".to_owned() } else { sites.join(", ") }
         };
         let mut row = vec![
             cell.cell.clone(),

@@ -132,9 +132,10 @@ fn print_join_steps(config: &Config) {
 
 /// Returns the address at which peers reach this node.
 fn advertised_peer_address(config: &Config) -> String {
-    match config.listen.advertise_peer.is_empty() {
-        true => config.listen.peer.to_string(),
-        false => config.listen.advertise_peer.clone(),
+    if config.listen.advertise_peer.is_empty() {
+        config.listen.peer.to_string()
+    } else {
+        config.listen.advertise_peer.clone()
     }
 }
 
@@ -237,10 +238,7 @@ fn show(layered: &LayeredConfig, output: OutputFormat) {
     }
     let mut table = new_table(&["KEY", "VALUE", "SOURCE", "APPLIED"]);
     for (key, value, origin) in values {
-        let when = match Config::is_live(&key) {
-            true => "on reload",
-            false => "on restart",
-        };
+        let when = if Config::is_live(&key) { "on reload" } else { "on restart" };
         table.add_row([key, value, origin.to_string(), when.to_owned()]);
     }
     out!("{}", render_table(&table));

@@ -99,9 +99,10 @@ fn render_reload(response: &api::ReloadConfigResponse) -> String {
     let reloaded = response.applied.iter().map(|change| line("reloaded:", change));
     let needs_restart =
         response.restart_required.iter().map(|change| line("requires restart:", change));
-    match response.applied.is_empty() && response.restart_required.is_empty() {
-        true => format!("{}: no changes\n", response.node),
-        false => reloaded.chain(needs_restart).collect(),
+    if response.applied.is_empty() && response.restart_required.is_empty() {
+        format!("{}: no changes\n", response.node)
+    } else {
+        reloaded.chain(needs_restart).collect()
     }
 }
 

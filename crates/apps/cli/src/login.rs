@@ -28,9 +28,10 @@ struct Session {
 pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
     let (name, mut context) = context_for(&args.nodes, &Contexts::load()?)?;
     let client = sign_in_target(&args.nodes, &context)?.connect()?;
-    let session = match args.sso {
-        true => sso::sign_in(&client, args.sso_port).await?,
-        false => sign_in_with_password(&client, &args, &context.user).await?,
+    let session = if args.sso {
+        sso::sign_in(&client, args.sso_port).await?
+    } else {
+        sign_in_with_password(&client, &args, &context.user).await?
     };
     context.user.clone_from(&session.principal.name);
     context.token = Some(session.token);
@@ -46,10 +47,7 @@ pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
 
 /// Returns the nodes that receive the credentials: those in `--addr`, or else all of the context.
 fn sign_in_target(args: &AddrArgs, context: &Context) -> Result<Target, CliError> {
-    let addresses = match args.addr.is_empty() {
-        true => &context.addresses,
-        false => &args.addr,
-    };
+    let addresses = if args.addr.is_empty() { &context.addresses } else { &args.addr };
     Target::anonymous(addresses.clone(), context.ca_file.as_deref())
 }
 

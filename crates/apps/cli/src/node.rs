@@ -63,10 +63,7 @@ fn node_table(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             (false, true) if node.drained.is_some() => terminal.warn("! draining"),
             (false, true) => terminal.good("o up"),
         };
-        let up = match node.reachable {
-            true => format_duration(node.uptime_ms),
-            false => "-".to_owned(),
-        };
+        let up = if node.reachable { format_duration(node.uptime_ms) } else { "-".to_owned() };
         table.add_row([
             node.node.clone(),
             node.site.clone(),

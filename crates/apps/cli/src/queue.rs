@@ -100,10 +100,8 @@ pub fn pause_note(queue: &api::QueueView) -> Option<String> {
             let since = format_ago(queue_override.age_ms);
             let (name, supervisor) = (&queue.queue, &queue_override.supervisor);
             let reason = &queue_override.reason;
-            let also = match by_config {
-                true => "; it is also paused in the routing configuration",
-                false => "",
-            };
+            let also =
+                if by_config { "; it is also paused in the routing configuration" } else { "" };
             Some(format!("{supervisor} paused {name} {since}: {reason}{also}"))
         }
     }
@@ -136,9 +134,10 @@ fn unstaffed_warning(queue: &api::QueueView) -> Option<String> {
         agents(staffing.off_shift, "at end of shift"),
     ];
     let reasons: Vec<String> = reasons.into_iter().flatten().collect();
-    let why = match reasons.is_empty() {
-        true => "no eligible agent is logged in".to_owned(),
-        false => format!("no agent is ready: {}", reasons.join(", ")),
+    let why = if reasons.is_empty() {
+        "no eligible agent is logged in".to_owned()
+    } else {
+        format!("no agent is ready: {}", reasons.join(", "))
     };
     let name = &queue.queue;
     Some(format!("{wait} in {name}, and {why}; try: antiphon agent list"))

@@ -78,9 +78,10 @@ async fn show(conn: &CliConnection, version: u64) -> Result<Exit, CliError> {
 
 /// Returns the error for a version that does not exist yet or is no longer retained.
 fn version_not_found(version: u64, active: u64) -> CliError {
-    let message = match version > active {
-        true => format!("version {version} does not exist; the active version is {active}"),
-        false => format!("version {version} is no longer retained; the active version is {active}"),
+    let message = if version > active {
+        format!("version {version} does not exist; the active version is {active}")
+    } else {
+        format!("version {version} is no longer retained; the active version is {active}")
     };
     let failure = CliError::new(message).with_reason(reason_name(ErrorReason::FieldInvalid));
     failure.with_exit(Exit::Refused).with_hint("antiphon routing show")
@@ -208,15 +209,14 @@ fn not_adopted_error(version: u64, cells: &[String]) -> CliError {
 }
 
 fn print_version(applied: &api::ApplyRoutingConfigResponse, dry_run: bool) {
-    match dry_run {
-        true => {
-            eprintln!("dry run: nothing was changed; version {} is still active", applied.version)
-        }
-        false => eprintln!(
+    if dry_run {
+        eprintln!("dry run: nothing was changed; version {} is still active", applied.version)
+    } else {
+        eprintln!(
             "version {} is active; adopted by {}",
             applied.version,
             applied.adopted_cells.join(", ")
-        ),
+        )
     }
 }
 
@@ -267,9 +267,10 @@ fn format_validation_error(file: &Path, fault: &api::ValidationError) -> String 
 /// Reads a routing configuration from `file`, or from standard input if `file` is `-`.
 pub fn read(file: &Path) -> Result<String, CliError> {
     let mut text = String::new();
-    let read = match file == Path::new("-") {
-        true => std::io::stdin().read_to_string(&mut text).map(|_| ()),
-        false => std::fs::read_to_string(file).map(|content| text = content),
+    let read = if file == Path::new("-") {
+        std::io::stdin().read_to_string(&mut text).map(|_| ())
+    } else {
+        std::fs::read_to_string(file).map(|content| text = content)
     };
     match read {
         Ok(()) if text.trim().is_empty() => {

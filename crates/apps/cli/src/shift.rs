@@ -41,10 +41,7 @@ pub async fn run(args: ShiftArgs) -> Result<Exit, CliError> {
 fn call_in_order(shift: &api::ShiftView) -> (bool, Reverse<u64>) {
     let on_call = shift.reserve && !shift.on_shift;
     let rested_ms = shift.rested_ms.unwrap_or(u64::MAX);
-    match on_call {
-        true => (false, Reverse(rested_ms)),
-        false => (true, Reverse(0)),
-    }
+    if on_call { (false, Reverse(rested_ms)) } else { (true, Reverse(0)) }
 }
 
 fn shift_table(response: &api::ListShiftsResponse) -> String {

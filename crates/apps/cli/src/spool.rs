@@ -144,9 +144,10 @@ async fn fetch_from_all_nodes(
     let status = operator.get_status(api::GetStatusRequest {}).await?;
     let (mut found, mut unreachable) = (Vec::new(), Vec::new());
     for node in status.nodes {
-        let spooled = match node.reachable {
-            true => skip_if_unreachable(fetch_from_node(conn, node.node.clone()).await)?,
-            false => None,
+        let spooled = if node.reachable {
+            skip_if_unreachable(fetch_from_node(conn, node.node.clone()).await)?
+        } else {
+            None
         };
         match spooled {
             Some(spooled) => found.push(spooled),

@@ -41,10 +41,7 @@ pub async fn run(args: SupportBundleArgs) -> Result<Exit, CliError> {
     }
     eprintln!("the bundle includes agent and queue names, but no conversation text or secrets");
     eprintln!("try: tar -tzf {}", file.display());
-    Ok(match diagnostics.missing.is_empty() {
-        true => Exit::Ok,
-        false => Exit::Degraded,
-    })
+    Ok(if diagnostics.missing.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
 
 /// An item that could not be collected.

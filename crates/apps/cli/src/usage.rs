@@ -47,10 +47,7 @@ fn command_from_error(error: &clap::Error) -> String {
     };
     let words = usage.trim_start_matches("Usage: ").split_whitespace();
     let words: Vec<&str> = words.take_while(is_word).collect();
-    match words.is_empty() {
-        true => command_from_args(std::env::args().skip(1)),
-        false => words.join(" "),
-    }
+    if words.is_empty() { command_from_args(std::env::args().skip(1)) } else { words.join(" ") }
 }
 
 /// Returns the full command name found in `args`, which excludes the program name.

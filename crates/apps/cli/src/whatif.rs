@@ -113,12 +113,11 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
 
 /// Returns the lines that warn of an inaccurate baseline, or nothing if it is accurate.
 fn warning(answer: &WhatIfReport) -> String {
-    match answer.warnings.is_empty() {
-        true => String::new(),
-        false => {
-            let measures = answer.warnings.join("\n  ");
-            format!("\nwarning: {UNRELIABLE}\n  {measures}\ntry: {UNRELIABLE_HINT}\n")
-        }
+    if answer.warnings.is_empty() {
+        String::new()
+    } else {
+        let measures = answer.warnings.join("\n  ");
+        format!("\nwarning: {UNRELIABLE}\n  {measures}\ntry: {UNRELIABLE_HINT}\n")
     }
 }
 
@@ -214,9 +213,10 @@ fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> V
 
 /// Returns the directories given with `--data`, or else the configured data directory.
 fn directories(args: &WhatifArgs) -> Result<Vec<PathBuf>, CliError> {
-    match args.data.is_empty() {
-        true => Ok(vec![local::data_dir(args.config.as_deref())?]),
-        false => Ok(args.data.clone()),
+    if args.data.is_empty() {
+        Ok(vec![local::data_dir(args.config.as_deref())?])
+    } else {
+        Ok(args.data.clone())
     }
 }
 
@@ -384,9 +384,10 @@ fn tables(answer: &WhatIfReport) -> String {
         let mut levels = stats.each_ref().map(|queue| format_percent(queue.service_level));
         levels[0] = queue_service_level(&stats[0]);
         let waits = stats.each_ref().map(format_mean_wait);
-        let arrivals = match stats[0].arrived == stats[2].arrived {
-            true => stats[0].arrived.to_string(),
-            false => format!("{} -> {}", stats[0].arrived, stats[2].arrived),
+        let arrivals = if stats[0].arrived == stats[2].arrived {
+            stats[0].arrived.to_string()
+        } else {
+            format!("{} -> {}", stats[0].arrived, stats[2].arrived)
         };
         let cells = [name.clone(), arrivals].into_iter().chain(abandoned).chain(levels);
         queues.add_row(cells.chain(waits));

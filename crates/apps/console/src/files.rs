@@ -72,9 +72,10 @@ impl Files {
         let tag = format!("\"{:032x}\"", file.version);
         let is_current =
             list(request, header::IF_NONE_MATCH).any(|known| known.trim_start_matches("W/") == tag);
-        let response = match is_current {
-            true => StatusCode::NOT_MODIFIED.into_response(),
-            false => self.content(path, file, content_type, request),
+        let response = if is_current {
+            StatusCode::NOT_MODIFIED.into_response()
+        } else {
+            self.content(path, file, content_type, request)
         };
         // The tag is weak because it is the same with and without compression.
         ([(header::ETAG, format!("W/{tag}"))], COMMON, response).into_response()

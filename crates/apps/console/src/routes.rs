@@ -72,9 +72,10 @@ pub fn add_routes(router: Router, console: &Arc<Console>) -> Router {
 }
 
 fn home(console: &Console, request: &Request) -> Response {
-    match console.node.dev_credentials {
-        true => page(console, "demo.html", None, request),
-        false => Redirect::temporary("/sign-in").into_response(),
+    if console.node.dev_credentials {
+        page(console, "demo.html", None, request)
+    } else {
+        Redirect::temporary("/sign-in").into_response()
     }
 }
 

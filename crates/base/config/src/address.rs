@@ -66,10 +66,7 @@ pub fn is_loopback_address(text: &str) -> bool {
 /// Returns the origin of the address `host:port`, spelled as browsers send it.
 #[must_use]
 pub fn origin_of(address: &str, is_tls: bool) -> String {
-    let (scheme, default_port) = match is_tls {
-        true => ("https", ":443"),
-        false => ("http", ":80"),
-    };
+    let (scheme, default_port) = if is_tls { ("https", ":443") } else { ("http", ":80") };
     let host = address.strip_suffix(default_port).unwrap_or(address);
     format!("{scheme}://{}", host.to_ascii_lowercase())
 }

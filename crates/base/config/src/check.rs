@@ -109,9 +109,8 @@ fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
             push(found, &key, format!("\"{advertised}\" {problem}"));
         }
     }
-    let [api, peer] = each.map(|(_, address, advertised)| match advertised.is_empty() {
-        true => address.to_string(),
-        false => advertised.to_lowercase(),
+    let [api, peer] = each.map(|(_, address, advertised)| {
+        if advertised.is_empty() { address.to_string() } else { advertised.to_lowercase() }
     });
     let is_advertised = !listen.advertise_api.is_empty() || !listen.advertise_peer.is_empty();
     if is_advertised && api == peer {
@@ -181,13 +180,12 @@ fn check_service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<Co
         return;
     }
     // The part before `@` may be a secret, so reject the address without echoing it.
-    let message = match address.contains('@') {
-        true => {
-            "must not contain a user name or password, because operators can view it; use only \
+    let message = if address.contains('@') {
+        "must not contain a user name or password, because operators can view it; use only \
              http://host:port or https://host:port"
-                .to_owned()
-        }
-        false => format!("\"{address}\" is not of the form http://host:port or https://host:port"),
+            .to_owned()
+    } else {
+        format!("\"{address}\" is not of the form http://host:port or https://host:port")
     };
     push(found, key, message);
 }
@@ -225,9 +223,10 @@ pub fn is_origin(text: &str) -> bool {
         _ => return false,
     };
     let after_host = host.rsplit(']').next().unwrap_or(host);
-    let is_valid_host = match after_host.contains(':') {
-        true => is_host_and_port(host) && !host.ends_with(default_port),
-        false => is_host_and_port(&format!("{host}:1")),
+    let is_valid_host = if after_host.contains(':') {
+        is_host_and_port(host) && !host.ends_with(default_port)
+    } else {
+        is_host_and_port(&format!("{host}:1"))
     };
     is_valid_host
         && host.len() <= ADDRESS_BYTES_MAX

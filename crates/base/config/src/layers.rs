@@ -122,9 +122,12 @@ impl LayeredConfig {
     #[must_use]
     pub fn from_program(config: Config) -> Self {
         let (defaults, values) = (to_table(&Config::default()), to_table(&config));
-        let origin = |key: &Key| match key.value_in(&defaults) == key.value_in(&values) {
-            true => ConfigOrigin::Default,
-            false => ConfigOrigin::Program,
+        let origin = |key: &Key| {
+            if key.value_in(&defaults) == key.value_in(&values) {
+                ConfigOrigin::Default
+            } else {
+                ConfigOrigin::Program
+            }
         };
         let origins = keys::all().map(|key| (key.path(), origin(key))).collect();
         Self { config, origins }
@@ -195,9 +198,10 @@ pub struct KeyChange {
 
 /// Formats a value as TOML, unless it is a secret.
 fn display(key: &Key, value: &Value) -> String {
-    match key.path() == crate::JOIN_TOKEN_KEY && value.as_str() != Some("") {
-        true => "\"(hidden)\"".to_owned(),
-        false => value.to_string(),
+    if key.path() == crate::JOIN_TOKEN_KEY && value.as_str() != Some("") {
+        "\"(hidden)\"".to_owned()
+    } else {
+        value.to_string()
     }
 }
 

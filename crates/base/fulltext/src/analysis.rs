@@ -34,9 +34,10 @@ fn is_unspaced(character: char) -> bool {
 /// Splits `text` into words, in their order. Case, character width and the difference between
 /// Simplified and Traditional Chinese are removed.
 pub fn words(text: &str) -> Vec<Word> {
-    let folded = match text.is_ascii() {
-        true => text.to_ascii_lowercase(),
-        false => fold(text.chars()).map(simplified).collect(),
+    let folded = if text.is_ascii() {
+        text.to_ascii_lowercase()
+    } else {
+        fold(text.chars()).map(simplified).collect()
     };
     let (english, german) = (Stemmer::new(Algorithm::English), Stemmer::new(Algorithm::German));
     let unstemmed = |term| Word { term, alternative: None };

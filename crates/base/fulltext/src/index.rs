@@ -254,9 +254,10 @@ impl Index {
             let text = in_field(self.fields.text, word);
             Box::new(BooleanQuery::union(vec![Box::new(title), text]))
         });
-        match any_word {
-            true => combine(clauses.collect(), BooleanQuery::union),
-            false => combine(clauses.collect(), BooleanQuery::intersection),
+        if any_word {
+            combine(clauses.collect(), BooleanQuery::union)
+        } else {
+            combine(clauses.collect(), BooleanQuery::intersection)
         }
     }
 

@@ -27,10 +27,7 @@ const PEM_CERTIFICATE_HEADER: &[u8] = b"-----BEGIN CERTIFICATE-----";
 /// is the configuration key that names the file.
 pub(super) async fn read(env: &Env, (key, named): (&str, &str)) -> io::Result<Bytes> {
     let one = [named];
-    let candidates: &[&str] = match named.is_empty() {
-        true => &SYSTEM_CA_BUNDLES,
-        false => &one,
-    };
+    let candidates: &[&str] = if named.is_empty() { &SYSTEM_CA_BUNDLES } else { &one };
     let failed = |why: &str| {
         let files = candidates.join(", ");
         io::Error::other(format!(

@@ -51,18 +51,17 @@ impl ExternalService<'_> {
     pub async fn connector(&self, env: &Env) -> io::Result<ServiceConnector> {
         let endpoint = Endpoint::from_shared(self.address.to_owned());
         let endpoint = endpoint.map_err(io::Error::other)?;
-        let endpoint = match self.is_encrypted() {
-            true => {
-                let host = endpoint.uri().host().unwrap_or_default();
-                // An IPv6 address has brackets in a URI but not in a certificate.
-                let host = host.trim_matches(['[', ']']).to_owned();
-                let roots = ca_roots::read(env, (self.ca_file_key, self.ca_file)).await?;
-                let tls = ClientTlsConfig::new()
-                    .domain_name(host)
-                    .ca_certificate(Certificate::from_pem(roots));
-                endpoint.tls_config(tls).map_err(io::Error::other)?
-            }
-            false => endpoint,
+        let endpoint = if self.is_encrypted() {
+            let host = endpoint.uri().host().unwrap_or_default();
+            // An IPv6 address has brackets in a URI but not in a certificate.
+            let host = host.trim_matches(['[', ']']).to_owned();
+            let roots = ca_roots::read(env, (self.ca_file_key, self.ca_file)).await?;
+            let tls = ClientTlsConfig::new()
+                .domain_name(host)
+                .ca_certificate(Certificate::from_pem(roots));
+            endpoint.tls_config(tls).map_err(io::Error::other)?
+        } else {
+            endpoint
         };
         Ok(ServiceConnector {
             endpoint: endpoint.connect_timeout(self.connect_timeout),

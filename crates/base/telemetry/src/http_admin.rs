@@ -38,9 +38,10 @@ impl HealthState {
     /// Builds the `/readyz` response. The first line is `ready` or `not ready`, and each further
     /// line describes a problem.
     fn readyz_response(&self) -> (StatusCode, String) {
-        let (status, answer) = match *self.ready.borrow() {
-            true => (StatusCode::OK, "ready"),
-            false => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),
+        let (status, answer) = if *self.ready.borrow() {
+            (StatusCode::OK, "ready")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "not ready")
         };
         let problems = self.problems.borrow();
         let lines = std::iter::once(answer).chain(problems.iter().map(String::as_str));

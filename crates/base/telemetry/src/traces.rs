@@ -135,10 +135,7 @@ impl Telemetry {
             client,
             spans,
             counters: telemetry.clone(),
-            failure_hint: match collector.is_encrypted() {
-                true => TLS_FAILURE_HINT,
-                false => FAILURE_HINT,
-            },
+            failure_hint: if collector.is_encrypted() { TLS_FAILURE_HINT } else { FAILURE_HINT },
             failure_logged: false,
         };
         env.edge.spawn("trace export", export.run(stop)).detach();

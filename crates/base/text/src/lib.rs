@@ -135,10 +135,8 @@ pub fn unaccented(character: char) -> char {
 /// Returns the normal form of a tag, such as a topic: [folded](fold), with no whitespace at either
 /// end and single spaces between words.
 pub fn normalize_tag(tag: &str) -> String {
-    let folded = match tag.is_ascii() {
-        true => tag.to_ascii_lowercase(),
-        false => fold(tag.chars()).collect(),
-    };
+    let folded =
+        if tag.is_ascii() { tag.to_ascii_lowercase() } else { fold(tag.chars()).collect() };
     folded.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 

@@ -40,9 +40,10 @@ impl Pins {
 
     /// Returns true if `key` is the key of the member `node_id`.
     pub fn trusts(&self, node_id: u64, key: &PublicKey, admission: &Admission) -> bool {
-        let pinned = match node_id < self.next_id {
-            true => self.members.get(&node_id).copied(),
-            false => self.admitted_key(node_id, admission),
+        let pinned = if node_id < self.next_id {
+            self.members.get(&node_id).copied()
+        } else {
+            self.admitted_key(node_id, admission)
         };
         pinned.as_ref() == Some(key)
     }

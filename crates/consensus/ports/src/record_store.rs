@@ -71,8 +71,9 @@ pub async fn read_records<T: Send + 'static>(
     records: Records,
     read: impl FnOnce(Records) -> T + Send + 'static,
 ) -> Result<T, ReadError> {
-    match records.has_table() {
-        true => pool.run(move || records.read(read)).await,
-        false => records.read(read),
+    if records.has_table() {
+        pool.run(move || records.read(read)).await
+    } else {
+        records.read(read)
     }
 }

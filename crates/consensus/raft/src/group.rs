@@ -536,9 +536,10 @@ impl Group<AnyReply> for RunningGroup {
         let leader = LeaderId { term, node_id: self.node };
         let started_at = Instant::now();
         let write = self.raft.write(Command::Machine(payload));
-        let write = match mutant!(ProposeWithoutLeader) {
-            true => write.responder(responder),
-            false => write.responder(responder).with_leader(leader),
+        let write = if mutant!(ProposeWithoutLeader) {
+            write.responder(responder)
+        } else {
+            write.responder(responder).with_leader(leader)
         };
         if let Err(error) = write.await {
             return Err(ProposeError::Stopped { reason: error.to_string() });

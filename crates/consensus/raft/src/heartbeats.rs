@@ -30,10 +30,8 @@ pub(crate) async fn run(raft: RaftInstance, host: Host) {
             let ack = (metrics.current_term, metrics.last_quorum_acked);
             (Some(ack), is_sole_voter(&metrics))
         };
-        unanswered_rounds = match is_alone || ack != last_ack {
-            true => 0,
-            false => unanswered_rounds.wrapping_add(1),
-        };
+        unanswered_rounds =
+            if is_alone || ack != last_ack { 0 } else { unanswered_rounds.wrapping_add(1) };
         last_ack = ack;
         if !is_silent(profile, unanswered_rounds) && raft.trigger().heartbeat().await.is_err() {
             return;

@@ -462,9 +462,10 @@ impl GroupMaintenance {
             // Skip the capture if the caller has already stopped waiting.
             let is_awaited = weak_alive.upgrade().is_some();
             Box::pin(async move {
-                match is_awaited {
-                    true => replica.capture().await,
-                    false => Err(io::ErrorKind::Interrupted.into()),
+                if is_awaited {
+                    replica.capture().await
+                } else {
+                    Err(io::ErrorKind::Interrupted.into())
                 }
             })
         });
@@ -538,9 +539,10 @@ impl GroupMaintenance {
         // A follower that misses the entries needs a snapshot, which includes the whole table.
         becomes_true(|| self.is_replicated(end)).await;
         self.raft.trigger().purge_log(end).await.map_err(io::Error::other)?;
-        match becomes_true(|| log.purged().is_some_and(|purged| purged.index >= end)).await {
-            true => Ok(()),
-            false => Err(io::Error::other("a follower is still receiving the log")),
+        if becomes_true(|| log.purged().is_some_and(|purged| purged.index >= end)).await {
+            Ok(())
+        } else {
+            Err(io::Error::other("a follower is still receiving the log"))
         }
     }
 

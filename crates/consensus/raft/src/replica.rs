@@ -406,9 +406,10 @@ impl Replica {
     /// Captures a view of the state for a snapshot. Returns `None` if the replica has stopped
     /// applying entries after a panic.
     pub(crate) fn freeze(&mut self) -> Option<CapturedState> {
-        let claimed = match mutant!(SnapshotMissesLastEntry) {
-            true => self.context.log.last().map(crate::log::to_log_id),
-            false => self.applied,
+        let claimed = if mutant!(SnapshotMissesLastEntry) {
+            self.context.log.last().map(crate::log::to_log_id)
+        } else {
+            self.applied
         };
         let index = claimed.map(|id| id.index);
         let chain = index.and_then(|index| self.context.log.chain(index));

@@ -686,9 +686,10 @@ impl Snapshot {
     /// Fails if a newer snapshot has replaced this one, or if the directory cannot be listed.
     pub async fn check_current(&self) -> io::Result<()> {
         let SnapshotFile { store, name, .. } = &*self.contents;
-        match store.current_name(name.group).await? == Some(*name) {
-            true => Ok(()),
-            false => Err(io::Error::other("the snapshot has been replaced by a newer one")),
+        if store.current_name(name.group).await? == Some(*name) {
+            Ok(())
+        } else {
+            Err(io::Error::other("the snapshot has been replaced by a newer one"))
         }
     }
 
@@ -720,9 +721,10 @@ impl SnapshotReader {
         if self.read == self.snapshot.chunks {
             let matches_digest = self.offset == contents.content_end
                 && *self.hasher.finalize().as_bytes() == self.snapshot.digest;
-            return match matches_digest {
-                true => Ok(None),
-                false => Err(contents.damaged(self.offset, "the chunks do not match the digest")),
+            return if matches_digest {
+                Ok(None)
+            } else {
+                Err(contents.damaged(self.offset, "the chunks do not match the digest"))
             };
         }
         let chunk = contents.read_part(self.offset, self.read as u32 + 1).await?;

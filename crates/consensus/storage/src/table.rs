@@ -221,10 +221,8 @@ impl Table {
             }
             set_revision(rows, revision)
         };
-        let durability = match mutant!(TableNotSynced) {
-            true => Durability::None,
-            false => Durability::Immediate,
-        };
+        let durability =
+            if mutant!(TableNotSynced) { Durability::None } else { Durability::Immediate };
         self.run(move |table| table.write(durability, write)).await
     }
 

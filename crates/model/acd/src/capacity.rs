@@ -102,12 +102,13 @@ impl Load {
         let mut competing = CompetingLoad::default();
         for part in &self.channels {
             let held = state.channel(&part.channel);
-            let (used, count) = match is_call {
-                true => (
+            let (used, count) = if is_call {
+                (
                     part.used.saturating_sub(part.deferred_used),
                     part.count.saturating_sub(part.deferred_count),
-                ),
-                false => (part.used, part.count),
+                )
+            } else {
+                (part.used, part.count)
             };
             if count > 0 && (is_interruptible || !held.interruptible) {
                 competing.used = competing.used.saturating_add(used);
@@ -337,10 +338,7 @@ pub(crate) fn check_capacity(
     channel: &ChannelId,
 ) -> Result<u32, Exclusion> {
     let cost = check_own_capacity(state, agent, load, channel)?;
-    match state.is_contract_full_at_load(agent, load) {
-        true => Err(Exclusion::Contract),
-        false => Ok(cost),
-    }
+    if state.is_contract_full_at_load(agent, load) { Err(Exclusion::Contract) } else { Ok(cost) }
 }
 
 /// Like `check_capacity`, but ignores outsourcer contract limits.
@@ -371,10 +369,7 @@ pub(crate) fn spare_capacity(
     load: &Load,
     channel: &ChannelId,
 ) -> u32 {
-    match state.is_contract_full(agent) {
-        true => 0,
-        false => own_spare_capacity(state, agent, load, channel),
-    }
+    if state.is_contract_full(agent) { 0 } else { own_spare_capacity(state, agent, load, channel) }
 }
 
 /// Like `spare_capacity`, but ignores outsourcer contract limits.
@@ -401,9 +396,10 @@ pub(crate) fn own_spare_capacity(
     let by_count = count_max(channel_config, &agent.profile, channel)
         .map_or(SPARE_CAPACITY_MAX, |limit| limit.saturating_sub(load.count_for_channel(channel)));
     let by_count = by_count.min(agent.room_within_limits(state, load, channel));
-    match mutant!(CapacityIgnored) {
-        true => by_count.min(SPARE_CAPACITY_MAX),
-        false => by_units.min(by_count).min(SPARE_CAPACITY_MAX),
+    if mutant!(CapacityIgnored) {
+        by_count.min(SPARE_CAPACITY_MAX)
+    } else {
+        by_units.min(by_count).min(SPARE_CAPACITY_MAX)
     }
 }
 
@@ -423,9 +419,10 @@ pub(crate) fn can_take(
     channel: &ChannelId,
 ) -> Result<u32, Exclusion> {
     let units = can_take_back(state, agent, load, channel)?;
-    match state.kept_for(&agent.name).is_some() && state.delays_calls(channel) {
-        true => Err(Exclusion::KeptForCall),
-        false => Ok(units),
+    if state.kept_for(&agent.name).is_some() && state.delays_calls(channel) {
+        Err(Exclusion::KeptForCall)
+    } else {
+        Ok(units)
     }
 }
 

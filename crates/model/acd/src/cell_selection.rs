@@ -109,9 +109,10 @@ pub struct CellSelection {
 impl AgentQuery {
     /// Returns why a cell must be skipped, or `None` if it is a candidate.
     pub fn skip_reason(&self, sample: &CellLoadSample) -> Option<SkipReason> {
-        let check = match self.queued {
-            true => Self::skip_reason_for_queue,
-            false => Self::skip_reason_for_idle_agent,
+        let check = if self.queued {
+            Self::skip_reason_for_queue
+        } else {
+            Self::skip_reason_for_idle_agent
         };
         match sample.age_ms {
             _ if sample.outside_residency => Some(SkipReason::Residency),

@@ -859,10 +859,7 @@ impl AgentAssignment {
         let mut skills = earlier.skills.clone();
         skills.extend(self.skills);
         Self {
-            team: match self.team.is_empty() {
-                true => earlier.team.clone(),
-                false => self.team,
-            },
+            team: if self.team.is_empty() { earlier.team.clone() } else { self.team },
             pool: self.pool.or(earlier.pool),
             skills,
         }

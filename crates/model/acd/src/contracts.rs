@@ -184,9 +184,10 @@ impl State {
         let mut bound = BTreeMap::<&SiteId, u32>::new();
         let mut free = 0_u32;
         for (agent, spare) in spares {
-            let sum = match self.has_contract(&agent.name) {
-                true => bound.entry(&agent.profile.site).or_default(),
-                false => &mut free,
+            let sum = if self.has_contract(&agent.name) {
+                bound.entry(&agent.profile.site).or_default()
+            } else {
+                &mut free
             };
             *sum = sum.saturating_add(spare);
         }

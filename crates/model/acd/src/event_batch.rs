@@ -112,10 +112,7 @@ impl<'a> EventBatch<'a> {
         let era = self.state.era_of(conversation);
         let sequence = Sequence(era.next(conversation.last_sequence().0) + added - 1);
         let item = Item {
-            sequence: match mutant!(SequenceSkipped) {
-                true => Sequence(sequence.0 + 1),
-                false => sequence,
-            },
+            sequence: if mutant!(SequenceSkipped) { Sequence(sequence.0 + 1) } else { sequence },
             at: self.now(),
             wall_ms: self.state.meta.wall_ms,
             kind,
@@ -165,10 +162,8 @@ impl<'a> EventBatch<'a> {
         conversation: &Conversation,
         delta: CounterDelta,
     ) {
-        let counted = match conversation.asynchronous {
-            true => delta.when_asynchronous(),
-            false => Some(delta),
-        };
+        let counted =
+            if conversation.asynchronous { delta.when_asynchronous() } else { Some(delta) };
         if let Some(delta) = counted {
             self.push(Event::Counted {
                 queue: queue.clone(),

@@ -600,9 +600,10 @@ impl State {
         index.class_memberships = wanted;
         self.indexes.holds_to_check.insert(name.clone());
         self.update_staffing(&agent, &mut index.staffing_entry);
-        match self.is_absent_for_any(&index.reservations) {
-            true => self.indexes.absent_agents.insert(name.clone()),
-            false => self.indexes.absent_agents.remove(name),
+        if self.is_absent_for_any(&index.reservations) {
+            self.indexes.absent_agents.insert(name.clone())
+        } else {
+            self.indexes.absent_agents.remove(name)
         };
         if !index.personal_queue.is_empty() {
             self.indexes.dirty_personal_queues.insert(name.clone());

@@ -83,10 +83,8 @@ impl Agent {
         load: &Load,
         channel: &ChannelId,
     ) -> u32 {
-        let at_once = match channel.is_voice() {
-            true => load.competing_with(state, channel).count,
-            false => load.count,
-        };
+        let at_once =
+            if channel.is_voice() { load.competing_with(state, channel).count } else { load.count };
         let today = self.left_today().map(|left| left.saturating_sub(load.count));
         self.room_within_cap(at_once).into_iter().chain(today).min().unwrap_or(u32::MAX)
     }

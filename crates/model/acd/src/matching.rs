@@ -229,10 +229,8 @@ impl State {
         }
         let free = self.indexes.classes.available_for(class, &conversation.queue);
         let mut target = free.filter(|agent| may_offer(agent));
-        let first = match mutant!(OrderByHash) {
-            true => mutants::first_by_hash(target.clone().count()),
-            false => 0,
-        };
+        let first =
+            if mutant!(OrderByHash) { mutants::first_by_hash(target.clone().count()) } else { 0 };
         let chosen = target.nth(first)?;
         Some((chosen.clone(), RoutingMethod::ByStrategy(class.key.strategy)))
     }
@@ -401,9 +399,10 @@ impl State {
         let target = target.take(CONSIDERED_MAX);
         alternatives.considered = target.map(|key| key.to_candidate(class.key.strategy)).collect();
         for AgentRank { agent, .. } in skipped {
-            let why = match declined.contains(&agent) {
-                true => Exclusion::RecentlyDeclined,
-                false => Exclusion::OffShift,
+            let why = if declined.contains(&agent) {
+                Exclusion::RecentlyDeclined
+            } else {
+                Exclusion::OffShift
             };
             alternatives.exclude(agent, why);
         }
@@ -463,10 +462,7 @@ impl WaitListCursor<'_> {
         heads: &mut BinaryHeap<Reverse<(QueueSortKey, usize)>>,
         search: &mut MatchSearch,
     ) {
-        let next = match mutant!(YoungestFirst) {
-            true => self.keys.next_back(),
-            false => self.keys.next(),
-        };
+        let next = if mutant!(YoungestFirst) { self.keys.next_back() } else { self.keys.next() };
         match (next, self.source) {
             (Some(key), _) => heads.push(Reverse((*key, at))),
             (None, WaitListSource::Class(id, _)) => search.exhausted(id),

@@ -440,9 +440,10 @@ impl RoutingClasses {
     /// Returns the number of available agents in a class who have enough shift time left for
     /// `queue`.
     pub(crate) fn count_available(&self, class: &RoutingClass, queue: &QueueId) -> usize {
-        match self.is_any_short_on_time(queue) {
-            true => self.available_for(class, queue).count(),
-            false => self.count_available_in(class),
+        if self.is_any_short_on_time(queue) {
+            self.available_for(class, queue).count()
+        } else {
+            self.count_available_in(class)
         }
     }
 

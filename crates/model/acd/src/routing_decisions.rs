@@ -113,9 +113,10 @@ impl RoutingAlternatives {
 
     /// Lists an excluded agent, or only counts them if the list is full.
     pub(crate) fn exclude(&mut self, agent: &AgentId, reason: Exclusion) {
-        match self.excluded.len() < EXCLUSIONS_MAX {
-            true => self.excluded.push((agent.clone(), reason)),
-            false => self.excluded_more += 1,
+        if self.excluded.len() < EXCLUSIONS_MAX {
+            self.excluded.push((agent.clone(), reason))
+        } else {
+            self.excluded_more += 1;
         }
     }
 }

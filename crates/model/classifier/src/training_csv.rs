@@ -25,9 +25,10 @@ pub fn parse_training_csv(table: &str) -> Result<Vec<(String, String)>, InvalidC
     let pair = |(at, mut row): (usize, Vec<String>)| {
         let intent = row.pop().unwrap_or_default().trim().to_owned();
         let phrase = row.pop().unwrap_or_default().trim().to_owned();
-        match intent.is_empty() || phrase.is_empty() {
-            true => Err(InvalidCsvRow { row: at + 1 }),
-            false => Ok((intent, phrase)),
+        if intent.is_empty() || phrase.is_empty() {
+            Err(InvalidCsvRow { row: at + 1 })
+        } else {
+            Ok((intent, phrase))
         }
     };
     let mut pairs = rows.enumerate().map(pair).collect::<Result<Vec<_>, _>>()?;

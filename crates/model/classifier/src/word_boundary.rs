@@ -18,9 +18,10 @@ use crate::normalize::{UNSPACED, is_unspaced};
 const OFFSET: u32 = 0x4_0000;
 
 fn substitute(letter: char) -> char {
-    match is_unspaced(letter) {
-        true => char::from_u32(u32::from(letter) + OFFSET).unwrap_or(letter),
-        false => letter,
+    if is_unspaced(letter) {
+        char::from_u32(u32::from(letter) + OFFSET).unwrap_or(letter)
+    } else {
+        letter
     }
 }
 

@@ -143,10 +143,7 @@ pub fn query(stored: &pb::QueryRecordsRequest) -> Result<Query, CodecError> {
         WireQuery::Get(stored) => Query::Get(key(&stored)),
         WireQuery::Scan(scan) => Query::Scan(Scan {
             kind: scan.kind,
-            order: match scan.by_index_key {
-                true => Order::IndexKey,
-                false => Order::Id,
-            },
+            order: if scan.by_index_key { Order::IndexKey } else { Order::Id },
             start: scan.start,
             end: scan.end,
             reverse: scan.reverse,

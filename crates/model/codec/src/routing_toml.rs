@@ -122,10 +122,8 @@ fn read(
         return Err(reader.into_errors());
     }
     for fault in check(&config) {
-        let message = match fault.path.0.is_empty() {
-            true => fault.problem.to_string(),
-            false => fault.to_string(),
-        };
+        let message =
+            if fault.path.0.is_empty() { fault.problem.to_string() } else { fault.to_string() };
         let at = reader.offset_of(&fault.path);
         let error = RoutingTomlError {
             message,

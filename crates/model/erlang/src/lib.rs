@@ -115,9 +115,10 @@ impl QueueModel {
         let (mut low, mut high) = (0, 2 * self.erlangs().ceil() as u32 + 8);
         while high - low > 1 {
             self.agents = low.midpoint(high);
-            match self.erlang_a(patience_s, late_s).late <= share {
-                true => high = self.agents,
-                false => low = self.agents,
+            if self.erlang_a(patience_s, late_s).late <= share {
+                high = self.agents;
+            } else {
+                low = self.agents;
             }
         }
         high

@@ -72,9 +72,10 @@ impl StaffingModel {
             return (agents * self.slots_per_agent() / erlangs).min(1.0);
         }
         let slots = (agents * self.slots_per_agent() + 1e-9) as u32;
-        match arrivals_per_hour * handle_s > 0.0 {
-            true => self.answered_in_time(arrivals_per_hour, handle_s, slots.min(SLOTS_MAX)),
-            false => 1.0,
+        if arrivals_per_hour * handle_s > 0.0 {
+            self.answered_in_time(arrivals_per_hour, handle_s, slots.min(SLOTS_MAX))
+        } else {
+            1.0
         }
     }
 

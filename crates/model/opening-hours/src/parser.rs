@@ -66,10 +66,8 @@ pub(crate) struct Period {
 impl fmt::Display for Period {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let from = self.from;
-        let until = match self.until > MINUTES_PER_DAY {
-            true => self.until - MINUTES_PER_DAY,
-            false => self.until,
-        };
+        let until =
+            if self.until > MINUTES_PER_DAY { self.until - MINUTES_PER_DAY } else { self.until };
         write!(f, "{:02}:{:02}-{:02}:{:02}", from / 60, from % 60, until / 60, until % 60)
     }
 }

@@ -45,10 +45,7 @@ impl Era {
     /// of a conversation. An object from this era has lost no numbers, and counts from 1.
     #[must_use]
     pub fn within(self, object: u64) -> Self {
-        match object < self.0 {
-            true => self,
-            false => Self::default(),
-        }
+        if object < self.0 { self } else { Self::default() }
     }
 
     /// Like [`Self::within`], for an object that was created at a time in Unix milliseconds.

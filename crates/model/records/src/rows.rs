@@ -68,10 +68,7 @@ impl Layer {
         let bounds = (Included(Arc::from(&keys.start[..])), Excluded(Arc::from(&keys.end[..])));
         let slots = self.slots.range::<Arc<[u8]>, _>(bounds);
         let changes = slots.map(|(key, slot)| (key.clone(), slot.value.clone()));
-        match reverse {
-            true => Box::new(changes.rev()),
-            false => Box::new(changes),
-        }
+        if reverse { Box::new(changes.rev()) } else { Box::new(changes) }
     }
 }
 
@@ -90,9 +87,10 @@ pub(crate) struct Rows {
 impl Rows {
     /// Writes or deletes a row. `existed` says whether the map had it.
     pub(crate) fn set(&mut self, key: &[u8], value: Option<Value>, existed: bool) {
-        match layout::is_resident(key) {
-            true => self.resident.set(key, value, false),
-            false => self.recent.set(key, value, existed),
+        if layout::is_resident(key) {
+            self.resident.set(key, value, false)
+        } else {
+            self.recent.set(key, value, existed)
         }
     }
 
@@ -208,9 +206,10 @@ fn read_range(table: &dyn Table, mut keys: Range<Vec<u8>>, reverse: bool) -> Cha
         let rows = rows.unwrap_or_else(|error| fail(error));
         limit = if rows.len() < limit { 0 } else { BATCH_ROWS_MAX.min(limit * 4) };
         let (last, _) = rows.last()?;
-        match reverse {
-            true => keys.end.clone_from(last),
-            false => keys.start = successor(last),
+        if reverse {
+            keys.end.clone_from(last)
+        } else {
+            keys.start = successor(last);
         }
         Some(rows)
     });

@@ -122,9 +122,10 @@ impl<'a> Search<'a> {
 
     /// Returns true if an agent who works `planned` may have a further shift.
     pub fn may_add(&self, agent: usize, planned: &[usize], candidate: &Candidate) -> bool {
-        match self.is_released[agent] {
-            true => self.roster.broken_rule(agent, planned, candidate).is_none(),
-            false => self.roster.obstacle(agent, planned, candidate).is_none(),
+        if self.is_released[agent] {
+            self.roster.broken_rule(agent, planned, candidate).is_none()
+        } else {
+            self.roster.obstacle(agent, planned, candidate).is_none()
         }
     }
 

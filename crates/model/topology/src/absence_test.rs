@@ -134,10 +134,8 @@ fn fault_tolerance_is_never_below_one_voter_per_site() {
             declare(&mut bench, *id, true);
         }
         let one_per_site = [(FRA, FRA_2), (SHA, SHA_2), (IAD, IAD_2)];
-        let one_per_site = one_per_site.map(|(first, second)| match absent.contains(&first) {
-            true => second,
-            false => first,
-        });
+        let one_per_site = one_per_site
+            .map(|(first, second)| if absent.contains(&first) { second } else { first });
         let (voters, one_per_site) = (wanted(&bench), BTreeSet::from(one_per_site));
         let least = fault_tolerance(&bench, &one_per_site, &absent);
         let found = fault_tolerance(&bench, &voters, &absent);

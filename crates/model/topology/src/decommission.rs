@@ -55,19 +55,23 @@ fn check_successor(
     let successor_node = member_node(topology, successor)?;
     let successor_site = &successor_node.site;
     let site = &member_node(topology, command.node)?.site;
-    let can_replace_in = |cell: &CellRecord| match cell.members.get(site) == Some(&command.node) {
-        true => can_replace(topology, &cell.members, site, successor),
-        // A secondary vote must stay at its site.
-        false => successor_site == site && !cell.is_voter(successor),
+    let can_replace_in = |cell: &CellRecord| {
+        if cell.members.get(site) == Some(&command.node) {
+            can_replace(topology, &cell.members, site, successor)
+        } else {
+            // A secondary vote must stay at its site.
+            successor_site == site && !cell.is_voter(successor)
+        }
     };
     let mut cells = cells_of_node(topology, command.node).filter_map(|id| topology.cells.get(&id));
     let can_replace_everywhere = successor_node.is_active() && cells.all(can_replace_in);
     for id in cells_of_node(topology, command.node) {
         check_sites(topology, id, [successor_site])?;
     }
-    match can_replace_everywhere && successor != command.node {
-        true => Ok(()),
-        false => Err(ControlRefusal::InvalidSuccessor { node: command.node, successor }),
+    if can_replace_everywhere && successor != command.node {
+        Ok(())
+    } else {
+        Err(ControlRefusal::InvalidSuccessor { node: command.node, successor })
     }
 }
 
@@ -99,8 +103,9 @@ pub(super) fn check_voters_remain(
         return Ok(());
     };
     let (group, residency) = (cell.name.clone(), topology.residency_of(*id));
-    Err(match residency.is_anywhere() {
-        true => ControlRefusal::NoSuccessor { node, group },
-        false => ControlRefusal::NoSuccessorWithinResidency { node, cell: group, residency },
+    Err(if residency.is_anywhere() {
+        ControlRefusal::NoSuccessor { node, group }
+    } else {
+        ControlRefusal::NoSuccessorWithinResidency { node, cell: group, residency }
     })
 }

@@ -114,9 +114,10 @@ pub(super) fn stage(topology: &ControlState, stage: &StageLayout) -> ControlDeci
             check_voter_sites(topology, *cell, sites)?;
             let staged = layouts.staged.as_ref().map(|staged| &staged.voter_sites);
             let mut voter_sites = staged.unwrap_or_else(|| layouts.voter_sites()).clone();
-            match sites.is_empty() {
-                true => voter_sites.remove(cell),
-                false => voter_sites.insert(*cell, sites.clone()),
+            if sites.is_empty() {
+                voter_sites.remove(cell)
+            } else {
+                voter_sites.insert(*cell, sites.clone())
             };
             voter_sites
         }

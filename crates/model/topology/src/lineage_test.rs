@@ -204,17 +204,17 @@ impl World {
             return;
         };
         let is_gone = topology.is_abandoned(from);
-        let givers = match is_gone {
-            true => topology.previous_owners(&region, to),
-            false => vec![from],
-        };
+        let givers = if is_gone { topology.previous_owners(&region, to) } else { vec![from] };
         for cell in givers {
             let given = self.log(cell, Command::GiveRegion(region.clone()));
             given.expect("the cell releases the region");
             let state = self.cells[&cell].state();
-            let open_customers = (0..state.customer_shard_count()).flat_map(|part| match is_gone {
-                true => state.open_customers(part, &region),
-                false => state.active_customers(part, &region),
+            let open_customers = (0..state.customer_shard_count()).flat_map(|part| {
+                if is_gone {
+                    state.open_customers(part, &region)
+                } else {
+                    state.active_customers(part, &region)
+                }
             });
             let open_customers = open_customers.collect();
             self.send_customers(to, (&region, cell), open_customers);

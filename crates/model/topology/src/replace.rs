@@ -33,9 +33,10 @@ pub(super) fn decide(topology: &ControlState, replace: &ReplaceSite) -> ControlD
         return Err(ControlRefusal::SiteNotFound { site: site.clone() });
     }
     let mut events = decommission_nodes(topology, replace)?;
-    events.extend(match replace.successor == replace.site {
-        true => resume_site(topology, replace)?,
-        false => rehome_cells(topology, replace)?,
+    events.extend(if replace.successor == replace.site {
+        resume_site(topology, replace)?
+    } else {
+        rehome_cells(topology, replace)?
     });
     let (outcome, remembered) = request.record_outcome(topology, ControlOutcome::Nothing, None);
     events.extend(remembered);

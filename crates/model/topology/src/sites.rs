@@ -187,10 +187,7 @@ impl Debouncer {
             let worse = state > known.state;
             let before = self.since.get(site).filter(|(was, _)| *was == worse);
             let started = before.map_or(now, |(_, started)| *started);
-            let after_ms = match worse {
-                true => DEGRADE_AFTER_MS,
-                false => RECOVER_AFTER_MS,
-            };
+            let after_ms = if worse { DEGRADE_AFTER_MS } else { RECOVER_AFTER_MS };
             let is_long_down = now.since_ms(known.since) >= EXTENDED_OUTAGE_AFTER_MS;
             let is_allowed = state != SiteState::ExtendedOutage || is_long_down;
             if is_allowed && now.since_ms(started) >= after_ms {

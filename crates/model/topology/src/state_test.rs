@@ -87,9 +87,10 @@ impl ControlFixture {
         let (mut members, mut secondary_voters) = (BTreeMap::new(), BTreeMap::new());
         for id in nodes {
             let site = self.control.state().nodes[id].site.clone();
-            match members.contains_key(&site) {
-                true => secondary_voters.insert(site, *id),
-                false => members.insert(site, *id),
+            if members.contains_key(&site) {
+                secondary_voters.insert(site, *id)
+            } else {
+                members.insert(site, *id)
             };
         }
         let placed = PlaceCell { cell: FIRST_CELL, members, secondary_voters };
@@ -418,10 +419,7 @@ fn second_cell_gets_its_home_region_only_before_any_cell_runs() {
             Ok(ControlOutcome::CellCreated { cell: CellId(2) })
         );
         for (region, cells) in &bench.control.state().buckets.regions {
-            let holder = match *region == home && !runs {
-                true => CellId(2),
-                false => FIRST_CELL,
-            };
+            let holder = if *region == home && !runs { CellId(2) } else { FIRST_CELL };
             assert!(cells.iter().all(|cell| *cell == holder), "{region}");
         }
     }

@@ -180,9 +180,8 @@ fn normalize_language(tag: &str) -> Arc<str> {
         if index > 0 {
             normal.push('-');
         }
-        normal.extend(subtag.chars().enumerate().map(|(at, letter)| match at < capitals {
-            true => letter.to_ascii_uppercase(),
-            false => letter.to_ascii_lowercase(),
+        normal.extend(subtag.chars().enumerate().map(|(at, letter)| {
+            if at < capitals { letter.to_ascii_uppercase() } else { letter.to_ascii_lowercase() }
         }));
     }
     normal.into()

@@ -121,12 +121,11 @@ impl AntiEntropy {
         if before.is_some_and(|backoff| self.now() < backoff.until) {
             return;
         }
-        match self.verify_and_repair(range).await {
-            true => drop(self.backoffs.remove(&after)),
-            false => {
-                let backoff = RepairBackoff::next(self.backoffs.get(&after), self.now());
-                self.backoffs.insert(after, backoff);
-            }
+        if self.verify_and_repair(range).await {
+            drop(self.backoffs.remove(&after))
+        } else {
+            let backoff = RepairBackoff::next(self.backoffs.get(&after), self.now());
+            self.backoffs.insert(after, backoff);
         }
     }
 

@@ -84,12 +84,11 @@ impl EvictionPoller {
     /// refer to a different state.
     async fn round(&mut self) {
         let leadership = *self.group.leadership().borrow();
-        let safe = match leadership.is_self && !self.archive.is_halted() {
-            true => self.find_evictable(leadership.term).await,
-            false => {
-                self.candidate = None;
-                None
-            }
+        let safe = if leadership.is_self && !self.archive.is_halted() {
+            self.find_evictable(leadership.term).await
+        } else {
+            self.candidate = None;
+            None
         };
         self.archive.shared.safe.send_replace(safe);
     }
@@ -106,10 +105,8 @@ impl EvictionPoller {
         self.rounds = self.rounds.saturating_add(1);
         let day = poll.day()?;
         let node_archive = &self.archive.shared.node_archive;
-        let retention_days = match has_expired {
-            true => node_archive.confirmed_retention_days().await,
-            false => None,
-        };
+        let retention_days =
+            if has_expired { node_archive.confirmed_retention_days().await } else { None };
         let keep_from_day = retention_days.map_or(0, |days| day.saturating_sub(days));
         let record = self.archive.archive_record();
         if record.upto != candidate.after {
@@ -172,20 +169,17 @@ impl EvictionPoller {
         let node_archive = &self.archive.shared.node_archive;
         let expected = candidate.range_digest;
         let (after, upto) = (candidate.after.0, candidate.upto.0);
-        let (range_digest, day) = match voter == node_archive.node {
-            true => {
-                let range_digest = self.archive.read_range_digest(after, upto);
-                (range_digest.await, Some(node_archive.today()))
-            }
-            false => {
-                let request = ArchiveDigestRequest {
-                    after,
-                    upto,
-                    count: expected.count,
-                    digest: expected.digest.to_vec().into(),
-                };
-                parse_report(self.archive.call_peer(voter, request, PEER_CALL_TIMEOUT).await)
-            }
+        let (range_digest, day) = if voter == node_archive.node {
+            let range_digest = self.archive.read_range_digest(after, upto);
+            (range_digest.await, Some(node_archive.today()))
+        } else {
+            let request = ArchiveDigestRequest {
+                after,
+                upto,
+                count: expected.count,
+                digest: expected.digest.to_vec().into(),
+            };
+            parse_report(self.archive.call_peer(voter, request, PEER_CALL_TIMEOUT).await)
         };
         if voter == node_archive.node
             && range_digest.is_some_and(|range_digest| range_digest != expected)

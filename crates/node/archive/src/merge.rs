@@ -206,9 +206,10 @@ impl RangeMerger {
             None => {}
         }
         if statuses.windows(2).any(|pair| pair[0] != pair[1]) {
-            match self.positions.len() < DISPUTED_POSITIONS_MAX {
-                true => self.positions.push(DisputedPosition { at, statuses }),
-                false => self.more = true,
+            if self.positions.len() < DISPUTED_POSITIONS_MAX {
+                self.positions.push(DisputedPosition { at, statuses })
+            } else {
+                self.more = true;
             }
         }
     }

@@ -138,12 +138,13 @@ impl NodeArchive {
             }
             _ => {}
         }
-        match self.store.cells().contains(&cell) {
-            true => Err(format!(
+        if self.store.cells().contains(&cell) {
+            Err(format!(
                 "archive/{cell} in the data directory may be the only copy of conversations of \
                  {name}; stop the node, and delete that directory or move it elsewhere"
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

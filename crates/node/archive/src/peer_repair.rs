@@ -108,9 +108,10 @@ impl DiffBuilder {
     }
 
     fn want(&mut self, at: SealPosition, hash: Hash16) {
-        match self.diff.wanted.len() < DIFFERENCES_MAX {
-            true => drop(self.diff.wanted.insert(at, hash)),
-            false => self.diff.more = true,
+        if self.diff.wanted.len() < DIFFERENCES_MAX {
+            drop(self.diff.wanted.insert(at, hash))
+        } else {
+            self.diff.more = true;
         }
     }
 
@@ -219,11 +220,10 @@ impl CellArchive {
                 break;
             }
         }
-        match builder.digest == range.digest.0 && builder.count == range.count {
-            true => Ok(builder.diff),
-            false => {
-                Err("the peer's copy of the range does not match the agreed digest".to_owned())
-            }
+        if builder.digest == range.digest.0 && builder.count == range.count {
+            Ok(builder.diff)
+        } else {
+            Err("the peer's copy of the range does not match the agreed digest".to_owned())
         }
     }
 
@@ -255,10 +255,8 @@ impl CellArchive {
         let next = SealPosition { sealed: page.sealed, conversation: page.conversation };
         let read = |hash: &proto_internal::raft::v1::ArchiveHash| {
             let at = SealPosition { sealed: hash.sealed, conversation: hash.conversation };
-            let hash = match hash.hash.is_empty() {
-                true => None,
-                false => Some(hash.hash.as_ref().try_into().ok()?),
-            };
+            let hash =
+                if hash.hash.is_empty() { None } else { Some(hash.hash.as_ref().try_into().ok()?) };
             Some(RecordHash { at, hash })
         };
         let hashes: Option<Vec<RecordHash>> = page.hashes.iter().map(read).collect();

@@ -57,9 +57,10 @@ impl CellArchive {
     async fn handle_holds(&self, req: &ArchiveDigestRequest) -> ArchiveDigestResponse {
         let day = self.shared.node_archive.today();
         let evicted_upto = self.evicted_upto().0;
-        let held = match evicted_upto <= req.after && req.after <= req.upto {
-            true => self.read_range_digest(req.after, req.upto).await,
-            false => None,
+        let held = if evicted_upto <= req.after && req.after <= req.upto {
+            self.read_range_digest(req.after, req.upto).await
+        } else {
+            None
         };
         let Some(held) = held else {
             return ArchiveDigestResponse { day, ..ArchiveDigestResponse::default() };

@@ -222,9 +222,10 @@ impl CellArchive {
         if !covered.is_empty() {
             self.rewrite(&covered).await?;
         }
-        match is_settled && self.is_current() {
-            true => Ok(()),
-            false => Err("erased conversations are being removed from the archive".to_owned()),
+        if is_settled && self.is_current() {
+            Ok(())
+        } else {
+            Err("erased conversations are being removed from the archive".to_owned())
         }
     }
 

@@ -123,9 +123,10 @@ impl CellArchive {
         let answers: Vec<_> = self.call_peers(&request).collect().await;
         let here = usize::from(self.has_applied_rewrites(rewrites));
         let applied = answers.iter().flatten().count() + here;
-        match applied * 2 > answers.len() + 1 {
-            true => Ok(()),
-            false => Err("the other replicas are still rewriting their archives".to_owned()),
+        if applied * 2 > answers.len() + 1 {
+            Ok(())
+        } else {
+            Err("the other replicas are still rewriting their archives".to_owned())
         }
     }
 

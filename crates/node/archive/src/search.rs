@@ -200,9 +200,10 @@ impl CellArchive {
                 found => found.ok()??,
             };
             let record = decode_record(blob)?;
-            let found = match matches_query(query, &record) {
-                true => RecoveryResult::Found(record.blob),
-                false => RecoveryResult::NoMatch,
+            let found = if matches_query(query, &record) {
+                RecoveryResult::Found(record.blob)
+            } else {
+                RecoveryResult::NoMatch
             };
             Some((lost, found))
         };

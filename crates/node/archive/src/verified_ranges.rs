@@ -88,12 +88,13 @@ impl VerifiedRanges {
     /// archived.
     pub(super) fn mark_written(&mut self, span: LogSpan) {
         let joined = span.after <= self.written.upto && self.written.after <= span.upto;
-        self.written = match joined {
-            true => LogSpan {
+        self.written = if joined {
+            LogSpan {
                 after: self.written.after.min(span.after),
                 upto: self.written.upto.max(span.upto),
-            },
-            false => span,
+            }
+        } else {
+            span
         };
     }
 

@@ -41,9 +41,10 @@ pub(crate) async fn api_certificate(
 /// Generates a CA that has `name` in its certificate.
 pub(crate) fn generate_authority(env: &Env, name: &str) -> io::Result<Authority> {
     let now_ms = env.clock.now_ms();
-    match env.network.is_in_process() {
-        true => Authority::deterministic(name, now_ms, &env.random),
-        false => Authority::generate(name, now_ms),
+    if env.network.is_in_process() {
+        Authority::deterministic(name, now_ms, &env.random)
+    } else {
+        Authority::generate(name, now_ms)
     }
 }
 

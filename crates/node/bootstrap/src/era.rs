@@ -26,9 +26,10 @@ pub(crate) fn choose(env: &Env, control: &ControlStateMachine, data_wall_ms: u64
     let now_us = env.clock.now_ms().saturating_mul(1_000);
     let data_us = data_wall_ms.saturating_mul(1_000);
     let reached = data_us.max(control.records().revision());
-    Era::above(match now_us > reached {
-        true => now_us,
-        false => reached + DAY_US + env.random.below(365 * DAY_US),
+    Era::above(if now_us > reached {
+        now_us
+    } else {
+        reached + DAY_US + env.random.below(365 * DAY_US)
     })
 }
 

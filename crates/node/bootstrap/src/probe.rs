@@ -113,8 +113,5 @@ async fn probe_with_http(network: &Arc<dyn Network>, address: &str) -> Option<Po
         return None;
     }
     // The admin port's response to an unknown path lists its endpoints.
-    Some(match reply.contains("/metrics, /healthz") {
-        true => PortKind::Admin,
-        false => PortKind::Foreign,
-    })
+    Some(if reply.contains("/metrics, /healthz") { PortKind::Admin } else { PortKind::Foreign })
 }

@@ -180,10 +180,7 @@ impl<A: Unpin> InFlightActions<A> {
             limits::STREAM_ACTIONS_MAX.. => true,
             _ => self.is_throttled_by_overload && self.handle.is_overloaded(),
         };
-        match is_full || self.deferred.is_some() {
-            true => Poll::Pending,
-            false => Poll::Ready(()),
-        }
+        if is_full || self.deferred.is_some() { Poll::Pending } else { Poll::Ready(()) }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -99,10 +99,7 @@ impl LeaderHandler {
     }
 
     pub(super) fn check_is_leader(&self) -> Result<(), Refusal> {
-        match self.handle.is_serving() {
-            true => Ok(()),
-            false => Err(not_leader(None)),
-        }
+        if self.handle.is_serving() { Ok(()) } else { Err(not_leader(None)) }
     }
 
     fn agent_presence(

@@ -314,10 +314,7 @@ impl CustomerStream {
     }
 
     fn refused(&self, request_id: String, refusal: Refusal) -> StreamResponse {
-        let refusal = match self.is_visitor {
-            true => for_customer(refusal),
-            false => refusal,
-        };
+        let refusal = if self.is_visitor { for_customer(refusal) } else { refusal };
         customer_message(Response::Refused(ConversationStreamRefusal {
             request_id,
             refusal: Some(refusal),

@@ -209,9 +209,10 @@ impl LeaderHandler {
             criteria.scan(&state, &mut scan);
             Ok(())
         };
-        match mutant!(ListAtFollower) {
-            true => self.read_local(begin)?,
-            false => self.read_linearizable(begin).await??,
+        if mutant!(ListAtFollower) {
+            self.read_local(begin)?
+        } else {
+            self.read_linearizable(begin).await??
         }
         let view = self.handle.view();
         while !scan.finished {
@@ -282,10 +283,7 @@ impl LeaderHandler {
     pub(super) async fn find(&self, id: ConversationId) -> Result<Arc<Conversation>, Refusal> {
         let found = self.handle.conversation(id).await;
         let found = found.map_err(|error| action_error(&error))?;
-        match self.is_erased(&found) {
-            true => Err(missing(id)),
-            false => Ok(found),
-        }
+        if self.is_erased(&found) { Err(missing(id)) } else { Ok(found) }
     }
 
     /// Returns a conversation's summary with its current queue position and wait estimate.

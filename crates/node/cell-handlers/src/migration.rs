@@ -94,9 +94,12 @@ impl LeaderHandler {
         let shard_count = view.with(|cell, _| cell.state().customer_shard_count());
         // Read one partition at a time, because a reader blocks log entries from being applied.
         let of_part = |part| {
-            view.with(|cell, _| match args.former_owner {
-                true => cell.state().open_customers(part, region),
-                false => cell.state().active_customers(part, region),
+            view.with(|cell, _| {
+                if args.former_owner {
+                    cell.state().open_customers(part, region)
+                } else {
+                    cell.state().active_customers(part, region)
+                }
             })
         };
         (0..shard_count).flat_map(of_part).collect()

@@ -89,9 +89,10 @@ pub fn group_view(
         last_log: status.last_log,
         snapshot: status.snapshot,
         members: voters.chain(learners).map(member).collect(),
-        joint_voters: match status.is_joint {
-            true => status.voter_sets.iter().map(named).collect(),
-            false => Vec::new(),
+        joint_voters: if status.is_joint {
+            status.voter_sets.iter().map(named).collect()
+        } else {
+            Vec::new()
         },
         ..GroupView::default()
     }

@@ -122,12 +122,11 @@ impl MembershipReconciler {
     /// Returns `node` if its replica has applied the log up to index `least` and it has a complete
     /// copy of the cell's archived conversations.
     async fn check_caught_up(&self, node: u64, least: u64) -> Option<u64> {
-        let caught_up = match node == self.node {
-            true => self.archive.is_complete(),
-            false => {
-                let node_status = self.forwarder.node_status(node, STATUS_TIMEOUT).await?;
-                is_caught_up(&node_status, &self.name, least)
-            }
+        let caught_up = if node == self.node {
+            self.archive.is_complete()
+        } else {
+            let node_status = self.forwarder.node_status(node, STATUS_TIMEOUT).await?;
+            is_caught_up(&node_status, &self.name, least)
         };
         caught_up.then_some(node)
     }

@@ -58,9 +58,10 @@ impl ControlHandler {
             }
             Some(api::drain_target::Target::Site(name)) => {
                 let site = site(&state, name)?;
-                match state.member_sites().any(|(id, _)| *id == site) {
-                    true => Ok(DrainTarget::Site(site)),
-                    false => Err(field_invalid("site", format!("{name} has no nodes"))),
+                if state.member_sites().any(|(id, _)| *id == site) {
+                    Ok(DrainTarget::Site(site))
+                } else {
+                    Err(field_invalid("site", format!("{name} has no nodes")))
                 }
             }
             None => Err(field_invalid("target", "must name a node or a site")),

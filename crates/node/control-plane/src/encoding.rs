@@ -25,8 +25,9 @@ pub(super) fn parse_with_placement(
 
 /// Returns the text that was applied as a version. A version without a text is rendered.
 pub(super) fn routing_config_text(stored: &StoredRoutingConfig) -> String {
-    match stored.source.is_empty() {
-        true => codec::routing_toml::render(&stored.config),
-        false => stored.source.to_string(),
+    if stored.source.is_empty() {
+        codec::routing_toml::render(&stored.config)
+    } else {
+        stored.source.to_string()
     }
 }

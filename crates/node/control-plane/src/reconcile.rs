@@ -154,9 +154,10 @@ impl Reconciler {
     async fn run_next_action(&mut self) -> bool {
         let observed = self.observe().await;
         let state = self.proposer.state().latest();
-        let next = match self.memo.was_idle(&state, &observed) {
-            true => None,
-            false => step::next(&state, &observed),
+        let next = if self.memo.was_idle(&state, &observed) {
+            None
+        } else {
+            step::next(&state, &observed)
         };
         let Some(action) = next else {
             self.memo.last_idle = Some((Arc::clone(&state), observed));
@@ -272,22 +273,21 @@ impl Reconciler {
             to: to.0,
             former_owner,
         };
-        let result = match state.is_abandoned(from) {
-            true => {
-                for cell in state.previous_owners(&region, to) {
-                    let reply = self.cells.call_leader(cell, give(true)).await;
-                    reply.map_err(|refusal| refusal.message)?;
-                }
-                let taken = TakeRegion {
-                    region: region.clone(),
-                    from,
-                    customers: Vec::new(),
-                    is_last_batch: true,
-                };
-                let request = take_region_to_wire(&taken);
-                self.cells.call_leader(to, request).await.map(drop)
+        let result = if state.is_abandoned(from) {
+            for cell in state.previous_owners(&region, to) {
+                let reply = self.cells.call_leader(cell, give(true)).await;
+                reply.map_err(|refusal| refusal.message)?;
             }
-            false => self.cells.call_leader(from, give(false)).await.map(drop),
+            let taken = TakeRegion {
+                region: region.clone(),
+                from,
+                customers: Vec::new(),
+                is_last_batch: true,
+            };
+            let request = take_region_to_wire(&taken);
+            self.cells.call_leader(to, request).await.map(drop)
+        } else {
+            self.cells.call_leader(from, give(false)).await.map(drop)
         };
         result.map_err(|refusal| refusal.message)?;
         let moved = ControlCommand::MoveRegion { region, cell: to };

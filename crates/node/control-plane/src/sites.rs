@@ -71,15 +71,11 @@ impl SiteMonitor {
                 }
             }
             let control = self.proposer.state().latest();
-            let (evaluated, silent) = match self.is_all_healthy(&control) {
-                true => (None, Some(BTreeSet::new())),
-                false => {
-                    let reachability = self.reachability(&control).await;
-                    (
-                        assess_sites(&control, &reachability),
-                        unreachable_nodes(&control, &reachability),
-                    )
-                }
+            let (evaluated, silent) = if self.is_all_healthy(&control) {
+                (None, Some(BTreeSet::new()))
+            } else {
+                let reachability = self.reachability(&control).await;
+                (assess_sites(&control, &reachability), unreachable_nodes(&control, &reachability))
             };
             let now_ms = clock.since_ms(started);
             let now = self.proposer.now();
@@ -129,9 +125,10 @@ impl SiteMonitor {
             reporters.insert(&own.site, self.node);
         }
         let answers = reporters.into_iter().map(|(site, node)| async move {
-            let hears = match node == self.node {
-                true => self.forwarder.connected(),
-                false => self.forwarder.node_status(node.0, REPORT_TIMEOUT).await?.connected_nodes,
+            let hears = if node == self.node {
+                self.forwarder.connected()
+            } else {
+                self.forwarder.node_status(node.0, REPORT_TIMEOUT).await?.connected_nodes
             };
             let nodes = hears.into_iter().map(NodeId).chain([node]).collect();
             Some((site.clone(), nodes))
@@ -195,9 +192,10 @@ pub fn add_site_health(control: &ControlState, isolated: Option<&str>, views: &m
             views.insert(at, SiteView { site, ..SiteView::default() });
             at
         });
-        let (state, since_wall_ms) = match isolated == Some(id.as_str()) {
-            true => (api::SiteState::Isolated, 0),
-            false => displayed_state(site),
+        let (state, since_wall_ms) = if isolated == Some(id.as_str()) {
+            (api::SiteState::Isolated, 0)
+        } else {
+            displayed_state(site)
         };
         views[at].state = state.into();
         views[at].state_since_wall_ms = since_wall_ms;

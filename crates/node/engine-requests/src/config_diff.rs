@@ -200,10 +200,7 @@ fn to_api(entry: &SectionDifference) -> api::RoutingConfigDifference {
 fn summary_line(entry: &SectionDifference) -> String {
     let part = [entry.section, &entry.name];
     let part: Vec<&str> = part.into_iter().filter(|word| !word.is_empty()).collect();
-    let part = match part.is_empty() {
-        true => "plan".to_owned(),
-        false => part.join(" "),
-    };
+    let part = if part.is_empty() { "plan".to_owned() } else { part.join(" ") };
     let what = match entry.kind {
         DifferenceKind::Added => "added".to_owned(),
         DifferenceKind::Removed => "removed".to_owned(),

@@ -155,12 +155,13 @@ fn queue(refused: &Domain) -> Refusal {
             refusal(R::QueuePaused, message).with("queue", queue).with("by", by).with("why", why)
         }
         Domain::QueueNotPaused { queue, by_config } => {
-            let message = match by_config {
-                true => format!(
+            let message = if by_config {
+                format!(
                     "{refused}; it is paused in the routing configuration, so change it there and \
                  run `antiphon routing apply`"
-                ),
-                false => refused.to_string(),
+                )
+            } else {
+                refused.to_string()
             };
             refusal(R::QueueNotPaused, message)
                 .with("queue", queue)

@@ -78,9 +78,10 @@ impl Discovery {
             if callers.is_empty() && (is_settled || Instant::now() < due) {
                 continue;
             }
-            backoff = match self.adopt(&self.search(callers).await) {
-                true => CHECK_INTERVAL,
-                false => (backoff * 2).min(BACKOFF_MAX),
+            backoff = if self.adopt(&self.search(callers).await) {
+                CHECK_INTERVAL
+            } else {
+                (backoff * 2).min(BACKOFF_MAX)
             };
             due = Instant::now() + backoff;
         }

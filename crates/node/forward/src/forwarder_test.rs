@@ -126,9 +126,10 @@ impl ports::NodeAdmin for StubNode {
 
     async fn execute(&self, node: &str, call: ForwardCall) -> CallResult {
         assert_eq!(node, "", "the target node should already be resolved");
-        match call.is::<SetLogLevelRequest>() {
-            true => Err(errors::field_invalid("filter", "is invalid")),
-            false => Ok(encode(&proto_api::v1::ReloadConfigResponse::default())),
+        if call.is::<SetLogLevelRequest>() {
+            Err(errors::field_invalid("filter", "is invalid"))
+        } else {
+            Ok(encode(&proto_api::v1::ReloadConfigResponse::default()))
         }
     }
 }
@@ -196,9 +197,10 @@ impl LeaderClient for FakeHandler {
     async fn call(&self, call: ForwardCall) -> CallResult {
         self.edges.lock().push(call.edge);
         self.call_count.fetch_add(1, Ordering::Relaxed);
-        match self.is_leader {
-            true => Ok(encode(&SendIndicatorResponse {})),
-            false => Err(errors::not_leader(self.hint)),
+        if self.is_leader {
+            Ok(encode(&SendIndicatorResponse {}))
+        } else {
+            Err(errors::not_leader(self.hint))
         }
     }
 

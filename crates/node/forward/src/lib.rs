@@ -197,9 +197,12 @@ impl Forwarder {
     /// of them could be the leader.
     pub fn reaches_majority(&self, id: CellId, cell: &CellRecord) -> bool {
         let has_local_handler = self.local_handler(id.0).is_some();
-        let is_reachable = |node: &NodeId| match *node == self.local_node_id() {
-            true => has_local_handler,
-            false => self.is_connected(node.0),
+        let is_reachable = |node: &NodeId| {
+            if *node == self.local_node_id() {
+                has_local_handler
+            } else {
+                self.is_connected(node.0)
+            }
         };
         cell.voters().filter(is_reachable).count() > cell.voters().count() / 2
     }
@@ -488,10 +491,7 @@ fn as_answer(
 /// Returns the refusal for a call that timed out: a retryable error for a read, and an unknown
 /// outcome otherwise.
 pub(crate) fn timeout_refusal(call: &ForwardCall) -> Refusal {
-    match call.read_only {
-        true => errors::read_timed_out(),
-        false => errors::outcome_unknown(),
-    }
+    if call.read_only { errors::read_timed_out() } else { errors::outcome_unknown() }
 }
 
 async fn with_deadline<T>(

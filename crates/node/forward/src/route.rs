@@ -110,9 +110,10 @@ impl LeaderRoutes {
     fn guess(&self, group: u32) -> Route {
         let members = self.members(group);
         let mut hints = self.hints.lock();
-        let hint = match members.is_empty() {
-            true => hints.get(&group).copied().unwrap_or_default(),
-            false => *hints.entry(group).or_default(),
+        let hint = if members.is_empty() {
+            hints.get(&group).copied().unwrap_or_default()
+        } else {
+            *hints.entry(group).or_default()
         };
         match hint.leader.filter(|leader| *leader != self.local_id) {
             Some(leader) => Route::Peer(leader),

@@ -228,9 +228,10 @@ impl ForwardSession {
     }
 
     fn unary(&self, call: u64, unary: ForwardCall) -> Option<ForwardResponse> {
-        let (permits, what, max) = match waits_for_disk(&unary) {
-            true => (&self.disk_calls, "forwarded calls waiting for the disk", DISK_CALLS_MAX),
-            false => (&self.calls, "forwarded calls", CALLS_MAX),
+        let (permits, what, max) = if waits_for_disk(&unary) {
+            (&self.disk_calls, "forwarded calls waiting for the disk", DISK_CALLS_MAX)
+        } else {
+            (&self.calls, "forwarded calls", CALLS_MAX)
         };
         let Ok(permit) = permits.clone().try_acquire_owned() else {
             return Some(final_frame(call, errors::exhausted(what, max)));

@@ -92,9 +92,10 @@ struct Certificates {
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let mut protocols = hello.alpn().into_iter().flatten();
-        match protocols.any(|protocol| protocol == ACME_PROTOCOL) {
-            true => self.challenge.lock().clone(),
-            false => Some(self.served.clone()),
+        if protocols.any(|protocol| protocol == ACME_PROTOCOL) {
+            self.challenge.lock().clone()
+        } else {
+            Some(self.served.clone())
         }
     }
 }

@@ -199,10 +199,7 @@ fn describe(suspect: SuspectJump) -> String {
     let direction = if suspect.jump_ms > 0 { "forward" } else { "back" };
     let jump = approximately(suspect.jump_ms.abs());
     let remaining = approximately(suspect.remaining_ms);
-    let time = match suspect.is_followed {
-        true => "",
-        false => " and the node keeps its former time",
-    };
+    let time = if suspect.is_followed { "" } else { " and the node keeps its former time" };
     format!(
         "the clock has moved {direction} by {jump}, so deletion of expired data is on hold for \
          {remaining}{time}; correct the clock or, if it is right, run `antiphon node confirm-clock`"

@@ -45,9 +45,10 @@ struct Usage<K> {
 /// Returns the refusal for an anonymous client that is over the budget for `what`, a plural noun.
 /// `is_shared` selects the budget of all networks together.
 pub fn over_budget(what: &str, is_shared: bool, wait: Duration) -> Refusal {
-    let (source, per) = match is_shared {
-        true => ("anonymous visitors", "all"),
-        false => ("anonymous visitors at this address", "address"),
+    let (source, per) = if is_shared {
+        ("anonymous visitors", "all")
+    } else {
+        ("anonymous visitors at this address", "address")
     };
     let message = format!("{source} have used up their budget for {what}; retry later");
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).saturating_add(1);
@@ -93,10 +94,8 @@ impl<K: Ord> Budget<K> {
             return Err(over_budget(self.what, false, own - self.period));
         }
         let total = used(usage.total) + self.cost(amount, self.total);
-        let available = match own_before < self.period / 10 {
-            true => self.period,
-            false => self.period / 5 * 4,
-        };
+        let available =
+            if own_before < self.period / 10 { self.period } else { self.period / 5 * 4 };
         if total > available {
             return Err(over_budget(self.what, true, total - available));
         }

@@ -20,10 +20,7 @@ pub fn check(path: &'static str, limit: &FieldLimit, value: Value<'_>) -> Result
             if limit.name && text.contains(char::is_control) {
                 return Err(field_invalid(path, IdError::BadCharacter));
             }
-            match (limit.required || limit.name) && text::is_blank(text) {
-                true => missing(),
-                false => Ok(()),
-            }
+            if (limit.required || limit.name) && text::is_blank(text) { missing() } else { Ok(()) }
         }
         Value::Number(0.0) | Value::Enum { number: 0, .. } | Value::Message { is_set: false }
             if limit.required =>

@@ -49,10 +49,7 @@ pub enum StatsDetail {
 impl StatsDetail {
     /// Returns `Agents` if `agents` is true, otherwise `Totals`.
     pub fn from_agents_flag(agents: bool) -> Self {
-        match agents {
-            true => Self::Agents,
-            false => Self::Totals,
-        }
+        if agents { Self::Agents } else { Self::Totals }
     }
 }
 

@@ -13,9 +13,10 @@ pub fn hide(text: &str) -> String {
     let mut hidden = String::with_capacity(text.len());
     for piece in text.split_inclusive(ends_word) {
         let word = piece.trim_end_matches(ends_word);
-        match word.len() < TOKEN_BYTES_MIN {
-            true => hidden.push_str(word),
-            false => hidden.push_str(&hide_in_word(word)),
+        if word.len() < TOKEN_BYTES_MIN {
+            hidden.push_str(word)
+        } else {
+            hidden.push_str(&hide_in_word(word))
         }
         hidden.push_str(&piece[word.len()..]);
     }
@@ -27,10 +28,8 @@ fn hide_in_word(word: &str) -> String {
     let is_secret = |at: usize| {
         ends_with_signature(&fields[..=at]) || starts_with_password_token(&fields[at..])
     };
-    let shown = (0..fields.len()).map(|at| match is_secret(at) {
-        true => "x".repeat(fields[at].len()),
-        false => fields[at].to_owned(),
-    });
+    let shown = (0..fields.len())
+        .map(|at| if is_secret(at) { "x".repeat(fields[at].len()) } else { fields[at].to_owned() });
     Vec::from_iter(shown).join(".")
 }
 

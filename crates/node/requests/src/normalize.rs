@@ -66,10 +66,11 @@ pub fn customer(id: &str) -> String {
 /// Returns the normal form of a tag, such as a topic. It is empty if the tag is blank.
 pub fn tag(text: &str) -> String {
     let text = metadata(text);
-    match text.len() <= limits::SHORT_BYTES_MAX {
+    if text.len() <= limits::SHORT_BYTES_MAX {
         // Folding can leave nothing but combining marks.
-        true => metadata(&normalize_tag(&text)),
-        false => text,
+        metadata(&normalize_tag(&text))
+    } else {
+        text
     }
 }
 

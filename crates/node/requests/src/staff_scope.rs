@@ -101,11 +101,12 @@ impl StaffScope {
     /// # Errors
     /// Returns `PERMISSION_DENIED`.
     pub fn require(is_covered: bool, what: &str) -> Result<(), Refusal> {
-        match is_covered {
-            true => Ok(()),
-            false => Err(permission_denied(format!(
+        if is_covered {
+            Ok(())
+        } else {
+            Err(permission_denied(format!(
                 "your account is limited to some sites or queues, which excludes {what}; ask an admin"
-            ))),
+            )))
         }
     }
 }

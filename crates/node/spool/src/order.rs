@@ -46,9 +46,10 @@ impl Spool {
         let Some(sender) = sender else {
             return true;
         };
-        let within = match self.has_path_to(CellId(call.group)) {
-            true => call_timeout(call) / 2,
-            false => LEADER_ATTEMPT_TIMEOUT.min(call_timeout(call) / 2),
+        let within = if self.has_path_to(CellId(call.group)) {
+            call_timeout(call) / 2
+        } else {
+            LEADER_ATTEMPT_TIMEOUT.min(call_timeout(call) / 2)
         };
         self.flush_customer(&sender, within).await
     }

@@ -195,9 +195,10 @@ impl SpoolStore {
     /// Returns the use and the limit of the number of messages or of their size, whichever is fuller.
     pub(super) fn usage(&self) -> (usize, usize) {
         let index = self.index.lock();
-        match index.messages.len() * BYTES_MAX > index.bytes * MESSAGES_MAX {
-            true => (index.messages.len(), MESSAGES_MAX),
-            false => (index.bytes, BYTES_MAX),
+        if index.messages.len() * BYTES_MAX > index.bytes * MESSAGES_MAX {
+            (index.messages.len(), MESSAGES_MAX)
+        } else {
+            (index.bytes, BYTES_MAX)
         }
     }
 

@@ -225,9 +225,10 @@ impl StatusAggregator {
         let clock = &self.node_status.clock;
         let deadline = Instant::now() + pause;
         loop {
-            let interval = match self.node_status.env.clock.is_settled() {
-                true => FAST_PROBE_INTERVAL,
-                false => STARTUP_PROBE_INTERVAL,
+            let interval = if self.node_status.env.clock.is_settled() {
+                FAST_PROBE_INTERVAL
+            } else {
+                STARTUP_PROBE_INTERVAL
             };
             tokio::time::sleep(interval).await;
             if clock.needs_comparison() || Instant::now() >= deadline {
@@ -240,11 +241,12 @@ impl StatusAggregator {
     fn compare_clocks(&self, reports: &BTreeMap<u64, PeerReport>) {
         let node = &self.node_status;
         let voters = node.group.status().voters;
-        let members = match voters == [node.node] && reports.is_empty() {
+        let members = if voters == [node.node] && reports.is_empty() {
             // The only voter keeps serving without its peers.
-            true => 1,
+            1
+        } else {
             // The local replica may not know every member yet.
-            false => node.control.latest().member_nodes().count().max(voters.len()).max(2),
+            node.control.latest().member_nodes().count().max(voters.len()).max(2)
         };
         let peers = Vec::from_iter(reports.values().map(|report| report.clock));
         node.clock.compare(&peers, members);
@@ -280,9 +282,10 @@ impl StatusAggregator {
                 tracing::warn!(problem, "clock skew detected");
             }
             rtts.record(reports.values().filter_map(PeerReport::rtt_sample).collect());
-            pause = match rtts.needs_fast_sampling(profile) {
-                true => FAST_PROBE_INTERVAL,
-                false => PROBE_INTERVAL,
+            pause = if rtts.needs_fast_sampling(profile) {
+                FAST_PROBE_INTERVAL
+            } else {
+                PROBE_INTERVAL
             };
             let rtt_warning = rtts.problem(profile);
             if let Some(problem) = rtt_warning.as_ref().filter(|_| !had_rtt_warning) {
@@ -355,10 +358,7 @@ impl ClockSkewDetector {
             "the wall clock differs from its peers by {} ms; check time synchronization (NTP) on this node",
             -ms
         );
-        match was_skewed {
-            true => ClockSkew::StillSkewed(problem),
-            false => ClockSkew::NewlySkewed(problem),
-        }
+        if was_skewed { ClockSkew::StillSkewed(problem) } else { ClockSkew::NewlySkewed(problem) }
     }
 }
 

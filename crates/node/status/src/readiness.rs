@@ -170,9 +170,10 @@ impl ReadinessMonitor {
         });
         if changed {
             let at_node = &self.identity.node_name;
-            match reason == STARTING {
-                true => tracing::warn!(at_node, reason, "the node is not ready yet"),
-                false => tracing::info!(at_node, reason, "the node is waiting for more sites"),
+            if reason == STARTING {
+                tracing::warn!(at_node, reason, "the node is not ready yet")
+            } else {
+                tracing::info!(at_node, reason, "the node is waiting for more sites")
             }
         }
     }
@@ -206,13 +207,14 @@ impl ReadinessMonitor {
     fn warn(&self, check: &ReadinessCheck) {
         let at_node = &self.identity.node_name;
         let reason = check.problems.join("; ");
-        match check.is_ready {
-            true => tracing::warn!(
+        if check.is_ready {
+            tracing::warn!(
                 at_node,
                 reason,
                 "the node is ready, but some Raft groups are unavailable"
-            ),
-            false => tracing::warn!(at_node, reason, "the node is not ready"),
+            )
+        } else {
+            tracing::warn!(at_node, reason, "the node is not ready")
         }
     }
 

@@ -22,14 +22,8 @@ pub(super) fn problems(control: &ControlState) -> Vec<String> {
     let stuck = running.flat_map(|(id, cell)| {
         let residency = control.residency_of(*id);
         let lost = cell.members.keys().filter(|site| !control.is_voting_site(site));
-        let lost: Vec<_> = match residency.is_anywhere() {
-            true => Vec::new(),
-            false => lost.collect(),
-        };
-        let wanted = match lost.is_empty() {
-            true => BTreeMap::new(),
-            false => desired_members(control, *id),
-        };
+        let lost: Vec<_> = if residency.is_anywhere() { Vec::new() } else { lost.collect() };
+        let wanted = if lost.is_empty() { BTreeMap::new() } else { desired_members(control, *id) };
         let kept = lost.into_iter().filter(move |site| wanted.contains_key(*site));
         kept.map(move |site| {
             format!(

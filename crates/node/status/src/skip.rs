@@ -149,10 +149,8 @@ fn validate_skip(
 }
 
 fn already_applied_message(index: u64, one: &ReplicaReport<'_>) -> String {
-    let covered = match one.view.snapshot >= index {
-        true => " and its snapshot includes that entry",
-        false => "",
-    };
+    let covered =
+        if one.view.snapshot >= index { " and its snapshot includes that entry" } else { "" };
     format!(
         "the replica on {} has applied entry {index}{covered}, so the entry cannot be skipped; \
          replace the halted replicas instead",

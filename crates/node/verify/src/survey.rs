@@ -110,17 +110,15 @@ impl LogSurvey {
         let chain = self.tail.next(record.term, index, &record.payload);
         let follows = self.last.is_none_or(|last| last + 1 == index);
         if self.violation.is_none() && (chain != written || !follows) {
-            let (rule, detail) = match follows {
-                true => (
+            let (rule, detail) = if follows {
+                (
                     rules::LOG_CHAIN,
                     format!(
                         "the stored chain hash is {written}, but the content hashes to {chain}"
                     ),
-                ),
-                false => (
-                    rules::NO_GAP,
-                    format!("the previous entry has index {}", self.last.unwrap_or(0)),
-                ),
+                )
+            } else {
+                (rules::NO_GAP, format!("the previous entry has index {}", self.last.unwrap_or(0)))
             };
             let at = location();
             self.violation = Some(RuleViolation {

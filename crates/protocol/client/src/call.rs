@@ -299,9 +299,10 @@ impl ClientCore {
         // paused.
         let (address, reason) = (&lease.address, error.reason_name());
         tracing::debug!(address, reason, "attempt failed");
-        match error.is_endpoint_failure() {
-            true => self.pool.mark_failed(lease),
-            false => self.pool.mark_healthy(lease),
+        if error.is_endpoint_failure() {
+            self.pool.mark_failed(lease)
+        } else {
+            self.pool.mark_healthy(lease)
         }
     }
 }

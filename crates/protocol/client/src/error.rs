@@ -257,9 +257,10 @@ fn kind_of(reason: ErrorReason, retry_after: Option<Duration>) -> CallErrorKind 
 fn kind_without_reason(status: &Status, retry_after: Option<Duration>) -> CallErrorKind {
     if status.source().is_some() {
         let was_connected = !is_connect_error(status);
-        return match was_connected {
-            true => CallErrorKind::OutcomeUnknown,
-            false => CallErrorKind::Unreachable,
+        return if was_connected {
+            CallErrorKind::OutcomeUnknown
+        } else {
+            CallErrorKind::Unreachable
         };
     }
     match status.code() {

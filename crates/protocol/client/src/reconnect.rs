@@ -89,10 +89,7 @@ impl FlapDetector {
     /// blame. In that case the next stream uses normal endpoint selection: the same endpoint, or a
     /// preferred one that has recovered.
     fn record_end(&mut self, error: &CallError, uptime: Duration) -> bool {
-        self.short_lived = match uptime < STABLE_AFTER {
-            true => self.short_lived + 1,
-            false => 0,
-        };
+        self.short_lived = if uptime < STABLE_AFTER { self.short_lived + 1 } else { 0 };
         let is_blameless =
             error.is_upstream_failure() && self.short_lived <= SHORT_LIVED_STREAMS_MAX;
         if !is_blameless {

@@ -153,10 +153,7 @@ fn merge_page(
         .extend(archived.into_iter().chain(in_state).map(|one| (archive_position(&one), one)));
     let more = by_sequence.len() > size;
     let page: Vec<_> = by_sequence.into_values().rev().take(size).collect();
-    let next = match more {
-        true => page.last().map(|last| archive_position(last)),
-        false => next,
-    };
+    let next = if more { page.last().map(|last| archive_position(last)) } else { next };
     (page, next)
 }
 

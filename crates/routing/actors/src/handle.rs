@@ -113,11 +113,10 @@ impl CellCore {
             "a command newer than the active machine version must not be proposed"
         );
         let shared = &self.view.shared;
-        let at = match mutant!(WallClockStamps) {
-            true => types::ids::CellTime(
-                self.env.clock.now_ms().saturating_sub(MUTANT_WALL_CLOCK_EPOCH_MS),
-            ),
-            false => shared.clock.lock().stamp(shared.timer_ms()),
+        let at = if mutant!(WallClockStamps) {
+            types::ids::CellTime(self.env.clock.now_ms().saturating_sub(MUTANT_WALL_CLOCK_EPOCH_MS))
+        } else {
+            shared.clock.lock().stamp(shared.timer_ms())
         };
         let entry = Entry { at, wall_ms: self.env.clock.now_ms(), command, txn };
         Bytes::from(match trace {

@@ -112,22 +112,30 @@ fn is_triggered(
     observed: OverflowInputs,
 ) -> bool {
     let OverflowInputs { load, next_wait, .. } = observed;
-    let is_crowded = early.queue_depth.is_some_and(|crowd| match is_active {
-        true => load.waiting > crowd.until.into(),
-        false => load.waiting >= crowd.waiting.into(),
+    let is_crowded = early.queue_depth.is_some_and(|crowd| {
+        if is_active {
+            load.waiting > crowd.until.into()
+        } else {
+            load.waiting >= crowd.waiting.into()
+        }
     });
-    let is_slow =
-        early.expected_wait.zip(next_wait).is_some_and(|(long, next_wait)| match is_active {
-            true => next_wait.p80_ms() > long.until_ms,
-            false => next_wait.p80_ms() >= long.from_ms,
-        });
+    let is_slow = early.expected_wait.zip(next_wait).is_some_and(|(long, next_wait)| {
+        if is_active {
+            next_wait.p80_ms() > long.until_ms
+        } else {
+            next_wait.p80_ms() >= long.from_ms
+        }
+    });
     let service_level = &rules.service_level;
     let in_time_ms = next_wait.filter(|_| early.below_target);
     let in_time_ms =
         in_time_ms.map(|next_wait| next_wait.quantile_ms(service_level.target_permille));
-    let is_below_target = in_time_ms.is_some_and(|ms| match is_active {
-        true => ms > service_level.threshold_ms / 2,
-        false => ms > service_level.threshold_ms,
+    let is_below_target = in_time_ms.is_some_and(|ms| {
+        if is_active {
+            ms > service_level.threshold_ms / 2
+        } else {
+            ms > service_level.threshold_ms
+        }
     });
     is_crowded || is_slow || is_below_target || (early.site_degraded && observed.site_unhealthy)
 }
@@ -202,9 +210,10 @@ impl OverflowController {
         let queues = config.queues.iter();
         let queues: Vec<_> =
             queues.filter(|(queue, rules)| needs_overflow_check(state, queue, rules)).collect();
-        match queues.is_empty() {
-            true => self.reset(),
-            false => self.track_unresponsive(inputs, reports),
+        if queues.is_empty() {
+            self.reset()
+        } else {
+            self.track_unresponsive(inputs, reports)
         }
         let mut changed = Vec::new();
         for (queue, rules) in queues {

@@ -98,9 +98,10 @@ impl AgentPlans {
                 _ => break,
             }
         }
-        match is_on {
-            true => ShiftStatus::On { until_ms: end_ms },
-            false => ShiftStatus::Off { next_ms: end_ms },
+        if is_on {
+            ShiftStatus::On { until_ms: end_ms }
+        } else {
+            ShiftStatus::Off { next_ms: end_ms }
         }
     }
 

@@ -67,9 +67,10 @@ impl RouterDeps {
                 () = sleep(RECONCILE_INTERVAL) => {}
             }
             let mut unreachable_ms = BTreeMap::new();
-            match self.handle.is_serving() {
-                true => self.reconcile_all(&mut detector, &mut unreachable_ms).await,
-                false => detector = CellFailureDetector::default(),
+            if self.handle.is_serving() {
+                self.reconcile_all(&mut detector, &mut unreachable_ms).await
+            } else {
+                detector = CellFailureDetector::default();
             }
             self.handle.set_unreachable_cells(unreachable_ms);
         }

@@ -231,11 +231,10 @@ impl RouterDeps {
             }
             for abandoned in self.directory.abandoned_cells() {
                 let view = self.handle.view();
-                let due = match self.handle.is_serving() {
-                    true => {
-                        view.with(|cell, _| cell.state().commands_for_abandoned_cell(abandoned))
-                    }
-                    false => Vec::new(),
+                let due = if self.handle.is_serving() {
+                    view.with(|cell, _| cell.state().commands_for_abandoned_cell(abandoned))
+                } else {
+                    Vec::new()
                 };
                 self.propose_all(due).await;
             }

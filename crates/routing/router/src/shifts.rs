@@ -127,9 +127,10 @@ fn over(
         abrupt_ends.insert(agent.name.clone(), now_ms);
     }
     let since_ms = abrupt_ends.get(&agent.name);
-    match since_ms.is_some_and(|since_ms| now_ms < since_ms.saturating_add(GRACE_MS)) {
-        true => Shift::Ending,
-        false => Shift::Over,
+    if since_ms.is_some_and(|since_ms| now_ms < since_ms.saturating_add(GRACE_MS)) {
+        Shift::Ending
+    } else {
+        Shift::Over
     }
 }
 
@@ -171,10 +172,7 @@ fn shift<'q>(
     let work_ms = work_ms();
     let late = work_ms.iter().filter(|(_, ms)| !duty.has_time_for(now_ms, *ms));
     let late: Vec<QueueId> = late.map(|(queue, _)| (*queue).clone()).collect();
-    match late.len() == work_ms.len() {
-        true => (Shift::Ending, Vec::new()),
-        false => (Shift::On, late),
-    }
+    if late.len() == work_ms.len() { (Shift::Ending, Vec::new()) } else { (Shift::On, late) }
 }
 
 /// Returns the expected handle time of each queue's next conversation, based on the queue's average

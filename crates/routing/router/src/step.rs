@@ -303,10 +303,8 @@ impl Router {
             site_of: inputs.site_of,
             cached_samples: BTreeMap::new(),
         };
-        let mut wanted = match any_remote_idle {
-            true => idle_agent_requests(&mut context),
-            false => Vec::new(),
-        };
+        let mut wanted =
+            if any_remote_idle { idle_agent_requests(&mut context) } else { Vec::new() };
         let queued_remotely = queued_requests(&mut context, &wanted);
         wanted.extend(named_agent_requests(inputs));
         wanted.extend(queued_remotely);
@@ -334,10 +332,8 @@ impl Router {
     fn try_begin(&mut self, action: &RouterAction, now_ms: u64) -> bool {
         let action_key = action.key();
         let destination = self.destinations.entry(action.destination()).or_default();
-        let limit = match destination.is_unresponsive {
-            true => IN_FLIGHT_UNRESPONSIVE_MAX,
-            false => IN_FLIGHT_MAX,
-        };
+        let limit =
+            if destination.is_unresponsive { IN_FLIGHT_UNRESPONSIVE_MAX } else { IN_FLIGHT_MAX };
         let free = destination.in_flight < limit
             && !self.not_before.contains_key(&action.backoff_key())
             && !self.in_flight.contains_key(&action_key);
@@ -515,9 +511,12 @@ fn action(inputs: &RouterInputs<'_>, due: CrossCellMessage) -> RouterAction {
 /// Returns the routing cost of serving `queue` from another cell, in milliseconds of waiting.
 fn cost_ms(inputs: &RouterInputs<'_>, queue: &QueueId, cell: CellId) -> u64 {
     let rules = inputs.state.routing_config().and_then(|config| config.queues.get(queue));
-    rules.map_or(0, |rules| match rules.local_wait_by_site_ms.is_empty() {
-        true => rules.local_wait_ms,
-        false => rules.site_cost_ms((inputs.site_of)(cell).as_ref()),
+    rules.map_or(0, |rules| {
+        if rules.local_wait_by_site_ms.is_empty() {
+            rules.local_wait_ms
+        } else {
+            rules.site_cost_ms((inputs.site_of)(cell).as_ref())
+        }
     })
 }
 

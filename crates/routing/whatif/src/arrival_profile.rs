@@ -84,9 +84,10 @@ impl ArrivalProfile {
                 return Err(ProfileError::TooLarge);
             }
         }
-        match days.iter().flatten().sum::<f64>() > 0.0 {
-            true => Ok(Self(days)),
-            false => Err(ProfileError::Empty),
+        if days.iter().flatten().sum::<f64>() > 0.0 {
+            Ok(Self(days))
+        } else {
+            Err(ProfileError::Empty)
         }
     }
 

@@ -52,9 +52,10 @@ impl<T> EventQueue<T> {
 
     /// Removes and returns the next event and its time.
     pub fn pop(&mut self) -> Option<(u64, T)> {
-        let next = match self.preloaded.last() > self.entries.peek() {
-            true => self.preloaded.pop(),
-            false => self.entries.pop(),
+        let next = if self.preloaded.last() > self.entries.peek() {
+            self.preloaded.pop()
+        } else {
+            self.entries.pop()
         };
         next.map(|entry| (entry.at_ms, entry.event))
     }

@@ -318,18 +318,14 @@ fn contact(
     cells: &BTreeMap<CellId, usize>,
 ) -> ContactProfile {
     let inputs = inputs.clone();
-    let (queue, hook_decision) = match matching_rules.is_some() {
-        true => (inputs.requested_queue, inputs.hook_decision),
+    let (queue, hook_decision) = if matching_rules.is_some() {
+        (inputs.requested_queue, inputs.hook_decision)
+    } else {
         // Use the recorded result of the intake rules. Naming the queue prevents them from being
         // evaluated again.
-        false => {
-            let given = RoutingHookResult {
-                queue: None,
-                priority: inputs.priority,
-                boost_ms: inputs.boost_ms,
-            };
-            (Some(inputs.queue), Some(given))
-        }
+        let given =
+            RoutingHookResult { queue: None, priority: inputs.priority, boost_ms: inputs.boost_ms };
+        (Some(inputs.queue), Some(given))
     };
     ContactProfile {
         cell: cells[&inputs.cell],

@@ -111,9 +111,10 @@ impl ReferenceModel<'_> {
                 let duty = self.workload.duty_changes[at];
                 let is_ready = duty.status == DutyStatus::Ready;
                 self.on_duty[duty.agent] = is_ready;
-                match is_ready {
-                    true => self.free(duty.agent),
-                    false => drop(self.free.remove(&self.rank(duty.agent))),
+                if is_ready {
+                    self.free(duty.agent)
+                } else {
+                    drop(self.free.remove(&self.rank(duty.agent)))
                 }
             }
             ReferenceEvent::Arrival(customer) => {

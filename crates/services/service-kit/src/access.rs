@@ -51,11 +51,10 @@ impl ServiceContext {
         call: &ForwardCall,
     ) -> Result<ConversationSummary, Refusal> {
         let found = self.api.conversation_as_caller(id, call).await?;
-        match self.manages(principal(call)?, &found) {
-            true => Ok(found),
-            false => Err(permission_denied(
-                "only the conversation's agent and its supervisors can do this",
-            )),
+        if self.manages(principal(call)?, &found) {
+            Ok(found)
+        } else {
+            Err(permission_denied("only the conversation's agent and its supervisors can do this"))
         }
     }
 }

@@ -118,9 +118,10 @@ pub fn visitor_network(customer: &str) -> Option<&str> {
 /// Returns everything that names one sender alone: the identity, and its address or number.
 pub fn names_of(sender: &Address) -> Vec<Blocked<'_>> {
     let mut names = vec![Blocked::Customer(sender)];
-    match sender.customer.contains('@') {
-        true => names.push(Blocked::Email(&sender.customer)),
-        false => names.extend(phone_digits(&sender.customer).map(Blocked::Phone)),
+    if sender.customer.contains('@') {
+        names.push(Blocked::Email(&sender.customer))
+    } else {
+        names.extend(phone_digits(&sender.customer).map(Blocked::Phone))
     }
     names
 }
@@ -140,9 +141,10 @@ pub fn matches_of(sender: &Address) -> Vec<Blocked<'_>> {
 /// Returns the IDs of the entries that would block a customer with a visitor token. Only their own
 /// entry blocks a verified customer, because they can share a network or a domain with anyone.
 pub fn visitor_block_ids(visitor: &Address, is_verified: bool) -> Vec<String> {
-    match is_verified {
-        true => vec![Blocked::Customer(visitor).id()],
-        false => matches_of(visitor).into_iter().map(Blocked::id).collect(),
+    if is_verified {
+        vec![Blocked::Customer(visitor).id()]
+    } else {
+        matches_of(visitor).into_iter().map(Blocked::id).collect()
     }
 }
 
@@ -215,9 +217,10 @@ impl ServiceContext {
         }
         let is_blocked = block_ids.iter().any(|id| self.has_block(id))
             || address.is_some_and(|address| self.is_network_blocked(address));
-        match is_blocked {
-            true => Err(permission_denied("the chat is not available to this visitor")),
-            false => Ok(()),
+        if is_blocked {
+            Err(permission_denied("the chat is not available to this visitor"))
+        } else {
+            Ok(())
         }
     }
 }

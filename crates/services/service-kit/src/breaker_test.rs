@@ -41,9 +41,10 @@ async fn pause_starts_again_when_a_trial_fails() {
 async fn one_probe_changes_nothing_in_either_direction() {
     let mut breaker = CircuitBreaker::for_probes(2);
     let states = [false, true, false, false, true, false, true, true].map(|works| {
-        match works {
-            true => breaker.record_success(),
-            false => breaker.record_failure(),
+        if works {
+            breaker.record_success()
+        } else {
+            breaker.record_failure()
         };
         breaker.is_open()
     });

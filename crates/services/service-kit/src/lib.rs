@@ -255,10 +255,7 @@ pub fn has_ended(state: ConversationState) -> bool {
 /// # Errors
 /// Returns `FIELD_INVALID` with this problem unless `is_valid`.
 pub fn require(is_valid: bool, field: &str, problem: impl Display) -> Result<(), Refusal> {
-    match is_valid {
-        true => Ok(()),
-        false => Err(field_invalid(field, problem)),
-    }
+    if is_valid { Ok(()) } else { Err(field_invalid(field, problem)) }
 }
 
 /// Returns `NOT_ALLOWED`, for a valid request that a rule forbids.

@@ -83,9 +83,10 @@ fn wiring(service: &str, code: &str) -> Wiring {
         let after = rest.trim_start_matches(|next: char| next.is_alphanumeric() || next == '_');
         let link = rest.strip_suffix(after).unwrap().to_owned();
         if field_trait(&link, "Link").is_some() || field_trait(&link, "Hook").is_some() {
-            match after.trim_start_matches(')').starts_with(".set(") {
-                true => wiring.provided.insert(link),
-                false => wiring.used.insert(link),
+            if after.trim_start_matches(')').starts_with(".set(") {
+                wiring.provided.insert(link)
+            } else {
+                wiring.used.insert(link)
             };
         }
     }

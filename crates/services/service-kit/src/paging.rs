@@ -42,10 +42,7 @@ pub fn check_time_token(token: &str) -> Result<(), Refusal> {
     let is_position = (TIME_DIGITS + 1..=TIME_TOKEN_BYTES_MAX).contains(&token.len())
         && token.bytes().take(TIME_DIGITS).all(|byte| byte.is_ascii_digit())
         && !token.contains(char::is_control);
-    match token.is_empty() || is_position {
-        true => Ok(()),
-        false => Err(invalid_page_token()),
-    }
+    if token.is_empty() || is_position { Ok(()) } else { Err(invalid_page_token()) }
 }
 
 /// The remaining pages of a scan.

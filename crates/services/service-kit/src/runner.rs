@@ -352,9 +352,10 @@ impl Runner {
             let records = replica.records();
             let feed_end = *records.feed_range().end();
             let revision = records.revision();
-            let handled = match position > 0 && position == feed_end {
-                true => Ok(position),
-                false => self.handle_batch(group, records, worker, position).await,
+            let handled = if position > 0 && position == feed_end {
+                Ok(position)
+            } else {
+                self.handle_batch(group, records, worker, position).await
             };
             match &handled {
                 Err(refused) if refused.retry_after_ms == 0 => {
@@ -458,9 +459,10 @@ impl Runner {
             if firing.is_empty() {
                 // With work left over, the next batch starts as soon as this one has finished.
                 let left = self.due_timers(replica.records(), timer, &running, &failed).await;
-                match left.is_ok_and(|left| left.has_due) {
-                    true => sleep(POLL_INTERVAL / 20).await,
-                    false => tokio::time::sleep_until(next_poll).await,
+                if left.is_ok_and(|left| left.has_due) {
+                    sleep(POLL_INTERVAL / 20).await
+                } else {
+                    tokio::time::sleep_until(next_poll).await
                 }
             }
         }
@@ -513,9 +515,10 @@ impl Runner {
             let feed_start = *replica.records().feed_range().start();
             let has_backlog = maintenance.txn.deletes.len() > BATCH_MAX / 4
                 || maintenance.txn.trim_feed_through >= feed_start + TRIMMED_EVENTS_MAX / 2;
-            let result = match maintenance.is_empty() {
-                true => Ok(None),
-                false => store.commit(group, maintenance).await,
+            let result = if maintenance.is_empty() {
+                Ok(None)
+            } else {
+                store.commit(group, maintenance).await
             };
             match &result {
                 Ok(Some(_)) => deleted.add(&expired),

@@ -381,9 +381,10 @@ impl<'a> Write<'a> {
         Box::pin(async move {
             validate::request_id(request_id)?;
             let request_id = scoped_request_id(call, request_id);
-            let attached = match call.attached_txn.is_empty() {
-                true => Txn::default(),
-                false => store.records.decode_txn(&call.attached_txn)?,
+            let attached = if call.attached_txn.is_empty() {
+                Txn::default()
+            } else {
+                store.records.decode_txn(&call.attached_txn)?
             };
             let mut write = Self { store, call, group, request_id, attached, response: None };
             write.response = write.earlier_response().await?;

@@ -222,9 +222,6 @@ impl Transaction {
     }
 
     pub(crate) fn headroom(&self) -> Headroom {
-        self.headroom.unwrap_or(match self.adds_data {
-            true => Headroom::None,
-            false => Headroom::Upkeep,
-        })
+        self.headroom.unwrap_or(if self.adds_data { Headroom::None } else { Headroom::Upkeep })
     }
 }

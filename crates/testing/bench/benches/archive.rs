@@ -171,10 +171,7 @@ fn directory_bytes(dir: &Path) -> u64 {
     let sizes = entries.map(|entry| {
         let entry = entry.expect("the directory entry should be readable");
         let metadata = entry.metadata().expect("the entry's metadata should be readable");
-        match metadata.is_dir() {
-            true => directory_bytes(&entry.path()),
-            false => metadata.blocks() * 512,
-        }
+        if metadata.is_dir() { directory_bytes(&entry.path()) } else { metadata.blocks() * 512 }
     });
     sizes.sum()
 }

@@ -52,10 +52,7 @@ impl IdleReport {
 
     /// Formats the report as one line of text.
     pub fn summary(&self) -> String {
-        let comparison = match self.core_percent <= self.goal_percent {
-            true => "within",
-            false => "over",
-        };
+        let comparison = if self.core_percent <= self.goal_percent { "within" } else { "over" };
         format!(
             "three idle sites: {:.1}% of one core ({:.2} CPU s in {:.0} s), {comparison} the target of \
              {:.0}%; {:.0} MiB",

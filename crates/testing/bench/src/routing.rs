@@ -91,9 +91,8 @@ fn closed_forms(forms: &ErlangChecks) -> Vec<String> {
 
 /// Formats a goal as one line: `met` or `missed`, the metric, its value and its bounds.
 fn goal(goal: &BenchmarkGoal) -> String {
-    let number = |number: f64| match number.fract() == 0.0 {
-        true => format!("{number}"),
-        false => format!("{number:.3}"),
+    let number = |number: f64| {
+        if number.fract() == 0.0 { format!("{number}") } else { format!("{number:.3}") }
     };
     let bounds = [("at least", goal.at_least), ("at most", goal.at_most)];
     let bounds = bounds.into_iter().filter_map(|(label, bound)| {

@@ -233,9 +233,10 @@ impl<'a> StreamsBench<'a> {
     }
 
     async fn ensure_same_leader(&self) -> anyhow::Result<()> {
-        match self.cluster.leader(START_TIMEOUT).await? == self.leader {
-            true => Ok(()),
-            false => bail!("the leader changed during the measurement"),
+        if self.cluster.leader(START_TIMEOUT).await? == self.leader {
+            Ok(())
+        } else {
+            bail!("the leader changed during the measurement")
         }
     }
 

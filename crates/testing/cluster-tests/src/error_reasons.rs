@@ -251,9 +251,10 @@ fn is_tested_in(path: &Path, reason: R) -> bool {
     }
     let source = std::fs::read_to_string(path).unwrap_or_default();
     let is_test_file = ["_test.rs", ".js"].iter().any(|end| path.to_string_lossy().ends_with(end));
-    let tests = match is_test_file {
-        true => source.as_str(),
-        false => source.split("mod tests {").nth(1).unwrap_or_default(),
+    let tests = if is_test_file {
+        source.as_str()
+    } else {
+        source.split("mod tests {").nth(1).unwrap_or_default()
     };
     tests.contains(&format!("{reason:?}")) || tests.contains(client::reason_name(reason))
 }

@@ -197,10 +197,7 @@ type Case = (Method, Vec<Vec<u8>>);
 fn cases(schema: &Schema, known: &[String]) -> BoxedStrategy<Case> {
     let one = |method: &Method| {
         let message = schema.message(&method.input_type, known, 0);
-        let count = match method.is_client_streaming {
-            true => 1..=STREAM_MAX,
-            false => 1..=1,
-        };
+        let count = if method.is_client_streaming { 1..=STREAM_MAX } else { 1..=1 };
         (Just(method.clone()), vec(message, count)).boxed()
     };
     let all: Vec<_> = schema.methods.iter().map(one).collect();

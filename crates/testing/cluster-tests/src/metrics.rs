@@ -205,10 +205,7 @@ async fn node_without_quorum_is_not_ready_and_reports_isolation() {
         let env = memory::env(45 + u64::from(survivor_leads));
         let dev = formed(&env, false).await;
         let (_, leader) = addresses_leader_last(&dev).await;
-        let survivor = match survivor_leads {
-            true => leader,
-            false => (leader + 1) % 3,
-        };
+        let survivor = if survivor_leads { leader } else { (leader + 1) % 3 };
         let address = dev.nodes()[survivor].addresses().admin.unwrap().to_string();
         wait_for_readyz(&env, &address, 200).await;
         for (_, node) in dev.nodes().iter().enumerate().filter(|(at, _)| *at != survivor) {

@@ -68,10 +68,7 @@ pub fn config(data: &[u8]) {
         ..ConfigSources::default()
     };
     for (name, value) in parts.filter_map(|part| part.split_once('=')) {
-        let layer = match name.contains('.') {
-            true => &mut sources.flags,
-            false => &mut sources.env,
-        };
+        let layer = if name.contains('.') { &mut sources.flags } else { &mut sources.env };
         layer.push((name.to_owned(), value.to_owned()));
     }
     match LayeredConfig::load(&sources) {

@@ -303,10 +303,8 @@ impl Checker {
     /// Checks the history for linearizability at the end of the run. If a violation stopped the run
     /// early, the history is treated as truncated.
     pub fn check_history(&self) -> HistoryReport {
-        let completeness = match self.is_violated() {
-            true => Completeness::Truncated,
-            false => Completeness::Complete,
-        };
+        let completeness =
+            if self.is_violated() { Completeness::Truncated } else { Completeness::Complete };
         let report =
             self.history(|history| conversation::check_history(history.calls(), completeness));
         for violation in &report.violations {

@@ -228,9 +228,10 @@ pub fn start(
         let (shared, customers) = (shared.clone(), params.customers);
         let size = routing_params(params);
         let agents = if params.unstaffed == Some(site) { 0 } else { AGENTS };
-        let agent: ClientTask = match params.is_crowded {
-            true => |ctx, _, _| Box::pin(agents::run_in_shifts(ctx)),
-            false => |ctx, _, _| Box::pin(agents::run(ctx)),
+        let agent: ClientTask = if params.is_crowded {
+            |ctx, _, _| Box::pin(agents::run_in_shifts(ctx))
+        } else {
+            |ctx, _, _| Box::pin(agents::run(ctx))
         };
         world.start(host, MemoryDisk::default(), move |env| async move {
             let spawn = |name: String, main_loop: ClientTask| {

@@ -202,10 +202,7 @@ fn print_summary((args, seed): (&Args, u64), report: &RunReport, hash: &str) -> 
 /// profile may produce a different run. Features enabled only by other crates' tests, such as the
 /// bug injection points of `acd/defects`, are inactive here and have no effect.
 fn replay_command(args: &Args, seed: u64) -> String {
-    let profile = match cfg!(debug_assertions) {
-        true => "",
-        false => " --release",
-    };
+    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
     let only = args.only.as_ref().map(|only| {
         let only: Vec<String> = only.iter().map(ToString::to_string).collect();
         format!(" --only {}", only.join(","))
@@ -279,12 +276,11 @@ fn child_args(args: &Args, seed: u64, numbers: &[usize]) -> Vec<String> {
         argv.extend(["--mutant".to_owned(), mutant.to_string()]);
     }
     let only: Vec<String> = numbers.iter().map(ToString::to_string).collect();
-    match only.is_empty() {
-        true => argv.extend(["--faults", "none"].map(str::to_owned)),
-        false => {
-            argv.extend(["--faults".to_owned(), args.faults.clone()]);
-            argv.extend(["--only".to_owned(), only.join(",")]);
-        }
+    if only.is_empty() {
+        argv.extend(["--faults", "none"].map(str::to_owned))
+    } else {
+        argv.extend(["--faults".to_owned(), args.faults.clone()]);
+        argv.extend(["--only".to_owned(), only.join(",")]);
     }
     argv
 }

@@ -123,9 +123,10 @@ impl RunParams {
         let has_old_records = options.seed % OLD_RECORDS_EVERY == OLD_RECORDS_EVERY - 1;
         let window_bits_min = if has_old_records { WINDOW_BITS_MAX } else { 14 };
         let unstaffed = Some(closed as usize).filter(|site| !one_cell && *site < sites.len());
-        let (profile, delay_us, jitter_us_max) = match far {
-            true => (TimingProfile::Global, (20_000, 110_000), 20_000),
-            false => (near_profile(&independent(0xded1)), (200, 2_000), 1_000),
+        let (profile, delay_us, jitter_us_max) = if far {
+            (TimingProfile::Global, (20_000, 110_000), 20_000)
+        } else {
+            (near_profile(&independent(0xded1)), (200, 2_000), 1_000)
         };
         Self {
             seed: options.seed,

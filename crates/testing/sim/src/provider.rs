@@ -164,9 +164,10 @@ impl Provider {
     async fn reach(&self) -> Result<(), ProviderError> {
         self.travel().await;
         let is_down = self.state.lock().is_down;
-        match is_down {
-            true => Err(ProviderError::Unavailable("the provider is down".to_owned())),
-            false => Ok(()),
+        if is_down {
+            Err(ProviderError::Unavailable("the provider is down".to_owned()))
+        } else {
+            Ok(())
         }
     }
 
@@ -174,10 +175,8 @@ impl Provider {
     fn mails_from(&self, position: usize) -> Polled {
         let state = self.state.lock();
         let end = state.mails.len().min(position + POLLED_MAX);
-        let repeated = match end > position {
-            true => self.random.below(REPEATED_MAX + 1) as usize,
-            false => 0,
-        };
+        let repeated =
+            if end > position { self.random.below(REPEATED_MAX + 1) as usize } else { 0 };
         let events = state.mails[position.saturating_sub(repeated)..end].to_vec();
         Polled { events, cursor: end.to_string() }
     }

@@ -305,9 +305,10 @@ impl Simulation {
                     &self.params,
                     (fault, until_ms),
                 );
-                match injected {
-                    true => self.checker.record_event(|| fault.to_string()),
-                    false => self.checker.trace(|| format!("{fault} (skipped)")),
+                if injected {
+                    self.checker.record_event(|| fault.to_string())
+                } else {
+                    self.checker.trace(|| format!("{fault} (skipped)"))
                 }
             }
             self.heal_expired(now_ms);
@@ -589,10 +590,7 @@ impl Simulation {
             self.swept_ms = now_ms;
             self.sweep();
         }
-        match self.checker.is_violated() {
-            true => Err(Violated),
-            false => Ok(()),
-        }
+        if self.checker.is_violated() { Err(Violated) } else { Ok(()) }
     }
 
     /// Runs the full-state and disk usage checks.

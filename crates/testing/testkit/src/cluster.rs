@@ -112,9 +112,10 @@ impl LocalCluster {
             token: String::new(),
             nodes: Vec::new(),
         };
-        let locations = match setup.locations.is_empty() {
-            true => SITES.map(NodeLocation::local).to_vec(),
-            false => setup.locations.clone(),
+        let locations = if setup.locations.is_empty() {
+            SITES.map(NodeLocation::local).to_vec()
+        } else {
+            setup.locations.clone()
         };
         for location in locations {
             let node = LocalNode::prepare(dir, location)?;

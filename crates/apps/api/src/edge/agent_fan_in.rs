@@ -593,9 +593,10 @@ impl Stream for AgentFanIn {
                 return Poll::Ready(None);
             }
             this.remotes_first = !this.remotes_first;
-            let polled = match this.remotes_first {
-                true => this.poll_remotes(context) || this.poll_home(context),
-                false => this.poll_home(context) || this.poll_remotes(context),
+            let polled = if this.remotes_first {
+                this.poll_remotes(context) || this.poll_home(context)
+            } else {
+                this.poll_home(context) || this.poll_remotes(context)
             };
             let passed = this.forward_buffered();
             if !polled && !passed && !this.emit_deferred(context) {

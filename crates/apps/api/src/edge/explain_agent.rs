@@ -79,14 +79,12 @@ fn merge_explanations(
         .sort_by_key(|one| Reverse(one.decision.as_ref().map_or(0, |receipt| receipt.at_ms)));
     own.routing_decisions.truncate(DECISIONS_MAX);
     own.causes.retain(|cause| !matches!(cause.kind(), Kind::NoWaitingWork | Kind::NoMatchingWork));
-    let nothing = match own.work.is_empty() {
-        true => Some(Kind::NoWaitingWork),
-        false => {
-            let lacks = |work: &WaitingWork| {
-                work.ineligible_reason() == IneligibleReason::MissingRequirement
-            };
-            own.work.iter().all(lacks).then_some(Kind::NoMatchingWork)
-        }
+    let nothing = if own.work.is_empty() {
+        Some(Kind::NoWaitingWork)
+    } else {
+        let lacks =
+            |work: &WaitingWork| work.ineligible_reason() == IneligibleReason::MissingRequirement;
+        own.work.iter().all(lacks).then_some(Kind::NoMatchingWork)
     };
     own.causes.extend(nothing.map(|kind| IdleCause { kind: kind.into(), ..IdleCause::default() }));
     own

@@ -93,9 +93,10 @@ pub(super) fn merge(
     }
     for (cell, head, _, next) in heads {
         if head.is_none() {
-            match next.is_empty() {
-                true => drop(cell_cursors.remove(&cell)),
-                false => drop(cell_cursors.insert(cell, next)),
+            if next.is_empty() {
+                drop(cell_cursors.remove(&cell))
+            } else {
+                drop(cell_cursors.insert(cell, next))
             }
         }
     }

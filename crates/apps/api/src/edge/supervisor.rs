@@ -83,10 +83,7 @@ impl Edge {
     }
 
     fn at_least_one(&self, cells: Vec<CellId>) -> Vec<CellId> {
-        match cells.is_empty() {
-            true => vec![self.locator().default_cell()],
-            false => cells,
-        }
+        if cells.is_empty() { vec![self.locator().default_cell()] } else { cells }
     }
 
     /// Sends each request to its cell concurrently. A cell that currently has no leader is omitted

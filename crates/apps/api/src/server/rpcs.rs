@@ -77,9 +77,10 @@ pub(super) fn add_routes(mut router: AxumRouter, edge: &Edge, methods: &MethodTa
 /// Returns the maximum size in bytes of a request to the RPC at `path`.
 pub(crate) fn receive_limit(path: &str) -> usize {
     let path = path.trim_start_matches('/');
-    match path.starts_with(CLUSTER_SERVICE) || path.starts_with(CONFIG_EDITOR_SERVICE) {
-        true => limits::RECEIVE_CLUSTER_BYTES_MAX,
-        false => limits::RECEIVE_BYTES_MAX,
+    if path.starts_with(CLUSTER_SERVICE) || path.starts_with(CONFIG_EDITOR_SERVICE) {
+        limits::RECEIVE_CLUSTER_BYTES_MAX
+    } else {
+        limits::RECEIVE_BYTES_MAX
     }
 }
 

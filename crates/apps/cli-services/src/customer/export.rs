@@ -98,13 +98,12 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
 fn file_name(text: &str) -> String {
     let is_safe = |character: char| character.is_alphanumeric() || matches!(character, '.' | '-');
     let safe = text.replace(|character| !is_safe(character), "_");
-    let name = match safe.len() > 200 {
-        true => {
-            let head = safe.floor_char_boundary(180);
-            let tail = safe.len() - 16;
-            [&safe[..head], &safe[safe.floor_char_boundary(tail)..]].concat()
-        }
-        false => safe,
+    let name = if safe.len() > 200 {
+        let head = safe.floor_char_boundary(180);
+        let tail = safe.len() - 16;
+        [&safe[..head], &safe[safe.floor_char_boundary(tail)..]].concat()
+    } else {
+        safe
     };
     name.trim_start_matches('.').to_owned()
 }

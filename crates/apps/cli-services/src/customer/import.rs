@@ -49,10 +49,11 @@ pub async fn run(conn: &CliConnection, args: ImportArgs) -> Result<Exit, CliErro
             }
         }
     }
-    match total.errors.is_empty() {
-        true => Ok(Exit::Ok),
-        false => Err(CliError::new(format!("some rows are invalid; {outcome}"))
-            .with_hint("the same command, after correcting the file")),
+    if total.errors.is_empty() {
+        Ok(Exit::Ok)
+    } else {
+        Err(CliError::new(format!("some rows are invalid; {outcome}"))
+            .with_hint("the same command, after correcting the file"))
     }
 }
 

@@ -254,10 +254,7 @@ pub(super) async fn import(conn: &CliConnection, args: ImportArgs) -> Result<(),
     let imported = changes.len();
     for document in changes {
         let revision = articles.get(&document.id()).map(|article| article.revision);
-        let action = match document.is_draft {
-            true => Action::Unspecified,
-            false => Action::Publish,
-        };
+        let action = if document.is_draft { Action::Unspecified } else { Action::Publish };
         let saved = store(client, document, (revision, action)).await?.article;
         articles.extend(saved.map(|article| (article.article_id.clone(), article)));
     }
@@ -286,10 +283,8 @@ async fn export_one(
     folder: &Path,
     mut document: Document,
 ) -> Result<(), CliError> {
-    let (parent, up) = match document.is_draft {
-        true => (folder.join(DRAFTS), "../"),
-        false => (folder.to_owned(), ""),
-    };
+    let (parent, up) =
+        if document.is_draft { (folder.join(DRAFTS), "../") } else { (folder.to_owned(), "") };
     for source in image_sources(&document.content.body) {
         let Some(id) = source.strip_prefix(IMAGE_PATH).filter(|id| id.len() == 64) else {
             continue;

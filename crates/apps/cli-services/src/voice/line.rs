@@ -57,10 +57,8 @@ fn print_list(listed: api::ListLinesResponse) {
         new_table(&["ACCOUNT", "SITE", "QUEUE", "NUMBERS", "CALLER ID", "HOURS", "MENUS"]);
     for entry in listed.lines {
         let line = entry.line.unwrap_or_default();
-        let numbers = match line.numbers.is_empty() {
-            true => "any other".to_owned(),
-            false => line.numbers.join(","),
-        };
+        let numbers =
+            if line.numbers.is_empty() { "any other".to_owned() } else { line.numbers.join(",") };
         let menus = Vec::from_iter(line.menus.into_iter().map(|menu| menu.name)).join(",");
         let row =
             [entry.account, entry.site, entry.queue, numbers, line.caller_id, line.hours, menus];

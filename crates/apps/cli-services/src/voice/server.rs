@@ -38,10 +38,8 @@ fn print_list(listed: api::ListVoiceServersResponse) {
     let mut table = new_table(&["SITE", "ARI", "SIP", "STATE"]);
     for status in listed.servers {
         let server = status.server.unwrap_or_default();
-        let state = match status.responding {
-            true => "up".to_owned(),
-            false => format!("down: {}", status.problem),
-        };
+        let state =
+            if status.responding { "up".to_owned() } else { format!("down: {}", status.problem) };
         table.add_row([server.site, server.ari_url, server.sip_address, state]);
     }
     out!("{}", render_table(&table));

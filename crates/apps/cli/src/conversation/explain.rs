@@ -94,10 +94,7 @@ fn offered_agents(
     let open = decisions
         .filter(|decision| Some(decision.log_index) == last && decision.outcome.is_empty());
     let names: Vec<&str> = open.map(|decision| &*decision.agent).collect();
-    match names.is_empty() {
-        true => entry.agent.clone(),
-        false => names.join(", "),
-    }
+    if names.is_empty() { entry.agent.clone() } else { names.join(", ") }
 }
 
 /// Returns the cell that owns the conversation if the cluster has other cells. The explanation's
@@ -184,9 +181,10 @@ fn describe_staffing(explanation: &api::ExplainConversationResponse) -> String {
     // The default pool is implied, so omit it.
     let special = explanation.requires.iter().filter(|entry| entry.name != "frontline");
     let special: Vec<String> = special.map(format_requirement).collect();
-    let needs = match special.is_empty() {
-        true => "It has no special requirements".to_owned(),
-        false => format!("It requires {}", special.join(", ")),
+    let needs = if special.is_empty() {
+        "It has no special requirements".to_owned()
+    } else {
+        format!("It requires {}", special.join(", "))
     };
     let more = match explanation.next_overflow_in_ms {
         0 => String::new(),

@@ -193,12 +193,13 @@ fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> Strin
         "antiphon dev - 3 sites ({}) in one process, {state}{latency_note}",
         sites.join(", ")
     );
-    let (invitation, demo) = match args.no_demo {
-        true => ("Sign in there as admin with the password dev.", ""),
-        false => (
+    let (invitation, demo) = if args.no_demo {
+        ("Sign in there as admin with the password dev.", "")
+    } else {
+        (
             "Chat as a customer, answer as an agent, then take Frankfurt down and keep chatting.",
             "  demo  simulated customers and agents are chatting; use --no-demo to turn them off\n",
-        ),
+        )
     };
     let shop = endpoints.shop.as_ref();
     let shop = shop.map(|url| format!("  shop  {url}/ (a signed-in customer tries procedures)\n"));

@@ -84,10 +84,7 @@ async fn run_checks(config: &Config, env: &Env) -> Vec<PreflightFinding> {
     if let Err(error) = server::check_recorded_conflict(config, env).await {
         let rebuilds =
             config.node.replace_damaged && matches!(error, server::NodeError::RolledBack { .. });
-        let verdict = match rebuilds {
-            true => CheckOutcome::Warning,
-            false => CheckOutcome::Failed,
-        };
+        let verdict = if rebuilds { CheckOutcome::Warning } else { CheckOutcome::Failed };
         findings.push(PreflightFinding::new("data", verdict, error.to_string()));
     }
     // The files of a running node change while they are read.
@@ -117,9 +114,10 @@ async fn check_replicas(env: &Env, config: &Config) -> Option<PreflightFinding> 
 
 fn check_configuration(config: &Config) -> PreflightFinding {
     let problems: Vec<String> = config.problems().iter().map(ToString::to_string).collect();
-    match problems.is_empty() {
-        true => PreflightFinding::new("configuration", CheckOutcome::Ok, "all values are valid"),
-        false => PreflightFinding::new("configuration", CheckOutcome::Failed, problems.join("; ")),
+    if problems.is_empty() {
+        PreflightFinding::new("configuration", CheckOutcome::Ok, "all values are valid")
+    } else {
+        PreflightFinding::new("configuration", CheckOutcome::Failed, problems.join("; "))
     }
 }
 
@@ -141,9 +139,10 @@ async fn check_peers(env: &Env, config: &Config) -> Vec<PreflightFinding> {
     let mut findings = Vec::new();
     let mut farthest = None;
     for member in &config.cluster.join {
-        let (finding, rtt) = match config.listen.is_own_address(member) {
-            true => peer_failure(format!("{member} is this node's own address")),
-            false => check_peer(env, member).await,
+        let (finding, rtt) = if config.listen.is_own_address(member) {
+            peer_failure(format!("{member} is this node's own address"))
+        } else {
+            check_peer(env, member).await
         };
         findings.push(finding);
         farthest = farthest.max(rtt.map(|took| (took, member.as_str())));

@@ -77,12 +77,15 @@ pub fn start(args: &StartArgs) -> Result<Exit, CliError> {
         let greeting = context.stop.clone().run_until_cancelled_owned(greet(node.clone(), config));
         context.env.edge.spawn("greeting", greeting).detach();
     });
-    result.map_err(|failure| match failure.reason.as_deref() == Some("ADDRESS_UNAVAILABLE") {
-        true => failure.with_hint(
+    result.map_err(|failure| {
+        if failure.reason.as_deref() == Some("ADDRESS_UNAVAILABLE") {
+            failure.with_hint(
             "the same command with --port PORT; to use port 443, stop the program that has it, or \
              run with sudo",
-        ),
-        false => failure,
+        )
+        } else {
+            failure
+        }
     })
 }
 

@@ -17,9 +17,10 @@ pub async fn supervise(node: &Node, env: &Env) {
     let report_status = async {
         let mut ready = node.ready();
         loop {
-            let status = match *ready.borrow_and_update() {
-                true => "Serving clients",
-                false => "Not serving clients; see antiphon status",
+            let status = if *ready.borrow_and_update() {
+                "Serving clients"
+            } else {
+                "Not serving clients; see antiphon status"
             };
             notify(&[NotifyState::Status(status)]);
             if ready.changed().await.is_err() {

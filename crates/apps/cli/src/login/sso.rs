@@ -76,9 +76,10 @@ async fn respond(mut connection: BoxConn, state: &str) -> io::Result<Option<Quer
     while (lines.next_line().await?).is_some_and(|line| !line.is_empty()) {}
     let found = query(request_line.split(' ').nth(1).unwrap_or_default());
     let is_expected = found.get("state").is_some_and(|found| found == state);
-    let (status, text) = match is_expected {
-        true => ("200 OK", "Close this page and return to the terminal."),
-        false => ("404 Not Found", "Not found."),
+    let (status, text) = if is_expected {
+        ("200 OK", "Close this page and return to the terminal.")
+    } else {
+        ("404 Not Found", "Not found.")
     };
     let response = format!(
         "HTTP/1.1 {status}\r\ncontent-type: text/plain\r\ncontent-length: {}\r\n\

@@ -29,10 +29,7 @@ pub async fn diff(conn: &CliConnection, file: &Path, terminal: Terminal) -> Resu
         out!("{}", text(&checked, terminal));
         print_summary(&checked, file);
     }
-    Ok(match differs(&checked) {
-        true => Exit::Degraded,
-        false => Exit::Ok,
-    })
+    Ok(if differs(&checked) { Exit::Degraded } else { Exit::Ok })
 }
 
 /// Returns true if the checked configuration differs from the active one.

@@ -121,9 +121,10 @@ fn print_revert_result(
         print_changes(&reverted.changes);
         eprintln!("version {version} is active, with the content of version {to}");
     }
-    match reverted.pending_cells.is_empty() {
-        true => Ok(Exit::Ok),
-        false => Err(not_adopted_error(version, &reverted.pending_cells)),
+    if reverted.pending_cells.is_empty() {
+        Ok(Exit::Ok)
+    } else {
+        Err(not_adopted_error(version, &reverted.pending_cells))
     }
 }
 

@@ -53,9 +53,10 @@ pub fn archive_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
             state,
         ]);
     }
-    match any {
-        true => format!("\n{}\n{}", terminal.heading("ARCHIVE"), render_table(&table)),
-        false => String::new(),
+    if any {
+        format!("\n{}\n{}", terminal.heading("ARCHIVE"), render_table(&table))
+    } else {
+        String::new()
     }
 }
 
@@ -98,9 +99,10 @@ pub fn journal_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
             table.add_row(node_columns.into_iter().chain(range));
         }
     }
-    match any {
-        true => format!("\n{}\n{}", terminal.heading("JOURNAL"), render_table(&table)),
-        false => String::new(),
+    if any {
+        format!("\n{}\n{}", terminal.heading("JOURNAL"), render_table(&table))
+    } else {
+        String::new()
     }
 }
 

@@ -24,10 +24,7 @@ impl OverlayDisk {
     }
 
     fn disk_of(&self, path: &Path) -> &dyn Disk {
-        match path.starts_with(MEMORY_ROOT) {
-            true => &self.memory,
-            false => &*self.host,
-        }
+        if path.starts_with(MEMORY_ROOT) { &self.memory } else { &*self.host }
     }
 }
 

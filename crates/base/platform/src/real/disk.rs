@@ -179,9 +179,10 @@ impl Disk for RealDisk {
         // Sync the parent of each new directory. Otherwise a power loss could remove the directory
         // and all synced files in it.
         for parent in dir.ancestors().skip(1).take(created) {
-            match parent.as_os_str().is_empty() {
-                true => self.sync_dir(Path::new(".")).await?,
-                false => self.sync_dir(parent).await?,
+            if parent.as_os_str().is_empty() {
+                self.sync_dir(Path::new(".")).await?
+            } else {
+                self.sync_dir(parent).await?
             }
         }
         Ok(())

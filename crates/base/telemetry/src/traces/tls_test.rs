@@ -198,9 +198,10 @@ async fn unreadable_ca_file_fails_startup() {
             let refused = started.map(drop).expect_err("startup must fail without a usable CA");
             let output = refused.to_string();
             assert!(output.contains("telemetry.otlp_ca_file"), "{output}");
-            match ca_file.is_empty() {
-                true => assert!(output.contains("ca-certificates.crt"), "{output}"),
-                false => assert!(output.contains(CA_FILE) && output.contains(expected), "{output}"),
+            if ca_file.is_empty() {
+                assert!(output.contains("ca-certificates.crt"), "{output}")
+            } else {
+                assert!(output.contains(CA_FILE) && output.contains(expected), "{output}")
             }
         }
     }

@@ -370,10 +370,7 @@ impl InboundStream {
         if full || last {
             self.snapshots.remove(&call);
         }
-        match full {
-            true => Err(pb::FailedReason::WindowExceeded),
-            false => Ok(()),
-        }
+        if full { Err(pb::FailedReason::WindowExceeded) } else { Ok(()) }
     }
 }
 

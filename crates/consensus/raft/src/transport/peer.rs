@@ -290,10 +290,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         let backoff_spent = Arc::clone(&self.backoff_spent);
         // If the backoff was already spent connecting, send the next append immediately.
         Some(Backoff::new(std::iter::repeat_with(move || {
-            match backoff_spent.swap(false, Ordering::Relaxed) {
-                true => Duration::ZERO,
-                false => pause,
-            }
+            if backoff_spent.swap(false, Ordering::Relaxed) { Duration::ZERO } else { pause }
         })))
     }
 }

@@ -60,9 +60,10 @@ pub fn encode(out: &mut Vec<u8>, records: &[ArchiveRecord]) {
     let mut uncompressed = Vec::new();
     records.iter().for_each(|record| put_record(&mut uncompressed, record));
     let compressed = lz4_flex::block::compress(&uncompressed);
-    let (compression, bytes) = match compressed.len() < uncompressed.len() {
-        true => (COMPRESSION_LZ4, &compressed),
-        false => (COMPRESSION_NONE, &uncompressed),
+    let (compression, bytes) = if compressed.len() < uncompressed.len() {
+        (COMPRESSION_LZ4, &compressed)
+    } else {
+        (COMPRESSION_NONE, &uncompressed)
     };
     out.put_u32_le(uncompressed.len() as u32);
     out.put_slice(&[compression, records.len() as u8, 0, 0]);

@@ -165,12 +165,13 @@ impl ArchiveState {
     }
 
     pub fn progress(&self) -> IndexState {
-        match self.is_index_ready() {
-            true => IndexState::Ready,
-            false => IndexState::Rebuilding {
+        if self.is_index_ready() {
+            IndexState::Ready
+        } else {
+            IndexState::Rebuilding {
                 done: self.built_bytes,
                 total: self.built_bytes + self.unindexed_bytes(),
-            },
+            }
         }
     }
 

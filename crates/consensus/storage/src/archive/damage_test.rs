@@ -81,10 +81,7 @@ async fn copy(content: &[u8], disk: &MemoryDisk) {
 async fn bit_rot_at_runtime_is_reported_and_repairable() {
     for complete in [false, true] {
         let disk = MemoryDisk::default();
-        let options = match complete {
-            true => SMALL,
-            false => ArchiveOptions::default(),
-        };
+        let options = if complete { SMALL } else { ArchiveOptions::default() };
         let archive = open_report(&disk, options).await.0;
         for batch in 0..8 {
             let from = batch * 4 + 1;
@@ -246,10 +243,7 @@ impl IndexFactory for FaultyIndexOpener {
     }
 
     fn compute(&self) -> std::io::Result<Compute> {
-        match self.plan.lock().threaded {
-            true => Compute::threads(1),
-            false => Ok(Compute::inline()),
-        }
+        if self.plan.lock().threaded { Compute::threads(1) } else { Ok(Compute::inline()) }
     }
 }
 

@@ -38,9 +38,10 @@ impl Disk for FaultyDisk {
         Ok(Arc::new(FaultyFile {
             inner: self.inner.open(path, open).await?,
             corrupt_next_write: self.corrupt_next_write.clone(),
-            unreadable: match path == segment(0) {
-                true => self.unreadable.clone(),
-                false => UnreadableRange::default(),
+            unreadable: if path == segment(0) {
+                self.unreadable.clone()
+            } else {
+                UnreadableRange::default()
             },
         }))
     }

@@ -24,9 +24,10 @@ struct SpaceLimitedIndex {
 
 fn check(disk: &MemoryDisk) -> Result<(), IndexError> {
     let used: u64 = disk.sizes().iter().map(|(_, bytes)| bytes).sum();
-    match used + REQUIRED_FREE_BYTES / 2 > CAPACITY_BYTES {
-        true => Err(IndexError::Failed("the disk is full".to_owned())),
-        false => Ok(()),
+    if used + REQUIRED_FREE_BYTES / 2 > CAPACITY_BYTES {
+        Err(IndexError::Failed("the disk is full".to_owned()))
+    } else {
+        Ok(())
     }
 }
 

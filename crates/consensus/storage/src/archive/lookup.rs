@@ -74,10 +74,7 @@ impl IndexQuery {
         let mut high = key(self.table, self.hash, self.high.0, self.high.1);
         if let Some((major, conversation, cell)) = self.before {
             let bound = key(self.table, self.hash, major, conversation);
-            let bound = match file.cell < cell {
-                true => bound,
-                false => key_before(&bound)?,
-            };
+            let bound = if file.cell < cell { bound } else { key_before(&bound)? };
             high = high.min(bound);
         }
         (low <= high).then_some(low..=high)

@@ -108,12 +108,11 @@ impl RecordReader {
                 return Ok(Some(None));
             }
         };
-        let block = match bytes.len() <= INLINE_BYTES_MAX {
-            true => block_at(salt, cell, &bytes),
-            false => {
-                let unpack = move || block_at(salt, cell, &bytes);
-                self.core.compute.run(unpack).await
-            }
+        let block = if bytes.len() <= INLINE_BYTES_MAX {
+            block_at(salt, cell, &bytes)
+        } else {
+            let unpack = move || block_at(salt, cell, &bytes);
+            self.core.compute.run(unpack).await
         };
         Ok(Some(block))
     }

@@ -50,9 +50,10 @@ impl Archive {
             let wanted = budget_bytes.min(PART_BYTES_MAX) + lookahead;
             self.core.scrub(part, wanted, &mut done).await?;
             // No progress means that the next frame is very large or damaged.
-            lookahead = match done.bytes == checked {
-                true => FRAME_BYTES_MAX as u64 + LOOKAHEAD_BYTES,
-                false => LOOKAHEAD_BYTES,
+            lookahead = if done.bytes == checked {
+                FRAME_BYTES_MAX as u64 + LOOKAHEAD_BYTES
+            } else {
+                LOOKAHEAD_BYTES
             };
         }
         done.damages = (self.core.state.lock().damages.len() - before) as u64;
@@ -196,11 +197,12 @@ fn verify_entry(
         found |= decode_entry(table, file, entry).is_some_and(|hit| hit.location == location);
         true
     })?;
-    match found {
-        true => Ok(()),
-        false => Err(IndexError::Page {
+    if found {
+        Ok(())
+    } else {
+        Err(IndexError::Page {
             file: file.packed(),
             what: format!("the index has no entry for conversation {}", at.conversation),
-        }),
+        })
     }
 }

@@ -150,9 +150,12 @@ async fn cleanly_closed_index_is_reused_without_rebuild() {
 
 /// Returns true if any file under `dir` contains `text`.
 fn contains(dir: &Path, text: &[u8]) -> bool {
-    fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).any(|path| match path.is_dir() {
-        true => contains(&path, text),
-        false => fs::read(path).unwrap().windows(text.len()).any(|window| window == text),
+    fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
+        if path.is_dir() {
+            contains(&path, text)
+        } else {
+            fs::read(path).unwrap().windows(text.len()).any(|window| window == text)
+        }
     })
 }
 

@@ -503,10 +503,7 @@ pub enum ArchiveError {
 impl From<io::Error> for ArchiveError {
     fn from(error: io::Error) -> Self {
         let reason = error.to_string().into();
-        match is_disk_full(&error) {
-            true => Self::NoSpace { reason },
-            false => Self::Io { reason },
-        }
+        if is_disk_full(&error) { Self::NoSpace { reason } } else { Self::Io { reason } }
     }
 }
 

@@ -74,9 +74,12 @@ impl PageFile {
     }
 
     fn run<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> Result<T, BackendError> {
-        let check_open = || match self.health.is_closed.load(Relaxed) {
-            true => Err(io::Error::other("the table is closed after a failure")),
-            false => Ok(()),
+        let check_open = || {
+            if self.health.is_closed.load(Relaxed) {
+                Err(io::Error::other("the table is closed after a failure"))
+            } else {
+                Ok(())
+            }
         };
         check_open()?;
         let result = operation().inspect_err(|_| self.health.is_closed.store(true, Relaxed))?;
@@ -141,10 +144,10 @@ impl PageFile {
 
 /// Returns the first page of a range that must consist of whole pages other than the header.
 fn first_page(offset: u64, len: usize) -> io::Result<u64> {
-    match offset > 0 && offset.is_multiple_of(PAGE_BYTES) && len.is_multiple_of(PAGE_BYTES as usize)
-    {
-        true => Ok(offset / PAGE_BYTES),
-        false => Err(io::Error::other(format!("{len} bytes at {offset} are not whole pages"))),
+    if offset > 0 && offset.is_multiple_of(PAGE_BYTES) && len.is_multiple_of(PAGE_BYTES as usize) {
+        Ok(offset / PAGE_BYTES)
+    } else {
+        Err(io::Error::other(format!("{len} bytes at {offset} are not whole pages")))
     }
 }
 

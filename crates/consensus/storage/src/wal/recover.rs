@@ -185,13 +185,14 @@ impl BatchReader {
             });
             let Some((batch, end)) = extent.filter(|(_, end)| *end <= content.len()) else {
                 let zeros = written_len(content) <= at;
-                return Ok(match zeros {
-                    true => SegmentEnd::Clean { end: at },
-                    false => SegmentEnd::Damaged {
+                return Ok(if zeros {
+                    SegmentEnd::Clean { end: at }
+                } else {
+                    SegmentEnd::Damaged {
                         batch_at: at,
                         at,
                         what: "a batch header is unreadable".into(),
-                    },
+                    }
                 });
             };
             self.batch = Some(batch);

@@ -150,9 +150,10 @@ impl LogScan {
         let Some(loaded) = self.load(number, &file).await? else {
             // The last segment may be preallocated and unused, in which case an unreadable header
             // loses no data.
-            return match self.next == self.files.len() && number > 1 {
-                true => Ok(false),
-                false => Err(unreadable_header_error(file)),
+            return if self.next == self.files.len() && number > 1 {
+                Ok(false)
+            } else {
+                Err(unreadable_header_error(file))
             };
         };
         let file = loaded.segment.path.clone();
@@ -198,10 +199,7 @@ impl LogScan {
                 was_synced = was_synced || has_sync_evidence(&later, SEGMENT_HEADER_BYTES, batch);
             }
         }
-        match was_synced {
-            true => Err(damaged(&loaded.segment, at, None, what)),
-            false => Ok(()),
-        }
+        if was_synced { Err(damaged(&loaded.segment, at, None, what)) } else { Ok(()) }
     }
 }
 

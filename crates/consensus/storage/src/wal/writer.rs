@@ -189,15 +189,16 @@ impl WalWriter {
         let mut operations = Vec::new();
         let mut bytes = 0;
         loop {
-            let mail = match operations.is_empty() {
-                true => match self.wait().await {
+            let mail = if operations.is_empty() {
+                match self.wait().await {
                     WaitOutcome::Request(mail) => Some(mail),
                     WaitOutcome::Idle => return Some(operations),
                     WaitOutcome::Closed => {
                         return (!self.committed.is_empty()).then_some(operations);
                     }
-                },
-                false => self.requests.try_recv(),
+                }
+            } else {
+                self.requests.try_recv()
             };
             match mail {
                 None => return Some(operations),
@@ -220,12 +221,13 @@ impl WalWriter {
     }
 
     async fn wait(&mut self) -> WaitOutcome {
-        let received = match self.committed.is_empty() {
-            true => self.requests.recv().await,
-            false => match tokio::time::timeout(COMMITTED_IDLE, self.requests.recv()).await {
+        let received = if self.committed.is_empty() {
+            self.requests.recv().await
+        } else {
+            match tokio::time::timeout(COMMITTED_IDLE, self.requests.recv()).await {
                 Ok(received) => received,
                 Err(_) => return WaitOutcome::Idle,
-            },
+            }
         };
         received.map_or(WaitOutcome::Closed, WaitOutcome::Request)
     }
@@ -413,10 +415,7 @@ impl WalWriter {
         let mut chain = group.state.lock().written.tail_chain();
         let mut locations = Vec::with_capacity(records.len());
         for record in records {
-            let term = match mutant!(ChainWithoutTerm) {
-                true => 0,
-                false => record.term,
-            };
+            let term = if mutant!(ChainWithoutTerm) { 0 } else { record.term };
             chain = chain.next(term, record.index, &record.payload);
             let location = self.put_entry((encoder, group.id), batch, record, chain);
             locations.push((record.id(), location));

@@ -80,10 +80,7 @@ pub(super) fn post_notice(
 
 fn check_open(conversation: &Conversation) -> Result<(), Refusal> {
     check_not_quarantined(conversation)?;
-    match conversation.phase.is_over() {
-        true => Err(wrong_state(conversation)),
-        false => Ok(()),
-    }
+    if conversation.phase.is_over() { Err(wrong_state(conversation)) } else { Ok(()) }
 }
 
 /// Acknowledges a conversation that was opened outside its queue's opening hours. Returns the text.

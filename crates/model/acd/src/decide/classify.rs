@@ -44,9 +44,10 @@ pub(super) fn update_customer_details(
         planned.map_or(tag, |(planned, _)| planned).clone()
     });
     let language = language.or_else(|| conversation.language.clone());
-    let topics = match open.topics.is_empty() {
-        true => conversation.topics.clone(),
-        false => open.topics.iter().map(|provided| provided.as_str().into()).collect(),
+    let topics = if open.topics.is_empty() {
+        conversation.topics.clone()
+    } else {
+        open.topics.iter().map(|provided| provided.as_str().into()).collect()
     };
     let attributes = attributes::merge(config, &conversation.attributes, open);
     let verified = conversation.verified && (open.verified || open.body.is_none());

@@ -52,9 +52,10 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
         phase => {
             let by_owner = matches!(close.by, Actor::Agent { .. });
             let requested = close.wrap_up && close.by != Actor::Customer;
-            let exit = match by_owner || matches!(phase, Phase::Active(_)) {
-                true => Exit::Close { requested },
-                false => Exit::Other,
+            let exit = if by_owner || matches!(phase, Phase::Active(_)) {
+                Exit::Close { requested }
+            } else {
+                Exit::Other
             };
             close_into_wrap_up(batch, conversation, (by, reason), exit);
         }

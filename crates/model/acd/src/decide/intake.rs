@@ -565,11 +565,10 @@ fn new_conversation(
 }
 
 fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueueConfig)) -> Phase {
-    match open.bot_first {
-        true => Phase::Bot,
-        false => {
-            Phase::Queued(last_agent_wait(state, (&open.account, open.last_agent.as_ref()), queue))
-        }
+    if open.bot_first {
+        Phase::Bot
+    } else {
+        Phase::Queued(last_agent_wait(state, (&open.account, open.last_agent.as_ref()), queue))
     }
 }
 
@@ -601,9 +600,10 @@ pub(super) fn last_agent_wait(
         StickyCondition::Ready => agent.is_reachable() && agent.wants_work(),
         StickyCondition::LoggedIn => agent.is_reachable(),
     };
-    let exclusivity = match is_available && sticky.wait_ms > 0 {
-        true => Exclusivity::For { since: state.meta.now, ms: sticky.wait_ms },
-        false => Exclusivity::No,
+    let exclusivity = if is_available && sticky.wait_ms > 0 {
+        Exclusivity::For { since: state.meta.now, ms: sticky.wait_ms }
+    } else {
+        Exclusivity::No
     };
     Waiting { prefer: Some(agent.name.clone()), exclusivity }
 }

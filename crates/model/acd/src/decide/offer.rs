@@ -167,9 +167,10 @@ pub(super) fn start_handling(
     agent: &AgentId,
     units: u32,
 ) -> Owned {
-    let epoch = match mutant!(AcceptKeepsEpoch) {
-        true => conversation.owner_epoch,
-        false => batch.state.next_epoch(conversation),
+    let epoch = if mutant!(AcceptKeepsEpoch) {
+        conversation.owner_epoch
+    } else {
+        batch.state.next_epoch(conversation)
     };
     let active = Active {
         agent: agent.clone(),

@@ -121,12 +121,13 @@ fn check_may_transfer(
 
 /// Refuses to give another agent a call that is for one agent only.
 pub(super) fn check_not_bound(conversation: &Conversation) -> Result<(), Refusal> {
-    match conversation.is_bound_to_agent() {
-        true => Err(Refusal::NotAllowed {
+    if conversation.is_bound_to_agent() {
+        Err(Refusal::NotAllowed {
             actor: "staff member",
             action: "give a consultation or an unstarted outgoing call to another agent",
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 
@@ -432,9 +433,10 @@ fn check_target(
     if only_contract_is_full && frees_previous && state.shares_contract_with(agent, conversation) {
         return Ok(state.channel(work.channel).cost);
     }
-    match to.take_over {
-        true => state.check_can_take_over(agent, work),
-        false => state.check_can_take(agent, &load, work),
+    if to.take_over {
+        state.check_can_take_over(agent, work)
+    } else {
+        state.check_can_take(agent, &load, work)
     }
 }
 

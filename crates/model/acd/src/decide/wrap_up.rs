@@ -70,10 +70,7 @@ pub(super) fn owed(
     (applies && !is_waived && is_here).then(|| WrapUp {
         agent: agent.clone(),
         since: batch.now(),
-        units: match mutant!(WrapUpWithoutUnits) {
-            true => 0,
-            false => units,
-        },
+        units: if mutant!(WrapUpWithoutUnits) { 0 } else { units },
         mode: rules.wrap_up,
         limit_ms,
     })

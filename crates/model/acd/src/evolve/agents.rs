@@ -34,9 +34,12 @@ impl State {
         record.assignment_override = record
             .assignment_override
             .take()
-            .and_then(|moved| match moved.config_version == active_version {
-                true => Some(moved),
-                false => before.assignment_override.clone(),
+            .and_then(|moved| {
+                if moved.config_version == active_version {
+                    Some(moved)
+                } else {
+                    before.assignment_override.clone()
+                }
             })
             .filter(|moved| moved.config_version == active_version);
         let assignment_changed = record.assignment_override != before.assignment_override

@@ -98,9 +98,10 @@ impl State {
             let conversation = remote_request.conversation;
             let is_due = !stage.is_reserved();
             remote_request.stage = stage;
-            match is_due {
-                true => self.indexes.requests_to_send.insert(offer),
-                false => self.indexes.requests_to_send.remove(&offer),
+            if is_due {
+                self.indexes.requests_to_send.insert(offer)
+            } else {
+                self.indexes.requests_to_send.remove(&offer)
             };
             if self.indexes.pending_requests.get(&conversation) == Some(&offer) {
                 self.indexes.pending_requests.remove(&conversation);
@@ -225,10 +226,7 @@ impl State {
     fn free_reservation(&mut self, offer: OfferId) {
         self.dequeue_remote_request(offer);
         let of_cell = self.cross_cell_mut().reservations.entry(offer.cell).or_default();
-        let slot = match mutant!(SettledSlotStays) {
-            true => None,
-            false => of_cell.live.remove(&offer.n),
-        };
+        let slot = if mutant!(SettledSlotStays) { None } else { of_cell.live.remove(&offer.n) };
         if !of_cell.is_released(offer.n) {
             of_cell.released.add(offer.n);
         }
@@ -262,9 +260,10 @@ impl State {
             && !self.needs_agent(&found, only_agent.as_ref())
             && !mutant!(GrantForWhoIsServed)
         {
-            match mutant!(GrantForgotten) {
-                true => self.remove_remote_request(offer),
-                false => self.end_remote_request(offer, ReservationOutcome::Released),
+            if mutant!(GrantForgotten) {
+                self.remove_remote_request(offer)
+            } else {
+                self.end_remote_request(offer, ReservationOutcome::Released)
             }
         }
         let Some(guest) = self.remote_agent(index) else {

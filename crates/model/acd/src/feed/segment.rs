@@ -293,9 +293,10 @@ impl Reporter<'_> {
     /// Returns the facts of a start. `segment` is the new segment, or the one that just ended.
     fn start_facts(self, segment: &Segment, origin: &str) -> Facts {
         let mut facts = vec![("origin", origin.to_owned())];
-        let is_due = match self.found.is_call() && origin != "opened" {
-            true => !self.found.outgoing_call,
-            false => segment.awaits_reply,
+        let is_due = if self.found.is_call() && origin != "opened" {
+            !self.found.outgoing_call
+        } else {
+            segment.awaits_reply
         };
         facts.extend(flag("noReplyDue", self.found.asynchronous && !is_due));
         facts.extend(self.topic());

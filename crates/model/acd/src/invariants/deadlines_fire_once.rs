@@ -77,9 +77,10 @@ impl DeadlinesFireOnce {
         let pauses = agent.into_iter().flat_map(|agent| &agent.backoffs);
         let running = pauses.filter(|pause| pause.until > CellTime(0));
         let running: Vec<_> = running.map(|pause| (pause.channel.clone(), pause.until)).collect();
-        match running.is_empty() {
-            true => drop(self.pauses.remove(name)),
-            false => drop(self.pauses.insert(name.clone(), running)),
+        if running.is_empty() {
+            drop(self.pauses.remove(name))
+        } else {
+            drop(self.pauses.insert(name.clone(), running))
         }
     }
 

@@ -38,12 +38,13 @@ fn check_config_versions(state: &State) -> CheckResult {
     let readable = live.all(|found| {
         state.routing_config_at(found.pinned).is_some() && state.rules(found).is_some()
     });
-    match readable && (state.routing_configs.len() <= ROUTING_CONFIGS_MAX || state.meta.more_due) {
-        true => Ok(()),
-        false => fail(
+    if readable && (state.routing_configs.len() <= ROUTING_CONFIGS_MAX || state.meta.more_due) {
+        Ok(())
+    } else {
+        fail(
             ViolationSubject::Cell,
             "a referenced routing configuration is missing, or too many versions are retained",
-        ),
+        )
     }
 }
 
@@ -84,12 +85,13 @@ fn check_outsourced(whole: &FullState<'_>) -> CheckResult {
             *taken.entry(agent.profile.site.clone()).or_default() += work.len() as u32;
         }
     }
-    match taken == whole.state.indexes.outsourced {
-        true => Ok(()),
-        false => fail(
+    if taken == whole.state.indexes.outsourced {
+        Ok(())
+    } else {
+        fail(
             ViolationSubject::Cell,
             "the indexed conversation count of outsourced agents does not match the records",
-        ),
+        )
     }
 }
 
@@ -219,10 +221,7 @@ fn check_indexes(state: &State) -> CheckResult {
     let only = |sets: AvailabilityByClass| -> AvailabilityByClass {
         sets.into_iter().filter(|(key, _)| known(key)).collect()
     };
-    match only(free) == only(want_free) {
-        true => Ok(()),
-        false => differs("available agents"),
-    }
+    if only(free) == only(want_free) { Ok(()) } else { differs("available agents") }
 }
 
 /// Returns the name of the first index, other than the routing classes, that differs from its

@@ -71,10 +71,7 @@ fn max_entries_needed(state: &State) -> u64 {
             *of_queues.entry(&found.queue).or_default() += 1;
         }
     }
-    let named = match state.routing_configs.len() > ROUTING_CONFIGS_MAX {
-        true => live.max(1),
-        false => 0,
-    };
+    let named = if state.routing_configs.len() > ROUTING_CONFIGS_MAX { live.max(1) } else { 0 };
     let suspending = state.queues.values().filter(|queue| {
         let paused =
             queue.supervisor_override.as_ref().is_some_and(|queue_override| queue_override.paused);

@@ -70,9 +70,10 @@ impl NoOutagePenalty {
         let misses: Vec<_> = misses
             .map(|pause| (pause.channel.clone(), pause.misses, pause.not_responding))
             .collect();
-        match misses.is_empty() {
-            true => drop(self.misses.remove(&agent.name)),
-            false => drop(self.misses.insert(agent.name.clone(), misses)),
+        if misses.is_empty() {
+            drop(self.misses.remove(&agent.name))
+        } else {
+            drop(self.misses.insert(agent.name.clone(), misses))
         }
     }
 }

@@ -22,9 +22,10 @@ impl Invariant for OffersMatchEpoch {
             let agent = whole.state.agents.get(&offer.agent);
             let alive = agent.is_some_and(|agent| agent.lease == LeaseState::Alive);
             let is_local = offer.id.agent_cell == whole.state.meta.cell;
-            match has_valid_session(whole.state, found, offer) && (alive || !is_local) {
-                true => Ok(()),
-                false => fail_absent_agent(found.id, offer),
+            if has_valid_session(whole.state, found, offer) && (alive || !is_local) {
+                Ok(())
+            } else {
+                fail_absent_agent(found.id, offer)
             }
         })
     }
@@ -48,9 +49,10 @@ impl Invariant for OffersMatchEpoch {
                 let about = ViolationSubject::ConversationAndAgent(is.id, offer.agent.clone());
                 return violated(InvariantKind::OffersMatchEpoch, about, what);
             }
-            match has_valid_session(at.state, is, offer) {
-                true => Ok(()),
-                false => fail_absent_agent(is.id, offer),
+            if has_valid_session(at.state, is, offer) {
+                Ok(())
+            } else {
+                fail_absent_agent(is.id, offer)
             }
         })
     }

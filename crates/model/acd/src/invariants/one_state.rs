@@ -40,10 +40,7 @@ impl Invariant for OneState {
             .state
             .conversations()
             .filter(|found| before.state.conversation(found.id).is_none());
-        match was + new.count() as u64 == is + left {
-            true => Ok(()),
-            false => counts_differ(),
-        }
+        if was + new.count() as u64 == is + left { Ok(()) } else { counts_differ() }
     }
 
     fn on_event(
@@ -110,9 +107,10 @@ fn check_counts(state: &State) -> CheckResult {
             return violated(InvariantKind::OneState, id, what);
         }
     }
-    match state.meta.conversations == all && state.meta.open == not_over {
-        true => Ok(()),
-        false => counts_differ(),
+    if state.meta.conversations == all && state.meta.open == not_over {
+        Ok(())
+    } else {
+        counts_differ()
     }
 }
 
@@ -191,9 +189,10 @@ fn check_queues(state: &State) -> CheckResult {
             return differs(format!("the queue of routing class {:?}", class.key));
         }
     }
-    match lines.queues.is_empty() && lines.personal.is_empty() && lines.classes.is_empty() {
-        true => Ok(()),
-        false => differs("a queue that is missing from the index".to_owned()),
+    if lines.queues.is_empty() && lines.personal.is_empty() && lines.classes.is_empty() {
+        Ok(())
+    } else {
+        differs("a queue that is missing from the index".to_owned())
     }
 }
 

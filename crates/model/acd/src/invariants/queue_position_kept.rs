@@ -32,10 +32,7 @@ impl Invariant for QueuePositionKept {
         if was.waiting && is.is_waiting() && is.queue == was.queue {
             check_position(was.rank, is)?;
         }
-        match was.waiting || was.owner.is_some() {
-            true => check_age(was.aged_from, is),
-            false => Ok(()),
-        }
+        if was.waiting || was.owner.is_some() { check_age(was.aged_from, is) } else { Ok(()) }
     }
 }
 

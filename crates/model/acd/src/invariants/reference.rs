@@ -148,9 +148,10 @@ pub fn is_available(
     let within_contract = !state.is_contract_full(agent);
     let within_limits = agent.limits.as_deref().is_none_or(|active| {
         let today = agent.handled.saturating_sub(active.handled_before) + work.len() as u64;
-        let at_once = match channel.is_voice() {
-            true => competing_work(state, agent, work, channel).len() as u64,
-            false => work.len() as u64,
+        let at_once = if channel.is_voice() {
+            competing_work(state, agent, work, channel).len() as u64
+        } else {
+            work.len() as u64
         };
         let is_below = |count, limit: Option<u32>| limit.is_none_or(|it| count < u64::from(it));
         is_below(at_once, active.limits.concurrent_max) && is_below(today, active.limits.daily_max)

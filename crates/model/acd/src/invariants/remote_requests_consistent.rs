@@ -125,12 +125,10 @@ fn check_wrap_ups(state: &State) -> CheckResult {
         let all = agent.wrap_ups.iter();
         all.filter_map(move |one| Some((one.request()?, &agent.name)))
     });
-    match requested.collect::<BTreeSet<_>>() == stored.collect() {
-        true => Ok(()),
-        false => fail(
-            ViolationSubject::Cell,
-            "the wrap-ups of remote agents do not match their requests",
-        ),
+    if requested.collect::<BTreeSet<_>>() == stored.collect() {
+        Ok(())
+    } else {
+        fail(ViolationSubject::Cell, "the wrap-ups of remote agents do not match their requests")
     }
 }
 

@@ -155,9 +155,10 @@ impl ShadowState {
     }
 
     fn track_wrap_ups(&mut self, agent: &Agent) {
-        match agent.wrap_ups.is_empty() {
-            true => self.wrap_ups.remove(&agent.name),
-            false => self.wrap_ups.insert(agent.name.clone(), reference::detached_work(agent)),
+        if agent.wrap_ups.is_empty() {
+            self.wrap_ups.remove(&agent.name)
+        } else {
+            self.wrap_ups.insert(agent.name.clone(), reference::detached_work(agent))
         };
     }
 

@@ -176,9 +176,10 @@ fn add_hold_timers(
     } else if state.remote_agent_of(found).is_some() {
         timers.add_fixed(Timer::HoldTimeout, hold.since, REMOTE_CALL_POLL_MS);
     }
-    let needs_agent = match found.asynchronous {
-        true => hold.reason != HoldReason::CustomerSilent,
-        false => rules.on_agent_lost == OnAgentLost::Requeue && found.is_held_awaiting_reply(),
+    let needs_agent = if found.asynchronous {
+        hold.reason != HoldReason::CustomerSilent
+    } else {
+        rules.on_agent_lost == OnAgentLost::Requeue && found.is_held_awaiting_reply()
     };
     let should_requeue_when_agent_lost = needs_agent && state.remote_agent_of(found).is_none();
     let holder = state.agents.get(&hold.agent).filter(|_| should_requeue_when_agent_lost);
@@ -197,10 +198,7 @@ fn add_first_reply_timers(
 ) {
     // Time spent in earlier phases counts, unless a leader change has fully restarted the timeouts
     // since.
-    let spent_ms = match timers.leaders.full_since > since {
-        true => 0,
-        false => spent_ms,
-    };
+    let spent_ms = if timers.leaders.full_since > since { 0 } else { spent_ms };
     let left = |period_ms: u64| period_ms.saturating_sub(spent_ms);
     let (warn, reclaim) = (periods.first_reply_warn_ms, periods.first_reply_reclaim_ms);
     timers.add_extendable(Timer::FirstReplyReclaim, since, left(reclaim));

@@ -25,9 +25,10 @@ impl Invariant for TranscriptsGapless {
     fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let new = after.state.conversation(old.id);
-            match new.is_none_or(|new| new.items.starts_with(&old.items)) {
-                true => Ok(()),
-                false => fail(old.id),
+            if new.is_none_or(|new| new.items.starts_with(&old.items)) {
+                Ok(())
+            } else {
+                fail(old.id)
             }
         })
     }
@@ -45,10 +46,7 @@ impl Invariant for TranscriptsGapless {
         let previous = previous.map_or(0, |item| item.sequence.0);
         let added = is.items.after(was.items).map(|item| item.sequence.0);
         let gapless = is_gapless(previous, added);
-        match is.items.len() >= was.items && gapless {
-            true => Ok(()),
-            false => fail(is.id),
-        }
+        if is.items.len() >= was.items && gapless { Ok(()) } else { fail(is.id) }
     }
 }
 

@@ -208,9 +208,10 @@ fn longest_common_subsequence(old: &[Pairs], new: &[Pairs]) -> Vec<(usize, usize
     let mut lengths = vec![0_usize; (old.len() + 1) * width];
     for a in (0..old.len()).rev() {
         for b in (0..new.len()).rev() {
-            lengths[a * width + b] = match old[a] == new[b] {
-                true => lengths[(a + 1) * width + b + 1] + 1,
-                false => lengths[(a + 1) * width + b].max(lengths[a * width + b + 1]),
+            lengths[a * width + b] = if old[a] == new[b] {
+                lengths[(a + 1) * width + b + 1] + 1
+            } else {
+                lengths[(a + 1) * width + b].max(lengths[a * width + b + 1])
             };
         }
     }

@@ -92,10 +92,11 @@ fn costs<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> Vec<AgentC
         reader.reject_unknown_keys(&row, &["agents", "wait"]);
         let ms = reader.required_duration(&row, "wait").unwrap_or_default();
         let has_condition = reader.keys(&row).iter().any(|key| key == "agents");
-        let agents = match has_condition {
-            true => condition(reader, &row),
+        let agents = if has_condition {
+            condition(reader, &row)
+        } else {
             // Called only to report the standard error for a missing key.
-            false => reader.required_text(&row, "agents").and(None),
+            reader.required_text(&row, "agents").and(None)
         };
         costs.extend(agents.map(|agents| AgentCost { agents, ms }));
     }

@@ -146,9 +146,10 @@ impl<'d> TomlReader<'d> {
                 continue;
             }
             let suggestion = nearest(key, known.iter().copied()).map(str::to_owned);
-            let message = match section.path.0.is_empty() {
-                true => format!("unknown key \"{key}\""),
-                false => format!("unknown key \"{key}\" in {}", section.path),
+            let message = if section.path.0.is_empty() {
+                format!("unknown key \"{key}\"")
+            } else {
+                format!("unknown key \"{key}\" in {}", section.path)
             };
             self.add_error(at, message, suggestion);
         }

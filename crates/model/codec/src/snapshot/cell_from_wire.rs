@@ -113,9 +113,10 @@ fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
     check_format(stored.format, CELL_FORMAT)?;
     let version = check_machine_version(stored.machine_version)?;
     let buckets = stored.buckets.as_ref().map(owned_buckets).transpose()?;
-    let chain = match stored.chain.is_empty() {
-        true => Digest::default(),
-        false => digest(&stored.chain, "head.chain")?,
+    let chain = if stored.chain.is_empty() {
+        Digest::default()
+    } else {
+        digest(&stored.chain, "head.chain")?
     };
     let checkpoint = stored.checkpoint.as_ref().map(checkpoint_hashes).transpose()?;
     let aliases = stored.aliases.iter();

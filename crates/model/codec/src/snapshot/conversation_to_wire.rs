@@ -74,9 +74,10 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
         notes: value.remarks.iter().map(|value| remark(value)).collect(),
         messages: value.messages,
         message_bytes: value.message_bytes,
-        requests: match mutant!(DropDedupFromSnapshot) {
-            true => Vec::new(),
-            false => value.requests.iter().map(idempotency_record).collect(),
+        requests: if mutant!(DropDedupFromSnapshot) {
+            Vec::new()
+        } else {
+            value.requests.iter().map(idempotency_record).collect()
         },
         routing_decisions: value
             .routing_decisions

@@ -343,10 +343,8 @@ impl<A: Attribute> Parser<A> {
             if !self.take(&Token::CloseList) {
                 return Err(self.unexpected("\",\" or \"]\""));
             }
-            let list = match numbers.is_empty() {
-                true => List::Texts(texts),
-                false => List::Numbers(numbers.into()),
-            };
+            let list =
+                if numbers.is_empty() { List::Texts(texts) } else { List::Numbers(numbers.into()) };
             return Ok(Operand::List(list, begin.start..end));
         }
     }

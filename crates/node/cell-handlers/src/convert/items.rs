@@ -184,9 +184,10 @@ fn change(
         ItemKind::Notice { text, .. } => change(ChangeKind::Notice, text.to_string()),
         ItemKind::Closed { by, .. } => ConversationChange {
             by: Some(speakers.author(by, look_up)),
-            ..match speakers.abandoned {
-                true => change(ChangeKind::Abandoned, String::new()),
-                false => change(ChangeKind::Closed, String::new()),
+            ..if speakers.abandoned {
+                change(ChangeKind::Abandoned, String::new())
+            } else {
+                change(ChangeKind::Closed, String::new())
             }
         },
     }

@@ -100,9 +100,10 @@ pub(crate) fn summary_at(
     };
     let rating = found.rating.as_deref();
     // An erased conversation stays on its agent's desk until they finish its wrap-up.
-    let (customer, customer_display_name) = match is_erased(state.records(), found) {
-        true => (String::new(), String::new()),
-        false => (found.customer.to_string(), found.display_name.to_string()),
+    let (customer, customer_display_name) = if is_erased(state.records(), found) {
+        (String::new(), String::new())
+    } else {
+        (found.customer.to_string(), found.display_name.to_string())
     };
     ConversationSummary {
         conversation_id: found.id.to_string(),

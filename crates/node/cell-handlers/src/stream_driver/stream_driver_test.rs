@@ -38,10 +38,7 @@ impl StreamHandler for CountingHandler {
     }
 
     fn poll_event(&mut self, _context: &mut Context<'_>) -> Poll<Option<()>> {
-        match self.ended {
-            true => Poll::Ready(None),
-            false => Poll::Pending,
-        }
+        if self.ended { Poll::Ready(None) } else { Poll::Pending }
     }
 
     fn on_event(&mut self, (): (), _out: &mut Outbox) -> Result<(), Refusal> {

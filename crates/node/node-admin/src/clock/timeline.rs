@@ -168,9 +168,10 @@ impl Timeline {
             Basis::Unchecked { .. } => earliest_ms,
         };
         // The machine's own clock is read without error, so it is preferred if it agrees.
-        let target_ms = match (agreed_ms - reading.machine_ms).abs() <= READING_ERROR_MS {
-            true => reading.machine_ms,
-            false => agreed_ms,
+        let target_ms = if (agreed_ms - reading.machine_ms).abs() <= READING_ERROR_MS {
+            reading.machine_ms
+        } else {
+            agreed_ms
         };
         self.hold = None;
         match self.basis {

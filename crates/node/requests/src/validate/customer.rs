@@ -45,9 +45,10 @@ pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
             return Err(field_invalid("attributes", problem));
         }
     }
-    match request.attachments.is_empty() {
-        true => text_or_empty(&request.text),
-        false => message(&request.text, &request.attachments),
+    if request.attachments.is_empty() {
+        text_or_empty(&request.text)
+    } else {
+        message(&request.text, &request.attachments)
     }
 }
 

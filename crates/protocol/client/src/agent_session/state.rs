@@ -164,9 +164,10 @@ impl StreamStateMachine for AgentSessionState {
         if !error.is_retryable() {
             return self.end(error.clone());
         }
-        match was_connected {
-            true => vec![Step::Emit(AgentSessionEvent::Interrupted { since_ms: 0 })],
-            false => Vec::new(),
+        if was_connected {
+            vec![Step::Emit(AgentSessionEvent::Interrupted { since_ms: 0 })]
+        } else {
+            Vec::new()
         }
     }
 
@@ -227,10 +228,7 @@ impl StreamStateMachine for AgentSessionState {
         for action in waiting {
             // An action that was already sent may have taken effect, regardless of why the stream
             // ended.
-            let cause = match action.written {
-                true => timeout_error(&action),
-                false => error.clone(),
-            };
+            let cause = if action.written { timeout_error(&action) } else { error.clone() };
             steps.push(fail(action, cause));
         }
         steps.push(Step::End(error));

@@ -170,9 +170,10 @@ impl StreamStateMachine for ConversationStreamState {
         if !error.is_retryable() {
             return self.end(error.clone());
         }
-        match was_connected {
-            true => vec![Step::Emit(ConversationEvent::Interrupted { since_ms: 0 })],
-            false => Vec::new(),
+        if was_connected {
+            vec![Step::Emit(ConversationEvent::Interrupted { since_ms: 0 })]
+        } else {
+            Vec::new()
         }
     }
 
@@ -221,10 +222,7 @@ impl StreamStateMachine for ConversationStreamState {
     }
 
     fn next_request(&mut self, now: Instant) -> Option<api::StreamConversationRequest> {
-        self.down_since = match self.welcomed {
-            true => None,
-            false => self.down_since.or(Some(now)),
-        };
+        self.down_since = if self.welcomed { None } else { self.down_since.or(Some(now)) };
         self.next_message(now)
     }
 
@@ -235,10 +233,7 @@ impl StreamStateMachine for ConversationStreamState {
         for pending in waiting {
             // A message that was already sent may have been stored, regardless of why the stream
             // ended.
-            let error = match pending.written {
-                true => timeout_error(&pending),
-                false => error.clone(),
-            };
+            let error = if pending.written { timeout_error(&pending) } else { error.clone() };
             steps.push(complete(pending, Err(error)));
         }
         steps.push(Step::End(error));
@@ -258,9 +253,10 @@ impl StreamStateMachine for ConversationStreamState {
 impl ConversationStreamState {
     pub(crate) fn new(core: &ClientCore, begin: StreamStart, now: Instant) -> Self {
         let backoff = Backoff::new(&core.options);
-        let spooled = match begin.observe {
-            true => Vec::new(),
-            false => core.spooled_messages.for_conversation(&begin.conversation_id),
+        let spooled = if begin.observe {
+            Vec::new()
+        } else {
+            core.spooled_messages.for_conversation(&begin.conversation_id)
         };
         let spooled = spooled.into_iter().map(|request| OutboxEntry {
             written: true,
@@ -435,10 +431,7 @@ impl ConversationStreamState {
     /// message could reach another site and overtake them.
     fn next_fallback_index(&self) -> Option<usize> {
         let unspooled = self.outbox.iter().position(|pending| !pending.spooled)?;
-        match self.outbox[unspooled].spool_endpoint.is_some() {
-            true => Some(unspooled),
-            false => Some(0),
-        }
+        if self.outbox[unspooled].spool_endpoint.is_some() { Some(unspooled) } else { Some(0) }
     }
 
     /// Returns when the next unary fallback call is due, if the stream is down.

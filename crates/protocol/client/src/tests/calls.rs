@@ -76,9 +76,10 @@ async fn internal_error_after_unknown_attempt_stays_unknown() {
             .statuses
             .extend(statuses.map(|reason| status(reason, None, &[])));
         let asked = fake.client(ALL).customer().send(message("hi")).await;
-        let expected = match before.is_empty() {
-            true => (CallErrorKind::Internal, ErrorReason::Internal),
-            false => (CallErrorKind::OutcomeUnknown, ErrorReason::OutcomeUnknown),
+        let expected = if before.is_empty() {
+            (CallErrorKind::Internal, ErrorReason::Internal)
+        } else {
+            (CallErrorKind::OutcomeUnknown, ErrorReason::OutcomeUnknown)
         };
         let error = asked.unwrap_err();
         assert_eq!((error.kind, error.reason), expected);
@@ -91,10 +92,7 @@ async fn refusal_after_unknown_attempt_without_id_stays_unknown() {
     for call in 0..3 {
         for unknown_first in [true, false] {
             let fake = FakeCluster::new(ALL);
-            let before: &[&str] = match unknown_first {
-                true => &["OUTCOME_UNKNOWN"],
-                false => &[],
-            };
+            let before: &[&str] = if unknown_first { &["OUTCOME_UNKNOWN"] } else { &[] };
             let statuses = before.iter().chain(&["WRONG_STATE"]);
             fake.shared
                 .lock()
@@ -107,10 +105,8 @@ async fn refusal_after_unknown_attempt_without_id_stays_unknown() {
                 1 => operator.set_log_level(Default::default()).await.unwrap_err(),
                 _ => operator.reload_config(Default::default()).await.unwrap_err(),
             };
-            let expected = match unknown_first {
-                true => CallErrorKind::OutcomeUnknown,
-                false => CallErrorKind::Refused,
-            };
+            let expected =
+                if unknown_first { CallErrorKind::OutcomeUnknown } else { CallErrorKind::Refused };
             assert_eq!(error.kind, expected, "call {call}: {error:?}");
         }
     }

@@ -149,9 +149,10 @@ impl ConversationActor {
             self.catch_up_streams();
             self.reconcile_presence();
             let ended = std::mem::take(&mut self.ended);
-            let wake_within = match retry_presence {
-                true => Some(PRESENCE_RETRY_DELAY),
-                false => ended.then(|| self.idle_timeout()),
+            let wake_within = if retry_presence {
+                Some(PRESENCE_RETRY_DELAY)
+            } else {
+                ended.then(|| self.idle_timeout())
             };
             if let Some(soon) = wake_within.map(|within| Instant::now() + within)
                 && soon < check.deadline()

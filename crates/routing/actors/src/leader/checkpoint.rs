@@ -166,9 +166,10 @@ impl HashFetcher {
     /// behind.
     async fn fetch(&self, voter: u64, index: LogIndex, deadline: Instant) -> ReplicaHashes {
         loop {
-            let seen = match self.local_node == Some(voter) {
-                true => self.core.hashes_at(index),
-                false => self.voters.hashes_at(voter, index).await,
+            let seen = if self.local_node == Some(voter) {
+                self.core.hashes_at(index)
+            } else {
+                self.voters.hashes_at(voter, index).await
             };
             if seen != ReplicaHashes::Behind || Instant::now() + RETRY_DELAY >= deadline {
                 return seen;

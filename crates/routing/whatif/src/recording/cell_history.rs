@@ -409,9 +409,10 @@ impl CellHistory {
         let record = of.and_then(|id| self.contacts.get_mut(&id));
         if let Some(record) = record {
             record.timeline.add_work(ms);
-            match wrap_up {
-                true => record.wrap_up_ms += ms,
-                false => record.handle_ms += ms,
+            if wrap_up {
+                record.wrap_up_ms += ms;
+            } else {
+                record.handle_ms += ms;
             }
         }
     }
@@ -472,9 +473,10 @@ impl CellHistory {
     fn previous_agent(&self, state: &State, open: &Open, queue: &QueueId) -> Option<PreviousAgent> {
         let known = self.last_agents.get(&(open.account.clone(), open.customer.clone()));
         let rules = state.routing_config().and_then(|config| config.queues.get(queue));
-        let agent = match rules.is_some_and(|rules| rules.sticky.is_some()) {
-            true => open.last_agent.as_ref()?,
-            false => &known?.0,
+        let agent = if rules.is_some_and(|rules| rules.sticky.is_some()) {
+            open.last_agent.as_ref()?
+        } else {
+            &known?.0
         };
         let last_at_ms = known.filter(|(of, _)| of == agent).map(|(_, at_ms)| *at_ms);
         Some(PreviousAgent {

@@ -94,10 +94,7 @@ impl Recorder {
         for (id, history) in &mut self.cells {
             // An idle cell writes no entries, so treat a current member's log as extending to the
             // node's latest entry.
-            history.end_ms = match has_left(id) {
-                true => history.wall_ms,
-                false => newest_ms,
-            };
+            history.end_ms = if has_left(id) { history.wall_ms } else { newest_ms };
         }
         let is_complete = |id: &CellId| match self.cells.get(id) {
             Some(history) => history.end_ms >= until_ms,
@@ -140,10 +137,7 @@ impl Recorder {
         let mut others = self.cells.values();
         let lags = others
             .any(|other| other.peer_progress.is_beyond((id, history.applied), history.end_ms));
-        match lags {
-            true => history.end_ms.min(history.wall_ms),
-            false => history.end_ms,
-        }
+        if lags { history.end_ms.min(history.wall_ms) } else { history.end_ms }
     }
 
     fn cluster(&self) -> Option<&ClusterId> {

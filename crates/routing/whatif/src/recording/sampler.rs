@@ -78,10 +78,8 @@ impl BehaviorSampler {
         let has_abandoned = !was_served && record.waited_ms.is_some();
         let own = parts(record).next().filter(|_| was_served && record.handle_ms > 0);
         let (handle_ms, wrap_up_ms) = own.map_or(work_ms, |(_, work)| work);
-        let patience_ms = match has_abandoned {
-            true => waited_ms,
-            false => waited_ms.saturating_add(extra_patience_ms),
-        };
+        let patience_ms =
+            if has_abandoned { waited_ms } else { waited_ms.saturating_add(extra_patience_ms) };
         let customer = SimulatedCustomer {
             at_ms,
             contact,

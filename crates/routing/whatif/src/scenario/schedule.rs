@@ -47,9 +47,10 @@ impl<'d> StaffingSchedule<'d> {
         let (mut low, mut high) = (0.0, schedule.scale);
         for _ in 0..24 {
             schedule.scale = (low + high) / 2.0;
-            match schedule.fits() {
-                true => low = schedule.scale,
-                false => high = schedule.scale,
+            if schedule.fits() {
+                low = schedule.scale;
+            } else {
+                high = schedule.scale;
             }
         }
         schedule.scale = low;
@@ -115,9 +116,10 @@ impl<'d> StaffingSchedule<'d> {
                     duties.push(DutyChange {
                         at_ms,
                         agent,
-                        status: match is_scheduled {
-                            true => DutyStatus::Ready,
-                            false => DutyStatus::NotReadyAfterWork,
+                        status: if is_scheduled {
+                            DutyStatus::Ready
+                        } else {
+                            DutyStatus::NotReadyAfterWork
                         },
                     });
                 }

@@ -18,10 +18,8 @@ impl Simulator<'_> {
             supervisor: supervisor(),
             reason: String::new(),
         };
-        let command = match pause.paused {
-            true => Command::PauseQueue(action),
-            false => Command::ResumeQueue(action),
-        };
+        let command =
+            if pause.paused { Command::PauseQueue(action) } else { Command::ResumeQueue(action) };
         // The queue may not exist in a changed routing configuration.
         let _ = self.propose(pause.cell, command);
     }

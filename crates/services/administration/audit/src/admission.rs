@@ -114,10 +114,7 @@ impl Admission {
                 SIGN_IN_SERVICE => &mut self.failed_sign_ins,
                 _ => &mut self.other_refusals,
             };
-            return match allowance.take(now) {
-                true => Verdict::Record,
-                false => Verdict::Suppress,
-            };
+            return if allowance.take(now) { Verdict::Record } else { Verdict::Suppress };
         }
         let is_read =
             ["Get", "List", "Explain", "Search"].iter().any(|verb| method.starts_with(verb));
@@ -126,9 +123,6 @@ impl Admission {
             _ if is_read => &mut self.reads,
             _ => return Verdict::Record,
         };
-        match window.is_first(event, now) {
-            true => Verdict::Record,
-            false => Verdict::Repeat,
-        }
+        if window.is_first(event, now) { Verdict::Record } else { Verdict::Repeat }
     }
 }

@@ -173,10 +173,7 @@ impl Log {
 
     fn enqueue(&self, event: &AuditEvent) -> Option<u64> {
         let entry = self.factory.entry(event);
-        let bytes_max = match is_refusal(event) {
-            true => PENDING_BYTES_MAX / 4,
-            false => PENDING_BYTES_MAX,
-        };
+        let bytes_max = if is_refusal(event) { PENDING_BYTES_MAX / 4 } else { PENDING_BYTES_MAX };
         let mut pending = self.pending.lock();
         if pending.bytes + buffer::frame_bytes(&entry) > bytes_max {
             self.count_drop("buffer_full");
@@ -236,10 +233,8 @@ impl Log {
         let mut batches: BTreeMap<u32, (Transaction, Vec<u64>)> = BTreeMap::new();
         for (sequence, entry) in &self.pending.lock().entries {
             // Another cell takes the entries of a cell that no longer exists.
-            let group = match cells.contains(&entry.group) {
-                true => entry.group,
-                false => AuditEvent::ANY_CELL,
-            };
+            let group =
+                if cells.contains(&entry.group) { entry.group } else { AuditEvent::ANY_CELL };
             let (transaction, sequences) = batches.entry(group).or_default();
             if sequences.len() < BATCH_MAX {
                 transaction.put(entry).use_reserve();

@@ -31,10 +31,11 @@ impl Authenticator for Auth {
         address: Option<IpAddr>,
     ) -> Result<Principal, Refusal> {
         if token == DEV_TOKEN {
-            return match self.deps.dev_credentials {
-                true => Ok(system_admin("system:dev", 0)),
+            return if self.deps.dev_credentials {
+                Ok(system_admin("system:dev", 0))
+            } else {
                 // The CLI sends this token to a local node if the user has given none.
-                false => Err(unauthenticated("you are not signed in")),
+                Err(unauthenticated("you are not signed in"))
             };
         }
         if let Some(key) = token.strip_prefix(api_keys::PREFIX) {
@@ -69,9 +70,10 @@ impl Auth {
         let is_ended = user.ended_sessions.iter().any(|ended| ended.id == session.id);
         let is_allowed = !user.disabled && (!user.sample || self.deps.dev_credentials);
         let policy = self.context.store.local_settings::<SignInPolicy>(POLICY_ID)?;
-        match is_current && !is_ended && is_allowed && !policy.requires_enrollment(&user) {
-            true => Ok(user.into_principal(session.id, expires_wall_ms)),
-            false => Err(tokens::invalid()),
+        if is_current && !is_ended && is_allowed && !policy.requires_enrollment(&user) {
+            Ok(user.into_principal(session.id, expires_wall_ms))
+        } else {
+            Err(tokens::invalid())
         }
     }
 }

@@ -35,9 +35,10 @@ fn describe(context: &ServiceContext, user: User) -> StaffUser {
         let profile = service_kit::agent_profile(&config, &user.agent)?;
         Some(profile.display_name.clone()).filter(|name| !name.is_empty())
     };
-    let display_name = match user.display_name.is_empty() {
-        true => of_agent().unwrap_or_else(|| user.name.clone()),
-        false => user.display_name.clone(),
+    let display_name = if user.display_name.is_empty() {
+        of_agent().unwrap_or_else(|| user.name.clone())
+    } else {
+        user.display_name.clone()
     };
     StaffUser {
         role: user.role(),

@@ -75,13 +75,15 @@ async fn decide(
     if has_had_admin(&auth.context.store).await? {
         return Err(refused());
     }
-    let email = match request.email.is_empty() && !request.name.is_empty() {
-        true => String::new(),
-        false => people::require_email("email", &request.email)?,
+    let email = if request.email.is_empty() && !request.name.is_empty() {
+        String::new()
+    } else {
+        people::require_email("email", &request.email)?
     };
-    let name = match request.name.is_empty() {
-        true => people::free_name(auth, &people::name_stem(&email), &[]).await?,
-        false => request.name.clone(),
+    let name = if request.name.is_empty() {
+        people::free_name(auth, &people::name_stem(&email), &[]).await?
+    } else {
+        request.name.clone()
     };
     let admin = v1::AddUserRequest {
         name,

@@ -111,10 +111,10 @@ impl Provider {
     pub(crate) async fn authorization_url(&self, attempt: &Attempt) -> Result<String, Refusal> {
         let metadata = self.metadata().await?;
         // Some providers need the nonstandard scope `groups`, and others refuse it.
-        let scope = match metadata.discovery.scopes_supported.iter().any(|scope| scope == "groups")
-        {
-            true => "openid profile email groups",
-            false => "openid profile email",
+        let scope = if metadata.discovery.scopes_supported.iter().any(|scope| scope == "groups") {
+            "openid profile email groups"
+        } else {
+            "openid profile email"
         };
         let mut url = endpoint(&metadata.discovery.authorization_endpoint)?;
         url.query_pairs_mut()

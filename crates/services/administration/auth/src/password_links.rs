@@ -126,15 +126,17 @@ pub(crate) async fn issue(
 fn compose(auth: &Auth, user: &User, link: &v1::PasswordLink, language: &str) -> OutboxMessage {
     let company = mail::company(auth);
     let is_from_admin = link.expires_wall_ms > auth.context.now_ms() + ADMIN_LINK_MS / 2;
-    let lifetime = match is_from_admin {
-        true => locales::text(language, "server.people.oneDay"),
-        false => locales::text(language, "server.people.oneHour"),
+    let lifetime = if is_from_admin {
+        locales::text(language, "server.people.oneDay")
+    } else {
+        locales::text(language, "server.people.oneHour")
     };
     let values =
         [("company", company.as_str()), ("link", link.url.as_str()), ("lifetime", lifetime)];
-    let (subject, text) = match user.has_joined() {
-        true => ("server.people.resetSubject", "server.people.resetText"),
-        false => ("server.people.inviteSubject", "server.people.inviteText"),
+    let (subject, text) = if user.has_joined() {
+        ("server.people.resetSubject", "server.people.resetText")
+    } else {
+        ("server.people.inviteSubject", "server.people.inviteText")
     };
     let subject = locales::format(language, subject, &values);
     OutboxMessage {

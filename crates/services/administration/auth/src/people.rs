@@ -121,9 +121,10 @@ async fn own_agent(auth: &Auth, user: &User) -> Result<String, Refusal> {
     if !user.agent.is_empty() {
         return Ok(user.agent.clone());
     }
-    match is_shared(auth, &user.name, &user.name).await? {
-        true => free_name(auth, &user.name, &[]).await,
-        false => Ok(user.name.clone()),
+    if is_shared(auth, &user.name, &user.name).await? {
+        free_name(auth, &user.name, &[]).await
+    } else {
+        Ok(user.name.clone())
     }
 }
 

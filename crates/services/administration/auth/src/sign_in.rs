@@ -59,9 +59,10 @@ async fn sign_in(
     let name = resolve_name(auth, &request.name)?;
     let request = &v1::SignInRequest { name, ..request.clone() };
     let _turn = auth.throttle.turn(call).await;
-    let mut attempt = match request.totp_code.is_empty() {
-        true => auth.throttle.admit(&request.name, &call.client_address)?,
-        false => auth.throttle.admit_with_code(&request.name, &call.client_address)?,
+    let mut attempt = if request.totp_code.is_empty() {
+        auth.throttle.admit(&request.name, &call.client_address)?
+    } else {
+        auth.throttle.admit_with_code(&request.name, &call.client_address)?
     };
     let user = match auth.get_available::<User>(&request.name).await {
         Ok(user) => user,
@@ -117,19 +118,18 @@ async fn check_credentials(
     let name = &request.name;
     let code = &request.totp_code;
     // The secret is read first, so that a wrong code takes as long with the right password.
-    let secret = match code.is_empty() {
-        true => None,
-        false => auth.open_available(&totp::secret_name(name)).await?,
-    };
+    let secret =
+        if code.is_empty() { None } else { auth.open_available(&totp::secret_name(name)).await? };
     let user = check_password(auth, user, &request.password, attempt).await?;
     if !user.value.totp {
         if attempt.over_limit.is_some() {
             return Err(wrong_credentials());
         }
         let policy = auth.context.store.local_settings::<SignInPolicy>(POLICY_ID)?;
-        return match policy.requires_enrollment(&user.value) {
-            true => enroll(auth, user, code).await,
-            false => Ok(user),
+        return if policy.requires_enrollment(&user.value) {
+            enroll(auth, user, code).await
+        } else {
+            Ok(user)
         };
     }
     if code.is_empty() {
@@ -139,10 +139,7 @@ async fn check_credentials(
     auth.throttle.admit_code(attempt, name, user.value.generation)?;
     let step = secret.and_then(|secret| totp::verify(&secret, code, auth.context.now_ms()));
     let step = step.ok_or_else(wrong_credentials)?;
-    match auth.use_code(name, step).await? {
-        true => Ok(user),
-        false => Err(wrong_credentials()),
-    }
+    if auth.use_code(name, step).await? { Ok(user) } else { Err(wrong_credentials()) }
 }
 
 /// Finishes the enrollment of a user who must have a second factor, and returns their new record.
@@ -189,9 +186,10 @@ async fn start_enrollment(
     };
     let checked = checked.and_then(|user| {
         let policy = store.local_settings::<SignInPolicy>(POLICY_ID)?;
-        match policy.requires_enrollment(&user.value) {
-            true => Ok(user),
-            false => Err(not_allowed("this user does not have to enroll a second factor; sign in")),
+        if policy.requires_enrollment(&user.value) {
+            Ok(user)
+        } else {
+            Err(not_allowed("this user does not have to enroll a second factor; sign in"))
         }
     });
     auth.throttle.settle(attempt, &checked);

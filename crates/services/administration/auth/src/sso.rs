@@ -115,9 +115,8 @@ async fn finish(
 
 /// Returns the name that a new user with this identity gets.
 fn user_name(identity: &Identity) -> String {
-    let replace = |character: char| match users::is_name_character(character) {
-        true => character.to_ascii_lowercase(),
-        false => '-',
+    let replace = |character: char| {
+        if users::is_name_character(character) { character.to_ascii_lowercase() } else { '-' }
     };
     identity.user_name.chars().take(limits::SHORT_BYTES_MAX).map(replace).collect()
 }

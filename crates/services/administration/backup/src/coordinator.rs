@@ -161,17 +161,16 @@ impl Service {
     async fn run(&self, mut entry: Stored<CatalogEntry>) -> Result<(), Refusal> {
         let store = &self.context.store;
         let settings = self.settings().await?;
-        let result = match std::mem::replace(&mut entry.value.claimed, true) {
-            true => Err(BackupError::Cluster("a failover interrupted the backup".to_owned())),
-            false => {
-                let mut claim = Transaction::default();
-                claim.update(&entry, &entry.value);
-                let Some(revision) = store.commit(CONTROL_GROUP, claim).await? else {
-                    return Ok(());
-                };
-                entry.revision = revision;
-                self.write(&entry.value, &settings).await
-            }
+        let result = if std::mem::replace(&mut entry.value.claimed, true) {
+            Err(BackupError::Cluster("a failover interrupted the backup".to_owned()))
+        } else {
+            let mut claim = Transaction::default();
+            claim.update(&entry, &entry.value);
+            let Some(revision) = store.commit(CONTROL_GROUP, claim).await? else {
+                return Ok(());
+            };
+            entry.revision = revision;
+            self.write(&entry.value, &settings).await
         };
         let mut finished = entry.value.clone();
         let mut writes = Transaction::default();

@@ -198,9 +198,10 @@ impl Timer for Exporter {
         let destinations = settings.destinations();
         let export = self.0.export_groups(&destinations, &due.value.adopt_url, &before);
         let parts = Box::pin(export).await;
-        let delay_ms = match parts.iter().all(|part| part.error.is_empty()) {
-            true => settings.interval_ms,
-            false => settings.interval_ms.min(RETRY.delay_ms_max),
+        let delay_ms = if parts.iter().all(|part| part.error.is_empty()) {
+            settings.interval_ms
+        } else {
+            settings.interval_ms.min(RETRY.delay_ms_max)
         };
         let finished = ExportStatus { claimed: false, parts };
         let mut result = Transaction::default();

@@ -166,9 +166,10 @@ impl Objects {
         let is_encrypted = self.is_encrypted;
         let expected = object.clone();
         let decode = move || {
-            let compressed = match is_encrypted {
-                true => key.cipher().open(&expected.name, &stored).ok()?.into(),
-                false => stored,
+            let compressed = if is_encrypted {
+                key.cipher().open(&expected.name, &stored).ok()?.into()
+            } else {
+                stored
             };
             let data = lz4_flex::decompress(&compressed, size).ok()?;
             let hash = blake3::keyed_hash(&key.derive("object hash"), &data);

@@ -190,9 +190,10 @@ impl Service {
                 return Ok(part);
             }
             Job::Inspect(job) => {
-                let mark = match job.marks {
-                    true => self.read_or_write_mark(root).await?,
-                    false => mark::read(root).await?,
+                let mark = if job.marks {
+                    self.read_or_write_mark(root).await?
+                } else {
+                    mark::read(root).await?
                 };
                 return Ok(Part {
                     mark,

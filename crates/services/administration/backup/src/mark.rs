@@ -28,9 +28,10 @@ service_kit::entity!(|mark| Mark {
 /// Returns the ID of a destination's [`Mark`]. One path on two nodes is two destinations.
 pub(crate) fn destination_id(destination: &Destination) -> String {
     let url = destination.url.trim_end_matches('/');
-    let node = match destination.shared || crate::storage::is_bucket(destination) {
-        true => "",
-        false => &destination.node,
+    let node = if destination.shared || crate::storage::is_bucket(destination) {
+        ""
+    } else {
+        &destination.node
     };
     let place = [url, &destination.endpoint, node].join("\0");
     blake3::hash(place.as_bytes()).to_string()
@@ -44,9 +45,10 @@ pub(crate) async fn read(root: &Storage) -> io::Result<String> {
 
 /// Fails unless `root`, which is the opened destination of `target`, has the target's mark.
 pub(crate) async fn check(root: &Storage, target: &Target) -> Result<()> {
-    match read(root).await? == target.mark {
-        true => Ok(()),
-        false => Err(BackupError::Unmarked(target.destination.url.clone())),
+    if read(root).await? == target.mark {
+        Ok(())
+    } else {
+        Err(BackupError::Unmarked(target.destination.url.clone()))
     }
 }
 

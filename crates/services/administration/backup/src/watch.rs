@@ -127,9 +127,10 @@ impl Service {
             may_write.then_some((key, Target { group, destination, mark }))
         };
         // A test restore is not expected to reach the destinations of the real cluster.
-        match store.is_outbound_paused() {
-            true => BTreeMap::new(),
-            false => store.groups().into_iter().filter_map(target).collect(),
+        if store.is_outbound_paused() {
+            BTreeMap::new()
+        } else {
+            store.groups().into_iter().filter_map(target).collect()
         }
     }
 

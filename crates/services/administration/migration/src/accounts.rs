@@ -79,10 +79,7 @@ impl Service {
                 import.account = stand_in;
             }
         }
-        match import.dry_run {
-            true => Ok(()),
-            false => self.add_names(header.names).await,
-        }
+        if import.dry_run { Ok(()) } else { self.add_names(header.names).await }
     }
 
     /// Returns the first email account, and adds one if there is none. A dry run then gets another

@@ -36,9 +36,10 @@ impl Counted {
             }
             _ => return false,
         }
-        match self.0.len() < COUNTED_MAX {
-            true => !self.0.insert(hasher.finish()),
-            false => self.0.contains(&hasher.finish()),
+        if self.0.len() < COUNTED_MAX {
+            !self.0.insert(hasher.finish())
+        } else {
+            self.0.contains(&hasher.finish())
         }
     }
 }

@@ -97,9 +97,10 @@ async fn read(
         position.section += u32::from(next_cursor.is_empty());
         position.cursor = next_cursor;
     }
-    let next_page_token = match position.section <= THREADS {
-        true => context.sign_token(PURPOSE, &position.encode_to_vec()),
-        false => String::new(),
+    let next_page_token = if position.section <= THREADS {
+        context.sign_token(PURPOSE, &position.encode_to_vec())
+    } else {
+        String::new()
     };
     Ok(v1::ReadExportResponse { data: page.slice(start..end), next_page_token })
 }

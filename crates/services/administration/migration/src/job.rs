@@ -108,9 +108,10 @@ impl Tally {
         self.count(ItemKind::Message).added += outcome.messages;
         self.count(ItemKind::File).added += outcome.files;
         for problem in &outcome.skipped_files {
-            let reason = match problem.contains(FILE_STATUS_PROBLEM) {
-                true => SkipReason::Unavailable,
-                false => SkipReason::Invalid,
+            let reason = if problem.contains(FILE_STATUS_PROBLEM) {
+                SkipReason::Unavailable
+            } else {
+                SkipReason::Invalid
             };
             self.skip(ItemKind::File, id, reason, problem);
         }
@@ -217,9 +218,10 @@ impl Service {
         let store = &self.context.store;
         let cell = cell_of(import_id)?;
         let cells = store.cells();
-        match cells.is_empty() || cells.contains(&cell) {
-            true => store.existing(cell, import_id).await,
-            false => Err(not_found(Job::KIND, import_id)),
+        if cells.is_empty() || cells.contains(&cell) {
+            store.existing(cell, import_id).await
+        } else {
+            Err(not_found(Job::KIND, import_id))
         }
     }
 

@@ -55,9 +55,10 @@ impl<'a> Run<'a> {
     }
 
     fn unavailable(&self, problem: String) -> Refusal {
-        match self.skips_unavailable {
-            true => not_allowed(problem),
-            false => refusal(ErrorReason::NodeUnreachable, problem).retry(1_000),
+        if self.skips_unavailable {
+            not_allowed(problem)
+        } else {
+            refusal(ErrorReason::NodeUnreachable, problem).retry(1_000)
         }
     }
 }
@@ -127,9 +128,10 @@ impl Service {
         let vault = &self.context.vault;
         let token = vault.check_secret("token", &name, SecretPurpose::Import, &settings.url).await;
         let Some(token) = token.map_err(to_source_error)? else {
-            return Err(match self.context.now_ms() < import.started_wall_ms + TOKEN_WAIT_MS {
-                true => SourceError::RateLimited(Duration::ZERO),
-                false => SourceError::Refused("its token is missing; start it again".to_owned()),
+            return Err(if self.context.now_ms() < import.started_wall_ms + TOKEN_WAIT_MS {
+                SourceError::RateLimited(Duration::ZERO)
+            } else {
+                SourceError::Refused("its token is missing; start it again".to_owned())
             });
         };
         Ok(String::from_utf8(token).unwrap_or_default())

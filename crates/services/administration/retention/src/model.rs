@@ -59,9 +59,10 @@ impl Report {
     /// Returns the latest purge that holds for the node, which now has replicas of `cells`. A
     /// replica that it got during a purge may have come from a node that was not yet purged.
     pub(crate) fn completed_with(&self, purges: &Purges, cells: &[u32]) -> u64 {
-        match cells.iter().all(|cell| self.cells.contains(cell)) {
-            true => self.completed.clamp(purges.completed, purges.started.max(purges.completed)),
-            false => purges.completed,
+        if cells.iter().all(|cell| self.cells.contains(cell)) {
+            self.completed.clamp(purges.completed, purges.started.max(purges.completed))
+        } else {
+            purges.completed
         }
     }
 }

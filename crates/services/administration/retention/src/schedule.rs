@@ -159,9 +159,10 @@ impl Service {
         for node in self.context.cluster.nodes() {
             let report = reports.iter().find(|report| report.value.node == node.name);
             let report = report.map(|report| report.value.clone()).unwrap_or_default();
-            let completed = match purges.completed < purges.started {
-                true => report.completed_with(purges, &self.storage.cells_of(&node.name)),
-                false => purges.completed,
+            let completed = if purges.completed < purges.started {
+                report.completed_with(purges, &self.storage.cells_of(&node.name))
+            } else {
+                purges.completed
             };
             nodes.push(v1::NodePurgeStatus {
                 completed,

@@ -241,9 +241,10 @@ impl Service {
             if backlog.failed.items.is_empty() {
                 continue;
             }
-            match chosen.is_none() && backlog.pending.next_cursor.is_empty() {
-                true => chosen = Some(group),
-                false => others_remain = true,
+            if chosen.is_none() && backlog.pending.next_cursor.is_empty() {
+                chosen = Some(group);
+            } else {
+                others_remain = true;
             }
         }
         // A call that replays nothing still commits its audit entry.

@@ -143,9 +143,10 @@ impl Dispatcher {
         // Without a due delivery, waiting would not make room.
         let next = records.0.timers(Delivery::KIND).next();
         let has_due = next.is_some_and(|delivery| delivery.due_at_ms <= now_ms);
-        match has_due && self.keeps_up(group, endpoint_id, now_ms - first.wall_ms) {
-            true => Err(exhausted("pending deliveries", half)),
-            false => Ok(share),
+        if has_due && self.keeps_up(group, endpoint_id, now_ms - first.wall_ms) {
+            Err(exhausted("pending deliveries", half))
+        } else {
+            Ok(share)
         }
     }
 

@@ -125,9 +125,10 @@ impl Timer for Lifecycle {
             Err(refused) => return Err(refused),
         };
         let now_ms = self.0.env.clock.now_ms();
-        match is_over {
-            true => self.end(&mut callback, now_ms),
-            false => callback.check_wall_ms = now_ms + DAY_MS,
+        if is_over {
+            self.end(&mut callback, now_ms)
+        } else {
+            callback.check_wall_ms = now_ms + DAY_MS;
         }
         let mut writes = Transaction::default();
         writes.update(&read, &callback).use_reserve();

@@ -88,9 +88,10 @@ async fn request_callback(
 ) -> Result<v1::RequestCallbackResponse, Refusal> {
     let attempt =
         Attempt { context, request: normalized(request)?, call, caller: principal(call)? };
-    let id = match request.conversation_id.is_empty() {
-        true => attempt.open().await?,
-        false => request.conversation_id.clone(),
+    let id = if request.conversation_id.is_empty() {
+        attempt.open().await?
+    } else {
+        request.conversation_id.clone()
     };
     let (cell, found) = owned(context, &id, call).await?;
     let rule = || async {
@@ -106,9 +107,10 @@ async fn request_callback(
 /// Validates a request, and brings its number into the form in which it is compared.
 fn normalized(request: &v1::RequestCallbackRequest) -> Result<v1::RequestCallbackRequest, Refusal> {
     validate::request_id(&request.request_id)?;
-    match request.conversation_id.is_empty() {
-        true => validate::text(&request.text)?,
-        false => validate::text_or_empty(&request.text)?,
+    if request.conversation_id.is_empty() {
+        validate::text(&request.text)?
+    } else {
+        validate::text_or_empty(&request.text)?
     }
     let display_name = normalize::metadata(&request.display_name);
     validate::max_bytes("display_name", &display_name, limits::SHORT_BYTES_MAX)?;
@@ -174,9 +176,10 @@ impl Attempt<'_> {
             context.store.check_room_for_anonymous(cell)?;
         }
         self.admit(&open.account, &open.customer, account.queue.as_str()).await?;
-        let opened = match self.is_anonymous() {
-            true => context.api.call_as_caller(&open, self.call).await?,
-            false => context.api.call_as_system(&open).await?,
+        let opened = if self.is_anonymous() {
+            context.api.call_as_caller(&open, self.call).await?
+        } else {
+            context.api.call_as_system(&open).await?
         };
         Ok(opened.conversation_id)
     }
@@ -249,10 +252,8 @@ impl Attempt<'_> {
         let read = self.context.store.get::<Callback>(cell, id).await?;
         let earlier = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let or = |given: &str, other: &str| if given.is_empty() { other } else { given }.to_owned();
-        let verified_name = match self.caller.verified {
-            true => self.caller.display_name.as_str(),
-            false => "",
-        };
+        let verified_name =
+            if self.caller.verified { self.caller.display_name.as_str() } else { "" };
         let known_name = or(&earlier.display_name, &found.customer_display_name);
         let callback = Callback {
             conversation_id: id.clone(),

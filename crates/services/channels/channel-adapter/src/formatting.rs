@@ -148,9 +148,10 @@ fn separates(style: Style, character: char) -> bool {
         character,
         '\u{e00}'..='\u{e7f}' | '\u{3040}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}'
     );
-    match character.is_alphanumeric() {
-        true => is_unspaced && style != Style::Italic,
-        false => character.is_whitespace() || !character.is_ascii(),
+    if character.is_alphanumeric() {
+        is_unspaced && style != Style::Italic
+    } else {
+        character.is_whitespace() || !character.is_ascii()
     }
 }
 

@@ -175,12 +175,11 @@ pub(crate) fn report(mail: &Part<'_>, domain: &str) -> Report {
     let report_type = mail.parameter("report-type").unwrap_or_default();
     // The standard format has one paragraph for each recipient.
     let failed = Vec::from_iter(text.split("\n\n").filter(|paragraph| has_failure(paragraph)));
-    let has_failed = match ACTION.is_match(&text) {
-        true => !failed.is_empty(),
-        false => {
-            !DELAY_SUBJECT.is_match(subject)
-                && !report_type.eq_ignore_ascii_case("disposition-notification")
-        }
+    let has_failed = if ACTION.is_match(&text) {
+        !failed.is_empty()
+    } else {
+        !DELAY_SUBJECT.is_match(subject)
+            && !report_type.eq_ignore_ascii_case("disposition-notification")
     };
     let failure = has_failed.then(|| describe_failure(mail, &failed, &text));
     let recipients = failed_recipients(mail, &failed).unwrap_or_default();

@@ -177,16 +177,18 @@ impl Bodies {
         // A bare carriage return could end the mail early on a lenient server.
         let with_newlines = |text: &str| text.replace("\r\n", "\n").replace('\r', "\n");
         let written = with_newlines(&message.text);
-        let (mut text, body) = match mail.html.is_empty() {
-            true => (formatting::strip(&written), html::from_text(&written)),
-            false => (html::to_text(&mail.html), mail.html.clone()),
+        let (mut text, body) = if mail.html.is_empty() {
+            (formatting::strip(&written), html::from_text(&written))
+        } else {
+            (html::to_text(&mail.html), mail.html.clone())
         };
         let mut body = format!("<div dir=\"auto\">{body}</div>\n");
         if !mail.quoted_html.is_empty() {
             // Clients hide a quotation, so a forwarded mail must not be one.
-            let quote = match thread::is_forward(&mail.subject) {
-                true => format!("<div>{}</div>", mail.quoted_html),
-                false => format!("{QUOTE_START}{}</blockquote>", mail.quoted_html),
+            let quote = if thread::is_forward(&mail.subject) {
+                format!("<div>{}</div>", mail.quoted_html)
+            } else {
+                format!("{QUOTE_START}{}</blockquote>", mail.quoted_html)
             };
             let heading = html::from_mail_text(&mail.quote_heading, usize::MAX);
             let history = format!("<br><div>{heading}</div>\n{quote}\n");

@@ -35,9 +35,12 @@ pub(crate) fn read(mail: &Part<'_>, is_reply: bool) -> Content {
     parts.add(mail);
     let Parts { bodies, mut files, .. } = parts;
     let source = bodies.iter().any(|body| body.is_html).then(|| {
-        let parts = bodies.iter().map(|body| match body.is_html {
-            true => body.source.clone(),
-            false => format!("<p>{}</p>", html::from_mail_text(&body.source, usize::MAX)),
+        let parts = bodies.iter().map(|body| {
+            if body.is_html {
+                body.source.clone()
+            } else {
+                format!("<p>{}</p>", html::from_mail_text(&body.source, usize::MAX))
+            }
         });
         // An empty block ends the line, and adds no space after a part that has ended it already.
         Vec::from_iter(parts).join("<div></div>")

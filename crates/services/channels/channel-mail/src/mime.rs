@@ -116,9 +116,10 @@ impl<'r> Part<'r> {
 
     /// Returns the parts that have no children, in order.
     pub fn leaves(&self) -> Vec<&Self> {
-        match self.children.is_empty() {
-            true => vec![self],
-            false => self.children.iter().flat_map(Self::leaves).collect(),
+        if self.children.is_empty() {
+            vec![self]
+        } else {
+            self.children.iter().flat_map(Self::leaves).collect()
         }
     }
 

@@ -202,10 +202,8 @@ fn server(
         "" => plain_port,
         _ => options.parse::<NonZeroU16>(&option("port"), "a port number")?.get(),
     };
-    let address = match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    };
+    let address =
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     Ok(Server { protocol, address, name, security })
 }
 

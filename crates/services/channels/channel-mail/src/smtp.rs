@@ -67,9 +67,10 @@ async fn submit(
         return Err(unavailable("SMTP", "did not ask for the mail"));
     }
     let accepted = connection.message(&mail.bytes).await.map_err(mail_failure)?;
-    match accepted.has_code(250) {
-        true => refusal.map_or(Ok(()), Err),
-        false => Err(unavailable("SMTP", "did not confirm the mail")),
+    if accepted.has_code(250) {
+        refusal.map_or(Ok(()), Err)
+    } else {
+        Err(unavailable("SMTP", "did not confirm the mail"))
     }
 }
 

@@ -72,9 +72,10 @@ pub(crate) fn file_name(stem: &str, media_type: &str) -> String {
         _ => media_type.rsplit('/').next().unwrap_or_default(),
     };
     let is_plain = extension.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    match is_plain && (1..=4).contains(&extension.len()) {
-        true => format!("{stem}.{extension}"),
-        false => stem.to_owned(),
+    if is_plain && (1..=4).contains(&extension.len()) {
+        format!("{stem}.{extension}")
+    } else {
+        stem.to_owned()
     }
 }
 

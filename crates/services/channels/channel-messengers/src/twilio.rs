@@ -157,9 +157,10 @@ impl Adapter for Twilio {
     }
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
-        let sender_field = match self.from.starts_with("MG") && self.from.len() == 34 {
-            true => "MessagingServiceSid",
-            false => "From",
+        let sender_field = if self.from.starts_with("MG") && self.from.len() == 34 {
+            "MessagingServiceSid"
+        } else {
+            "From"
         };
         let mut form = vec![
             (sender_field, self.from.clone()),

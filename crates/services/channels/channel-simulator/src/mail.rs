@@ -22,10 +22,7 @@ pub(crate) fn receive(
     request: &SendSimulatedMessageRequest,
     earlier: &[SimulatedMail],
 ) -> Entry {
-    let raw = match request.raw.is_empty() {
-        true => write(request, earlier),
-        false => request.raw.clone(),
-    };
+    let raw = if request.raw.is_empty() { write(request, earlier) } else { request.raw.clone() };
     let bytes = Bytes::from(raw.clone());
     let parsed = release_mail(&bytes, ADDRESS).unwrap_or_default();
     Entry {
@@ -69,10 +66,8 @@ fn write(request: &SendSimulatedMessageRequest, earlier: &[SimulatedMail]) -> St
     let ancestors = parent.into_iter().flat_map(|parent| &parent.references);
     let ids = ancestors.chain([parent_id]).filter(|id| !id.is_empty());
     let references = Vec::from_iter(ids.map(|id| format!("<{id}>")));
-    let (subtype, body) = match request.html.is_empty() {
-        true => ("plain", &request.text),
-        false => ("html", &request.html),
-    };
+    let (subtype, body) =
+        if request.html.is_empty() { ("plain", &request.text) } else { ("html", &request.html) };
     let name = request.display_name.replace(['"', '\\'], "");
     let own_id = service_kit::hex(request.request_id.as_bytes());
     let headers = [

@@ -112,12 +112,13 @@ impl Simulator {
         self.admit(&request.account)?;
         let rule = || async {
             let mut writes = Transaction::default();
-            match request.down {
-                true => writes.put(&Outage {
+            if request.down {
+                writes.put(&Outage {
                     account: request.account.clone(),
                     expires_wall_ms: self.context.now_ms() + DAY_MS,
-                }),
-                false => writes.delete::<Outage>(&request.account),
+                })
+            } else {
+                writes.delete::<Outage>(&request.account)
             };
             Ok((writes, v1::SetSimulatedOutageResponse {}))
         };

@@ -65,9 +65,10 @@ pub(crate) fn write(
 ) -> String {
     let is_standard = settings.text.trim().is_empty();
     let has_catalog = locales::best_match(request.language, locales::languages().into_iter());
-    let language = match is_standard && has_catalog.is_some() {
-        true => request.language,
-        false => settings.language.as_str(),
+    let language = if is_standard && has_catalog.is_some() {
+        request.language
+    } else {
+        settings.language.as_str()
     };
     let greeting = match first_name(request.customer_name) {
         Some(name) => locales::format(language, "server.channels.helloName", &[("name", name)]),

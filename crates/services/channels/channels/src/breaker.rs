@@ -179,9 +179,10 @@ impl SendFailures {
         }
         self.sites.insert(site.to_owned());
         let since = *self.since.get_or_insert(started);
-        match self.recipients.len() >= RECIPIENTS_MIN && now - since >= DOWN_AFTER {
-            true => self.sites.clone(),
-            false => BTreeSet::new(),
+        if self.recipients.len() >= RECIPIENTS_MIN && now - since >= DOWN_AFTER {
+            self.sites.clone()
+        } else {
+            BTreeSet::new()
         }
     }
 }
@@ -218,9 +219,10 @@ mod tests {
             [false, true, false, false, false, true, false, true, true].into_iter().enumerate()
         {
             let now = start + Duration::from_secs(second as u64);
-            match works {
-                true => breaker.succeed(now, now),
-                false => breaker.fail(now, now),
+            if works {
+                breaker.succeed(now, now)
+            } else {
+                breaker.fail(now, now)
             }
             states.push(breaker.health);
         }

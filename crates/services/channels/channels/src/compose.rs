@@ -64,9 +64,10 @@ fn display_name(name: &str, address: &str) -> String {
         word.split_once('@')
             .is_some_and(|(local, domain)| !local.is_empty() && domain.contains('.'))
     };
-    match words.any(|word| is_address(word) && word != own) {
-        true => String::new(),
-        false => shortened(name, SHORT_BYTES_MAX),
+    if words.any(|word| is_address(word) && word != own) {
+        String::new()
+    } else {
+        shortened(name, SHORT_BYTES_MAX)
     }
 }
 
@@ -141,9 +142,10 @@ impl Incoming {
             owner_customer: sender.customer.clone(),
             account: sender.account,
             sender: sender.customer,
-            sender_name: match message.mail.is_some() {
-                true => display_name(&message.sender_name, &message.sender),
-                false => shortened(&message.sender_name, SHORT_BYTES_MAX),
+            sender_name: if message.mail.is_some() {
+                display_name(&message.sender_name, &message.sender)
+            } else {
+                shortened(&message.sender_name, SHORT_BYTES_MAX)
             },
             language: shortened(&message.language, SHORT_BYTES_MAX),
             sent_ms: message.sent_ms,
@@ -288,9 +290,10 @@ impl Incoming {
         let subject = self.mail.as_ref().filter(|_| starts_ticket).map(|mail| &*mail.subject);
         let whole = join_lines(&[subject.unwrap_or_default(), body.as_str(), warning]);
         let whole = shortened(&whole, TEXT_BYTES_MAX);
-        match validate::text(&whole).is_err() && self.attachments().is_empty() {
-            true => EMPTY.to_owned(),
-            false => whole,
+        if validate::text(&whole).is_err() && self.attachments().is_empty() {
+            EMPTY.to_owned()
+        } else {
+            whole
         }
     }
 

@@ -65,9 +65,10 @@ fn scoped_id(call: &ForwardCall, request_id: &str) -> Result<String, Refusal> {
 }
 
 fn require_open(thread: &Thread) -> Result<(), Refusal> {
-    match thread.is_conversation_open {
-        true => Ok(()),
-        false => Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended")),
+    if thread.is_conversation_open {
+        Ok(())
+    } else {
+        Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended"))
     }
 }
 
@@ -83,9 +84,10 @@ impl Service {
     pub(crate) async fn link_routes(&self, thread: &Thread) -> Result<Vec<Route>, Refusal> {
         let found = self.context.api.conversation_as_system(&thread.conversation_id).await?;
         let owner = Address::of(&found);
-        match self.may_use_widget(&owner) {
-            true => self.verified_routes(&owner).await,
-            false => Ok(Vec::new()),
+        if self.may_use_widget(&owner) {
+            self.verified_routes(&owner).await
+        } else {
+            Ok(Vec::new())
         }
     }
 

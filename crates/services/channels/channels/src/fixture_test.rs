@@ -154,9 +154,10 @@ impl service_kit::Files for World {
         if name.starts_with("slow") {
             wait(1).await;
         }
-        match name.ends_with(".exe") {
-            true => Err(refusal(ErrorReason::NotAllowed, "the type is not allowed")),
-            false => Ok(api::Attachment { id: name.to_owned(), ..Default::default() }),
+        if name.ends_with(".exe") {
+            Err(refusal(ErrorReason::NotAllowed, "the type is not allowed"))
+        } else {
+            Ok(api::Attachment { id: name.to_owned(), ..Default::default() })
         }
     }
 
@@ -299,12 +300,10 @@ impl Adapter for Site {
         if self.world.provider(&self.account, |provider| provider.hangs) {
             std::future::pending::<()>().await;
         }
-        match self
-            .world
-            .provider(&self.account, |provider| provider.cut.contains(SITES[self.index]))
-        {
-            true => Err(ProviderError::Unavailable("connection refused".to_owned())),
-            false => Ok(()),
+        if self.world.provider(&self.account, |provider| provider.cut.contains(SITES[self.index])) {
+            Err(ProviderError::Unavailable("connection refused".to_owned()))
+        } else {
+            Ok(())
         }
     }
 }

@@ -234,9 +234,10 @@ impl Service {
             })
         };
         // A requested probe raises no alarm when it is slow, or the sites would never stop.
-        let result = match is_requested {
-            true => timeout(limit, probe).await,
-            false => monitor.watch(timeout(limit, probe)).await,
+        let result = if is_requested {
+            timeout(limit, probe).await
+        } else {
+            monitor.watch(timeout(limit, probe)).await
         };
         let mut state = monitor.state.lock();
         let now = Instant::now();
@@ -270,9 +271,10 @@ impl Service {
             let failing = std::mem::take(&mut local.monitor.state.lock().failing_sites);
             let probers = self.probers(account);
             let alarms = probers.iter().map(|node| {
-                let action = match failing.contains(&node.site) {
-                    true => Action::FailingSends(true),
-                    false => Action::Alarm(has_failed && node.site == self.context.site),
+                let action = if failing.contains(&node.site) {
+                    Action::FailingSends(true)
+                } else {
+                    Action::Alarm(has_failed && node.site == self.context.site)
                 };
                 self.relay(&node.name, account, action, NOTIFY_TIMEOUT)
             });
@@ -337,9 +339,10 @@ impl Service {
         let config = self.context.channel_account(name).ok()?;
         let stored = records.get::<Health>(name).ok()?;
         let before = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
-        let health = match account.value.disabled {
-            true => ChannelHealth::Disabled,
-            false => self.health_of_sites(name),
+        let health = if account.value.disabled {
+            ChannelHealth::Disabled
+        } else {
+            self.health_of_sites(name)
         };
         if health == before.health() {
             return None;

@@ -321,9 +321,10 @@ impl Service {
         Download { name, reference, is_mail, .. }: Download,
     ) -> Result<(), Refusal> {
         let chunks = self.context.store.scan_values::<HeldChunk>(cell, held.chunks()).await?;
-        let content = match reference.is_empty() {
-            true => FileContent::Inline(chunks.into_iter().flat_map(|chunk| chunk.data).collect()),
-            false => FileContent::Remote(reference),
+        let content = if reference.is_empty() {
+            FileContent::Inline(chunks.into_iter().flat_map(|chunk| chunk.data).collect())
+        } else {
+            FileContent::Remote(reference)
         };
         let file = InboundFile { name, content, content_id: String::new() };
         let waits = |reason: &str| Err(refusal(ErrorReason::ResourceExhausted, reason));
@@ -394,10 +395,7 @@ impl Timer for HeldTimer {
             let is_same_line = other.index_keys.first() == due.index_keys.first();
             alike += usize::from(is_same_line && is_untried(other) == is_untried(due));
         }
-        match due.key.id().contains("/file/") {
-            true => alike == 0,
-            false => alike < SENDERS_IN_FLIGHT,
-        }
+        if due.key.id().contains("/file/") { alike == 0 } else { alike < SENDERS_IN_FLIGHT }
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {

@@ -277,10 +277,11 @@ impl Service {
                 return self.mark_seen(incoming).await;
             }
             (None, None) if incoming.is_automatic => {
-                return match incoming.mail.is_some() || self.is_mailbox(&incoming.account) {
-                    true => Err(not_allowed("the mail is automatic, and belongs to no ticket")),
+                return if incoming.mail.is_some() || self.is_mailbox(&incoming.account) {
+                    Err(not_allowed("the mail is automatic, and belongs to no ticket"))
+                } else {
                     // A messenger's notice, such as of a new follower, was written by no one.
-                    false => self.mark_seen(incoming).await,
+                    self.mark_seen(incoming).await
                 };
             }
             (None, _) => Box::pin(self.open_with(&arrival)).await?,
@@ -291,9 +292,10 @@ impl Service {
             // The message is safe. Without this, held replies still leave at their next check.
             self.commit(thread.cell, writes).await.ok();
         }
-        match cell == self.cell_of(&incoming.identity())? {
-            true => Ok(()),
-            false => self.mark_seen(incoming).await,
+        if cell == self.cell_of(&incoming.identity())? {
+            Ok(())
+        } else {
+            self.mark_seen(incoming).await
         }
     }
 
@@ -372,10 +374,8 @@ impl Service {
             let Err(refused) = submitted else {
                 return Ok(cell);
             };
-            let preference = match request.agent.is_empty() {
-                true => &mut request.queue,
-                false => &mut request.agent,
-            };
+            let preference =
+                if request.agent.is_empty() { &mut request.queue } else { &mut request.agent };
             if preference.is_empty() || !is_about_preference(&refused) {
                 return Err(refused);
             }

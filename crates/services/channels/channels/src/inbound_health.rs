@@ -143,9 +143,10 @@ impl Service {
                 continue;
             }
             let mut writes = Transaction::default();
-            match backlog.error.is_empty() {
-                true => writes.delete::<InboundBacklog>(&backlog.id()),
-                false => writes.put(&backlog).use_reserve(),
+            if backlog.error.is_empty() {
+                writes.delete::<InboundBacklog>(&backlog.id())
+            } else {
+                writes.put(&backlog).use_reserve()
             };
             // The next round repeats a write that failed.
             self.commit(CONTROL_GROUP, writes).await.ok();

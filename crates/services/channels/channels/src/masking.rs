@@ -152,9 +152,10 @@ impl Service {
     /// Returns a message as staff may see it. It keeps the tokens that find its ticket.
     pub(crate) async fn masked(&self, message: &InboundMessage) -> InboundMessage {
         let message = message.clone();
-        match message.mail.is_some() {
-            true => self.context.env.compute.run(move || mask_message(message)).await,
-            false => mask_message(message),
+        if message.mail.is_some() {
+            self.context.env.compute.run(move || mask_message(message)).await
+        } else {
+            mask_message(message)
         }
     }
 }

@@ -318,9 +318,10 @@ service_kit::entity!(|contact| Contact {
     id: contact.id.clone(),
     index_keys: contact_keys(contact),
     due_at_ms: contact.link_wall_ms,
-    expires_at_ms: match contact.is_mailbox {
-        true => DataClass::Profiles.expiry(contact.wall_ms),
-        false => contact.wall_ms + RETENTION_MS,
+    expires_at_ms: if contact.is_mailbox {
+        DataClass::Profiles.expiry(contact.wall_ms)
+    } else {
+        contact.wall_ms + RETENTION_MS
     },
 });
 service_kit::entity!(|synonym| Synonym {
@@ -414,9 +415,10 @@ fn task_keys(task: &OutboxTask) -> Vec<String> {
 
 /// The sender of a new mail does not wait at their screen, so an outage is not announced to them.
 fn contact_keys(contact: &Contact) -> Vec<String> {
-    match contact.is_mailbox && contact.ticket_id.is_empty() {
-        true => Vec::new(),
-        false => vec![format!("{}{:013}", recent_prefix(&contact.account), contact.wall_ms)],
+    if contact.is_mailbox && contact.ticket_id.is_empty() {
+        Vec::new()
+    } else {
+        vec![format!("{}{:013}", recent_prefix(&contact.account), contact.wall_ms)]
     }
 }
 

@@ -48,9 +48,10 @@ impl Queued {
 
     /// Returns the state of the message if it is never sent, for this reason.
     pub(crate) fn unsent(&self, reason: impl Into<String>) -> Delivery {
-        match self.purpose().is_automatic() {
-            true => Delivery::Skipped(reason.into()),
-            false => Delivery::Failed(reason.into()),
+        if self.purpose().is_automatic() {
+            Delivery::Skipped(reason.into())
+        } else {
+            Delivery::Failed(reason.into())
         }
     }
 }

@@ -72,9 +72,10 @@ impl Service {
         let site = sites.get(attempt as usize % sites.len().max(1));
         let site =
             site.ok_or_else(|| unavailable("no site in the account's residency is reachable"))?;
-        let node = match site.node.site == self.context.site {
-            true => &self.context.node_name,
-            false => &site.node.name,
+        let node = if site.node.site == self.context.site {
+            &self.context.node_name
+        } else {
+            &site.node.name
         };
         let limit = match action {
             Action::Poll(_) => POLL_TIMEOUT,
@@ -316,16 +317,18 @@ impl Service {
         file: Download,
     ) -> Result<Vec<u8>, ProviderError> {
         let store = self.context.links.files.get().map_err(from_refusal)?;
-        let bytes_max = match file.is_mail {
-            true => MAIL_BYTES_MAX,
-            false => usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX),
+        let bytes_max = if file.is_mail {
+            MAIL_BYTES_MAX
+        } else {
+            usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX)
         };
         let download = connection.adapter.download(&file.reference, bytes_max);
         let bytes = self.observe(account, CALL_TIMEOUT, download).await?;
         let owner = Address { account: file.owner_account, customer: file.owner_customer };
-        let stored = match file.is_mail {
-            true => store.put_mail(&owner, &file.name, bytes).await,
-            false => store.put(&owner, &file.name, bytes).await,
+        let stored = if file.is_mail {
+            store.put_mail(&owner, &file.name, bytes).await
+        } else {
+            store.put(&owner, &file.name, bytes).await
         };
         match stored.map_err(from_refusal) {
             Ok(attachment) => Ok(attachment.encode_to_vec()),

@@ -160,16 +160,15 @@ impl Timer for ReportTimer {
             let others = service.context.store.cells().into_iter().filter(|other| *other != cell);
             results = join_all(others.map(|other| service.apply_report(other, &report))).await;
         }
-        let retry = match results.iter().any(Result::is_err) {
-            true => UNREACHABLE_RETRY,
-            false => UNKNOWN_RETRY,
-        };
+        let retry =
+            if results.iter().any(Result::is_err) { UNREACHABLE_RETRY } else { UNKNOWN_RETRY };
         report.attempts += 1;
         report.due_wall_ms = retry.due_ms(report.attempts, service.context.now_ms());
         let mut writes = Transaction::default();
-        match results.contains(&Ok(true)) || retry.is_exhausted(report.attempts) {
-            true => writes.require_unchanged(&due).delete::<Report>(&report.id()),
-            false => writes.update(&due, &report),
+        if results.contains(&Ok(true)) || retry.is_exhausted(report.attempts) {
+            writes.require_unchanged(&due).delete::<Report>(&report.id())
+        } else {
+            writes.update(&due, &report)
         };
         writes.use_reserve();
         service.context.store.commit(cell, writes).await.map(drop)

@@ -181,9 +181,10 @@ impl Service {
 
     /// Returns the language of a ticket, or else of its customer's profile. It may be empty.
     pub(crate) async fn language_of(&self, thread: &Thread) -> String {
-        match thread.language.is_empty() {
-            true => self.profile(&thread.customer).await.unwrap_or_default().language,
-            false => thread.language.clone(),
+        if thread.language.is_empty() {
+            self.profile(&thread.customer).await.unwrap_or_default().language
+        } else {
+            thread.language.clone()
         }
     }
 
@@ -287,9 +288,10 @@ impl Service {
         let routes = self.verified_routes(&routing.owner()).await?;
         for account in &order {
             for route in routes.iter().filter(|route| route.account == *account) {
-                let takes_replies = match route.is_widget {
-                    true => allows_widget,
-                    false => self.can_send(cell, route, Purpose::Reply).await?,
+                let takes_replies = if route.is_widget {
+                    allows_widget
+                } else {
+                    self.can_send(cell, route, Purpose::Reply).await?
                 };
                 if takes_replies && self.claim(routing, route).await? {
                     return Ok(Some(route.clone()));

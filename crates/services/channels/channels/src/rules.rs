@@ -130,9 +130,10 @@ impl Allowance {
         if self.window_end_ms().is_some_and(|end| end <= now_ms) {
             return Err(SendRestriction::WindowClosed);
         }
-        match self.replies_left().is_some_and(|left| (left as usize) < needed) {
-            true => Err(restriction),
-            false => Ok(()),
+        if self.replies_left().is_some_and(|left| (left as usize) < needed) {
+            Err(restriction)
+        } else {
+            Ok(())
         }
     }
 

@@ -269,12 +269,13 @@ impl Service {
         local: impl FnOnce(&Snapshot) -> Result<Option<Stored<E>>, Refusal> + Send + 'static,
     ) -> Result<Option<E>, Refusal> {
         let store = &self.context.store;
-        let found = match store.replica(cell).is_some() {
-            false => remote.await,
-            true => match tokio::time::timeout(LEADER_WAIT, remote).await {
+        let found = if store.replica(cell).is_some() {
+            match tokio::time::timeout(LEADER_WAIT, remote).await {
                 Ok(Ok(found)) => Ok(found),
                 _ => store.read_local(cell, local).await,
-            },
+            }
+        } else {
+            remote.await
         };
         Ok(found?.map(|stored| stored.value))
     }

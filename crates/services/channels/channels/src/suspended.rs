@@ -145,9 +145,10 @@ impl Service {
         let Some(mail) = &message.mail else {
             return Ok(());
         };
-        let cause = match mail.to.iter().any(|to| self.is_own_address(&to.address)) {
-            true => SuspensionCause::Refused,
-            false => SuspensionCause::Automatic,
+        let cause = if mail.to.iter().any(|to| self.is_own_address(&to.address)) {
+            SuspensionCause::Refused
+        } else {
+            SuspensionCause::Automatic
         };
         let reason = "one of your own mailboxes has sent the mail";
         self.suspend_whole_mail(account, message, cause, reason).await
@@ -160,9 +161,10 @@ impl Service {
         account: &str,
         message: &InboundMessage,
     ) -> Result<(), Refusal> {
-        let cause = match message.is_automatic {
-            true => SuspensionCause::Automatic,
-            false => SuspensionCause::Refused,
+        let cause = if message.is_automatic {
+            SuspensionCause::Automatic
+        } else {
+            SuspensionCause::Refused
         };
         let reason = "it answers a notification to staff, and has reached no customer";
         self.suspend_whole_mail(account, message, cause, reason).await
@@ -308,9 +310,10 @@ impl Service {
         incoming: &Incoming,
         reason: &str,
     ) -> Result<(), Refusal> {
-        let cause = match incoming.is_automatic {
-            true => SuspensionCause::Automatic,
-            false => SuspensionCause::Refused,
+        let cause = if incoming.is_automatic {
+            SuspensionCause::Automatic
+        } else {
+            SuspensionCause::Refused
         };
         self.suspend_incoming_as(Transaction::default(), incoming, cause, reason).await
     }

@@ -97,9 +97,10 @@ impl Service {
         let is_listed = std::iter::once(&customer.customer)
             .chain(&thread.participants)
             .any(|address| normalize::customer(address) == sender.customer);
-        Ok(Some(match is_listed || self.is_linked(customer, sender).await? {
-            true => SenderRole::Participant,
-            false => SenderRole::Stranger,
+        Ok(Some(if is_listed || self.is_linked(customer, sender).await? {
+            SenderRole::Participant
+        } else {
+            SenderRole::Stranger
         }))
     }
 

@@ -150,10 +150,7 @@ impl Redirector {
         let uris = plan.distribute(|target| {
             target.is_open(now_ms, &nodes) && is_responding(&self.health, target)
         });
-        match uris.is_empty() {
-            true => Answer::Unavailable,
-            false => Answer::Redirect(uris),
-        }
+        if uris.is_empty() { Answer::Unavailable } else { Answer::Redirect(uris) }
     }
 
     /// Rebuilds the plans if the control group's records or the routing configuration have changed.

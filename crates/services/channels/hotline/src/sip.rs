@@ -90,9 +90,10 @@ pub(crate) fn parse(datagram: &[u8], source: SocketAddr) -> Option<Message> {
     let transaction = hasher.finish();
     let (top, reply_to) = stamp_via(top, source)?;
     let to_parameters = to.rsplit('>').next().unwrap_or_default().split(';');
-    let tag = match to_parameters.skip(1).any(|parameter| is_named(parameter, "tag")) {
-        true => String::new(),
-        false => format!(";tag={transaction:x}"),
+    let tag = if to_parameters.skip(1).any(|parameter| is_named(parameter, "tag")) {
+        String::new()
+    } else {
+        format!(";tag={transaction:x}")
     };
     Some(Message::Request(Request {
         method: request.method,

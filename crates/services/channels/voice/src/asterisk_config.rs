@@ -125,9 +125,10 @@ pub(crate) fn sip_key(password: &str) -> String {
 
 fn placeholders(options: &Options) -> Vec<(&'static str, String)> {
     let address = options.address;
-    let trunk_sources = match options.trunk_sources.is_empty() {
-        true => options.trunk.split(':').next().unwrap_or_default().to_owned(),
-        false => options.trunk_sources.join(","),
+    let trunk_sources = if options.trunk_sources.is_empty() {
+        options.trunk.split(':').next().unwrap_or_default().to_owned()
+    } else {
+        options.trunk_sources.join(",")
     };
     let mut nat = Vec::new();
     let mut ice_host_candidates = String::new();

@@ -155,8 +155,11 @@ async fn open(
         engine::resume_source(context, call).await;
     }
     // A retry with this request ID would find the conversation closed.
-    taken.map_err(|refused| match is_target_unavailable(&refused) {
-        true => Refusal { retry_after_ms: 0, ..refused },
-        false => refused,
+    taken.map_err(|refused| {
+        if is_target_unavailable(&refused) {
+            Refusal { retry_after_ms: 0, ..refused }
+        } else {
+            refused
+        }
     })
 }

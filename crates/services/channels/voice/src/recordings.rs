@@ -54,9 +54,10 @@ impl Recording {
 
     /// Returns the names of its files on Asterisk, in the order of [`SPEAKERS`].
     fn names(&self) -> Vec<&str> {
-        match self.is_voicemail() {
-            true => vec![self.customer_name.as_str()],
-            false => vec![self.customer_name.as_str(), self.agent_name.as_str()],
+        if self.is_voicemail() {
+            vec![self.customer_name.as_str()]
+        } else {
+            vec![self.customer_name.as_str(), self.agent_name.as_str()]
         }
     }
 
@@ -249,9 +250,10 @@ impl Recorder {
             }
             return Ok(());
         };
-        let (name, text) = match recording.is_voicemail() {
-            true => ("voicemail.wav", "The audio of the voicemail"),
-            false => ("call-recording.wav", "Call recording"),
+        let (name, text) = if recording.is_voicemail() {
+            ("voicemail.wav", "The audio of the voicemail")
+        } else {
+            ("call-recording.wav", "Call recording")
         };
         let links = &self.context.links;
         let owner = call.identity();

@@ -91,9 +91,10 @@ impl Widgets {
         let rule = || async {
             self.require_account(account).await?;
             let mut writes = store.replace(&widget, request.revision).await?;
-            match settings.enabled {
-                true => writes.delete::<DisabledWidget>(account),
-                false => writes.put(&DisabledWidget { account: account.clone() }),
+            if settings.enabled {
+                writes.delete::<DisabledWidget>(account)
+            } else {
+                writes.put(&DisabledWidget { account: account.clone() })
             };
             Ok((writes, v1::SetWidgetSettingsResponse {}))
         };

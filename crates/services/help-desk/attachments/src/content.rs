@@ -175,9 +175,12 @@ fn safe_name(name: &str, file_type: &FileType, must_match: bool) -> String {
     let base: String = base.chars().filter(is_visible).collect();
     let base = base.replace(['"', '*', ':', '<', '>', '?', '|'], "_");
     let base = base.trim_matches(|c: char| c == '.' || c.is_whitespace());
-    let is_kept = |extension: &str| match must_match {
-        true => has_extension(file_type.extensions, extension),
-        false => extension.len() <= EXTENSION_BYTES_MAX,
+    let is_kept = |extension: &str| {
+        if must_match {
+            has_extension(file_type.extensions, extension)
+        } else {
+            extension.len() <= EXTENSION_BYTES_MAX
+        }
     };
     let (stem, extension) = match base.rsplit_once('.') {
         Some((stem, extension)) if is_kept(extension) => (stem, extension),

@@ -105,10 +105,7 @@ impl Spread {
 
     /// Returns the site or the node whose failure takes a copy with it.
     fn place(self, node: &ClusterNode) -> String {
-        match self.has_several_sites {
-            true => node.site.clone(),
-            false => node.name.clone(),
-        }
+        if self.has_several_sites { node.site.clone() } else { node.name.clone() }
     }
 
     fn places(self, nodes: &[ClusterNode]) -> BTreeSet<String> {

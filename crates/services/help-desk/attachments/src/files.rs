@@ -63,9 +63,10 @@ impl Quota {
 
 /// Returns the ID of the record of an owner's attachment.
 pub(crate) fn record_id(owner: &Owner, attachment_id: &str) -> Result<String, Refusal> {
-    match model::is_content_hash(attachment_id) {
-        true => Ok(model::file_id(&owner.hash, attachment_id)),
-        false => Err(field_invalid("attachment_id", "must have 64 hexadecimal digits")),
+    if model::is_content_hash(attachment_id) {
+        Ok(model::file_id(&owner.hash, attachment_id))
+    } else {
+        Err(field_invalid("attachment_id", "must have 64 hexadecimal digits"))
     }
 }
 
@@ -274,10 +275,8 @@ impl Attachments {
                 file.conversation_id.clone_from(&written.conversation_id);
             }
             let is_asset = [IMAGES_OWNER, SOUNDS_OWNER].contains(&file.owner.as_str());
-            file.expires_wall_ms = match is_asset {
-                true => u64::MAX,
-                false => file.expires_wall_ms.max(self.expiry(&file)),
-            };
+            file.expires_wall_ms =
+                if is_asset { u64::MAX } else { file.expires_wall_ms.max(self.expiry(&file)) };
             writes.update(&found, &file);
             if store.commit(cell, writes).await?.is_some() {
                 return Ok(());

@@ -36,13 +36,15 @@ impl Attachments {
         let caller = principal(call)?;
         let is_customer = caller.role() == Role::Customer;
         // A token from a resume link reaches only its conversation.
-        let conversation_id = match request.conversation_id.is_empty() {
-            true => &caller.conversation_id,
-            false => &request.conversation_id,
+        let conversation_id = if request.conversation_id.is_empty() {
+            &caller.conversation_id
+        } else {
+            &request.conversation_id
         };
-        let owner = match is_customer && conversation_id.is_empty() {
-            true => customer(caller),
-            false => Address::of(&self.writable(conversation_id, call).await?),
+        let owner = if is_customer && conversation_id.is_empty() {
+            customer(caller)
+        } else {
+            Address::of(&self.writable(conversation_id, call).await?)
         };
         self.settings()?.check_size(request.size_bytes)?;
         let path = self.sign(&Grant {
@@ -51,9 +53,10 @@ impl Attachments {
             attachment_id: String::new(),
             name: request.name.clone(),
             size_bytes: request.size_bytes,
-            block_ids: match is_customer {
-                true => visitor_block_ids(&owner, caller.verified),
-                false => Vec::new(),
+            block_ids: if is_customer {
+                visitor_block_ids(&owner, caller.verified)
+            } else {
+                Vec::new()
             },
             is_customer,
             is_anonymous: is_customer && !caller.verified,

@@ -152,10 +152,7 @@ impl KeptFiles for Attachments {
     }
 
     async fn get_asset(&self, kind: AssetKind, id: &str) -> Result<(Attachment, Bytes), Refusal> {
-        let found = match model::is_content_hash(id) {
-            true => self.asset(kind, id).await?,
-            false => None,
-        };
+        let found = if model::is_content_hash(id) { self.asset(kind, id).await? } else { None };
         let file = found.ok_or_else(|| not_found(File::KIND, id))?;
         Ok((file.to_attachment(), self.fetch(&file).await?))
     }

@@ -195,10 +195,7 @@ async fn read_body(body: Body, size: usize) -> Result<Bytes, Refusal> {
         let piece = piece.ok().filter(|piece| bytes.len() + piece.len() <= size);
         bytes.extend_from_slice(&piece.ok_or_else(wrong_size)?);
     }
-    match bytes.len() == size {
-        true => Ok(bytes.freeze()),
-        false => Err(wrong_size()),
-    }
+    if bytes.len() == size { Ok(bytes.freeze()) } else { Err(wrong_size()) }
 }
 
 async fn download(
@@ -263,14 +260,18 @@ fn parse_range(header: &str, size: usize) -> Option<Range<usize>> {
 
 /// Returns the headers with a file's type, size and name (RFC 6266).
 fn describe(file: &File, length: usize) -> [(&'static str, String); 4] {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b".-_".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let encode = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b".-_".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     };
     let name: String = file.name.bytes().map(encode).collect();
-    let disposition = match content::is_inline(&file.content_type) {
-        true => format!("inline; filename*=UTF-8''{name}"),
-        false => format!("attachment; filename*=UTF-8''{name}"),
+    let disposition = if content::is_inline(&file.content_type) {
+        format!("inline; filename*=UTF-8''{name}")
+    } else {
+        format!("attachment; filename*=UTF-8''{name}")
     };
     [
         ("content-type", file.content_type.clone()),

@@ -110,10 +110,8 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
                     false
                 });
                 failures = if is_done { 0 } else { failures + 1 };
-                let pause = match is_done {
-                    true => pause_after(started.elapsed()),
-                    false => RETRY.delay(failures),
-                };
+                let pause =
+                    if is_done { pause_after(started.elapsed()) } else { RETRY.delay(failures) };
                 next = Instant::now() + pause;
             }
             if Instant::now() >= next_measurement {
@@ -387,18 +385,17 @@ impl Attachments {
         let found = &repair.found;
         let kept = &repair.kept;
         let mut file = found.value.clone();
-        file.holders = match repair.is_short {
-            true => {
-                let bytes = match self.fetch(&file).await {
-                    Err(refused) if kept.is_empty() => {
-                        return Err(Refusal { message: NO_COPY_LEFT.to_owned(), ..refused });
-                    }
-                    fetched => fetched?,
-                };
-                let copying = self.replicate(&file, &repair.residency, (&bytes, false), kept);
-                copying.await?
-            }
-            false => kept.iter().map(|node| node.name.clone()).collect(),
+        file.holders = if repair.is_short {
+            let bytes = match self.fetch(&file).await {
+                Err(refused) if kept.is_empty() => {
+                    return Err(Refusal { message: NO_COPY_LEFT.to_owned(), ..refused });
+                }
+                fetched => fetched?,
+            };
+            let copying = self.replicate(&file, &repair.residency, (&bytes, false), kept);
+            copying.await?
+        } else {
+            kept.iter().map(|node| node.name.clone()).collect()
         };
         file.is_lost = false;
         // Only a restore puts a bucket's file on a disk. The object remains until the file is deleted.

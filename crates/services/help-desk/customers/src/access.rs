@@ -55,11 +55,12 @@ impl Service {
         for identity in added {
             residencies.push(self.context.channel_account(&identity.account)?.residency);
         }
-        match residencies.windows(2).all(|pair| pair[0] == pair[1]) {
-            true => Ok(()),
-            false => Err(not_allowed(
+        if residencies.windows(2).all(|pair| pair[0] == pair[1]) {
+            Ok(())
+        } else {
+            Err(not_allowed(
                 "one profile cannot have identities on accounts of different residency",
-            )),
+            ))
         }
     }
 
@@ -129,10 +130,7 @@ impl Service {
         for identity in identities {
             reads.push(self.serves_now(caller, identity));
         }
-        match join_all(reads).await.contains(&true) {
-            true => Ok(true),
-            false => verdict,
-        }
+        if join_all(reads).await.contains(&true) { Ok(true) } else { verdict }
     }
 
     /// Returns the members of a visible profile whose orders the caller may read. Staff can create a

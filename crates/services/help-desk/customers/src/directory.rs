@@ -165,10 +165,7 @@ impl Service {
 
     /// Refuses to change a profile while it is being merged into another one.
     pub(crate) fn check_unlocked(&self, profile: &Profile) -> Result<(), Refusal> {
-        match self.context.now_ms() < profile.locked_until_wall_ms {
-            true => Err(busy()),
-            false => Ok(()),
-        }
+        if self.context.now_ms() < profile.locked_until_wall_ms { Err(busy()) } else { Ok(()) }
     }
 
     /// Returns the writes that store a new or edited profile, which is then no longer automatic.
@@ -223,10 +220,7 @@ impl Service {
         }
         let checked = || async {
             let found = self.visible(id, call).await?;
-            match found.value.id == target {
-                true => rule(found).await,
-                false => Err(busy()),
-            }
+            if found.value.id == target { rule(found).await } else { Err(busy()) }
         };
         let write = self.context.store.write(call, (cell, request_id), checked);
         let response = within_lease(write).await?;
@@ -308,9 +302,10 @@ pub(crate) fn pointer_to(profile: &Profile, identity: &Address) -> Option<Pointe
         tags: details.tags,
         id: hash_of(identity),
         // The pointer stays with a merged profile, so that an unmerge is a single write.
-        profile_id: match member.origin.is_empty() {
-            true => profile.id.clone(),
-            false => member.origin.clone(),
+        profile_id: if member.origin.is_empty() {
+            profile.id.clone()
+        } else {
+            member.origin.clone()
         },
         claimed_until_wall_ms: 0,
         expires_wall_ms: profile.expires_wall_ms,

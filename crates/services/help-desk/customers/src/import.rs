@@ -106,10 +106,7 @@ fn parse(csv: &str) -> Result<(StringRecord, Vec<Row>), Vec<v1::ImportError>> {
             break;
         }
     }
-    match errors.is_empty() {
-        true => Ok((header, rows)),
-        false => Err(errors),
-    }
+    if errors.is_empty() { Ok((header, rows)) } else { Err(errors) }
 }
 
 fn check_header(header: &StringRecord) -> Result<(), String> {
@@ -125,9 +122,10 @@ fn check_header(header: &StringRecord) -> Result<(), String> {
             ));
         }
     }
-    match header.iter().any(|column| column.starts_with("identity.")) {
-        true => Ok(()),
-        false => Err("the header needs a column named identity.ACCOUNT".to_owned()),
+    if header.iter().any(|column| column.starts_with("identity.")) {
+        Ok(())
+    } else {
+        Err("the header needs a column named identity.ACCOUNT".to_owned())
     }
 }
 

@@ -141,11 +141,10 @@ impl Profile {
     }
 
     pub(crate) fn check_size(&self) -> Result<(), Refusal> {
-        match self.members.len() <= IDENTITIES_MAX {
-            true => Ok(()),
-            false => {
-                Err(not_allowed(format!("a profile can have at most {IDENTITIES_MAX} identities")))
-            }
+        if self.members.len() <= IDENTITIES_MAX {
+            Ok(())
+        } else {
+            Err(not_allowed(format!("a profile can have at most {IDENTITIES_MAX} identities")))
         }
     }
 
@@ -162,12 +161,13 @@ impl Profile {
         let is_owner = proven().any(|member| {
             member.group == self.id || (is_unowned && self.members.first() == Some(member))
         });
-        let group = match is_owner {
-            true => self.id.as_str(),
-            false => proven()
+        let group = if is_owner {
+            self.id.as_str()
+        } else {
+            proven()
                 .filter(|member| !member.group.is_empty())
                 .max_by_key(|member| self.is_owner(member))
-                .map_or(unused_group, |member| member.group.as_str()),
+                .map_or(unused_group, |member| member.group.as_str())
         };
         let group = group.to_owned();
         self.join(identities, &group);

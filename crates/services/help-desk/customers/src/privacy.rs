@@ -269,9 +269,10 @@ async fn export(
         true if number + 1 < profile.members.len() => format!("{}:", number + 1),
         true => String::new(),
     };
-    let records_json = match request.page_token.is_empty() {
-        true => service.other_records(&profile).await?,
-        false => String::new(),
+    let records_json = if request.page_token.is_empty() {
+        service.other_records(&profile).await?
+    } else {
+        String::new()
     };
     Ok(v1::ExportCustomerResponse {
         customer: (!profile.id.is_empty()).then(|| profile.to_api()),

@@ -230,9 +230,10 @@ impl Fixture {
     /// Returns the profile of an identity or of a conversation.
     async fn get(&self, text: &str) -> Result<Customer, Refusal> {
         let mut request = GetCustomerRequest::default();
-        match text.contains(':') {
-            true => request.identity = key(text),
-            false => request.conversation_id = text.to_owned(),
+        if text.contains(':') {
+            request.identity = key(text);
+        } else {
+            request.conversation_id = text.to_owned();
         }
         Ok(self.call(request).await?.customer.unwrap())
     }

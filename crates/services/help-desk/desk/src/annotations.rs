@@ -126,9 +126,10 @@ async fn add_late_note(
         }
         annotations.late_notes.push(LateNote {
             author: author.name.clone(),
-            author_display_name: match author.display_name.is_empty() {
-                true => author.name.clone(),
-                false => author.display_name.clone(),
+            author_display_name: if author.display_name.is_empty() {
+                author.name.clone()
+            } else {
+                author.display_name.clone()
             },
             text: request.text.clone(),
             wall_ms: desk.context.now_ms(),

@@ -187,9 +187,10 @@ fn entries(
     let without_user = config.agents.iter().filter(|(id, _)| !with_user.contains(id.as_str()));
     let without_user = without_user.map(|(id, profile)| StaffUser {
         name: String::new(),
-        display_name: match profile.display_name.is_empty() {
-            true => id.to_string(),
-            false => profile.display_name.clone(),
+        display_name: if profile.display_name.is_empty() {
+            id.to_string()
+        } else {
+            profile.display_name.clone()
         },
         role: Role::Unspecified,
         agent: id.to_string(),

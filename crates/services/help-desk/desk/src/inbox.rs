@@ -196,9 +196,10 @@ async fn end_consultation(
     let (cell, id) = locate_conversation(&request.conversation_id)?;
     let store = &desk.context.store;
     let rule = || async {
-        match principal(call)?.name == request.user {
-            true => desk.context.api.conversation_as_caller(&id, call).await?,
-            false => desk.context.managed_conversation(&id, call).await?,
+        if principal(call)?.name == request.user {
+            desk.context.api.conversation_as_caller(&id, call).await?
+        } else {
+            desk.context.managed_conversation(&id, call).await?
         };
         let grant_id = conversation_grant_id(&id, &request.user);
         let mut writes = Transaction::default();

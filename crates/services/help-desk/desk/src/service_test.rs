@@ -62,10 +62,7 @@ async fn get_conversation(
     let is_ended = id == ENDED;
     let conversation = engine::ConversationSummary {
         conversation_id: if is_ended { ENDED } else { ID }.to_owned(),
-        state: match is_ended {
-            true => engine::ConversationState::Closed.into(),
-            false => 0,
-        },
+        state: if is_ended { engine::ConversationState::Closed.into() } else { 0 },
         account: ACCOUNT.to_owned(),
         queue: "travel-en".to_owned(),
         agent: OWNER.to_owned(),

@@ -47,11 +47,12 @@ impl Service {
                 && scope.queues.iter().all(|queue| controls_queue(caller, queue))
                 && scope.accounts.iter().all(controls_account)
         };
-        match is_unlimited(caller) || scope.is_some_and(is_within) {
-            true => Ok(()),
-            false => Err(permission_denied(
+        if is_unlimited(caller) || scope.is_some_and(is_within) {
+            Ok(())
+        } else {
+            Err(permission_denied(
                 "the incident's scope exceeds the sites and queues that you supervise",
-            )),
+            ))
         }
     }
 
@@ -101,11 +102,12 @@ fn check_notice(notice: &Notice) -> Result<(), Refusal> {
     let target = uri.strip_prefix("sip:").or(uri.strip_prefix("sips:"));
     let is_safe = |byte: u8| byte.is_ascii_graphic() && !b"<>\"".contains(&byte);
     let is_valid = |target: &str| (1..=250).contains(&target.len()) && target.bytes().all(is_safe);
-    match uri.is_empty() || target.is_some_and(is_valid) {
-        true => Ok(()),
-        false => Err(field_invalid(
+    if uri.is_empty() || target.is_some_and(is_valid) {
+        Ok(())
+    } else {
+        Err(field_invalid(
             "details.notice.announcement_uri",
             "must be a SIP URI, such as sip:outage@pbx.example.com",
-        )),
+        ))
     }
 }

@@ -169,9 +169,10 @@ impl Timer for OutageTimer {
         let edit = self.change(source, outage.is_down).await?;
         let mut writes = edit.map(Edit::finish).unwrap_or_default();
         outage.is_handled = true;
-        match outage.is_down {
-            true => writes.update(&due, &outage),
-            false => (writes.require_unchanged(&due)).delete::<Outage>(&outage.id()),
+        if outage.is_down {
+            writes.update(&due, &outage)
+        } else {
+            (writes.require_unchanged(&due)).delete::<Outage>(&outage.id())
         };
         writes.use_reserve();
         self.0.context.store.commit(group, writes).await.map(drop)

@@ -206,9 +206,10 @@ impl Edit {
 
     /// Refuses a change that leaves more overrides to undo than the record may hold.
     pub(crate) fn check_steps(&self) -> Result<(), Refusal> {
-        match self.record.steps.len() <= STEPS_MAX {
-            true => Ok(()),
-            false => Err(requests::errors::exhausted("playbook steps", STEPS_MAX)),
+        if self.record.steps.len() <= STEPS_MAX {
+            Ok(())
+        } else {
+            Err(requests::errors::exhausted("playbook steps", STEPS_MAX))
         }
     }
 

@@ -284,10 +284,7 @@ async fn list(
     service: &Service,
     request: &v1::ListIncidentsRequest,
 ) -> Result<v1::ListIncidentsResponse, Refusal> {
-    let prefix = match request.active_only {
-        true => model::ACTIVE,
-        false => model::LISTED,
-    };
+    let prefix = if request.active_only { model::ACTIVE } else { model::LISTED };
     if !request.page_token.is_empty() && !request.page_token.starts_with(prefix) {
         return Err(invalid_page_token());
     }

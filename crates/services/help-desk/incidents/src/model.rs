@@ -98,9 +98,10 @@ service_kit::entity!(|record| ScriptRecord {
 
 impl Source {
     pub(crate) fn key(&self) -> String {
-        match self.site.is_empty() {
-            true => format!("account/{}", self.account),
-            false => format!("site/{}", self.site),
+        if self.site.is_empty() {
+            format!("account/{}", self.account)
+        } else {
+            format!("site/{}", self.site)
         }
     }
 }

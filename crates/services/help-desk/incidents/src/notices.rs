@@ -196,9 +196,10 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> VisibleIncident
         text: texts::pick(&notice.texts, language),
         workaround: texts::pick(&notice.workarounds, language),
         expected_recovery_wall_ms: notice.expected_recovery_wall_ms,
-        hotline: match notice.hotline.is_empty() {
-            true => down.hotline.clone(),
-            false => notice.hotline.clone(),
+        hotline: if notice.hotline.is_empty() {
+            down.hotline.clone()
+        } else {
+            notice.hotline.clone()
         },
         down_channel: down.display_name.clone(),
         alternatives: alternatives.clone(),

@@ -40,9 +40,10 @@ pub(crate) async fn run(service: &Service, incident: u64, steps: &[Step]) -> Vec
     let (pauses, reinforcements): (Vec<_>, Vec<_>) = pending.partition(Step::is_pause);
     let mut done = reinforce(service, incident, reinforcements).await;
     let calls = pauses.into_iter().map(|step| async move {
-        let outcome = match step.is_wanted {
-            true => pause(service, incident, &step.queue).await,
-            false => resume(service, incident, &step).await,
+        let outcome = if step.is_wanted {
+            pause(service, incident, &step.queue).await
+        } else {
+            resume(service, incident, &step).await
         };
         let outcome = match outcome {
             Err(refused) if refused.reason() == ErrorReason::QueueNotFound => "no longer exists",
@@ -63,9 +64,10 @@ async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(S
     for step in &steps {
         let record =
             ReinforcementRecord { queue: step.queue.clone(), pool: step.pool.clone(), incident };
-        match step.is_wanted {
-            true => writes.put(&record),
-            false => writes.delete::<ReinforcementRecord>(&record.id()),
+        if step.is_wanted {
+            writes.put(&record)
+        } else {
+            writes.delete::<ReinforcementRecord>(&record.id())
         };
     }
     if !commit_in_all_cells(service, &writes).await {
@@ -74,9 +76,10 @@ async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(S
     let describe = |step: Step| {
         let queue = &step.queue;
         let pool = &step.pool;
-        let line = match step.is_wanted {
-            true => format!("Queue {queue} was reinforced with the pool {pool}."),
-            false => format!("The reinforcement of queue {queue} with the pool {pool} has ended."),
+        let line = if step.is_wanted {
+            format!("Queue {queue} was reinforced with the pool {pool}.")
+        } else {
+            format!("The reinforcement of queue {queue} with the pool {pool} has ended.")
         };
         (step, line)
     };

@@ -48,9 +48,10 @@ impl Timer for IncidentTimer {
             return Ok(());
         }
         let deadline_ms = found.value.deadline_ms();
-        let writes = match deadline_ms.is_some_and(|at_ms| at_ms <= service.context.now_ms()) {
-            true => meet_deadline(service, found).await?,
-            false => work(service, &found.value).await?,
+        let writes = if deadline_ms.is_some_and(|at_ms| at_ms <= service.context.now_ms()) {
+            meet_deadline(service, found).await?
+        } else {
+            work(service, &found.value).await?
         };
         store.commit(CONTROL_GROUP, writes).await.map(drop)
     }

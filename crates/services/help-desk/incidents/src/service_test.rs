@@ -87,11 +87,12 @@ fn declare_queues(handlers: &mut Handlers<Arc<Fake>>) {
     handlers.add::<engine::PauseQueueRequest>(|fake, request, _| {
         let pause = paused_by(&request.supervisor, &request.reason);
         let mut world = fake.0.lock();
-        let result =
-            match *world.pauses.entry(request.queue.clone()).or_insert(pause.clone()) == pause {
-                true => Ok(Default::default()),
-                false => Err(refusal(ErrorReason::QueuePaused, "paused")),
-            };
+        let result = if *world.pauses.entry(request.queue.clone()).or_insert(pause.clone()) == pause
+        {
+            Ok(Default::default())
+        } else {
+            Err(refusal(ErrorReason::QueuePaused, "paused"))
+        };
         Box::pin(std::future::ready(result))
     });
     handlers.add::<engine::ResumeQueueRequest>(|fake, request, _| {

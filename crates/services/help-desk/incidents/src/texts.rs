@@ -23,9 +23,10 @@ pub(crate) fn format_time(wall_ms: u64) -> String {
 
 /// Formats a notice as a message for a channel that shows only text.
 pub(crate) fn as_message(notice: &CustomerNotice, language: &str) -> String {
-    let mut lines = vec![match notice.text.is_empty() {
-        true => locales::text(language, "server.incidents.standardNotice").to_owned(),
-        false => notice.text.clone(),
+    let mut lines = vec![if notice.text.is_empty() {
+        locales::text(language, "server.incidents.standardNotice").to_owned()
+    } else {
+        notice.text.clone()
     }];
     if !notice.workaround.is_empty() {
         lines.push(notice.workaround.clone());

@@ -315,9 +315,10 @@ async fn run<I: Indexer>(
             // The replica may return, so its directory is left to the sweep.
             break false;
         };
-        let result = match running.damaged.is_cancelled() {
-            true => Err(Failure::Damaged),
-            false => update(&mut indexer, &pool, records, purge).await,
+        let result = if running.damaged.is_cancelled() {
+            Err(Failure::Damaged)
+        } else {
+            update(&mut indexer, &pool, records, purge).await
         };
         let is_full = match &result {
             Ok(view) => view.is_outdated,
@@ -346,9 +347,10 @@ async fn run<I: Indexer>(
     context.problems.set(&topic, None);
     views.send_replace((u64::MAX, None));
     let close = move || {
-        match is_damaged {
-            true => indexer.discard(),
-            false => drop(indexer),
+        if is_damaged {
+            indexer.discard()
+        } else {
+            drop(indexer)
         }
         Ok(())
     };

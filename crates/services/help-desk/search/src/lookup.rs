@@ -54,9 +54,10 @@ impl Service {
         let request = Bytes::from(query.encode_to_vec());
         for node in nodes {
             let call = (context.peers).call(&node.name, METHOD, request.clone(), PEER_TIMEOUT);
-            let response = match outdated.is_some() {
-                true => timeout_at(deadline, call).await.ok().and_then(Result::ok),
-                false => call.await.ok(),
+            let response = if outdated.is_some() {
+                timeout_at(deadline, call).await.ok().and_then(Result::ok)
+            } else {
+                call.await.ok()
             };
             match response.and_then(|bytes| IndexHits::decode(bytes).ok()) {
                 Some(hits) if !hits.outdated => return Some(hits),

@@ -23,10 +23,7 @@ const CONVERSATIONS_MAX: usize = 5;
 /// Returns true if an agent wrote last in a conversation, or has one that is about to end with its
 /// ticket.
 fn is_written_by(found: &ConversationSummary, agent: &str) -> bool {
-    match has_ended(found.state()) {
-        true => found.last_writer == agent,
-        false => found.agent == agent,
-    }
+    if has_ended(found.state()) { found.last_writer == agent } else { found.agent == agent }
 }
 
 /// Returns true if a ticket has a survey of its own.
@@ -49,9 +46,10 @@ impl Surveys {
     pub(crate) async fn is_due(&self, survey_id: &str) -> Result<bool, Refusal> {
         let tickets = self.context.links.tickets.get()?;
         let is_about_ticket = model::is_ticket(survey_id);
-        let ticket_id = match is_about_ticket {
-            true => Some(survey_id.to_owned()),
-            false => tickets.thread_of_conversation(survey_id).await?.map(|found| found.ticket_id),
+        let ticket_id = if is_about_ticket {
+            Some(survey_id.to_owned())
+        } else {
+            tickets.thread_of_conversation(survey_id).await?.map(|found| found.ticket_id)
         };
         let Some(ticket_id) = ticket_id else {
             return Ok(false);

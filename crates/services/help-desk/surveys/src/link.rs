@@ -73,10 +73,7 @@ fn open<'a>(service: &Surveys, token: &'a str) -> Option<(hmac::Key, u64, &'a st
 /// Refuses a token that is forged or has expired. This reads no record.
 pub(crate) fn check(service: &Surveys, token: &str) -> Result<(), Refusal> {
     let (_, expiry_s, _) = open(service, token).ok_or_else(invalid)?;
-    match service.context.now_ms() / 1_000 < expiry_s {
-        true => Ok(()),
-        false => Err(closed()),
-    }
+    if service.context.now_ms() / 1_000 < expiry_s { Ok(()) } else { Err(closed()) }
 }
 
 /// Returns true if the token was issued for this survey and its customer.

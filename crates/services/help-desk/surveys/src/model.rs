@@ -56,9 +56,10 @@ pub(crate) fn checked(given: Option<&SurveyAnswers>) -> Result<SurveyAnswers, Re
         let message = format!("answers.{name} must be between 1 and 5, but is {score}");
         return Err(refusal(ErrorReason::ScoreOutOfRange, message).with("score", score));
     }
-    match given == SurveyAnswers::default() {
-        true => Err(field_invalid("answers", "must have a score or a comment")),
-        false => Ok(given),
+    if given == SurveyAnswers::default() {
+        Err(field_invalid("answers", "must have a score or a comment"))
+    } else {
+        Ok(given)
     }
 }
 
@@ -181,10 +182,7 @@ impl Survey {
 
     /// Returns an event for the feed, which contains neither the comment nor the customer's ID.
     fn event(&self, kind: &str) -> Event {
-        let about = match is_ticket(&self.id) {
-            true => "ticket",
-            false => "conversation",
-        };
+        let about = if is_ticket(&self.id) { "ticket" } else { "conversation" };
         let commented = if self.comment.is_empty() { "" } else { "true" };
         let facts = [
             ("about", about),

@@ -218,9 +218,10 @@ fn follow_up_description(survey: &Survey) -> String {
     let rated = rated(survey);
     let score = survey.score;
     let summary = format!("The customer gave {rated} an overall score of {score} of 5.");
-    match survey.comment.is_empty() || survey.is_comment_late {
-        true => summary,
-        false => format!("{summary}\n\n{}", quoted_comment(survey)),
+    if survey.comment.is_empty() || survey.is_comment_late {
+        summary
+    } else {
+        format!("{summary}\n\n{}", quoted_comment(survey))
     }
 }
 

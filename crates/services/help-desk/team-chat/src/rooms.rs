@@ -66,9 +66,10 @@ impl TeamChat {
     /// Returns the names of the teams whose rooms the caller is in.
     pub(crate) fn teams_of(&self, caller: &Principal) -> Result<BTreeSet<String>, Refusal> {
         let config = self.context.routing_config()?;
-        let agents: Vec<_> = match supervises(caller) {
-            true => config.agents.values().collect(),
-            false => Vec::from_iter(agent_profile(&config, &caller.agent)),
+        let agents: Vec<_> = if supervises(caller) {
+            config.agents.values().collect()
+        } else {
+            Vec::from_iter(agent_profile(&config, &caller.agent))
         };
         let teams: BTreeSet<_> = agents.iter().map(|agent| &agent.team).collect();
         Ok(teams.into_iter().filter(|team| !team.is_empty()).cloned().collect())

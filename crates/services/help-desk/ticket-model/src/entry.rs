@@ -41,10 +41,7 @@ impl TicketEntry {
     /// Returns the author's name for the customer. It is empty for a rule and for a login name.
     pub fn public_author(&self) -> &str {
         let is_login = self.actor.trim_start_matches("key:") == self.actor_name;
-        match is_login || self.actor_kind() == ActorKind::Rule {
-            true => "",
-            false => &self.actor_name,
-        }
+        if is_login || self.actor_kind() == ActorKind::Rule { "" } else { &self.actor_name }
     }
 
     /// Converts an entry that the customer sees.

@@ -47,9 +47,10 @@ impl Service {
     ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
         let (cell, found) = self.read(id).await?;
         let is_shown = self.policy()?.shows(caller, &found.value);
-        match is_shown || Box::pin(self.has_overflowed_to(caller, &found.value)).await? {
-            true => Ok((cell, found)),
-            false => Err(not_found(TicketRecord::KIND, &found.value.id())),
+        if is_shown || Box::pin(self.has_overflowed_to(caller, &found.value)).await? {
+            Ok((cell, found))
+        } else {
+            Err(not_found(TicketRecord::KIND, &found.value.id()))
         }
     }
 
@@ -220,9 +221,10 @@ impl CustomerRequests for Service {
     }
 
     async fn check_contact(&self, caller: &Principal, identity: &Address) -> Result<(), Refusal> {
-        match self.may_contact(caller, identity).await? {
-            true => Ok(()),
-            false => Err(permission_denied(OUTSIDE)),
+        if self.may_contact(caller, identity).await? {
+            Ok(())
+        } else {
+            Err(permission_denied(OUTSIDE))
         }
     }
 }

@@ -84,9 +84,10 @@ fn next_number(edit: &Edit, what: &str, numbers: &[u32]) -> Result<u32, Refusal>
     if edit.ticket.customer.is_empty() {
         return Err(not_allowed(format!("a ticket without a customer cannot have {what}")));
     }
-    match numbers.len() < ITEMS_MAX {
-        true => Ok(edit.next_number(numbers.last().copied().unwrap_or(0))),
-        false => Err(not_allowed(format!("a ticket can have at most {ITEMS_MAX} {what}"))),
+    if numbers.len() < ITEMS_MAX {
+        Ok(edit.next_number(numbers.last().copied().unwrap_or(0)))
+    } else {
+        Err(not_allowed(format!("a ticket can have at most {ITEMS_MAX} {what}")))
     }
 }
 
@@ -244,10 +245,7 @@ fn compensate(
     number: u32,
     is_paid: bool,
 ) {
-    let state = match is_paid {
-        true => CompensationState::Approved,
-        false => CompensationState::Pending,
-    };
+    let state = if is_paid { CompensationState::Approved } else { CompensationState::Pending };
     let new = v1::Compensation {
         number,
         amount_minor: request.amount_minor,
@@ -278,9 +276,10 @@ fn decide(edit: &mut Edit, request: &v1::DecideCompensationRequest) -> Result<()
     if found.requested_by == edit.actor.user {
         return Err(permission_denied("another supervisor must decide your own request"));
     }
-    found.set_state(match request.approve {
-        true => CompensationState::Approved,
-        false => CompensationState::Rejected,
+    found.set_state(if request.approve {
+        CompensationState::Approved
+    } else {
+        CompensationState::Rejected
     });
     found.decided_by.clone_from(&edit.actor.user);
     let found = found.clone();

@@ -89,9 +89,10 @@ impl Service {
         let problem = "can have recipients only on an email ticket";
         require(is_email || !(has_recipients || is_forward), "mail", problem)?;
         let (html, html_text) = self.render(&mail.html).await;
-        let text = match is_blank(&given.text) && !html.is_empty() {
-            true => truncate(&html_text, limits::TEXT_BYTES_MAX).to_owned(),
-            false => given.text.clone(),
+        let text = if is_blank(&given.text) && !html.is_empty() {
+            truncate(&html_text, limits::TEXT_BYTES_MAX).to_owned()
+        } else {
+            given.text.clone()
         };
         if given.attachment_ids.is_empty() && !is_forward {
             validate::text(&text)?;
@@ -142,9 +143,10 @@ impl Service {
         }
         recipients.default_to(author);
         let is_private = is_forward || thread.is_private(&ticket.customer, &recipients);
-        let earlier = match is_forward {
-            true => Some(self.forwarded(record, mail.forward_sequence).await?),
-            false => self.quoted(record, &recipients).await?,
+        let earlier = if is_forward {
+            Some(self.forwarded(record, mail.forward_sequence).await?)
+        } else {
+            self.quoted(record, &recipients).await?
         };
         let subject = subject_of(record, mail, earlier.as_ref());
         let headers = MailHeaders {

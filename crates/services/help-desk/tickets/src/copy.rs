@@ -164,9 +164,10 @@ pub(crate) fn owner(conversation: &ConversationSummary) -> &str {
 pub(crate) fn subject_of(content: &EntryRecord) -> Option<String> {
     let entry = content.entry();
     let given = entry.mail.as_ref().map_or("", |headers| headers.subject.as_str());
-    let subject = match is_blank(given) {
-        true => one_line(&entry.excerpt(), DERIVED_SUBJECT_BYTES),
-        false => one_line(given, SUBJECT_BYTES_MAX),
+    let subject = if is_blank(given) {
+        one_line(&entry.excerpt(), DERIVED_SUBJECT_BYTES)
+    } else {
+        one_line(given, SUBJECT_BYTES_MAX)
     };
     (!is_blank(&subject)).then_some(subject)
 }

@@ -203,9 +203,10 @@ fn count_lists(
         let mut counts = ViewCounts::default();
         for filter in views.filters {
             let criteria = Criteria::new(policy, &caller, filter);
-            let tally = match criteria.is_search() {
-                true => Tally::default(),
-                false => counter.count(&criteria, &mut cache)?,
+            let tally = if criteria.is_search() {
+                Tally::default()
+            } else {
+                counter.count(&criteria, &mut cache)?
             };
             counts.views.push(tally.into_count());
         }

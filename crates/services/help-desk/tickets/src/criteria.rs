@@ -182,9 +182,10 @@ impl AudienceCache {
         caller: &Principal,
         keyed: &KeyedAudience,
     ) -> bool {
-        match keyed.audience.involved.contains(&caller.name) {
-            true => policy.admits(caller, &keyed.audience),
-            false => self.admits_uninvolved(policy, caller, keyed),
+        if keyed.audience.involved.contains(&caller.name) {
+            policy.admits(caller, &keyed.audience)
+        } else {
+            self.admits_uninvolved(policy, caller, keyed)
         }
     }
 }

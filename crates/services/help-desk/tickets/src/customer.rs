@@ -89,9 +89,10 @@ impl Service {
 
     /// Returns the other identities whose tickets a customer sees.
     async fn other_identities(&self, caller: &Principal) -> Result<Vec<Address>, Refusal> {
-        match caller.verified && caller.conversation_id.is_empty() {
-            true => self.verified_identities(&identity_of(caller)).await,
-            false => Ok(Vec::new()),
+        if caller.verified && caller.conversation_id.is_empty() {
+            self.verified_identities(&identity_of(caller)).await
+        } else {
+            Ok(Vec::new())
         }
     }
 
@@ -111,9 +112,10 @@ impl Service {
         caller: &Principal,
     ) -> Result<Located, Refusal> {
         let (cell, found) = self.read(id).await?;
-        match self.is_own(&found.value, caller).await? {
-            true => Ok((cell, found)),
-            false => Err(not_found(TicketRecord::KIND, &found.value.id())),
+        if self.is_own(&found.value, caller).await? {
+            Ok((cell, found))
+        } else {
+            Err(not_found(TicketRecord::KIND, &found.value.id()))
         }
     }
 

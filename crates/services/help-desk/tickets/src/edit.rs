@@ -755,10 +755,7 @@ impl<'a> Edit<'a> {
         if let Some(read) = &self.read {
             // A full store takes no new ticket, but lets staff work on the others and finish them.
             let is_finished = !ticket.is_active() && read.value.ticket().status != ticket.status;
-            writes.use_headroom(match is_finished {
-                true => Headroom::Reserve,
-                false => Headroom::Traffic,
-            });
+            writes.use_headroom(if is_finished { Headroom::Reserve } else { Headroom::Traffic });
         }
         let id = &ticket.ticket_id;
         for content in &self.entries {

@@ -121,9 +121,10 @@ fn message_of(content: &EntryRecord) -> Message {
         _ => Author::System,
     };
     Message {
-        id: match content.source_id.is_empty() {
-            true => format!("{}/{}", content.ticket_id, entry.sequence),
-            false => content.source_id.clone(),
+        id: if content.source_id.is_empty() {
+            format!("{}/{}", content.ticket_id, entry.sequence)
+        } else {
+            content.source_id.clone()
         },
         author,
         staff: staff(&entry.actor, &entry.actor_name).filter(|_| author == Author::Staff),

@@ -45,9 +45,10 @@ pub(crate) fn router(service: Shared) -> Router {
 }
 
 fn owner(ticket: &Ticket) -> Result<Address, Refusal> {
-    match ticket.customer.is_empty() {
-        true => Err(not_allowed("a ticket without a customer cannot have files")),
-        false => Ok(ticket.identity()),
+    if ticket.customer.is_empty() {
+        Err(not_allowed("a ticket without a customer cannot have files"))
+    } else {
+        Ok(ticket.identity())
     }
 }
 
@@ -207,9 +208,10 @@ async fn get_download(
     let caller = principal(call)?;
     let id = &request.attachment_id;
     let is_customer = caller.role() == Role::Customer;
-    let (cell, found) = match is_customer {
-        true => service.own_ticket(&request.ticket_id, caller).await?,
-        false => service.visible(&request.ticket_id, caller).await?,
+    let (cell, found) = if is_customer {
+        service.own_ticket(&request.ticket_id, caller).await?
+    } else {
+        service.visible(&request.ticket_id, caller).await?
     };
     let read = service.entry(cell, &found.value.id(), request.sequence).await?;
     let content = read.map(|read| read.value).unwrap_or_default();

@@ -274,11 +274,12 @@ impl Service {
         if ticket.assignee.is_empty() {
             return self.transfer_to(id, Target::ToQueue(ticket.queue.clone())).await;
         }
-        let is_worthwhile = match conversation.asynchronous {
+        let is_worthwhile = if conversation.asynchronous {
             // An agent who has already answered needs no offer.
-            true => ticket.awaits_reply || !is_by_hand,
+            ticket.awaits_reply || !is_by_hand
+        } else {
             // Only a person takes a live chat out of its routing.
-            false => is_by_hand,
+            is_by_hand
         };
         if agent.is_empty() {
             Ok(false)

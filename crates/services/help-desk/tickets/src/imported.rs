@@ -162,9 +162,10 @@ fn set_responsible(
         omissions.push("the account's residency excludes the assignee's site".to_owned());
         assignee.user.clear();
     }
-    ticket.assignee_name = match assignee.user.is_empty() {
-        true => String::new(),
-        false => one_line(&assignee.name, SHORT_BYTES_MAX),
+    ticket.assignee_name = if assignee.user.is_empty() {
+        String::new()
+    } else {
+        one_line(&assignee.name, SHORT_BYTES_MAX)
     };
     ticket.assignee = assignee.user;
     let queue = policy.routing.as_deref().and_then(|config| queue_config(config, &thread.queue));
@@ -263,11 +264,10 @@ impl TicketRecord {
     pub(crate) fn append(&mut self, policy: &Policy, content: &mut EntryRecord, is_latest: bool) {
         let is_untouched = self.is_untouched_import();
         let ticket = self.ticket.get_or_insert_default();
-        let sequence = match is_untouched {
-            true => self.last_sequence + 1,
-            false => {
-                policy.era.within_created_at(ticket.created_wall_ms).next_u32(self.last_sequence)
-            }
+        let sequence = if is_untouched {
+            self.last_sequence + 1
+        } else {
+            policy.era.within_created_at(ticket.created_wall_ms).next_u32(self.last_sequence)
         };
         self.skipped_sequences += sequence - self.last_sequence - 1;
         self.last_sequence = sequence;

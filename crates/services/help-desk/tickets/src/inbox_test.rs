@@ -181,9 +181,10 @@ fn product_code(path: &Path) -> String {
         return entries.map(|entry| product_code(&entry.unwrap().path())).collect();
     }
     let name = path.to_str().unwrap();
-    match name.ends_with(".rs") && !name.ends_with("_test.rs") {
-        true => fs::read_to_string(path).unwrap(),
-        false => String::new(),
+    if name.ends_with(".rs") && !name.ends_with("_test.rs") {
+        fs::read_to_string(path).unwrap()
+    } else {
+        String::new()
     }
 }
 

@@ -262,9 +262,10 @@ impl Service {
         let cells = store.cells();
         // A node that is starting knows no cell yet, and the store tells the caller to retry. A node
         // can also lead a new cell before its replica of the control group shows that as running.
-        match cells.is_empty() || cells.contains(&cell) || store.replica(cell).is_some() {
-            true => Ok((cell, id)),
-            false => Err(not_found(TicketRecord::KIND, &id)),
+        if cells.is_empty() || cells.contains(&cell) || store.replica(cell).is_some() {
+            Ok((cell, id))
+        } else {
+            Err(not_found(TicketRecord::KIND, &id))
         }
     }
 

@@ -137,9 +137,10 @@ impl<'a> Selection<'a> {
         let query = self.criteria.filter.query.trim();
         // A number can also be that of an order, so only a whole ID needs no index.
         let is_id = query.starts_with(['T', 't']) && model::parse_id(query).is_ok();
-        let mut hits = match is_id {
-            true => Vec::new(),
-            false => search_index::hits(self.service, cell, &self.criteria, size).await?,
+        let mut hits = if is_id {
+            Vec::new()
+        } else {
+            search_index::hits(self.service, cell, &self.criteria, size).await?
         };
         if let Some(id) = named_ticket(query, cell) {
             hits.retain(|hit| hit.id != id);

@@ -137,9 +137,10 @@ impl Edit<'_> {
 
     /// Adds a message that is not sent, and shows why.
     fn withhold(&mut self, mut content: EntryRecord) {
-        let reason = match self.ticket.is_phone() {
-            true => NO_WRITTEN_REPLY,
-            false => "the customer's mail must get no automatic answer",
+        let reason = if self.ticket.is_phone() {
+            NO_WRITTEN_REPLY
+        } else {
+            "the customer's mail must get no automatic answer"
         };
         let entry = content.entry_mut();
         entry.public = false;
@@ -174,10 +175,11 @@ impl Edit<'_> {
         if let Some(earlier) = earlier {
             content.refer_to(earlier.entry());
         }
-        let may_answer = match content.entry().mail.is_some() {
-            true => self.mail.admit(&self.ticket.customer, &mut content),
+        let may_answer = if content.entry().mail.is_some() {
+            self.mail.admit(&self.ticket.customer, &mut content)
+        } else {
             // A mail that has lost its headers may be bulk mail.
-            false => self.ticket.channel() != TicketChannel::Email,
+            self.ticket.channel() != TicketChannel::Email
         };
         let is_quiet = content.is_quiet;
         let entry = self.write(content).entry().clone();

@@ -91,10 +91,7 @@ async fn snapshot(context: &ServiceContext, query: &ReplicaQuery) -> Result<Reco
         timeout(CATCH_UP_WAIT, caught_up).await.ok();
     }
     let records = replica.records();
-    match records.revision() >= wanted {
-        true => Ok(records),
-        false => Err(not_leader(None)),
-    }
+    if records.revision() >= wanted { Ok(records) } else { Err(not_leader(None)) }
 }
 
 fn read_page(records: &Snapshot, policy: &Policy, query: PageQuery) -> Result<TicketPage, Refusal> {

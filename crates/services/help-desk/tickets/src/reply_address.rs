@@ -290,9 +290,10 @@ impl Service {
 
 async fn get(service: &Service, call: &ForwardCall) -> Result<v1::GetMyEmailResponse, Refusal> {
     let caller = principal(call)?;
-    let email = match caller.conversation_id.is_empty() {
-        true => service.current_email(&identity_of(caller)).await?,
-        false => CustomerEmail::default(),
+    let email = if caller.conversation_id.is_empty() {
+        service.current_email(&identity_of(caller)).await?
+    } else {
+        CustomerEmail::default()
     };
     Ok(v1::GetMyEmailResponse { email: Some(email) })
 }

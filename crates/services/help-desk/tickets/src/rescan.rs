@@ -56,9 +56,10 @@ impl Rescanner {
                 ..SearchArchiveRequest::default()
             };
             let page = api.call_as_system(&request).await?;
-            return match page.damaged > 0 || page.missing_cells.contains(&name) {
-                true => Err(read_timed_out()),
-                false => Ok((page.conversations, page.next_page_token)),
+            return if page.damaged > 0 || page.missing_cells.contains(&name) {
+                Err(read_timed_out())
+            } else {
+                Ok((page.conversations, page.next_page_token))
             };
         }
         let request = ListConversationsRequest {
@@ -67,9 +68,10 @@ impl Rescanner {
             ..ListConversationsRequest::default()
         };
         let page = api.call_as_system(&request).await?;
-        match page.missing_cells.contains(&name) {
-            true => Err(read_timed_out()),
-            false => Ok((page.conversations, page.next_page_token)),
+        if page.missing_cells.contains(&name) {
+            Err(read_timed_out())
+        } else {
+            Ok((page.conversations, page.next_page_token))
         }
     }
 }
@@ -97,9 +99,10 @@ impl Timer for Rescanner {
         }
         writes.require_unchanged(&due);
         let lists_ended = due.value.lists_ended || page_token.is_empty();
-        match due.value.lists_ended && page_token.is_empty() {
-            true => writes.delete::<Rescan>(SINGLETON_ID),
-            false => writes.put(&Rescan { lists_ended, page_token, ..due.value.clone() }),
+        if due.value.lists_ended && page_token.is_empty() {
+            writes.delete::<Rescan>(SINGLETON_ID)
+        } else {
+            writes.put(&Rescan { lists_ended, page_token, ..due.value.clone() })
         };
         self.0.context.store.commit(cell, writes).await.map(drop)
     }

@@ -371,9 +371,10 @@ impl Edit<'_> {
             RuleTrigger::DispositionSet => true,
             trigger => trigger.has_message(),
         };
-        let is_justified = match rule.replies() {
-            true => reply == Reply::Sent,
-            false => is_decided && status != TicketStatus::Pending,
+        let is_justified = if rule.replies() {
+            reply == Reply::Sent
+        } else {
+            is_decided && status != TicketStatus::Pending
         };
         self.is_unanswered() && !is_justified
     }

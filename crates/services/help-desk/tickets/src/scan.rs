@@ -209,9 +209,10 @@ impl Merge<'_> {
                 continue;
             }
             let audience = &segment.audience;
-            match self.audiences.admits_uninvolved(criteria.policy, criteria.caller, audience) {
-                true => self.add_range(&segment.prefix)?,
-                false => has_hidden = true,
+            if self.audiences.admits_uninvolved(criteria.policy, criteria.caller, audience) {
+                self.add_range(&segment.prefix)?
+            } else {
+                has_hidden = true;
             }
         }
         if has_hidden && criteria.order() == Dimension::All {

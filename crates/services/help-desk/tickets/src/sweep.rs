@@ -147,9 +147,10 @@ impl Sweeper {
             if !applies || !self.is_wanted(sweep)? {
                 return Ok(false);
             }
-            match sweep.restores {
-                true => edit.restore_from_spam(),
-                false => edit.mark_as_spam(&sweep.block_id),
+            if sweep.restores {
+                edit.restore_from_spam()
+            } else {
+                edit.mark_as_spam(&sweep.block_id)
             }
             Ok(true)
         };

@@ -322,9 +322,10 @@ impl Service {
         let store = &self.context.store;
         let customer = Address::of(conversation);
         if conversation.thread.is_empty() {
-            return match joins_latest(conversation, channel) {
-                true => self.latest_ticket(&customer, conversation.opened_wall_ms).await,
-                false => Ok(None),
+            return if joins_latest(conversation, channel) {
+                self.latest_ticket(&customer, conversation.opened_wall_ms).await
+            } else {
+                Ok(None)
             };
         }
         if let Some((cell, id)) = self.named_ticket(conversation)
@@ -583,9 +584,10 @@ impl Service {
             edit.ticket.connect(channel.as_ref(), TicketChannel::Chat);
         }
         copy(&mut edit, &mut cursor, &batch);
-        cursor.expires_wall_ms = match cursor.is_ended {
-            true => self.context.expiry_after_archive_ms(conversation.ended_wall_ms),
-            false => 0,
+        cursor.expires_wall_ms = if cursor.is_ended {
+            self.context.expiry_after_archive_ms(conversation.ended_wall_ms)
+        } else {
+            0
         };
         let (mut writes, _) = self.finish(edit)?;
         writes.create_or_update(read.as_ref(), &cursor).use_headroom(headroom);

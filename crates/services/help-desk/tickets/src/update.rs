@@ -232,12 +232,11 @@ impl Service {
             return Ok(None);
         };
         let resolves = update.changes.status() == TicketStatus::Resolved;
-        let mut comment = match given.public && !record.ticket().internal {
-            true => {
-                Box::pin(self.check_added_recipients(record, &update.mail, caller)).await?;
-                self.checked_reply(record, given, &update.mail, caller).await?
-            }
-            false => self.checked_comment(record.ticket(), given, resolves).await?,
+        let mut comment = if given.public && !record.ticket().internal {
+            Box::pin(self.check_added_recipients(record, &update.mail, caller)).await?;
+            self.checked_reply(record, given, &update.mail, caller).await?
+        } else {
+            self.checked_comment(record.ticket(), given, resolves).await?
         };
         if comment.is_public {
             comment.message_id.clone_from(&update.request_id);

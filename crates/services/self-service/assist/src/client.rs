@@ -143,9 +143,10 @@ impl Client {
         let mut refused = not_allowed(message);
         let mut is_futile = O::IS_REJECTION_FINAL;
         for (at, endpoint) in endpoints.iter().enumerate() {
-            let until = match at + 1 == endpoints.len() {
-                true => deadline,
-                false => deadline - deadline.saturating_duration_since(Instant::now()) / 2,
+            let until = if at + 1 == endpoints.len() {
+                deadline
+            } else {
+                deadline - deadline.saturating_duration_since(Instant::now()) / 2
             };
             let failure = match self.attempt(endpoint, request, until, false).await {
                 Ok(output) => return Ok(output),
@@ -153,9 +154,10 @@ impl Client {
             };
             let message = format!("the model endpoint {} failed: {failure}", endpoint.name);
             is_futile &= matches!(failure, Failure::Rejected(_));
-            refused = match is_futile {
-                true => not_allowed(message),
-                false => refusal(ErrorReason::NodeUnreachable, message),
+            refused = if is_futile {
+                not_allowed(message)
+            } else {
+                refusal(ErrorReason::NodeUnreachable, message)
             };
         }
         Err(refused)

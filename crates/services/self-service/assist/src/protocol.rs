@@ -136,9 +136,10 @@ impl Operation for ChatRequest {
         let tool_calls: Vec<ToolCall> = tool_calls.collect::<Option<_>>()?;
         let content = choice["message"]["content"].as_str().unwrap_or_default().trim_start();
         // Some servers return a model's reasoning as part of the reply.
-        let content = match content.starts_with("<think>") {
-            true => content.split_once("</think>")?.1,
-            false => content,
+        let content = if content.starts_with("<think>") {
+            content.split_once("</think>")?.1
+        } else {
+            content
         };
         let is_printable =
             |character: &char| !character.is_control() || matches!(character, '\n' | '\t');

@@ -91,9 +91,10 @@ impl Service {
             }
         }
         let is_closing = matches!(session.stage(), Stage::ToClose | Stage::ToTicket);
-        let (is_interrupted, read_sequence) = match is_closing {
-            true => self.read_rest(&session).await?,
-            false => (false, session.handled_sequence),
+        let (is_interrupted, read_sequence) = if is_closing {
+            self.read_rest(&session).await?
+        } else {
+            (false, session.handled_sequence)
         };
         if is_interrupted {
             self.keep_open(conversation, &mut session);
@@ -135,9 +136,10 @@ impl Service {
         session.set_stage(Stage::Waiting);
         // An upset customer and a broken bot are better left without further answers.
         let is_welcome = !matches!(session.reason(), Reason::Anger | Reason::BotFailed);
-        match keeps_answering && is_welcome && matches!(action.1, Action::HandOff(_)) {
-            true => writes.put(&session).use_reserve(),
-            false => writes.delete::<Session>(&session.conversation_id),
+        if keeps_answering && is_welcome && matches!(action.1, Action::HandOff(_)) {
+            writes.put(&session).use_reserve()
+        } else {
+            writes.delete::<Session>(&session.conversation_id)
         };
         act(action, writes).await?;
         self.metrics.count_end(session.reason());

@@ -210,9 +210,10 @@ fn stated_value(field: &BotField, text: &str) -> Option<String> {
 fn expected_format(field: &BotField) -> FieldFormat {
     let name = words(&field.name);
     let is_text = matches!(field.format(), FieldFormat::Unspecified | FieldFormat::Text);
-    match is_text && strip_reference_name(&name).is_some_and(<[String]>::is_empty) {
-        true => FieldFormat::Reference,
-        false => field.format(),
+    if is_text && strip_reference_name(&name).is_some_and(<[String]>::is_empty) {
+        FieldFormat::Reference
+    } else {
+        field.format()
     }
 }
 

@@ -41,9 +41,10 @@ impl Service {
     fn switch(&self, account: &str, is_enabled: bool) -> Transaction {
         let mut writes = Transaction::default();
         let now_ms = self.context.now_ms();
-        match is_enabled {
-            true => writes.put(&BotAccount { account: account.to_owned() }),
-            false => writes.delete::<BotAccount>(account),
+        if is_enabled {
+            writes.put(&BotAccount { account: account.to_owned() })
+        } else {
+            writes.delete::<BotAccount>(account)
         };
         writes.put(&Sweep { due_wall_ms: now_ms, changed_wall_ms: now_ms });
         writes

@@ -57,14 +57,13 @@ pub(crate) fn request(
     let recent = &turn.history[turn.history.len().saturating_sub(HISTORY_MESSAGES)..];
     // Many chat templates require alternating roles, starting with the user.
     let earlier = (recent.iter().skip_while(|message| !message.from_customer)).map(|message| {
-        match message.from_customer {
-            true => (ChatRole::User, shorten(&message.text, HISTORY_BYTES_MAX)),
-            false => {
-                // The model must not imitate the sources and the choices that follow an answer.
-                let answer = message.text.split("\n\n").next().unwrap_or_default();
-                let answer = answer.strip_prefix(notice).unwrap_or(answer).trim_start();
-                (ChatRole::Assistant, shorten(answer, HISTORY_BYTES_MAX))
-            }
+        if message.from_customer {
+            (ChatRole::User, shorten(&message.text, HISTORY_BYTES_MAX))
+        } else {
+            // The model must not imitate the sources and the choices that follow an answer.
+            let answer = message.text.split("\n\n").next().unwrap_or_default();
+            let answer = answer.strip_prefix(notice).unwrap_or(answer).trim_start();
+            (ChatRole::Assistant, shorten(answer, HISTORY_BYTES_MAX))
         }
     });
     for (role, text) in earlier.chain([(ChatRole::User, question.to_owned())]) {

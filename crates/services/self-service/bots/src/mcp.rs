@@ -293,9 +293,10 @@ impl Service {
         let connection = self.connect_mcp(server).await?;
         // The SDK learns from the listing which arguments the server also needs as headers.
         let listed = list(&connection).await?;
-        match listed.iter().any(|tool| tool.name == call.name.as_str()) {
-            true => Ok(connection),
-            false => Err("the server no longer has the tool".to_owned()),
+        if listed.iter().any(|tool| tool.name == call.name.as_str()) {
+            Ok(connection)
+        } else {
+            Err("the server no longer has the tool".to_owned())
         }
     }
 

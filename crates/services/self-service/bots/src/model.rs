@@ -311,9 +311,10 @@ impl Dialogue<'_> {
         let offered = match ArticleMatch::verdict(confidences, self.bot.threshold_or_default()) {
             ArticleVerdict::Answer => {
                 let text = shorten(&found[0].text, QUOTE_BYTES_MAX);
-                return match text == self.session.last_answer {
-                    true => self.reject(),
-                    false => self.answer(&text, &found[..1]),
+                return if text == self.session.last_answer {
+                    self.reject()
+                } else {
+                    self.answer(&text, &found[..1])
                 };
             }
             ArticleVerdict::Offer(count) if !self.is_waiting() => &found[..count],
@@ -409,9 +410,10 @@ impl Dialogue<'_> {
     /// Asks for other words after the first failure, and hands off for `reason` after the next.
     fn fail(&mut self, reason: Reason) -> Option<String> {
         self.session.failures += 1;
-        match self.session.failures >= FAILURES_MAX || self.is_waiting() {
-            true => self.leave(reason),
-            false => self.offer(self.text("server.bots.rephrase"), Vec::new()),
+        if self.session.failures >= FAILURES_MAX || self.is_waiting() {
+            self.leave(reason)
+        } else {
+            self.offer(self.text("server.bots.rephrase"), Vec::new())
         }
     }
 
@@ -451,9 +453,10 @@ impl Dialogue<'_> {
         if !matches!(reason, Requested | LowConfidence | RepeatedFailure | BotDecided) {
             return self.hand_off();
         }
-        let question = match self.is_closed && self.session.questions.is_empty() {
-            true => self.text("server.bots.askRequest").to_owned(),
-            false => self.next_question().or_else(|| self.hand_off())?,
+        let question = if self.is_closed && self.session.questions.is_empty() {
+            self.text("server.bots.askRequest").to_owned()
+        } else {
+            self.next_question().or_else(|| self.hand_off())?
         };
         let farewell = std::mem::take(&mut self.session.farewell);
         let closed = self.is_closed.then(|| self.text("server.bots.closed"));

@@ -71,9 +71,10 @@ fn is_unspaced(letter: char) -> bool {
 
 /// Returns true if normalized words contain this word.
 pub(crate) fn has_word(words: &str, word: &str) -> bool {
-    match word.starts_with(is_unspaced) {
-        true => words.contains(word),
-        false => format!(" {words} ").contains(&format!(" {word} ")),
+    if word.starts_with(is_unspaced) {
+        words.contains(word)
+    } else {
+        format!(" {words} ").contains(&format!(" {word} "))
     }
 }
 
@@ -81,10 +82,7 @@ pub(crate) fn has_word(words: &str, word: &str) -> bool {
 fn terms(text: &str) -> Vec<String> {
     let mut spaced = String::new();
     for letter in text.chars() {
-        match is_unspaced(letter) {
-            true => spaced.extend([' ', letter, ' ']),
-            false => spaced.push(letter),
-        }
+        if is_unspaced(letter) { spaced.extend([' ', letter, ' ']) } else { spaced.push(letter) }
     }
     let is_value = |word: &&str| word.contains(|sign: char| sign.is_numeric() || sign == '@');
     let words = Vec::from_iter(spaced.split_whitespace().filter(|word| !is_value(word)));
@@ -244,9 +242,10 @@ pub(crate) fn decide<'a>(
     threshold: u32,
 ) -> Decision<'a> {
     let has_answer = articles.first().is_some_and(|best| best.confidence_percent >= threshold);
-    let (start, suggest) = match has_answer {
-        true => (CERTAIN_PERCENT, RIVAL_PERCENT),
-        false => (START_PERCENT, SUGGEST_PERCENT),
+    let (start, suggest) = if has_answer {
+        (CERTAIN_PERCENT, RIVAL_PERCENT)
+    } else {
+        (START_PERCENT, SUGGEST_PERCENT)
     };
     let Some(best) = candidates.first().filter(|best| best.confidence_percent >= suggest) else {
         return Decision::Articles;

@@ -555,9 +555,10 @@ impl Dialogue<'_> {
     fn mistake(&mut self, offer: &Offer, key: &'static str) -> Option<String> {
         let request = self.session.request.as_mut()?;
         request.mistakes += 1;
-        match request.mistakes >= MISTAKES_MAX {
-            true => self.give_up(offer, Reason::RepeatedFailure),
-            false => self.resume(offer, self.text(key)),
+        if request.mistakes >= MISTAKES_MAX {
+            self.give_up(offer, Reason::RepeatedFailure)
+        } else {
+            self.resume(offer, self.text(key))
         }
     }
 

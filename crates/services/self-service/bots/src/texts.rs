@@ -12,9 +12,10 @@ pub(crate) fn detect_chinese(tag: &str, text: &str) -> Option<&'static str> {
     let is_chinese = text.chars().filter(is_han).count() * 4 > text.chars().count();
     let is_traditional = text.chars().any(|letter| simplified(letter) != letter);
     let is_settled = tag.starts_with("zh-") || tag.starts_with("ja");
-    (is_chinese && !has_kana && !is_settled).then_some(match is_traditional {
-        true => "zh-Hant",
-        false => "zh-Hans",
+    (is_chinese && !has_kana && !is_settled).then_some(if is_traditional {
+        "zh-Hant"
+    } else {
+        "zh-Hans"
     })
 }
 
@@ -39,9 +40,10 @@ pub(crate) fn reason(reason: Reason) -> &'static str {
 
 /// Shortens a text to at most `bytes_max` bytes and an ellipsis.
 pub(crate) fn shorten(text: &str, bytes_max: usize) -> String {
-    match text.len() <= bytes_max {
-        true => text.to_owned(),
-        false => format!("{}…", truncate(text, bytes_max)),
+    if text.len() <= bytes_max {
+        text.to_owned()
+    } else {
+        format!("{}…", truncate(text, bytes_max))
     }
 }
 

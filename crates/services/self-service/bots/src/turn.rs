@@ -192,10 +192,7 @@ impl Service {
             let ending = self.end(cell, &turn.conversation, session, keeps_answering);
             return ending.await.map(|()| Some(self.context.now_ms()));
         }
-        let delay_ms = match has_events && !turn.has_more {
-            true => RECHECK_MS,
-            false => POLL_MS,
-        };
+        let delay_ms = if has_events && !turn.has_more { RECHECK_MS } else { POLL_MS };
         Ok(Some(idle_at_ms(&session).min(self.context.now_ms() + delay_ms)))
     }
 
@@ -336,9 +333,10 @@ impl Service {
             action: Some(action),
             read_sequence,
         };
-        let attached = match writes.is_empty() {
-            true => Vec::new(),
-            false => self.context.store.attachment(cell, writes),
+        let attached = if writes.is_empty() {
+            Vec::new()
+        } else {
+            self.context.store.attachment(cell, writes)
         };
         let api = &self.context.api;
         (api.call_as_system_with_writes(&request, attached).await).map(drop)

@@ -158,15 +158,13 @@ impl Timer for Sweeper {
         let is_needed = self.sweep().await? || has_any_bot(&self.0);
         let now_ms = self.0.env.clock.now_ms();
         let is_recent = now_ms < read.value.changed_wall_ms + SWEEP_INTERVAL_MS;
-        let interval_ms = match is_recent {
-            true => EAGER_SWEEP_INTERVAL_MS,
-            false => SWEEP_INTERVAL_MS,
-        };
+        let interval_ms = if is_recent { EAGER_SWEEP_INTERVAL_MS } else { SWEEP_INTERVAL_MS };
         let mut writes = Transaction::default();
         writes.require_unchanged(&read);
-        match is_needed || is_recent {
-            true => writes.put(&Sweep { due_wall_ms: now_ms + interval_ms, ..read.value }),
-            false => writes.delete::<Sweep>(&read.value.id()),
+        if is_needed || is_recent {
+            writes.put(&Sweep { due_wall_ms: now_ms + interval_ms, ..read.value })
+        } else {
+            writes.delete::<Sweep>(&read.value.id())
         };
         self.0.store.commit(CONTROL_GROUP, writes).await.map(drop)
     }

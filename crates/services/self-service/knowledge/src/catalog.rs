@@ -157,10 +157,7 @@ impl Catalog {
         let profiles = Vec::from_iter(entries.iter().map(|entry| &entry.profile));
         let (weights, lengths) = Weights::fit(&profiles);
         Ok(Self {
-            index: match entries.is_empty() {
-                true => Index::in_memory()?,
-                false => index,
-            },
+            index: if entries.is_empty() { Index::in_memory()? } else { index },
             entries,
             lengths,
             weights,

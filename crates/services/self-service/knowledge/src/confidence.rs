@@ -78,9 +78,10 @@ fn in_scope(question: &Reading, best: &Rating, ratings: &[Rating]) -> f32 {
 /// Returns how much a lead in the score counts.
 fn sharpness(question: &Reading, best: &Rating) -> f32 {
     // A few phrases without a body leave out much of what an article is about.
-    let described = match best.evidence.has_body {
-        true => 9.0,
-        false => 5.2 + 0.55 * (best.evidence.phrases.max(1) as f32).ln(),
+    let described = if best.evidence.has_body {
+        9.0
+    } else {
+        5.2 + 0.55 * (best.evidence.phrases.max(1) as f32).ln()
     };
     // Characters also match as parts of other words.
     if question.is_unspaced { 0.7 * described } else { described }

@@ -57,9 +57,10 @@ impl Service {
         let rule = || async {
             self.check_room(is_new)?;
             let mut writes = Transaction::default();
-            let before = match is_new {
-                true => self.begin_new(&new, &mut writes).await?,
-                false => (self.begin(&request.article_id, request.revision, &mut writes)).await?,
+            let before = if is_new {
+                self.begin_new(&new, &mut writes).await?
+            } else {
+                (self.begin(&request.article_id, request.revision, &mut writes)).await?
             };
             images::claim(&self.context, &text.image_ids, &mut writes).await?;
             let mut after = before.clone();

@@ -64,9 +64,10 @@ fn masked(query: &str) -> String {
     let characters = Vec::from_iter(line.chars());
     let mut masked = String::new();
     for run in characters.chunk_by(|a, b| a.is_ascii_graphic() && b.is_ascii_graphic()) {
-        match run.iter().any(|character| *character == '@' || character.is_numeric()) {
-            true => masked.push('…'),
-            false => masked.extend(run),
+        if run.iter().any(|character| *character == '@' || character.is_numeric()) {
+            masked.push('…')
+        } else {
+            masked.extend(run)
         }
     }
     let masked = masked.trim_end_matches(['?', '!', '.', '。', ' ']);
@@ -171,12 +172,13 @@ impl Service {
         let store = &self.context.store;
         let cluster = &self.context.cluster;
         let is_local = |cell: &u32| store.replica(*cell).is_some();
-        let cell = match failed.account.is_empty() {
-            true => (store.cells().into_iter().find(is_local))
+        let cell = if failed.account.is_empty() {
+            (store.cells().into_iter().find(is_local))
                 .or(cluster.first_cell())
-                .ok_or_else(no_routing_config)?,
+                .ok_or_else(no_routing_config)?
+        } else {
             // The query stands in for the customer, so that its repeats reach one cell.
-            false => cluster.cell_for_customer(&failed.account, &failed.id())?,
+            cluster.cell_for_customer(&failed.account, &failed.id())?
         };
         let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
         let counted = failed.counted_with(earlier.as_ref().map(|stored| &stored.value));

@@ -60,9 +60,10 @@ pub(crate) fn is_image_id(text: &str) -> bool {
 pub(crate) fn check_id(id: &str) -> Result<(), Refusal> {
     let (slug, tag) = split_id(id);
     let problem = "must be a slug, a dot and a language tag, such as lost-baggage.en";
-    match is_slug(slug) && language::normalize(tag).is_some() {
-        true => Ok(()),
-        false => Err(field_invalid("article_id", problem)),
+    if is_slug(slug) && language::normalize(tag).is_some() {
+        Ok(())
+    } else {
+        Err(field_invalid("article_id", problem))
     }
 }
 
@@ -96,17 +97,19 @@ pub(crate) fn new_id(slug: &str, tag: &str, title: &str) -> Result<String, Refus
 /// Returns `text` on one line, provided that it has at most `limit` characters.
 pub(crate) fn line(field: &str, text: &str, limit: usize) -> Result<String, Refusal> {
     let text = normalize::metadata(text);
-    match text.chars().count() <= limit {
-        true => Ok(text),
-        false => Err(field_invalid(field, format!("exceeds {limit} characters"))),
+    if text.chars().count() <= limit {
+        Ok(text)
+    } else {
+        Err(field_invalid(field, format!("exceeds {limit} characters")))
     }
 }
 
 pub(crate) fn check_body(field: &'static str, body: &str) -> Result<(), Refusal> {
     validate::max_bytes(field, body, BODY_BYTES_MAX)?;
-    match markdown::is_too_complex(body) {
-        true => Err(field_invalid(field, "has too many elements; split it")),
-        false => Ok(()),
+    if markdown::is_too_complex(body) {
+        Err(field_invalid(field, "has too many elements; split it"))
+    } else {
+        Ok(())
     }
 }
 
@@ -171,10 +174,7 @@ impl Article {
 
     /// Returns the version of the newest content.
     pub(crate) fn newest_version(&self) -> u32 {
-        match self.has_draft {
-            true => DRAFT,
-            false => self.published_version,
-        }
+        if self.has_draft { DRAFT } else { self.published_version }
     }
 
     /// Copies the fields that lists show.

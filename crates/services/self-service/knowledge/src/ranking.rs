@@ -60,10 +60,7 @@ fn features(words: &[Word]) -> Box<[u32]> {
             continue;
         }
         if let Some((first, was_stop)) = previous.replace((term, is_stop)) {
-            let kind = match was_stop && is_stop {
-                true => Kind::StopPair,
-                false => Kind::Pair,
-            };
+            let kind = if was_stop && is_stop { Kind::StopPair } else { Kind::Pair };
             features.push(feature(kind, &format!("{first} {term}")));
         }
         if !is_stop {

@@ -191,9 +191,10 @@ impl Service {
             is_staff: false,
             limit: RESULTS.size(request.limit),
         };
-        let semantic_scope = match self.budgets.embeddings.charge(turn.network, 1).is_ok() {
-            true => scope,
-            false => Scope::Unknown,
+        let semantic_scope = if self.budgets.embeddings.charge(turn.network, 1).is_ok() {
+            scope
+        } else {
+            Scope::Unknown
         };
         let (found, _) = self.find(search, semantic_scope, turn).await?;
         if request.submitted && !found.iter().any(|hit| hit.is_good) {
@@ -239,9 +240,10 @@ impl Service {
             account => Scope::Account(account),
         };
         let limit = RESULTS.size(request.limit);
-        let entries = match text::is_blank(&request.query) {
-            true => self.most_helpful(&request.language, limit, &turn).await?,
-            false => self.search_box(request, scope, &turn).await?,
+        let entries = if text::is_blank(&request.query) {
+            self.most_helpful(&request.language, limit, &turn).await?
+        } else {
+            self.search_box(request, scope, &turn).await?
         };
         let origin = self.origin();
         let describe = |entry: &Arc<Entry>| v1::HelpArticle {

@@ -54,9 +54,12 @@ impl Models for World {
             return Err(internal("down"));
         }
         self.embedded.lock().extend_from_slice(texts);
-        let vector = |text: &String| match text.contains("ets") || text.contains("ferret") {
-            true => vec![1.0, 0.0],
-            false => vec![0.0, 1.0],
+        let vector = |text: &String| {
+            if text.contains("ets") || text.contains("ferret") {
+                vec![1.0, 0.0]
+            } else {
+                vec![0.0, 1.0]
+            }
         };
         Ok(Embeddings { model: "fake".into(), vectors: texts.iter().map(vector).collect() })
     }

@@ -71,9 +71,10 @@ impl Vocabulary {
                 vocabulary.subjects.insert(stem(meaning));
             }
             for form in forms.split(',').map(str::trim) {
-                match line.contains('<') {
-                    true => vocabulary.related.entry(stem(form)).or_default().push(meaning.into()),
-                    false => vocabulary.add_synonym(form, meaning),
+                if line.contains('<') {
+                    vocabulary.related.entry(stem(form)).or_default().push(meaning.into())
+                } else {
+                    vocabulary.add_synonym(form, meaning)
                 }
             }
         }

@@ -75,9 +75,10 @@ pub(crate) fn is_separator(character: char) -> bool {
 
 /// Returns a text in the form in which questions and articles are compared.
 pub(crate) fn plain(text: &str) -> String {
-    let folded = match text.is_ascii() {
-        true => text.to_ascii_lowercase(),
-        false => rewrite_chinese(fold(text.chars()).map(simplified).collect()),
+    let folded = if text.is_ascii() {
+        text.to_ascii_lowercase()
+    } else {
+        rewrite_chinese(fold(text.chars()).map(simplified).collect())
     };
     VOCABULARY.unify(&folded)
 }

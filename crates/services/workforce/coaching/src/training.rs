@@ -191,9 +191,10 @@ async fn complete(
     let rule = || async {
         let read = service.unfinished(caller, &request.training_id).await?;
         let TrainingAssignment { agent, raises, .. } = &read.value;
-        let state = match raises.is_some() && caller.agent == *agent {
-            true => TrainingState::AwaitingConfirmation,
-            false => TrainingState::Completed,
+        let state = if raises.is_some() && caller.agent == *agent {
+            TrainingState::AwaitingConfirmation
+        } else {
+            TrainingState::Completed
         };
         let (mut writes, assignment) = service.advance(&read, caller, state);
         if state == TrainingState::Completed {

@@ -94,9 +94,10 @@ impl Timer for Refresh {
         let due = Stored::<Estimates>::decode(due)?;
         let scan = Scan::prefix(Profile::KIND, Order::Id, "");
         let profiles = service.context.store.scan::<Profile>(group, scan).await?;
-        let result = match profiles.items.is_empty() {
-            true => Ok(Estimates { due_wall_ms: 0, ..due.value.clone() }),
-            false => estimate(service, Some(&due.value)).await,
+        let result = if profiles.items.is_empty() {
+            Ok(Estimates { due_wall_ms: 0, ..due.value.clone() })
+        } else {
+            estimate(service, Some(&due.value)).await
         };
         let postponed = Estimates {
             due_wall_ms: RETRY.due_ms(1, service.context.now_ms()),

@@ -85,9 +85,10 @@ impl<'a> Backtest<'a> {
         Band(errors.map(|mut errors| {
             let count = errors.len();
             let mut at = |rank| *errors.select_nth_unstable_by(rank, f64::total_cmp).1;
-            match count >= ERRORS_MIN {
-                true => (at(count / 10), at(count - 1 - count / 10)),
-                false => (-1.2816, 1.2816),
+            if count >= ERRORS_MIN {
+                (at(count / 10), at(count - 1 - count / 10))
+            } else {
+                (-1.2816, 1.2816)
             }
         }))
     }

@@ -175,9 +175,10 @@ impl Arrivals {
     }
 
     fn check_size(&self) -> Result<(), String> {
-        match self.series.len() > FILE_DAYS_MAX {
-            true => Err(format!("a file may have at most {FILE_DAYS_MAX} days")),
-            false => Ok(()),
+        if self.series.len() > FILE_DAYS_MAX {
+            Err(format!("a file may have at most {FILE_DAYS_MAX} days"))
+        } else {
+            Ok(())
         }
     }
 
@@ -272,10 +273,7 @@ pub(crate) fn arrivals(text: &str, zone: &TimeZone) -> Result<Arrivals, String> 
     if slots.any(|contacts| *contacts > CONTACTS_MAX) {
         return Err(format!("a half hour has more than {CONTACTS_MAX} contacts"));
     }
-    match found.series.is_empty() {
-        true => Err("the file has no rows of data".to_owned()),
-        false => Ok(found),
-    }
+    if found.series.is_empty() { Err("the file has no rows of data".to_owned()) } else { Ok(found) }
 }
 
 /// Parses rows of a date and an optional name, with an optional header that starts with `date`.

@@ -118,10 +118,7 @@ fn robust_mean(points: Vec<(f64, f64)>) -> Option<f64> {
 /// Shrinks an estimate toward zero, and to zero if it is within three standard errors (the
 /// nonnegative garrote; Breiman, 1995). Neighboring days are correlated, so two would be too few.
 fn shrink(estimate: f64, variance: f64) -> f64 {
-    match estimate * estimate > 9.0 * variance {
-        true => estimate - 9.0 * variance / estimate,
-        false => 0.0,
-    }
+    if estimate * estimate > 9.0 * variance { estimate - 9.0 * variance / estimate } else { 0.0 }
 }
 
 fn weekday_bases(recent: &[Sample]) -> [f64; 7] {

@@ -202,9 +202,10 @@ impl Outlook {
                 local_time: time.strftime("%Y-%m-%dT%H:%M").to_string(),
                 contacts,
                 handle_s,
-                agents: match self.is_deferred {
-                    true => 0,
-                    false => self.staffing.required_agents(per_hour, handle_s),
+                agents: if self.is_deferred {
+                    0
+                } else {
+                    self.staffing.required_agents(per_hour, handle_s)
                 },
                 actual: actual(day).filter(|_| has_ended).map(|contacts| contacts[slot]),
                 reforecast: factor.map(|factor| contacts * factor),

@@ -135,9 +135,10 @@ fn regions_of(queue: &str, waits: &[RegionWaits], config: &RoutingConfig) -> Vec
     own.sort_by_key(|row| (Reverse(row.offered), &row.region));
     let accounts = config.channel_accounts.values();
     let accounts = accounts.filter(|account| account.queue.as_str() == queue);
-    match own.is_empty() {
-        true => accounts.map(|account| account.site.as_str().to_owned()).collect(),
-        false => own.iter().map(|row| row.region.clone()).collect(),
+    if own.is_empty() {
+        accounts.map(|account| account.site.as_str().to_owned()).collect()
+    } else {
+        own.iter().map(|row| row.region.clone()).collect()
     }
 }
 
@@ -432,9 +433,10 @@ impl Forecaster {
         let csv = request.csv.clone();
         let zone = self.profile(queue).await?.zone;
         let time_zone = zone.iana_name().unwrap_or("UTC").to_owned();
-        let file = match request.replace && csv.is_empty() {
-            true => Ok(import::Arrivals::default()),
-            false => self.compute(move || import::arrivals(&csv, &zone)).await,
+        let file = if request.replace && csv.is_empty() {
+            Ok(import::Arrivals::default())
+        } else {
+            self.compute(move || import::arrivals(&csv, &zone)).await
         };
         let file = file.map_err(|error| field_invalid("csv", format!("is invalid: {error}")))?;
         let config = self.context.routing_config()?;
@@ -454,9 +456,10 @@ impl Forecaster {
                 expires_wall_ms: self.context.now_ms() + import::DAYS_MAX as u64 * DAY_MS,
             };
             let mut writes = Transaction::default();
-            match series.is_empty() {
-                true => writes.delete::<ImportedHistory>(&id),
-                false => writes.create_or_update(read.as_ref(), &record),
+            if series.is_empty() {
+                writes.delete::<ImportedHistory>(&id)
+            } else {
+                writes.create_or_update(read.as_ref(), &record)
             };
             writes.event(changed(queue, "history"));
             let response = v1::ImportForecastHistoryResponse {

@@ -91,10 +91,7 @@ impl Reviews {
                 writes.event(review.event(kind, caller));
             }
             review.revision = self.context.store.era().next(review.revision);
-            let kept_ms = match review.evaluations.is_empty() {
-                true => UNTOUCHED_MS,
-                false => retention_ms,
-            };
+            let kept_ms = if review.evaluations.is_empty() { UNTOUCHED_MS } else { retention_ms };
             let record = StoredReview {
                 review: Some(review),
                 customer_key,
@@ -174,10 +171,7 @@ async fn create(
         let problem = "only an ended conversation in which an agent has written can be reviewed";
         return Err(not_allowed(problem));
     }
-    let reason = match request.calibration {
-        true => ReviewReason::Calibration,
-        false => ReviewReason::Manual,
-    };
+    let reason = if request.calibration { ReviewReason::Calibration } else { ReviewReason::Manual };
     let settings = service.settings()?;
     let now_ms = service.context.now_ms();
     let writer = conversation.last_writer.as_str();
@@ -224,10 +218,7 @@ async fn get(
     review.redact(caller);
     service.add_names(&mut review)?;
     Ok(v1::GetReviewResponse {
-        spreads: match review.is_calibration() {
-            true => review.spreads(),
-            false => Vec::new(),
-        },
+        spreads: if review.is_calibration() { review.spreads() } else { Vec::new() },
         may_score: review.slot_for(caller).is_ok(),
         may_acknowledge: review.check_response(caller, false, now_ms).is_ok(),
         may_appeal: review.check_response(caller, true, now_ms).is_ok(),

@@ -100,9 +100,12 @@ impl Calendar {
         let date = |wall_ms: u64| self.at(wall_ms).date();
         let is_midnight = |wall_ms: u64| self.start(date(wall_ms), 0) == wall_ms;
         let days = date(period.end) - date(period.start);
-        let shift = |wall_ms: u64| match is_midnight(period.start) && is_midnight(period.end) {
-            true => self.instant(date(wall_ms).saturating_sub(days), self.at(wall_ms).time()),
-            false => wall_ms.saturating_sub(period.end - period.start),
+        let shift = |wall_ms: u64| {
+            if is_midnight(period.start) && is_midnight(period.end) {
+                self.instant(date(wall_ms).saturating_sub(days), self.at(wall_ms).time())
+            } else {
+                wall_ms.saturating_sub(period.end - period.start)
+            }
         };
         shift(period.start)..shift(now_ms.clamp(period.start, period.end))
     }

@@ -57,9 +57,10 @@ impl Histogram {
     }
 
     pub(crate) fn distribution(&self) -> Distribution {
-        match self.pending.is_empty() {
-            true => self.counted.clone(),
-            false => combine(&[&self.counted], &self.pending),
+        if self.pending.is_empty() {
+            self.counted.clone()
+        } else {
+            combine(&[&self.counted], &self.pending)
         }
     }
 

@@ -29,9 +29,10 @@ const INTERVALS_MAX: u64 = (DAYS_MAX + 1) * DAY_MS / HALF_HOUR_MS;
 const SEGMENT_MEASURE: &str = "offered";
 
 fn check_length(wall_ms: &Range<u64>) -> Result<(), Refusal> {
-    match wall_ms.end.saturating_sub(wall_ms.start) > (DAYS_MAX + 1) * DAY_MS {
-        true => Err(field_invalid("period", format!("must span at most {DAYS_MAX} days"))),
-        false => Ok(()),
+    if wall_ms.end.saturating_sub(wall_ms.start) > (DAYS_MAX + 1) * DAY_MS {
+        Err(field_invalid("period", format!("must span at most {DAYS_MAX} days")))
+    } else {
+        Ok(())
     }
 }
 

@@ -212,10 +212,7 @@ impl Jobs {
         revision: u64,
         read: impl FnOnce(&CellScan) -> Result<CellRows, Refusal> + Send + 'static,
     ) -> Job {
-        let lane = match scan.is_long() {
-            true => self.long.clone(),
-            false => self.short.clone(),
-        };
+        let lane = if scan.is_long() { self.long.clone() } else { self.short.clone() };
         let started = Instant::now();
         let asked = Arc::new(Mutex::new(started));
         let (sender, outcome) = watch::channel(None);

@@ -56,9 +56,10 @@ service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
 });
 
 fn check_size(bytes: usize, advice: &str) -> Result<(), Refusal> {
-    match bytes > REPORT_BYTES_MAX {
-        true => Err(field_invalid("query", format!("gives too many figures; {advice}"))),
-        false => Ok(()),
+    if bytes > REPORT_BYTES_MAX {
+        Err(field_invalid("query", format!("gives too many figures; {advice}")))
+    } else {
+        Ok(())
     }
 }
 
@@ -148,10 +149,10 @@ impl Plan {
     /// Returns the period to compare with. After the first week of a period that is not over, its
     /// end moves only every 15 minutes, so that a repeated call finds the scan that it started.
     fn previous(&self) -> Range<u64> {
-        let now_ms = match (self.period.start + 7 * DAY_MS..self.period.end).contains(&self.now_ms)
-        {
-            true => self.now_ms - self.now_ms % (15 * MINUTE_MS),
-            false => self.now_ms,
+        let now_ms = if (self.period.start + 7 * DAY_MS..self.period.end).contains(&self.now_ms) {
+            self.now_ms - self.now_ms % (15 * MINUTE_MS)
+        } else {
+            self.now_ms
         };
         self.calendar.previous(&self.period, now_ms)
     }
@@ -178,9 +179,10 @@ impl Plan {
     fn line(&self, scan: &CellScan, (slot, key): (u64, &str)) -> ReportLine {
         let is_weekly = self.interval == ReportInterval::HourOfWeek;
         let edge = |index: u64| scan.edges.get(index as usize).copied().unwrap_or_default();
-        let (from_wall_ms, to_wall_ms) = match is_weekly {
-            true => (self.period.start, self.period.end),
-            false => (edge(slot), edge(slot + 1)),
+        let (from_wall_ms, to_wall_ms) = if is_weekly {
+            (self.period.start, self.period.end)
+        } else {
+            (edge(slot), edge(slot + 1))
         };
         ReportLine {
             key: key.to_owned(),
@@ -199,10 +201,7 @@ impl Plan {
         let mut total = Sums::default();
         let mut last = Sums::default();
         for ((slot, _), sums) in rows {
-            match Some(*slot) == last_slot {
-                true => last.add(sums),
-                false => total.add(sums),
-            }
+            if Some(*slot) == last_slot { last.add(sums) } else { total.add(sums) }
         }
         total.clear_backlog();
         total.add(&last);

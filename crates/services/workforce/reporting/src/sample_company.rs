@@ -104,9 +104,10 @@ impl Member {
             return Activity::Off;
         };
         let is_now = |(start, minutes): (u32, u32)| (start..start + minutes).contains(&minute);
-        match breaks(self.break_turn).into_iter().any(is_now) {
-            true => Activity::Break,
-            false => Activity::Ready,
+        if breaks(self.break_turn).into_iter().any(is_now) {
+            Activity::Break
+        } else {
+            Activity::Ready
         }
     }
 

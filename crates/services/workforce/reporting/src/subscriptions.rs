@@ -324,13 +324,12 @@ impl Timer for Sender {
         let mut next = due.value.clone();
         let now_ms = self.0.context.now_ms();
         let is_recent = !RETRY.has_expired(next.period_end_wall_ms, now_ms);
-        match failure.as_ref().is_some_and(|refusal| !is_permanent(refusal)) && is_recent {
-            true => next.due_wall_ms = RETRY.due_ms(1, now_ms),
+        if failure.as_ref().is_some_and(|refusal| !is_permanent(refusal)) && is_recent {
+            next.due_wall_ms = RETRY.due_ms(1, now_ms);
+        } else {
             // After a long outage, the periods that ended during it are skipped.
-            false => {
-                let oldest_ms = now_ms.saturating_sub(RETRY.window_ms);
-                next.schedule(next.period_end_wall_ms.max(oldest_ms))?;
-            }
+            let oldest_ms = now_ms.saturating_sub(RETRY.window_ms);
+            next.schedule(next.period_end_wall_ms.max(oldest_ms))?;
         }
         next.last_error = failure.map(|refusal| refusal.message).unwrap_or_default();
         let mut writes = Transaction::default();

@@ -180,9 +180,10 @@ impl Rules {
 
     /// Returns whether a fact met its target, or `None` if it does not count or still may meet it.
     fn is_in_time(&self, fact: &Fact) -> Option<bool> {
-        let recorded = match self.is_calendar_time {
-            true => fact.met_service_level,
-            false => fact.business_met_service_level,
+        let recorded = if self.is_calendar_time {
+            fact.met_service_level
+        } else {
+            fact.business_met_service_level
         };
         recorded.or_else(|| self.overdue_ms(fact).map(|_| false))
     }

@@ -62,9 +62,10 @@ fn write_duty(setup: &Setup, row: &AgentWeek, writes: &mut Transaction) -> Resul
         shifts: worked.map(|shift| period(shift.start_wall_ms, shift.end_wall_ms)).collect(),
         pauses: pauses.map(|pause| period(pause.start_wall_ms, pause.end_wall_ms)).collect(),
     };
-    match is_enforced(setup, &row.agent) {
-        true => writes.put(&duty),
-        false => writes.delete::<AgentDuty>(&duty.id()),
+    if is_enforced(setup, &row.agent) {
+        writes.put(&duty)
+    } else {
+        writes.delete::<AgentDuty>(&duty.id())
     };
     Ok(())
 }

@@ -67,12 +67,13 @@ fn upgraded_conversation_outlives_its_stream_and_is_ended_by_a_close() {
         let id = acd.open("zoe");
         acd.connect_customer(id);
         acd.disconnect_customer(id, false);
-        let upgrade = match by_open {
-            true => Command::Open(mail(&mut acd, "zoe")),
-            false => Command::KeepWaiting(KeepWaiting {
+        let upgrade = if by_open {
+            Command::Open(mail(&mut acd, "zoe"))
+        } else {
+            Command::KeepWaiting(KeepWaiting {
                 conversation: id,
                 request_id: acd.next_request_id(),
-            }),
+            })
         };
         acd.submit(upgrade).unwrap();
         acd.wait_ms(DAY_MS);

@@ -455,12 +455,11 @@ fn batch_has_the_same_effect_as_separate_messages() {
             acd.send_command(id, owner, "welcome"),
         ];
         sends.push(sends[1].clone());
-        let result = match is_batched {
-            true => acd.submit(Command::SendBatch(sends)).unwrap(),
-            false => {
-                let replies = sends.into_iter().map(|it| acd.submit(Command::Send(it)));
-                acd::reply::CommandResult::Batch(replies.collect())
-            }
+        let result = if is_batched {
+            acd.submit(Command::SendBatch(sends)).unwrap()
+        } else {
+            let replies = sends.into_iter().map(|it| acd.submit(Command::Send(it)));
+            acd::reply::CommandResult::Batch(replies.collect())
         };
         (result, acd.texts(id), acd.phase(id).clone())
     };

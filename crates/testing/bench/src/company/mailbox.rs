@@ -68,9 +68,10 @@ pub fn reply_text(mail: usize) -> String {
 
 fn render(mail: usize) -> String {
     let request = request_text(mail);
-    let content = match mail.is_multiple_of(HTML_ONE_IN) {
-        true => format!("text/html\r\n\r\n<p>{request}</p><p>{QUESTION}</p>"),
-        false => format!("text/plain\r\n\r\n{request}\r\n\r\n{QUESTION}"),
+    let content = if mail.is_multiple_of(HTML_ONE_IN) {
+        format!("text/html\r\n\r\n<p>{request}</p><p>{QUESTION}</p>")
+    } else {
+        format!("text/plain\r\n\r\n{request}\r\n\r\n{QUESTION}")
     };
     format!(
         "From: {}\r\nTo: {ADDRESS}\r\nMessage-ID: <request-{mail}@customers.test>\r\n\

@@ -74,9 +74,10 @@ async fn load(context: &ServiceContext, tickets: u64) -> anyhow::Result<Loaded> 
     let found = usage_of(store, cell, TICKET_KIND).await?.records;
     ensure!(found <= tickets, "the directory has {found} tickets; ask for at least as many");
     // An interrupted load can have left gaps among its last batches.
-    let first = match found == tickets {
-        true => tickets,
-        false => found.saturating_sub(BATCH_TICKETS * BATCHES_IN_FLIGHT),
+    let first = if found == tickets {
+        tickets
+    } else {
+        found.saturating_sub(BATCH_TICKETS * BATCHES_IN_FLIGHT)
     };
     write(context, cell, first..tickets).await?;
     let stored = usage_of(store, cell, TICKET_KIND).await?;

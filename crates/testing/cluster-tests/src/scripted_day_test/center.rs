@@ -134,9 +134,10 @@ impl Center {
         let reason = if ready { "" } else { "break" }.to_owned();
         self.sessions[agent].set_status(AgentStatus { ready, reason }).await.unwrap();
         let now_ms = self.now_ms();
-        match ready {
-            true => self.log.ready.push((agent, now_ms..OPEN)),
-            false => self.log.ready.last_mut().unwrap().1.end = now_ms,
+        if ready {
+            self.log.ready.push((agent, now_ms..OPEN))
+        } else {
+            self.log.ready.last_mut().unwrap().1.end = now_ms
         }
     }
 

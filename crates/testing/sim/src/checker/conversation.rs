@@ -292,9 +292,10 @@ impl SequentialModel for ConversationModel {
             }
             ConversationOp::Listing(Listing::Absent) => self.step(state, &ConversationOp::Ended),
             ConversationOp::Listing(Listing::Listed { ended, epoch }) => {
-                let state = match ended {
-                    true => self.step(state, &ConversationOp::Ended)?,
-                    false => open.then(|| state.clone())?,
+                let state = if ended {
+                    self.step(state, &ConversationOp::Ended)?
+                } else {
+                    open.then(|| state.clone())?
                 };
                 let epoch = epoch.unwrap_or(state.epoch);
                 is_current(epoch).then_some(Self::State { epoch, ..state })

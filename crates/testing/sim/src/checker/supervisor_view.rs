@@ -220,9 +220,10 @@ impl QueueCalls<'_> {
             if self.changes.iter().any(explains) {
                 return None;
             }
-            let detail = match shown {
-                true => "the queue is listed as paused, but no pause call explains that",
-                false => "the queue is listed as not paused, but it was paused and never resumed",
+            let detail = if shown {
+                "the queue is listed as paused, but no pause call explains that"
+            } else {
+                "the queue is listed as not paused, but it was paused and never resumed"
             };
             let mut violation = ViolationReport::new(PAUSE_RULE, format!("queue {name}"), detail);
             violation.context = last.into_iter().chain([*list]).map(format_call).collect();

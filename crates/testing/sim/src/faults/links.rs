@@ -42,10 +42,7 @@ pub(super) fn stalls(kind: FaultKind) -> bool {
 /// Adds or subtracts one fault's share of a link's delay or loss, so that overlapping faults can
 /// end independently.
 fn change(value: &mut u64, by: u64, begin: bool) {
-    *value = match begin {
-        true => *value + by,
-        false => value.saturating_sub(by),
-    };
+    *value = if begin { *value + by } else { value.saturating_sub(by) };
 }
 
 /// Returns the directed links that `fault` affects.
@@ -64,9 +61,10 @@ fn affected_links(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostI
         FaultKind::Isolate | FaultKind::SiteCut | FaultKind::OneWay | FaultKind::Stall => is_even,
         _ => false,
     };
-    let all = match peers_only {
-        true => nodes.iter().map(|node| node.host).collect(),
-        false => (0..world.hosts()).collect::<Vec<HostId>>(),
+    let all = if peers_only {
+        nodes.iter().map(|node| node.host).collect()
+    } else {
+        (0..world.hosts()).collect::<Vec<HostId>>()
     };
     let inside = all.iter().copied().filter(|at| is_cut_off(*at));
     let outside = || all.iter().copied().filter(|at| !is_cut_off(*at));

@@ -44,14 +44,13 @@ impl StateHashes {
 /// # Errors
 /// Fails if they differ.
 pub fn check_full_state<S: PartialEq>(index: u64, expected: &S, actual: &S) -> CheckResult {
-    match expected == actual {
-        true => Ok(()),
-        false => {
-            let detail = format!(
-                "the state at entry {index} differs from the replayed one, although the state hash matches"
-            );
-            Err((RULE, detail))
-        }
+    if expected == actual {
+        Ok(())
+    } else {
+        let detail = format!(
+            "the state at entry {index} differs from the replayed one, although the state hash matches"
+        );
+        Err((RULE, detail))
     }
 }
 

@@ -13,9 +13,10 @@ pub const RULE: &str = "only disk failures are fatal to a node";
 /// # Errors
 /// Fails if the node's disk is healthy.
 pub fn check(disk_has_failed: bool, error: impl fmt::Display) -> CheckResult {
-    match disk_has_failed {
-        true => Ok(()),
-        false => Err((RULE, format!("the disk is healthy, but the node failed with: {error}"))),
+    if disk_has_failed {
+        Ok(())
+    } else {
+        Err((RULE, format!("the disk is healthy, but the node failed with: {error}")))
     }
 }
 

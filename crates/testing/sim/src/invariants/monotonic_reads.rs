@@ -14,13 +14,12 @@ pub const RULE: &str = "reads are monotonic";
 pub fn check(facts: &ConversationFacts, called_us: u64, last: u64) -> CheckResult {
     let earlier = facts.reads.iter().filter(|(_, at)| *at <= called_us);
     let highest = earlier.map(|(last, _)| *last).max().unwrap_or(0);
-    match last < highest {
-        false => Ok(()),
-        true => {
-            let detail =
-                format!("a read ends at sequence {last}, but an earlier read reached {highest}");
-            Err((RULE, detail))
-        }
+    if last < highest {
+        let detail =
+            format!("a read ends at sequence {last}, but an earlier read reached {highest}");
+        Err((RULE, detail))
+    } else {
+        Ok(())
     }
 }
 

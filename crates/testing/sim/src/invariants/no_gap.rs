@@ -11,10 +11,7 @@ pub const RULE: &str = "the log has no gap";
 /// # Errors
 /// Fails if `index` is greater than `next`.
 pub fn check(next: u64, index: u64) -> CheckResult {
-    match index <= next {
-        true => Ok(()),
-        false => Err((RULE, format!("no node reported entry {next}"))),
-    }
+    if index <= next { Ok(()) } else { Err((RULE, format!("no node reported entry {next}"))) }
 }
 
 #[cfg(test)]

@@ -11,12 +11,11 @@ pub const RULE: &str = "a refusal is final";
 /// # Errors
 /// Fails if the message was refused earlier.
 pub fn check_observed(facts: &ConversationFacts, sequence: u64, id: &str) -> CheckResult {
-    match facts.refused.contains(id) {
-        false => Ok(()),
-        true => {
-            let detail = format!("message {id} appears at sequence {sequence}, but it was refused");
-            Err((RULE, detail))
-        }
+    if facts.refused.contains(id) {
+        let detail = format!("message {id} appears at sequence {sequence}, but it was refused");
+        Err((RULE, detail))
+    } else {
+        Ok(())
     }
 }
 

@@ -11,8 +11,5 @@ pub const RULE: &str = "a rolled-back node never serves";
 /// # Errors
 /// Fails if the process reports that it is ready to serve clients.
 pub fn check(is_ready: bool) -> CheckResult {
-    match is_ready {
-        true => Err((RULE, "the node became ready on its old data".to_owned())),
-        false => Ok(()),
-    }
+    if is_ready { Err((RULE, "the node became ready on its old data".to_owned())) } else { Ok(()) }
 }

@@ -21,9 +21,10 @@ pub enum ActionOutcome {
 /// # Errors
 /// Fails if the action succeeded with a stale token.
 pub fn check(agent: &str, (epoch, current): (u64, u64), outcome: ActionOutcome) -> CheckResult {
-    match outcome == ActionOutcome::Done && epoch < current {
-        false => Ok(()),
-        true => Err((RULE, format!("an action by {agent} succeeded with stale epoch {epoch}"))),
+    if outcome == ActionOutcome::Done && epoch < current {
+        Err((RULE, format!("an action by {agent} succeeded with stale epoch {epoch}")))
+    } else {
+        Ok(())
     }
 }
 

@@ -188,14 +188,13 @@ fn check_equal<N: PartialEq + std::fmt::Debug>(
     expected: Option<&N>,
     reported: &N,
 ) -> Result<(), CheckFailure> {
-    match expected == Some(reported) {
-        true => Ok(()),
-        false => {
-            let detail = format!(
-                "{kind} {name} was reported as {reported:?} at entry {index}, expected {expected:?}"
-            );
-            Err((RULE, detail))
-        }
+    if expected == Some(reported) {
+        Ok(())
+    } else {
+        let detail = format!(
+            "{kind} {name} was reported as {reported:?} at entry {index}, expected {expected:?}"
+        );
+        Err((RULE, detail))
     }
 }
 

@@ -10,9 +10,10 @@ pub const RULE: &str = "streams have no gaps or duplicates";
 /// # Errors
 /// Fails if it is not the next item.
 pub fn check(reader: &str, cursor: u64, sequence: u64) -> CheckResult {
-    match sequence == cursor + 1 {
-        true => Ok(()),
-        false => Err((RULE, format!("{reader} got item {sequence} after {cursor}"))),
+    if sequence == cursor + 1 {
+        Ok(())
+    } else {
+        Err((RULE, format!("{reader} got item {sequence} after {cursor}")))
     }
 }
 

@@ -218,10 +218,7 @@ impl<'c> SimAgent<'c> {
             return self.idle().await;
         };
         let called_us = self.ctx.now_us();
-        let draw = match self.ctx.winding_down() {
-            true => 0,
-            false => self.ctx.random.below(20),
-        };
+        let draw = if self.ctx.winding_down() { 0 } else { self.ctx.random.below(20) };
         match draw {
             0..5 => {
                 let done = self.close(&id, epoch).await;
@@ -261,9 +258,10 @@ impl<'c> SimAgent<'c> {
                         text,
                         ..ReplyRequest::default()
                     });
-                    match self.ctx.one_in(2) {
-                        true => self.delayed_duplicate = Some((duplicate, done)),
-                        false => self.maybe_duplicate(duplicate, &done).await,
+                    if self.ctx.one_in(2) {
+                        self.delayed_duplicate = Some((duplicate, done));
+                    } else {
+                        self.maybe_duplicate(duplicate, &done).await
                     }
                 }
             }
@@ -274,9 +272,10 @@ impl<'c> SimAgent<'c> {
     /// Closes a conversation. Half of the time the agent requests wrap-up, which some routing
     /// configurations grant only on request.
     async fn close(&self, id: &str, epoch: u64) -> Result<ActionDone, ActionError> {
-        match self.ctx.one_in(2) {
-            true => self.handle.close_into_wrap_up(id, epoch, "done").await,
-            false => self.handle.close(id, epoch, "done").await,
+        if self.ctx.one_in(2) {
+            self.handle.close_into_wrap_up(id, epoch, "done").await
+        } else {
+            self.handle.close(id, epoch, "done").await
         }
     }
 
@@ -284,9 +283,10 @@ impl<'c> SimAgent<'c> {
     /// to open.
     fn random_transfer(&self) -> TransferDestination {
         let queue = QUEUES[self.ctx.random.below(QUEUES.len() as u64) as usize].to_owned();
-        match self.ctx.one_in(2) {
-            true => TransferDestination::QueueOrWait(queue),
-            false => TransferDestination::Queue(queue),
+        if self.ctx.one_in(2) {
+            TransferDestination::QueueOrWait(queue)
+        } else {
+            TransferDestination::Queue(queue)
         }
     }
 
@@ -392,10 +392,7 @@ pub async fn stale_reply(ctx: &ClientCtx, handle: &AgentSessionHandle, id: &str,
     let called_us = ctx.now_us();
     let text = format!("late {} at {called_us}", ctx.name);
     let done = handle.reply(id, epoch, &text).await;
-    let action = match done.is_ok() {
-        true => ActionOutcome::Done,
-        false => ActionOutcome::NotDone,
-    };
+    let action = if done.is_ok() { ActionOutcome::Done } else { ActionOutcome::NotDone };
     // The agent's actual owner epoch is `epoch + 1`.
     let result = stale_actions_fenced::check(&ctx.name, (epoch, epoch + 1), action);
     ctx.check(id, result);

@@ -102,9 +102,10 @@ impl RoutingChanges {
 
 /// Returns the configuration parameters for a run.
 pub(super) fn routing_params(params: &RunParams) -> RoutingParams<'static> {
-    let (capacity, waiting_max) = match params.is_crowded {
-        true => ([CROWDED_CONVERSATIONS_PER_AGENT * COST; 2], 1_000),
-        false => ([3 * COST, COST], 200),
+    let (capacity, waiting_max) = if params.is_crowded {
+        ([CROWDED_CONVERSATIONS_PER_AGENT * COST; 2], 1_000)
+    } else {
+        ([3 * COST, COST], 200)
     };
     let fault_phase_s = params.fault_phase_ms.div_ceil(1_000);
     RoutingParams {
@@ -174,10 +175,7 @@ fn render_chat(params: &RoutingParams<'_>, changes: &RoutingChanges) -> String {
         toml.push_str(include_str!("fast.toml"));
     }
     for (site_index, site) in params.sites.iter().enumerate() {
-        let queue = match changes.one_queue {
-            true => QUEUES[0],
-            false => QUEUES[site_index % QUEUES.len()],
-        };
+        let queue = if changes.one_queue { QUEUES[0] } else { QUEUES[site_index % QUEUES.len()] };
         toml.push_str(&format!(
             "\n[site.{site}]\nname = \"{site}\"\ntime_zone = \"Europe/Berlin\"\noutsourced_max = {OUTSOURCED_MAX}\n\n\
              [channel_account.web-{site}]\nchannel = \"web\"\n\
@@ -207,18 +205,9 @@ fn agent(
 ) -> String {
     let moves = number == 0 && changes.moved_from == Some(site_index);
     let works_at = params.sites[(site_index + usize::from(moves)) % params.sites.len()];
-    let capacity = match changes.single_capacity {
-        true => COST,
-        false => params.capacity[number % 2],
-    };
-    let skills = match changes.untrained && number % 2 == 1 {
-        true => "",
-        false => "help = 3",
-    };
-    let pool = match changes.outsourced == Some(site_index) {
-        true => "outsourcer",
-        false => "frontline",
-    };
+    let capacity = if changes.single_capacity { COST } else { params.capacity[number % 2] };
+    let skills = if changes.untrained && number % 2 == 1 { "" } else { "help = 3" };
+    let pool = if changes.outsourced == Some(site_index) { "outsourcer" } else { "frontline" };
     let (site, de) = (params.sites[site_index], 5 - number % 2);
     format!(
         "\n[agent.{}]\nname = \"{site} {number}\"\nsite = \"{works_at}\"\ncapacity = {capacity}\n\

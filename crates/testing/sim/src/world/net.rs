@@ -159,9 +159,10 @@ impl Net {
     /// connections for that traffic are established and then stall as well.
     pub fn stall(&self, from: HostId, to: HostId, channel: ChannelKind, stalled: bool) {
         let mut state = self.state.lock();
-        match stalled {
-            true => state.stalls.insert((from, to, channel)),
-            false => state.stalls.remove(&(from, to, channel)),
+        if stalled {
+            state.stalls.insert((from, to, channel))
+        } else {
+            state.stalls.remove(&(from, to, channel))
         };
         let of_channel = |pipe: &&mut Pipe| {
             (pipe.from, pipe.to, pipe.traffic) == (from, to, TrafficKind::Channel(channel))

@@ -133,9 +133,10 @@ impl Pipe {
         if !first.is_empty() {
             self.arrived.push_front(first);
         }
-        match can_ack {
-            true => self.credit(taken.len()),
-            false => self.unacked += taken.len(),
+        if can_ack {
+            self.credit(taken.len())
+        } else {
+            self.unacked += taken.len();
         }
         ReadOutcome::Bytes(taken)
     }

@@ -60,10 +60,7 @@ pub fn build(release: &Release, out: &Path) -> Result<PathBuf> {
     system::normalize_modes(&tree)?;
 
     let path = out.join(format!("antiphon_{version}_{architecture}.deb"));
-    let compression = match release.fast {
-        true => ["-Zgzip", "-z1"],
-        false => ["-Zxz", "-z6"],
-    };
+    let compression = if release.fast { ["-Zgzip", "-z1"] } else { ["-Zxz", "-z6"] };
     let mut dpkg = Command::new("dpkg-deb");
     dpkg.env("SOURCE_DATE_EPOCH", &release.epoch);
     dpkg.args(compression).args(["--root-owner-group", "--build"]);

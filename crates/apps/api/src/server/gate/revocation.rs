@@ -73,11 +73,10 @@ impl Credential {
             expires_wall_ms: self.principal.expires_wall_ms,
             ..self.authenticator.authenticate_from(&self.token, self.address)?
         };
-        match current == self.principal {
-            true => Ok(()),
-            false => {
-                Err(permission_denied("the caller's rights have changed; open the stream again"))
-            }
+        if current == self.principal {
+            Ok(())
+        } else {
+            Err(permission_denied("the caller's rights have changed; open the stream again"))
         }
     }
 

@@ -61,10 +61,7 @@ fn documents() -> anyhow::Result<Vec<Document>> {
 /// Publishes the sample articles, submits the draft for review, and leaves some searches unanswered.
 pub(super) async fn store(admin: &client::Client) -> anyhow::Result<()> {
     let save = |document: Document| {
-        let action = match document.is_draft {
-            true => ArticleAction::Submit,
-            false => ArticleAction::Publish,
-        };
+        let action = if document.is_draft { ArticleAction::Submit } else { ArticleAction::Publish };
         admin.call(SaveArticleRequest {
             content: Some(document.content),
             slug: document.slug,

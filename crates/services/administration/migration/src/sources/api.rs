@@ -207,9 +207,10 @@ fn connection_error(error: &reqwest::Error) -> SourceError {
     let is_refused = [AddressError::Private, AddressError::Reserved]
         .iter()
         .any(|refusal| cause.contains(&refusal.to_string()));
-    match is_refused {
-        true => SourceError::Refused(cause),
-        false => SourceError::Unavailable(format!("the connection failed: {cause}")),
+    if is_refused {
+        SourceError::Refused(cause)
+    } else {
+        SourceError::Unavailable(format!("the connection failed: {cause}"))
     }
 }
 

@@ -84,9 +84,10 @@ impl Fake {
             let mut limit = shared.lock();
             limit.used += 1;
             let is_limited = limit.allowed > 0 && limit.used > limit.allowed;
-            std::future::ready(match is_limited {
-                true => reply(429, &[("retry-after", "93")], ""),
-                false => answer(&call),
+            std::future::ready(if is_limited {
+                reply(429, &[("retry-after", "93")], "")
+            } else {
+                answer(&call)
             })
         };
         let role = ListenerRole::Clients(ServiceSet {

@@ -136,9 +136,10 @@ fn parse(text: &str) -> Option<Event> {
         "PlaybackFinished" | "RecordingFinished" | "RecordingFailed" => {
             let operation = event.playback?;
             let channel_id = operation.target_uri.strip_prefix("channel:")?.to_owned();
-            match event.kind == "PlaybackFinished" && operation.state == "failed" {
-                true => Event::PlaybackFailed { channel_id, playback_id: operation.id },
-                false => Event::Changed { channel_id },
+            if event.kind == "PlaybackFinished" && operation.state == "failed" {
+                Event::PlaybackFailed { channel_id, playback_id: operation.id }
+            } else {
+                Event::Changed { channel_id }
             }
         }
         "ApplicationReplaced" => Event::Replaced,

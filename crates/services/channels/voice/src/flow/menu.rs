@@ -77,10 +77,7 @@ pub(super) fn turn_away(call: &mut Call, line: &Line, now_ms: u64) {
 pub(super) fn fall_back(call: &mut Call) {
     call.steps += 1;
     call.target.clear();
-    match was_turned_away(call) {
-        true => enter_voicemail(call),
-        false => call.set_stage(Stage::Entering),
-    }
+    if was_turned_away(call) { enter_voicemail(call) } else { call.set_stage(Stage::Entering) }
 }
 
 fn take_step(call: &mut Call, step: Option<&Step>, line: &Line) {
@@ -137,9 +134,10 @@ pub(super) fn advance(call: &mut Call, facts: &Facts) {
     } else if call.due_wall_ms == 0 {
         call.due_wall_ms = facts.now_ms + KEY_WAIT_MS;
     } else if facts.now_ms >= call.due_wall_ms {
-        match call.input.is_empty() {
-            true => ask_again(call, menu, line),
-            false => finish_input(call, menu, line),
+        if call.input.is_empty() {
+            ask_again(call, menu, line)
+        } else {
+            finish_input(call, menu, line)
         }
     }
 }

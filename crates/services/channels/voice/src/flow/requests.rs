@@ -75,9 +75,10 @@ pub(crate) fn next(call: &Call, facts: &Facts) -> Option<Request> {
         Stage::Settling | Stage::Forwarded => {
             let is_by_agent = call.outcome() != CallOutcome::HungUp
                 || (call.direction() == CallDirection::Outbound && call.answered_wall_ms == 0);
-            match is_by_agent && !agent.is_empty() {
-                true => Some(Request::CloseAsAgent),
-                false => Some(Request::CloseAsCustomer),
+            if is_by_agent && !agent.is_empty() {
+                Some(Request::CloseAsAgent)
+            } else {
+                Some(Request::CloseAsCustomer)
             }
         }
         _ => None,

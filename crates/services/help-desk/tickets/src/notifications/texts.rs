@@ -53,9 +53,10 @@ impl Summary<'_> {
     /// Names the colleague who caused a notification, or returns an empty text.
     fn byline(&self, notification: &TicketNotification) -> String {
         let name = one_line(&notification.actor_name, NAME_BYTES_MAX);
-        match name.is_empty() {
-            true => name,
-            false => locales::format(self.language, "server.notifications.by", &[("name", &*name)]),
+        if name.is_empty() {
+            name
+        } else {
+            locales::format(self.language, "server.notifications.by", &[("name", &*name)])
         }
     }
 
@@ -95,9 +96,10 @@ impl Summary<'_> {
         }
         let newest = self.notifications.iter().take(PUSHED_MAX);
         let lines = Vec::from_iter(newest.map(|notification| self.headline(notification)));
-        let path = match self.notifications.iter().any(is_about_ticket) {
-            true => "/inbox/notifications",
-            false => "/inbox/mentions",
+        let path = if self.notifications.iter().any(is_about_ticket) {
+            "/inbox/notifications"
+        } else {
+            "/inbox/mentions"
         };
         push_message(&self.title(), &lines.join("\n"), path)
     }

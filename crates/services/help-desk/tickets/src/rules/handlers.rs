@@ -192,9 +192,10 @@ async fn preview(
 ) -> Result<v1::PreviewRuleResponse, Refusal> {
     let rule = request.rule.clone().unwrap_or_default();
     let policy = service.policy()?;
-    match rule.actions.as_ref().is_some_and(|given| *given != v1::RuleActions::default()) {
-        true => check_rule(&policy, &mut rule.clone())?,
-        false => check_trigger(&policy, &rule)?,
+    if rule.actions.as_ref().is_some_and(|given| *given != v1::RuleActions::default()) {
+        check_rule(&policy, &mut rule.clone())?
+    } else {
+        check_trigger(&policy, &rule)?
     }
     let mut filter = TicketFilter::default();
     if rule.trigger().is_timed() {

@@ -115,9 +115,8 @@ pub(super) fn check(procedure: &Procedure) -> Result<Url, Refusal> {
     require(is_bounded, "procedure.daily_limit", format!("must be at most {DAILY_LIMIT_MAX}"))?;
     locales::check_languages("procedure.titles", procedure.titles.keys())?;
     locales::check_languages("procedure.replies", procedure.replies.keys())?;
-    let sample = |name: &str| match name.starts_with(RESPONSE_PREFIX) {
-        true => Some(String::new()),
-        false => procedure.sample(name),
+    let sample = |name: &str| {
+        if name.starts_with(RESPONSE_PREFIX) { Some(String::new()) } else { procedure.sample(name) }
     };
     for reply in procedure.replies.values() {
         let filled = template::fill(reply, &sample);

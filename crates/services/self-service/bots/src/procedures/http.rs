@@ -119,9 +119,10 @@ impl Service {
         let secret = String::from_utf8_lossy(&secret);
         let secret = secret.trim();
         // A mistyped signing key must not be sent as a token.
-        let is_usable = match secret.starts_with("whsec_") {
-            true => signing::parse_secret(secret).is_some(),
-            false => secret.bytes().all(|byte| byte.is_ascii_graphic()),
+        let is_usable = if secret.starts_with("whsec_") {
+            signing::parse_secret(secret).is_some()
+        } else {
+            secret.bytes().all(|byte| byte.is_ascii_graphic())
         };
         let problem = "must name a token, or whsec_ and 24 to 64 bytes in Base64";
         require(is_usable, SECRET_FIELD, problem)
@@ -183,9 +184,10 @@ impl Service {
             let body = timeout(REASON_TIME, read_body(response, RESPONSE_BYTES_MAX)).await;
             let body = body.ok().and_then(Result::ok).unwrap_or_default();
             let problem = read_problem(status.as_u16(), &body);
-            return match status.is_client_error() {
-                true => Attempt::Refused(problem),
-                false => Attempt::Lost(problem),
+            return if status.is_client_error() {
+                Attempt::Refused(problem)
+            } else {
+                Attempt::Lost(problem)
             };
         }
         match read_body(response, RESPONSE_BYTES_MAX).await {

@@ -99,9 +99,10 @@ impl Reporter {
     /// Adds the run to its ticket, or to the one that this was merged into. This is idempotent.
     async fn add_to_timeline(&self, run: &Run) -> Result<(), Refusal> {
         let tickets = self.service.context.links.tickets.get()?;
-        let thread = match run.ticket_id.is_empty() {
-            true => tickets.thread_of_conversation(&run.conversation_id).await?,
-            false => tickets.thread(&run.ticket_id).await?,
+        let thread = if run.ticket_id.is_empty() {
+            tickets.thread_of_conversation(&run.conversation_id).await?
+        } else {
+            tickets.thread(&run.ticket_id).await?
         };
         match thread {
             Some(thread) => tickets.comment(&run.run_id, &thread.ticket_id, &note(run)).await,

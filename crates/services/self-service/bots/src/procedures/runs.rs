@@ -35,9 +35,10 @@ service_kit::entity!(|run| Run {
         Address { account: run.account.clone(), customer: run.customer.clone() }.index_key()
     ],
     due_at_ms: run.due_wall_ms,
-    expires_at_ms: match run.ticket_id.is_empty() {
-        true => DataClass::Transcripts.expiry(run.started_wall_ms),
-        false => DataClass::Tickets.expiry(run.started_wall_ms),
+    expires_at_ms: if run.ticket_id.is_empty() {
+        DataClass::Transcripts.expiry(run.started_wall_ms)
+    } else {
+        DataClass::Tickets.expiry(run.started_wall_ms)
     },
 });
 
@@ -131,9 +132,10 @@ impl Service {
         if !writes.is_empty() && store.commit(cell, writes).await?.is_none() {
             return Err(contended());
         }
-        let ended = match exists {
-            true => self.finish_run(cell, &run.run_id).await?,
-            false => self.attempt(cell, &run).await?,
+        let ended = if exists {
+            self.finish_run(cell, &run.run_id).await?
+        } else {
+            self.attempt(cell, &run).await?
         };
         ended.ok_or_else(|| refusal(ErrorReason::Conflict, "the customer's data has been erased"))
     }

@@ -94,9 +94,10 @@ impl Page {
                 &format!(r#"<section class="card"><h2>{heading}</h2><ul>{items}</ul></section>"#);
         }
         let nothing = self.text("server.help.noArticles");
-        let content = match cards.is_empty() {
-            true => format!(r#"<p class="card empty">{nothing}</p>"#),
-            false => format!(r#"<div class="topics">{cards}</div>"#),
+        let content = if cards.is_empty() {
+            format!(r#"<p class="card empty">{nothing}</p>"#)
+        } else {
+            format!(r#"<div class="topics">{cards}</div>"#)
         };
         let greeting = self.text("server.help.greeting");
         let heading = format!("<h1>{greeting}</h1>");
@@ -118,17 +119,19 @@ impl Page {
 
     pub(super) fn results(&self, query: &str, entries: &[Arc<Entry>]) -> String {
         let nothing = self.text("server.help.noResults");
-        let content = match entries.is_empty() {
-            true => format!(r#"<p class="card empty">{nothing}</p>"#),
-            false => list(entries),
+        let content = if entries.is_empty() {
+            format!(r#"<p class="card empty">{nothing}</p>"#)
+        } else {
+            list(entries)
         };
         self.listing(self.text("server.help.results"), query, &content)
     }
 
     pub(super) fn failure(&self, is_missing: bool) -> String {
-        let title = match is_missing {
-            true => self.text("server.help.notFound"),
-            false => self.text("server.help.unavailable"),
+        let title = if is_missing {
+            self.text("server.help.notFound")
+        } else {
+            self.text("server.help.unavailable")
         };
         self.listing(title, "", "")
     }
@@ -141,9 +144,10 @@ impl Page {
         let yes = vote("yes", self.text("server.help.yes"));
         let no = vote("no", self.text("server.help.no"));
         let question = self.text("server.help.helpful");
-        let feedback = match has_voted {
-            true => format!(r#"<p role="status">{}</p>"#, self.text("server.help.thanks")),
-            false => format!(r#"<form method="post"><p>{question}</p>{yes}{no}</form>"#),
+        let feedback = if has_voted {
+            format!(r#"<p role="status">{}</p>"#, self.text("server.help.thanks"))
+        } else {
+            format!(r#"<form method="post"><p>{question}</p>{yes}{no}</form>"#)
         };
         let content = format!(
             r#"{trail}<article class="card"><h1>{title}</h1><div class="prose">{body}</div>

@@ -73,9 +73,10 @@ impl Update<'_> {
         if data.number("segment") == Some(0) {
             fact.set_bot_outcome(BotOutcome::Open);
         }
-        let threshold_ms = match fact.is_asynchronous {
-            true => Some(self.reply_target_ms),
-            false => data.number("thresholdMs"),
+        let threshold_ms = if fact.is_asynchronous {
+            Some(self.reply_target_ms)
+        } else {
+            data.number("thresholdMs")
         };
         if let Some(threshold_ms) = threshold_ms.filter(|_| fact.is_offered) {
             fact.await_answer(self.time, fact.opened_wall_ms, threshold_ms);
@@ -220,9 +221,10 @@ impl Reporting {
         let mut earlier = periods((records, &*writes), (SERIES, number))?;
         let is_new = earlier.iter().all(|fact| fact.index != index);
         earlier.retain(|fact| fact.index < index);
-        let sla_ms = match is_new && data.flag("asynchronous") {
-            true => self.context.links.tickets.get()?.sla_reply_ms(queue)?,
-            false => None,
+        let sla_ms = if is_new && data.flag("asynchronous") {
+            self.context.links.tickets.get()?.sla_reply_ms(queue)?
+        } else {
+            None
         };
         let update = Update {
             data,
@@ -298,9 +300,10 @@ impl Reporting {
         let time = business_time(config.as_deref(), data.text("queue"));
         let since = |from_ms: u64| times(&time, from_ms, entry.wall_ms.saturating_sub(from_ms));
         let first = all.iter().find(|fact| fact.is_offered).unwrap_or(open);
-        let names = match open.is_answered && !is_replacement && !is_outlasted {
-            true => Vec::new(),
-            false => agent_names(config.as_deref(), data.text("replier")),
+        let names = if open.is_answered && !is_replacement && !is_outlasted {
+            Vec::new()
+        } else {
+            agent_names(config.as_deref(), data.text("replier"))
         };
         let key = (SERIES, number, open.index);
         facts::update((records, writes), key, (names.as_slice(), entry.wall_ms), |fact| {

@@ -287,13 +287,14 @@ async fn set_feed(
     }
     let rule = || async {
         let mut writes = Transaction::default();
-        match request.enabled {
-            true => writes.put(&CalendarFeed {
+        if request.enabled {
+            writes.put(&CalendarFeed {
                 user: caller.name.clone(),
                 agent: caller.agent.clone(),
                 feed_id: context.env.random.uuid(),
-            }),
-            false => writes.delete::<CalendarFeed>(&caller.name),
+            })
+        } else {
+            writes.delete::<CalendarFeed>(&caller.name)
         };
         Ok((writes, v1::SetCalendarFeedResponse {}))
     };

@@ -201,9 +201,10 @@ impl Workforce {
                 && other.start_wall_ms.max(new.start_wall_ms)
                     < other.end_wall_ms.min(new.end_wall_ms)
         };
-        match own.iter().any(overlaps) {
-            true => Err(not_allowed("time off was already requested for a part of that period")),
-            false => Ok(()),
+        if own.iter().any(overlaps) {
+            Err(not_allowed("time off was already requested for a part of that period"))
+        } else {
+            Ok(())
         }
     }
 }

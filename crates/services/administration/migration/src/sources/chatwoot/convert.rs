@@ -177,9 +177,10 @@ fn mailboxes(values: &[&Value]) -> Vec<Mailbox> {
 fn mail(found: &Value, subject: &Value, contact: &Value) -> Mail {
     let attributes = &found["content_attributes"];
     let headers = &attributes["email"];
-    let to = match found["message_type"] == INCOMING {
-        true => mailboxes(&[&headers["to"]]),
-        false => mailboxes(&[&headers["to"], &attributes["to_emails"], &contact["email"]]),
+    let to = if found["message_type"] == INCOMING {
+        mailboxes(&[&headers["to"]])
+    } else {
+        mailboxes(&[&headers["to"], &attributes["to_emails"], &contact["email"]])
     };
     let sender = if found["message_type"] == INCOMING { &found["sender"] } else { &Value::Null };
     let html = text(&headers["html_content"]["full"]);
