@@ -24,7 +24,7 @@ async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
         TestSupervisor { client: cluster.client_at(2)?, addresses: cluster.addresses().join(",") };
     let (mut ana, _) = people::sign_in(&cluster.client_at(1)?, "ana").await?;
     let (mut ben, _) = people::sign_in(&cluster.client_at(1)?, "ben").await?;
-    let id = requeue_and_transfer_move_conversation(&client, &tester, (&mut ana, &mut ben)).await?;
+    let id = requeue_and_transfer_move_conversation(&client, &tester, &mut ana, &mut ben).await?;
     action_without_reason_or_in_wrong_state_is_refused(&tester, &id).await?;
     paused_queue_makes_no_offers(&client, &tester, &mut ben).await?;
     agent_sees_supervisor_status_change(&tester, &mut ana).await?;
@@ -129,7 +129,8 @@ macro_rules! next_event {
 async fn requeue_and_transfer_move_conversation(
     client: &Client,
     tester: &TestSupervisor,
-    (ana, ben): (&mut AgentSession, &mut AgentSession),
+    ana: &mut AgentSession,
+    ben: &mut AgentSession,
 ) -> anyhow::Result<String> {
     let supervisor = tester.client.supervisor();
     let (id, epoch) = people::open_and_accept(client, ana, "taken").await?;

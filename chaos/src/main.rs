@@ -174,7 +174,7 @@ fn run_all(scenarios: Vec<Scenario>, args: &RunArgs) -> anyhow::Result<ExitCode>
             tokio::select! {
                 biased;
                 () = shutdown_signal() => bail!("interrupted; all started processes were stopped"),
-                row = run_one(&scenario, &options, (args, no_wan_reason.as_deref(), single)) => row,
+                row = run_one(&scenario, &options, args, no_wan_reason.as_deref(), single) => row,
             }
         });
         let row = ended?;
@@ -211,7 +211,9 @@ fn apply_overrides(mut scenario: Scenario, args: &RunArgs) -> Scenario {
 async fn run_one(
     scenario: &Scenario,
     options: &Options,
-    (args, no_wan_reason, single): (&RunArgs, Option<&str>, bool),
+    args: &RunArgs,
+    no_wan_reason: Option<&str>,
+    single: bool,
 ) -> anyhow::Result<ScenarioReport> {
     println!("== row {} {}: {}", scenario.row, scenario.name, scenario.description);
     if let Some(why) = missing_prerequisite(scenario, options, no_wan_reason) {

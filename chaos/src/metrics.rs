@@ -247,7 +247,7 @@ impl<'c> CustomerHistories<'c> {
                     continue;
                 };
                 let position = history.last_position_before(round.began_us);
-                match history.served_at((done_us, round.ended_us), timeline.grace_us, position) {
+                match history.served_at(done_us, round.ended_us, timeline.grace_us, position) {
                     Some(at_us) => times.push((at_us - from_us) as f64 / 1e3),
                     None => never += 1,
                 }
@@ -319,7 +319,8 @@ impl<'c> CustomerHistory<'c> {
     /// queued, a read only counts if it shows a queue position or an assigned agent.
     fn served_at(
         &self,
-        (from_us, until_us): (u64, u64),
+        from_us: u64,
+        until_us: u64,
         grace_us: u64,
         position: Option<&Call>,
     ) -> Option<u64> {

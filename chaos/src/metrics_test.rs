@@ -15,7 +15,7 @@ const MS_NS: u64 = 1_000_000;
 const MS_US: u64 = 1_000;
 
 /// Returns a successful call with the given start and end times in milliseconds.
-fn call(client: &str, op: &'static str, (from_ms, to_ms): (u64, u64)) -> Call {
+fn call(client: &str, op: &'static str, from_ms: u64, to_ms: u64) -> Call {
     Call {
         id: 0,
         client: client.to_owned(),
@@ -53,16 +53,16 @@ fn timeline() -> RunTimeline {
 fn conversation_is_served_again_by_first_successful_call_after_fault() {
     let calls = [
         // In flight during the fault, but within the grace period.
-        call("talk-fra-0", "send", (990, 1_050)),
+        call("talk-fra-0", "send", 990, 1_050),
         // Answered while the fault was being injected.
-        call("talk-fra-0", "send", (1_005, 1_008)),
+        call("talk-fra-0", "send", 1_005, 1_008),
         failed("talk-fra-0", "send", 1_060),
-        call("talk-fra-0", "send", (2_000, 2_400)),
+        call("talk-fra-0", "send", 2_000, 2_400),
         // In flight during the fault and answered by the new leader.
-        call("wait-sha-1", "read", (990, 1_700)),
+        call("wait-sha-1", "read", 990, 1_700),
         // Not served again within this round.
-        call("talk-sha-2", "send", (900, 950)),
-        call("talk-sha-2", "send", (9_500, 9_600)),
+        call("talk-sha-2", "send", 900, 950),
+        call("talk-sha-2", "send", 9_500, 9_600),
     ];
     let served =
         CustomerHistories::from_calls(&calls).recovery_times(&timeline(), RecoveryScope::Connected);
@@ -73,7 +73,7 @@ fn conversation_is_served_again_by_first_successful_call_after_fault() {
 #[test]
 fn isolated_customers_are_measured_from_link_restoration() {
     let calls =
-        [call("talk-fra-0", "send", (6_000, 6_300)), call("talk-sha-1", "send", (1_020, 1_200))];
+        [call("talk-fra-0", "send", 6_000, 6_300), call("talk-sha-1", "send", 1_020, 1_200)];
     let mut course = timeline();
     course.rounds[0].isolated = Some("fra".to_owned());
     course.rounds[0].links_restored_us = Some(5_000 * MS_US);
@@ -165,7 +165,7 @@ fn opens_in_doubt_is_unmeasured_if_no_open_failed() {
         ..failed(client, "open", from_ms)
     };
     let in_doubt = |calls: &[Call]| opens_in_doubt(calls, &timeline());
-    assert_eq!(in_doubt(&[call("pass-fra-0", "open", (2_000, 2_100))]), None);
+    assert_eq!(in_doubt(&[call("pass-fra-0", "open", 2_000, 2_100)]), None);
     assert_eq!(in_doubt(&[failed("talk-fra-0", "send", 2_000)]), None);
     let failed_with_reason = failed_open("pass-fra-0", 2_000, "RESOURCE_EXHAUSTED");
     assert_eq!(in_doubt(&[failed_with_reason]), Some(0));
@@ -280,11 +280,11 @@ fn counts_accepted_stale_epoch_and_minority_writes() {
     course.rounds[0].isolated = Some("fra".to_owned());
     course.rounds[0].links_restored_us = Some(5_000 * MS_US);
     let calls = [
-        call("fra-3", "late", (2_000, 2_100)),
+        call("fra-3", "late", 2_000, 2_100),
         failed("fra-3", "late", 2_000),
-        call("talk-fra-0", "send", (1_000, 1_050)),
-        call("talk-sha-0", "send", (2_000, 2_100)),
-        call("talk-fra-0", "send", (6_000, 6_100)),
+        call("talk-fra-0", "send", 1_000, 1_050),
+        call("talk-sha-0", "send", 2_000, 2_100),
+        call("talk-fra-0", "send", 6_000, 6_100),
     ];
     assert_eq!(stale_epoch_accepted(&calls), 1);
     assert_eq!(
@@ -302,7 +302,7 @@ fn counts_failed_reads_only_during_fault() {
         failed("wait-fra-0", "read", 2_000),
         failed("wait-fra-0", "read", 6_000),
         failed("talk-fra-0", "send", 2_000),
-        call("wait-fra-0", "read", (2_000, 2_001)),
+        call("wait-fra-0", "read", 2_000, 2_001),
     ];
     assert_eq!(reads_failed(&calls, &course), 1);
 }
@@ -312,9 +312,9 @@ fn latency_ratio_compares_unaffected_sites_with_their_baseline() {
     let mut course = timeline();
     course.affected_sites.insert("sha".to_owned());
     let calls = [
-        call("talk-fra-0", "send", (100, 150)),
-        call("talk-fra-0", "send", (1_100, 1_200)),
-        call("talk-sha-0", "send", (1_100, 8_000)),
+        call("talk-fra-0", "send", 100, 150),
+        call("talk-fra-0", "send", 1_100, 1_200),
+        call("talk-sha-0", "send", 1_100, 8_000),
     ];
     assert_eq!(unaffected_p99_ratio(&calls, &course), Some(2.0));
     let fails = [&calls[..], &[failed("talk-fra-0", "send", 2_000)]].concat();
@@ -326,7 +326,7 @@ fn latency_ratio_compares_unaffected_sites_with_their_baseline() {
 fn detects_early_and_late_abandon_timeouts() {
     let mut course = timeline();
     course.abandon_timeout_us = 2_000 * MS_US;
-    let gone = |to_ms: u64| call("leave-fra-0", "gone", (1_000, to_ms));
+    let gone = |to_ms: u64| call("leave-fra-0", "gone", 1_000, to_ms);
     let off = |calls: &[Call]| abandon_timeout_error_percent(calls, &course);
     assert_eq!(off(&[gone(3_000)]), Some(0.0));
     assert_eq!(off(&[gone(3_000), gone(2_500)]), Some(25.0), "too soon");
@@ -334,7 +334,7 @@ fn detects_early_and_late_abandon_timeouts() {
     let kept = |from_ms: u64| failed("leave-fra-0", "gone", from_ms);
     assert_eq!(off(&[kept(5_000)]), Some(100.0), "never abandoned before the run ended");
     assert_eq!(off(&[kept(8_000)]), None, "the timeout had not passed yet");
-    assert_eq!(off(&[call("talk-fra-0", "send", (1_000, 9_000))]), None);
+    assert_eq!(off(&[call("talk-fra-0", "send", 1_000, 9_000)]), None);
 }
 
 #[test]
@@ -350,9 +350,9 @@ fn failure_rate_excludes_calls_from_isolated_sites() {
     course.rounds[0].isolated = Some("fra".to_owned());
     course.rounds[0].links_restored_us = Some(5_000 * MS_US);
     let calls = [
-        call("pass-sha-0", "send", (1_000, 1_100)),
-        call("talk-sha-0", "send", (2_000, 2_100)),
-        call("talk-fra-0", "read", (6_000, 6_100)),
+        call("pass-sha-0", "send", 1_000, 1_100),
+        call("talk-sha-0", "send", 2_000, 2_100),
+        call("talk-fra-0", "read", 6_000, 6_100),
         failed("talk-sha-0", "send", 3_000),
         // In flight while the client's site was isolated.
         failed("pass-fra-0", "send", 900),
@@ -362,7 +362,7 @@ fn failure_rate_excludes_calls_from_isolated_sites() {
         // Agent calls. One is refused because the customer has left, which is a valid response.
         failed("sha-0", "send", 3_000),
         Call { outcome: Outcome::Refused, ..call("sha-1", "send", (3_000, 3_100)) },
-        call("sha-1", "send", (3_200, 3_300)),
+        call("sha-1", "send", 3_200, 3_300),
     ];
     course.rounds[0].ended_us = 90_000 * MS_US;
     course.rounds.push(Round {

@@ -105,7 +105,7 @@ impl ClusterMonitor {
                 ticker.tick().await;
                 let read = timeout(POLL_TIMEOUT, page(&env, &admin)).await;
                 let Ok(Ok(page)) = read else { continue };
-                known.record_page((checker.now_us(), &name), &page, &cell);
+                known.record_page(checker.now_us(), &name, &page, &cell);
             }
         };
         let poller = self.env.edge.spawn("watch", task).abort_on_drop();
@@ -185,21 +185,21 @@ impl ReplicaProgress {
 
 impl Observations {
     /// Records the observations from one metrics page.
-    fn record_page(&self, (at_us, node): (u64, &str), page: &str, cell: &str) {
+    fn record_page(&self, at_us: u64, node: &str, page: &str, cell: &str) {
         self.samples.lock().push(CommitSample {
             at_us,
             node: node.to_owned(),
             committed: metric_value(page, "antiphon_raft_commit_index", cell),
         });
         for (group, term) in led_groups(page) {
-            if self.record_leader((at_us, node), group, term) {
+            if self.record_leader(at_us, node, group, term) {
                 print_event(at_us, &format!("{node} leads {group} in term {term}"));
             }
         }
     }
 
     /// Records the leader of a group for a term. Returns true if that term was not yet recorded.
-    fn record_leader(&self, (at_us, node): (u64, &str), group: &str, term: u64) -> bool {
+    fn record_leader(&self, at_us: u64, node: &str, group: &str, term: u64) -> bool {
         let mut leads = self.leaders.lock();
         let mut known = leads.iter();
         let is_new = !known.any(|leads| leads.group == group && leads.term == term);
@@ -272,10 +272,10 @@ mod tests {
     #[test]
     fn records_only_first_observation_of_each_term() {
         let known = Observations::default();
-        assert!(known.record_leader((10, "a"), "fra-c1", 1));
-        assert!(!known.record_leader((20, "a"), "fra-c1", 1));
-        assert!(known.record_leader((30, "b"), "fra-c1", 2));
-        assert!(known.record_leader((40, "b"), "sha-c1", 1), "another group");
+        assert!(known.record_leader(10, "a", "fra-c1", 1));
+        assert!(!known.record_leader(20, "a", "fra-c1", 1));
+        assert!(known.record_leader(30, "b", "fra-c1", 2));
+        assert!(known.record_leader(40, "b", "sha-c1", 1), "another group");
         let leads = known.leaders.lock();
         let recorded: Vec<_> = leads.iter().map(|it| (it.at_us, it.term)).collect();
         assert_eq!(recorded, [(10, 1), (30, 2), (40, 1)]);

@@ -59,7 +59,7 @@ pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64
              latency in ms on a log scale, p50 (blue) and slowest (orange), max {slowest:.0}"
         ),
     ));
-    bars(&buckets, most, (half, x(BUCKET_US) - x(0))).into_iter().for_each(&mut draw);
+    bars(&buckets, most, half, x(BUCKET_US) - x(0)).into_iter().for_each(&mut draw);
     let level = |ms: f64| {
         let share =
             (ms.max(LATENCY_MIN_MS) / LATENCY_MIN_MS).ln() / (slowest / LATENCY_MIN_MS).ln();
@@ -83,7 +83,7 @@ pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64
 }
 
 /// Draws side-by-side bars of equal width for successful and failed calls.
-fn bars(buckets: &[Bucket], most: f64, (half, step): (f64, f64)) -> Vec<String> {
+fn bars(buckets: &[Bucket], most: f64, half: f64, step: f64) -> Vec<String> {
     let bar = |at: usize, (count, color, share): (usize, &str, f64)| {
         let high = (half - 10.0) * count as f64 / most;
         let left = MARGIN + step * (at as f64 + share);

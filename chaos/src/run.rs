@@ -349,7 +349,7 @@ impl<'r> ScenarioRun<'r> {
                 channels.on_fault(&fault.what, &addresses, at_us).await?;
             }
             self.monitor_nodes();
-            self.record_fault(&mut round, (fault, at_us), roles);
+            self.record_fault(&mut round, fault, at_us, roles);
             self.load.signal_fault();
         }
         let heals = faults.last().is_some_and(|fault| fault.what.is_recovery());
@@ -420,7 +420,7 @@ impl<'r> ScenarioRun<'r> {
         }
     }
 
-    fn record_fault(&mut self, round: &mut Round, (fault, at_us): (&Fault, u64), roles: Roles) {
+    fn record_fault(&mut self, round: &mut Round, fault: &Fault, at_us: u64, roles: Roles) {
         if round.began_us == 0 {
             round.began_us = at_us;
             round.done_us = self.checker.now_us();
@@ -610,7 +610,7 @@ impl<'r> ScenarioRun<'r> {
             let is_there = cell.is_some_and(|cell| cell.applied >= wanted);
             next += usize::from(is_there && is_well);
             let lacks =
-                unhealthy_reason((&self.injector.cluster.nodes[at].name, &status), cell, wanted);
+                unhealthy_reason(&self.injector.cluster.nodes[at].name, &status, cell, wanted);
             if !(is_there && is_well) && Instant::now() >= next_report {
                 self.record_event(lacks);
                 next_report = Instant::now() + PROGRESS_INTERVAL;
@@ -745,7 +745,8 @@ async fn wait_for_five_voters(cluster: &LocalCluster, cell: &str) -> anyhow::Res
 
 /// Explains, from a node's status, why it has not recovered yet.
 fn unhealthy_reason(
-    (name, status): (&str, &api::GetStatusResponse),
+    name: &str,
+    status: &api::GetStatusResponse,
     cell: Option<&api::GroupView>,
     wanted: u64,
 ) -> String {

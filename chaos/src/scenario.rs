@@ -556,14 +556,14 @@ impl Scenario {
 
     /// Returns the one-way delay between two sites, in microseconds.
     pub fn delay_us(&self, one: usize, other: usize) -> u64 {
-        let between = self.lookup_pair(&self.wan.between_ms, (one, other));
+        let between = self.lookup_pair(&self.wan.between_ms, one, other);
         (between.unwrap_or(self.wan.inside_ms).max(0.0) * 1_000.0) as u64
     }
 
     /// Returns the bandwidth between two machines at the given sites in kbit/s, or 0 if it is
     /// unlimited.
     pub fn rate_kbit(&self, one: usize, other: usize) -> u64 {
-        let between = self.lookup_pair(&self.wan.rate_kbit, (one, other));
+        let between = self.lookup_pair(&self.wan.rate_kbit, one, other);
         between.unwrap_or(0)
     }
 
@@ -571,7 +571,8 @@ impl Scenario {
     fn lookup_pair<T: Copy>(
         &self,
         values: &BTreeMap<String, T>,
-        (one, other): (usize, usize),
+        one: usize,
+        other: usize,
     ) -> Option<T> {
         let (one, other) = (&self.sites[one], &self.sites[other]);
         let there = values.get(&format!("{one}-{other}"));

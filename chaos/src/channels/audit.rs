@@ -218,7 +218,8 @@ mod tests {
 
     /// Audits one active customer of `custom`. Texts that start with `q` are the customer's.
     fn audit(
-        (has_fallback, outage): (bool, Outage),
+        has_fallback: bool,
+        outage: Outage,
         transcript: &str,
         log: &[(u64, Adapter, &str)],
     ) -> Findings {
@@ -245,7 +246,7 @@ mod tests {
     #[test]
     fn counts_lost_duplicate_repeated_and_reordered_messages() {
         let log = ["q1", "q2", "b", "a", "a", "a"].map(|text| (60, Custom, text));
-        let found = audit((false, OUTAGE), "q1 q1 a b c", &log);
+        let found = audit(false, OUTAGE, "q1 q1 a b c", &log);
         assert_eq!((found.lost, found.duplicates), (2, 1));
         let expected = ChannelMetrics {
             replies_reordered: 1,
@@ -259,25 +260,25 @@ mod tests {
 
     #[test]
     fn reply_without_its_formatting_has_arrived() {
-        assert_eq!(audit((true, OUTAGE), "**a**", &[(30, Telegram, "a")]).lost, 0);
+        assert_eq!(audit(true, OUTAGE, "**a**", &[(30, Telegram, "a")]).lost, 0);
     }
 
     #[test]
     fn conversation_continues_only_if_a_reply_reaches_the_fallback() {
         let log = [(14, Telegram, "moved"), (30, Telegram, "a")];
-        let served = audit((true, OUTAGE), "a", &log).served_again_ms;
+        let served = audit(true, OUTAGE, "a", &log).served_again_ms;
         assert_eq!((served.max, served.never), (4.0, 0));
         let log = [(14, Telegram, "moved"), (60, Custom, "a")];
-        assert_eq!(audit((true, OUTAGE), "a", &log).served_again_ms.never, 1);
-        assert_eq!(audit((false, OUTAGE), "a", &log).violations.len(), 1);
+        assert_eq!(audit(true, OUTAGE, "a", &log).served_again_ms.never, 1);
+        assert_eq!(audit(false, OUTAGE, "a", &log).violations.len(), 1);
     }
 
     #[test]
     fn service_resumes_with_the_answer_to_a_message_after_the_fault() {
         let cut = Outage { stopped: None, ..OUTAGE };
         let log = [(11, Custom, "q1"), (12, Custom, "a"), (17, Custom, "b")];
-        assert_eq!(audit((true, cut), "a q1 b", &log).served_again_ms.max, 7.0);
-        assert_eq!(audit((true, cut), "a b q1", &log).served_again_ms.never, 1);
+        assert_eq!(audit(true, cut, "a q1 b", &log).served_again_ms.max, 7.0);
+        assert_eq!(audit(true, cut, "a b q1", &log).served_again_ms.never, 1);
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl ScenarioRun<'_> {
         self.require_healthy().await?;
         self.record_check(true, "the other sites joined, and all nodes are healthy".to_owned());
 
-        self.compare((&lengths, &transcripts), &written).await?;
+        self.compare(&lengths, &transcripts, &written).await?;
         self.check_reservations().await?;
         self.check_new_conversations().await
     }
@@ -109,7 +109,8 @@ impl ScenarioRun<'_> {
     /// Counts the transcript items, customer records and attachments that were not restored.
     async fn compare(
         &mut self,
-        (lengths, transcripts): (&BTreeMap<String, usize>, &[Vec<TranscriptItem>]),
+        lengths: &BTreeMap<String, usize>,
+        transcripts: &[Vec<TranscriptItem>],
         written: &[Written],
     ) -> anyhow::Result<()> {
         let restored = read_transcripts(&self.client()?, lengths).await?;

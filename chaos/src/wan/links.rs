@@ -125,7 +125,8 @@ impl Links {
     pub fn send(
         &mut self,
         now_ns: u64,
-        (from, to): (EndpointId, EndpointId),
+        from: EndpointId,
+        to: EndpointId,
         packet: Vec<u8>,
     ) -> PacketOutcome {
         let state = self.states.entry((from, to)).or_default();

@@ -18,13 +18,13 @@ fn links_with(link: Link) -> Links {
 
 /// Sends one packet per millisecond and returns the outcome of each.
 fn arrivals(links: &mut Links, packets: u64) -> Vec<PacketOutcome> {
-    (0..packets).map(|at| links.send(at * MS_NS, (A, B), vec![0; 100])).collect()
+    (0..packets).map(|at| links.send(at * MS_NS, A, B, vec![0; 100])).collect()
 }
 
 #[test]
 fn packet_arrives_exactly_after_delay() {
     let mut links = links_with(delayed(80));
-    assert_eq!(links.send(5 * MS_NS, (A, B), b"x".to_vec()), PacketOutcome::Arrives(85 * MS_NS));
+    assert_eq!(links.send(5 * MS_NS, A, B, b"x".to_vec()), PacketOutcome::Arrives(85 * MS_NS));
     assert_eq!(links.next_ns(), Some(85 * MS_NS));
     assert_eq!(links.pop_arrived(85 * MS_NS - 1), None);
     assert_eq!(links.pop_arrived(85 * MS_NS), Some((B, b"x".to_vec())));
@@ -34,16 +34,16 @@ fn packet_arrives_exactly_after_delay() {
 #[test]
 fn directions_are_independent() {
     let mut links = links_with(Link { is_cut: true, ..delayed(80) });
-    assert_eq!(links.send(0, (A, B), vec![1]), PacketOutcome::Cut);
-    assert_eq!(links.send(0, (B, A), vec![1]), PacketOutcome::Arrives(0));
+    assert_eq!(links.send(0, A, B, vec![1]), PacketOutcome::Cut);
+    assert_eq!(links.send(0, B, A, vec![1]), PacketOutcome::Arrives(0));
 }
 
 #[test]
 fn cut_delivers_only_packets_already_in_flight() {
     let mut links = links_with(delayed(80));
-    links.send(0, (A, B), vec![1]);
+    links.send(0, A, B, vec![1]);
     links.set(A, B, Link { is_cut: true, ..delayed(80) });
-    assert_eq!(links.send(1, (A, B), vec![2]), PacketOutcome::Cut);
+    assert_eq!(links.send(1, A, B, vec![2]), PacketOutcome::Cut);
     assert_eq!(links.pop_arrived(u64::MAX), Some((B, vec![1])));
     assert_eq!(links.pop_arrived(u64::MAX), None);
 }
@@ -81,9 +81,9 @@ fn bandwidth_limit_queues_packets() {
     // 100 bytes are 800 bits: 8 ms at 100 kbit/s.
     let mut links = links_with(Link { rate_kbit: 100, ..delayed(1) });
     let due = |at| PacketOutcome::Arrives(at * MS_NS);
-    assert_eq!(links.send(0, (A, B), vec![0; 100]), due(9));
-    assert_eq!(links.send(0, (A, B), vec![0; 100]), due(17));
-    assert_eq!(links.send(50 * MS_NS, (A, B), vec![0; 100]), due(59));
+    assert_eq!(links.send(0, A, B, vec![0; 100]), due(9));
+    assert_eq!(links.send(0, A, B, vec![0; 100]), due(17));
+    assert_eq!(links.send(50 * MS_NS, A, B, vec![0; 100]), due(59));
 }
 
 #[test]
@@ -91,11 +91,11 @@ fn full_buffer_drops_packets_until_drained() {
     let mut links = links_with(delayed(1));
     let mebibyte = || vec![0; 1024 * 1024];
     for _ in 0..16 {
-        assert_eq!(links.send(0, (A, B), mebibyte()), PacketOutcome::Arrives(MS_NS));
+        assert_eq!(links.send(0, A, B, mebibyte()), PacketOutcome::Arrives(MS_NS));
     }
-    assert_eq!(links.send(0, (A, B), vec![1]), PacketOutcome::BufferFull);
+    assert_eq!(links.send(0, A, B, vec![1]), PacketOutcome::BufferFull);
     assert!(links.pop_arrived(MS_NS).is_some());
-    assert_eq!(links.send(0, (A, B), mebibyte()), PacketOutcome::Arrives(MS_NS));
+    assert_eq!(links.send(0, A, B, mebibyte()), PacketOutcome::Arrives(MS_NS));
 }
 
 #[test]

@@ -160,7 +160,7 @@ impl SwitchLoop {
             return;
         };
         let now_ns = self.now_ns();
-        self.links.lock().send(now_ns, (from, *to), packet.to_vec());
+        self.links.lock().send(now_ns, from, *to, packet.to_vec());
     }
 }
 

@@ -153,7 +153,7 @@ where
             format!("set the content-type header to {}", Encoding::Json.content_type(streaming));
         return errors::protocol_error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &message);
     };
-    let grpc = match to_grpc(request, &method, (encoding, streaming)) {
+    let grpc = match to_grpc(request, &method, encoding, streaming) {
         Ok(request) => {
             let Ok(grpc) = inner.oneshot(request).await;
             grpc
@@ -173,7 +173,8 @@ where
 fn to_grpc(
     request: Request,
     method: &MethodDescriptor,
-    (encoding, streaming): (Encoding, bool),
+    encoding: Encoding,
+    streaming: bool,
 ) -> Result<Request, Status> {
     let (mut parts, body) = request.into_parts();
     let headers = &mut parts.headers;
@@ -199,15 +200,17 @@ fn to_grpc(
     let meter = crate::server::BodyMeter::default();
     let body = meter.wrap(body);
     parts.extensions.insert(meter);
-    let body = request_body(body, (method.input(), limit), (encoding, streaming));
+    let body = request_body(body, method.input(), limit, encoding, streaming);
     Ok(Request::from_parts(parts, body))
 }
 
 /// Translates a body with `input` messages of at most `limit` bytes as it is read.
 fn request_body(
     body: AxumBody,
-    (input, limit): (MessageDescriptor, usize),
-    (encoding, streaming): (Encoding, bool),
+    input: MessageDescriptor,
+    limit: usize,
+    encoding: Encoding,
+    streaming: bool,
 ) -> AxumBody {
     if streaming {
         AxumBody::from_stream(stream::try_unfold(
@@ -224,7 +227,7 @@ fn request_body(
         ))
     } else {
         AxumBody::from_stream(stream::once(async move {
-            let message = messages::read_whole(body, (&input, limit), encoding).await?;
+            let message = messages::read_whole(body, &input, limit, encoding).await?;
             Ok::<_, Status>(envelope(0, &message))
         }))
     }

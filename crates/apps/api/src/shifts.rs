@@ -60,8 +60,7 @@ pub(crate) fn shifts(
     });
     let size = limits::AGENTS_PAGE.size(request.page_size);
     let page = listed.by_ref().take(size);
-    let page =
-        page.map(|(name, profile)| shift((&roster, plans), (name, profile), request.at_wall_ms));
+    let page = page.map(|(name, profile)| shift(&roster, plans, name, profile, request.at_wall_ms));
     let shifts: Vec<ShiftView> = page.collect();
     let last = shifts.last().filter(|_| listed.next().is_some());
     ListShiftsResponse {
@@ -73,8 +72,10 @@ pub(crate) fn shifts(
 }
 
 fn shift(
-    (roster, plans): (&Roster<AgentId>, &AgentPlans),
-    (name, profile): (&AgentId, &AgentProfile),
+    roster: &Roster<AgentId>,
+    plans: &AgentPlans,
+    name: &AgentId,
+    profile: &AgentProfile,
     at_ms: u64,
 ) -> ShiftView {
     let (on_shift, changes_ms) = match plans.shift_status(roster, name, at_ms) {

@@ -85,7 +85,8 @@ impl DrillNodes {
     async fn footprint(
         &self,
         client: &Client,
-        (status, site): (&GetStatusResponse, &str),
+        status: &GetStatusResponse,
+        site: &str,
     ) -> Result<SiteFootprint, CliError> {
         let agents = client.supervisor().agents(site).await?.agents;
         let groups = status.groups.iter();
@@ -137,7 +138,7 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
     );
     terminal.confirm(&question, args.yes)?;
 
-    let part = drill_nodes.footprint(&via_others, (&status, site)).await?;
+    let part = drill_nodes.footprint(&via_others, &status, site).await?;
     let before = DrillSnapshot::capture(&via_others, &part).await?;
     let probes = Probes::prepare(&via_others, &via_site, &before.affected).await;
     let request = api::StartDrillRequest {
@@ -153,7 +154,7 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
     let executor = Executor::new("drill", tokio::runtime::Handle::current());
     let probing = probes.start(&executor);
     let until = Instant::now() + args.duration;
-    let cells = monitor(&via_others, (&status, &drill_nodes), until, (signals, &executor)).await?;
+    let cells = monitor(&via_others, &status, &drill_nodes, until, signals, &executor).await?;
     let during = DrillSnapshot::capture(&via_others, &part).await?;
     let is_recovered = recovered(&via_others, &drill_nodes).await;
     let probe_results = probing.end().await;
@@ -218,15 +219,17 @@ fn exit_status(record: &DrillRecord, is_recovered: bool, unread: u64) -> Result<
 /// leadership moved to other sites.
 async fn monitor(
     client: &Client,
-    (before, drill_nodes): (&GetStatusResponse, &DrillNodes),
+    before: &GetStatusResponse,
+    drill_nodes: &DrillNodes,
     until: Instant,
-    (mut signals, executor): (ShutdownSignals, &Executor),
+    mut signals: ShutdownSignals,
+    executor: &Executor,
 ) -> Result<Vec<String>, CliError> {
     let mut moved = Vec::new();
     let interrupted = tokio::select! {
         biased;
         () = signals.next() => true,
-        () = watch_failovers(client, (before, drill_nodes), until, &mut moved) => false,
+        () = watch_failovers(client, before, drill_nodes, until, &mut moved) => false,
     };
     signals.exit_on_next(executor);
     if interrupted && let Some(isolated) = drill_nodes.isolated.first() {
@@ -235,7 +238,7 @@ async fn monitor(
             isolated.site
         );
         end_drill(client, &isolated.site).await?;
-        watch_failovers(client, (before, drill_nodes), until, &mut moved).await;
+        watch_failovers(client, before, drill_nodes, until, &mut moved).await;
     }
     Ok(moved)
 }
@@ -261,7 +264,8 @@ fn probe_client(
 /// `moved`. Returns at `until`, or when the site reports that the drill has ended.
 async fn watch_failovers(
     client: &Client,
-    (before, drill_nodes): (&GetStatusResponse, &DrillNodes),
+    before: &GetStatusResponse,
+    drill_nodes: &DrillNodes,
     until: Instant,
     moved: &mut Vec<String>,
 ) {

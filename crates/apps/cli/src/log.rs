@@ -20,8 +20,8 @@ pub async fn run(args: LogArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&conn)?;
     match (filter, reset) {
         (None, false) => show(&conn, node.unwrap_or_default()).await,
-        (None, true) => set(&conn, node, (String::new(), duration)).await,
-        (Some(filter), _) => set(&conn, node, (filter, duration)).await,
+        (None, true) => set(&conn, node, String::new(), duration).await,
+        (Some(filter), _) => set(&conn, node, filter, duration).await,
     }
 }
 
@@ -33,7 +33,8 @@ async fn show(conn: &CliConnection, node: String) -> Result<Exit, CliError> {
 async fn set(
     conn: &CliConnection,
     node: Option<String>,
-    (filter, duration): (String, Duration),
+    filter: String,
+    duration: Duration,
 ) -> Result<Exit, CliError> {
     let request = api::SetLogLevelRequest {
         node: resolve_node(conn, node).await?,

@@ -114,7 +114,7 @@ async fn remove_node(
     for vote in &leaving.replacements {
         eprintln!("{} replaces {node} as a voter in {}", vote.node, vote.group);
     }
-    wait_until_removed(&conn, std::slice::from_ref(node), (started, args.operation.wait)).await?;
+    wait_until_removed(&conn, std::slice::from_ref(node), started, args.operation.wait).await?;
     match conn.output {
         OutputFormat::Json => json::print("RemoveNodeResponse", &leaving)?,
         OutputFormat::Table => {
@@ -131,7 +131,8 @@ async fn remove_node(
 pub async fn wait_until_removed(
     conn: &CliConnection,
     nodes: &[String],
-    (started, within): (Instant, Duration),
+    started: Instant,
+    within: Duration,
 ) -> Result<(), CliError> {
     loop {
         let remaining = remaining_members(conn, nodes).await;

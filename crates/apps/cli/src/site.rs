@@ -41,7 +41,7 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliE
     let operator = conn.client.operator();
     if !args.operation.yes {
         let status = operator.get_status(api::GetStatusRequest {}).await?;
-        terminal.confirm(&replace_prompt(&status, (site, replacement)), false)?;
+        terminal.confirm(&replace_prompt(&status, site, replacement), false)?;
     }
     let request = api::ReplaceSiteRequest {
         request_id: args.operation.idempotency.request_id,
@@ -52,7 +52,7 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliE
     let started = Instant::now();
     let replaced = conn.start_operation(request, args.operation.wait).await?;
     eprint!("{}", describe_replacements(&replaced, replacement));
-    wait_until_removed(&conn, &replaced.nodes, (started, args.operation.wait)).await?;
+    wait_until_removed(&conn, &replaced.nodes, started, args.operation.wait).await?;
     match conn.output {
         OutputFormat::Json => json::print("ReplaceSiteResponse", &replaced)?,
         OutputFormat::Table => {
@@ -66,7 +66,7 @@ async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliE
 
 /// Builds the confirmation prompt for replacing a site. It names every node that will be removed,
 /// so that the operator can spot one that is unreachable only because it is restarting.
-fn replace_prompt(status: &api::GetStatusResponse, (site, replacement): (&str, &str)) -> String {
+fn replace_prompt(status: &api::GetStatusResponse, site: &str, replacement: &str) -> String {
     let is_removed = |node: &&api::NodeView| {
         let stays = replacement.is_empty() && node.reachable;
         node.site == site && !stays
@@ -109,7 +109,7 @@ mod tests {
             nodes: vec![node("fra-n1", false), node("fra-n2", true), node("sha-n1", false)],
             ..Default::default()
         };
-        let prompt = |replacement| replace_prompt(&status, ("fra", replacement));
+        let prompt = |replacement| replace_prompt(&status, "fra", replacement);
         assert_eq!(
             prompt(""),
             "Permanently remove fra-n1 from the cluster and replace fra with its other nodes?"

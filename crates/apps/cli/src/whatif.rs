@@ -79,7 +79,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let late_start = Some(covered.start).filter(|begins| *begins > args.from);
     let report_progress =
         |done| progress.update(done, || format!("simulating both configurations: {done}%"));
-    let answer = analyze_with_progress(&recorder, changed, (links, &report_progress));
+    let answer = analyze_with_progress(&recorder, changed, links, &report_progress);
     drop(progress);
     let answer = answer.map_err(|error| match late_start {
         Some(late_start) if error == WhatIfError::NoCustomers => too_old(late_start),
@@ -149,7 +149,7 @@ fn read_backup(args: &WhatifArgs, requested: Range<u64>) -> Result<Recorder, Cli
         let cells = server::read_backup_cells(&backup).await.map_err(local::backups::failure)?;
         let mut recorder = BackupRecorder::new(recorder, &cells, backup.summary().started_wall_ms);
         let from_ms = recorder.earliest_close_ms();
-        server::read_backup_archive((&env, scratch.path()), &backup, from_ms, &mut |one| {
+        server::read_backup_archive(&env, scratch.path(), &backup, from_ms, &mut |one| {
             recorder.observe(one)
         })
         .await

@@ -122,7 +122,8 @@ pub struct Restored {
 /// Nothing is written unless the directory is empty and the whole backup has been verified. If
 /// writing fails after that, the directory must be emptied before another attempt.
 pub async fn restore(
-    (config, env): (&Config, &Env),
+    config: &Config,
+    env: &Env,
     backup: &StoredBackup,
     cells: &[u32],
 ) -> Result<Restored, BackupError> {
@@ -169,7 +170,8 @@ pub async fn read_backup_cells(backup: &StoredBackup) -> Result<Vec<Cell>, Backu
 /// # Errors
 /// Fails if a part is missing or damaged, or if the files cannot be written.
 pub async fn read_backup_archive(
-    (env, scratch): (&Env, &Path),
+    env: &Env,
+    scratch: &Path,
     backup: &StoredBackup,
     from_wall_ms: u64,
     visit: &mut dyn FnMut(&Conversation),

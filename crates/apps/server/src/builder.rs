@@ -92,7 +92,8 @@ impl ControlPlane {
         &self,
         env: &Env,
         storage: &NodeStorage,
-        (cells, spool): (&CellHost, &Spool),
+        cells: &CellHost,
+        spool: &Spool,
     ) -> Arc<crate::purge::LocalStorage> {
         Arc::new(crate::purge::LocalStorage {
             env: env.clone(),
@@ -141,7 +142,7 @@ async fn start_control(
     let group = GroupId(CONTROL_GROUP);
     let start_context =
         GroupStartContext { env, dir: &storage.dir, wal: &storage.wal, host: &host };
-    group_markers::prepare_group(start_context, group, ("the control group", false)).await?;
+    group_markers::prepare_group(start_context, group, "the control group", false).await?;
     let (machine, state, routing_config) = control_machine(env.timer_clock.clone());
     let spec = GroupSpec {
         group,
@@ -258,7 +259,7 @@ fn services(
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
     let streams = StreamRegistry::new(requests::limits::client_streams(connections));
-    let spool = spool(env, storage, control, (&forwarder, &cells), stop);
+    let spool = spool(env, storage, control, &forwarder, &cells, stop);
     let drills = DrillRegistry::default();
     let node_info = (deps, identity, addresses);
     let node_admin = node_admin((env, stop), node_info, (control, &forwarder, &drills), &spool);
@@ -301,7 +302,8 @@ fn spool(
     env: &Env,
     storage: &NodeStorage,
     control: &ControlPlane,
-    (forwarder, cells): (&Forwarder, &CellHost),
+    forwarder: &Forwarder,
+    cells: &CellHost,
     stop: &CancellationToken,
 ) -> Spool {
     let deps = SpoolDeps {
@@ -417,8 +419,10 @@ fn serve_peers(
 /// cluster.
 fn service_context(
     env: &Env,
-    (storage, deps): (&NodeStorage, &NodeDeps),
-    (control, inner): (&ControlPlane, &NodeServices),
+    storage: &NodeStorage,
+    deps: &NodeDeps,
+    control: &ControlPlane,
+    inner: &NodeServices,
     stop: &CancellationToken,
 ) -> (ServiceContext, Arc<LocalCluster>) {
     let (keyring, config) = (storage.keys.keyring().clone(), deps.live.subscribe());
@@ -457,7 +461,8 @@ fn service_context(
 /// Connects the node's keys to the cluster, and starts their background tasks.
 fn connect_keys(
     storage: &NodeStorage,
-    (control, inner): (&ControlPlane, &NodeServices),
+    control: &ControlPlane,
+    inner: &NodeServices,
     context: &ServiceContext,
 ) -> Arc<ConnectedKeys> {
     storage.keys.spawn_tasks(control.state.clone(), context.stop.clone());
@@ -481,9 +486,12 @@ struct ClientServices {
 }
 
 async fn serve_clients(
-    (config, env): (&Config, &Env),
+    config: &Config,
+    env: &Env,
     listener: Box<dyn Listener>,
-    (storage, control, services): (&NodeStorage, &ControlPlane, &NodeServices),
+    storage: &NodeStorage,
+    control: &ControlPlane,
+    services: &NodeServices,
     features: &Services,
 ) -> ClientServices {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
@@ -523,7 +531,7 @@ async fn serve_clients(
     let age = Duration::from_secs(config.limits.connection_age_s);
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: Some(rpc.clone()),
-        routes: client_routes((config, env), (&edge, &methods, &health), features),
+        routes: client_routes(config, env, &edge, &methods, &health, features),
         executor: env.edge.clone(),
     });
     let bounds =
@@ -541,8 +549,11 @@ async fn serve_clients(
 
 /// Returns the routes of the API port: the RPCs, the web pages and the services' own routes.
 fn client_routes(
-    (config, env): (&Config, &Env),
-    (edge, methods, health): (&Edge, &MethodTable, &Health),
+    config: &Config,
+    env: &Env,
+    edge: &Edge,
+    methods: &MethodTable,
+    health: &Health,
     features: &Services,
 ) -> Routes {
     let console = features.console.clone();
@@ -625,8 +636,10 @@ fn serve_admin(
 
 /// Starts all components of a node, given its bound listeners and opened storage.
 pub(crate) async fn build_node(
-    (config, env): (&Config, &Env),
-    (listeners, storage): (BoundListeners, NodeStorage),
+    config: &Config,
+    env: &Env,
+    listeners: BoundListeners,
+    storage: NodeStorage,
     telemetry: Telemetry,
     deps: NodeDeps,
     stop: DropGuard,
@@ -635,18 +648,17 @@ pub(crate) async fn build_node(
     let node_info = (&deps, listeners.addresses);
     let inner = services(env, &storage, &control, stop.token(), node_info)?;
     let peer_port = (listeners.peer, &listeners.advertised);
-    let (context, cluster) =
-        service_context(env, (&storage, &deps), (&control, &inner), stop.token());
-    let keys = connect_keys(&storage, (&control, &inner), &context);
+    let (context, cluster) = service_context(env, &storage, &deps, &control, &inner, stop.token());
+    let keys = connect_keys(&storage, &control, &inner, &context);
     let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone(), &cluster));
     let addresses = (&listeners.addresses, &listeners.advertised);
     let console = console_inputs((config, &deps), (&storage.identity, &control), addresses);
-    let local_storage = control.local_storage(env, &storage, (&inner.cells, &inner.spool));
+    let local_storage = control.local_storage(env, &storage, &inner.cells, &inner.spool);
     let hosts = (keys.clone() as _, control.replicas(&inner.cells), local_storage);
     let features = crate::services::start(&context, hosts, console, &deps.mode).await?;
     cluster.console.set(&features.console);
     let client_services =
-        serve_clients((config, env), listeners.api, (&storage, &control, &inner), &features).await;
+        serve_clients(config, env, listeners.api, &storage, &control, &inner, &features).await;
     let readiness_state = ReadinessState::default();
     let probe = control.quorum_probe(&inner.cells);
     let admin = serve_admin(
@@ -720,7 +732,7 @@ fn spawn_tasks(
     let observations = node_status.observations.clone();
     let watching = aggregator.watch_peers(observations.clone(), token.clone());
     env.edge.spawn("peer monitor", watching).detach();
-    spawn_conflict_watcher((config, env), running, guard);
+    spawn_conflict_watcher(config, env, running, guard);
     crate::replica_repair::spawn(env, running);
     spawn_site_monitor(env, running, &reconciler.proposer, &node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
@@ -768,7 +780,8 @@ pub(crate) fn spawn_config_watcher(env: &Env, node: &Arc<RunningNode>) {
 /// Spawns the task that fails the node if a peer reveals that its data was rolled back or has
 /// diverged, or that it is a second process with its node ID.
 fn spawn_conflict_watcher(
-    (config, env): (&Config, &Env),
+    config: &Config,
+    env: &Env,
     running: &Arc<RunningNode>,
     guard: RollbackGuard,
 ) {

@@ -49,7 +49,8 @@ impl RunningNode {
             transfer_leadership_and_wait(
                 &self.forwarder,
                 &self.control,
-                (CONTROL_NAME, None),
+                CONTROL_NAME,
+                None,
                 &state,
                 transfer
             ),
@@ -72,7 +73,8 @@ impl RunningNode {
             transfer_leadership_and_wait(
                 &self.forwarder,
                 &cell.group,
-                (&cell.name, home),
+                &cell.name,
+                home,
                 state,
                 until,
             )
@@ -145,7 +147,8 @@ async fn drain_loop(node: &RunningNode, mut control: ControlStateWatch) {
 async fn transfer_leadership_and_wait<M: StateMachine>(
     forwarder: &Forwarder,
     group: &GroupHandle<M>,
-    (name, home): (&str, Option<&SiteId>),
+    name: &str,
+    home: Option<&SiteId>,
     state: &ControlState,
     until: Instant,
 ) {

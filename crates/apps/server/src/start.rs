@@ -334,7 +334,7 @@ pub(crate) async fn run_with_archive_options(
         node: config.node_name(),
     };
     let (telemetry, env) = Telemetry::start(&traces, env, stop.clone()).await?;
-    let started = start((&config, &env), archive, telemetry, deps, guard).await;
+    let started = start(&config, &env, archive, telemetry, deps, guard).await;
     if started.is_err() {
         stop.cancel();
     }
@@ -342,7 +342,8 @@ pub(crate) async fn run_with_archive_options(
 }
 
 async fn start(
-    (config, env): (&Config, &Env),
+    config: &Config,
+    env: &Env,
     archive: ArchiveOptions,
     telemetry: Telemetry,
     mut deps: NodeDeps,
@@ -362,7 +363,7 @@ async fn start(
     deps.isolation.wrap_bypass(|network| storage.keys.secure(network));
     let cluster_key = storage.keys.keyring().clone();
     let snapshots = storage.snapshots.clone();
-    let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
+    let running = build_node(config, env, listeners, storage, telemetry, deps, stop).await?;
     spawn_config_watcher(env, &running);
     crate::restart_check::spawn(env, &running, snapshots);
     let follow = data_format::follow(env.clone(), dir.clone(), running.cluster.watch_control());

@@ -162,13 +162,13 @@ fn check_port_conflicts(config: &Config, found: &mut Vec<ConfigProblem>) {
 
 fn check_services(config: &Config, found: &mut Vec<ConfigProblem>) {
     let (telemetry, intake) = (&config.telemetry, &config.intake);
-    check_service("telemetry.otlp", (&telemetry.otlp, &telemetry.otlp_ca_file), found);
-    check_service("intake.hook", (&intake.hook, &intake.hook_ca_file), found);
+    check_service("telemetry.otlp", &telemetry.otlp, &telemetry.otlp_ca_file, found);
+    check_service("intake.hook", &intake.hook, &intake.hook_ca_file, found);
 }
 
 /// Validates the URL of an external service. Its CA file is configured under `key` with the suffix
 /// `_ca_file`.
-fn check_service(key: &str, (address, ca_file): (&str, &str), found: &mut Vec<ConfigProblem>) {
+fn check_service(key: &str, address: &str, ca_file: &str, found: &mut Vec<ConfigProblem>) {
     let has_scheme = |scheme| address.strip_prefix(scheme).is_some_and(is_host_and_port);
     if !ca_file.is_empty() && !address.starts_with("https://") {
         let message = format!(

@@ -25,7 +25,7 @@ const PEM_CERTIFICATE_HEADER: &[u8] = b"-----BEGIN CERTIFICATE-----";
 
 /// Reads the PEM file `named`, or the first system bundle that exists if the name is empty. `key`
 /// is the configuration key that names the file.
-pub(super) async fn read(env: &Env, (key, named): (&str, &str)) -> io::Result<Bytes> {
+pub(super) async fn read(env: &Env, key: &str, named: &str) -> io::Result<Bytes> {
     let one = [named];
     let candidates: &[&str] = if named.is_empty() { &SYSTEM_CA_BUNDLES } else { &one };
     let failed = |why: &str| {

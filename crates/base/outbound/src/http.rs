@@ -32,7 +32,7 @@ pub async fn client(
     policy: AddressPolicy,
 ) -> io::Result<reqwest::ClientBuilder> {
     let builder = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls_config(env, (key, ca_file)).await?)
+        .tls_backend_preconfigured(tls_config(env, key, ca_file).await?)
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
         .connect_timeout(CONNECT_TIMEOUT)
@@ -75,11 +75,8 @@ impl Clients {
 ///
 /// # Errors
 /// Fails if `ca_file` is set and cannot be read.
-pub async fn tls_config(
-    env: &Env,
-    (key, ca_file): (&str, &str),
-) -> io::Result<rustls::ClientConfig> {
-    let pem = match crate::ca_roots::read(env, (key, ca_file)).await {
+pub async fn tls_config(env: &Env, key: &str, ca_file: &str) -> io::Result<rustls::ClientConfig> {
+    let pem = match crate::ca_roots::read(env, key, ca_file).await {
         Err(_) if ca_file.is_empty() => bytes::Bytes::new(),
         read => read?,
     };

@@ -55,7 +55,7 @@ impl ExternalService<'_> {
             let host = endpoint.uri().host().unwrap_or_default();
             // An IPv6 address has brackets in a URI but not in a certificate.
             let host = host.trim_matches(['[', ']']).to_owned();
-            let roots = ca_roots::read(env, (self.ca_file_key, self.ca_file)).await?;
+            let roots = ca_roots::read(env, self.ca_file_key, self.ca_file).await?;
             let tls = ClientTlsConfig::new()
                 .domain_name(host)
                 .ca_certificate(Certificate::from_pem(roots));

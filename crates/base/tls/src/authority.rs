@@ -170,7 +170,8 @@ impl Authority {
     /// Issues a node's certificate. It names no host, so API clients do not accept it.
     pub(crate) fn issue_node(
         &self,
-        (name, key): (&NodeName, &NodeKey),
+        name: &NodeName,
+        key: &NodeKey,
         now_ms: u64,
         days: u32,
     ) -> io::Result<CertificateDer<'static>> {

@@ -255,7 +255,7 @@ fn member_configs(
     now_ms: u64,
     days: u32,
 ) -> io::Result<(Arc<ClientConfig>, Arc<ServerConfig>)> {
-    let leaf = authority.issue_node((name, key), now_ms, days)?;
+    let leaf = authority.issue_node(name, key, now_ms, days)?;
     let chain = vec![leaf, authority.der().clone()];
     let mut server = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13])

@@ -49,7 +49,8 @@ impl Checkpoint {
         self,
         current: &storage::Snapshot,
         raft: &RaftInstance,
-        (context, shared): (&ReplicaContext, &ReplicaShared),
+        context: &ReplicaContext,
+        shared: &ReplicaShared,
     ) -> io::Result<()> {
         let named = current.table().await.map_err(io::Error::other)?;
         if !named.is_some_and(|named| named.is(&self.table)) {

@@ -175,7 +175,8 @@ pub(crate) fn transfer_targets(
 fn others_could_commit(
     metrics: &RaftMetrics<Types>,
     shared: &ReplicaShared,
-    (lease, has_space): (Duration, bool),
+    lease: Duration,
+    has_space: bool,
 ) -> bool {
     let targets = transfer_targets(metrics, shared);
     let fresh = targets.iter().filter(|target| target.unavailable_for <= lease);
@@ -335,7 +336,7 @@ impl GroupMaintenance {
             committed: metrics.cluster_committed.as_ref().map(|id| id.index),
         };
         let remedy = stall.step(Instant::now(), observed, lease * 2);
-        let could_commit = |here| others_could_commit(metrics, &self.shared, (lease, here));
+        let could_commit = |here| others_could_commit(metrics, &self.shared, lease, here);
         // All groups share the log, so an idle group can detect full disks before its first entry
         // gets stuck.
         let is_stuck =
@@ -481,7 +482,7 @@ impl GroupMaintenance {
         let mut bytes = written.file.content_bytes();
         if let Some(checkpoint) = checkpoint {
             bytes = bytes.saturating_sub(checkpoint.bytes());
-            checkpoint.complete(&written.file, &self.raft, (&self.context, &self.shared)).await?;
+            checkpoint.complete(&written.file, &self.raft, &self.context, &self.shared).await?;
         }
         self.shared.snapshot_bytes.store(bytes, Ordering::Relaxed);
         // openraft purges the log as soon as it knows of a snapshot.

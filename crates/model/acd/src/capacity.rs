@@ -62,18 +62,19 @@ impl Load {
             self.channels.push(empty);
             self.channels.sort();
         }
-        self.update(channel, (units, is_deferred), u32::saturating_add);
+        self.update(channel, units, is_deferred, u32::saturating_add);
     }
 
     pub(crate) fn free(&mut self, channel: &ChannelId, units: u32, is_deferred: bool) {
-        self.update(channel, (units, is_deferred), u32::saturating_sub);
+        self.update(channel, units, is_deferred, u32::saturating_sub);
         self.channels.retain(|part| part.count > 0);
     }
 
     fn update(
         &mut self,
         channel: &ChannelId,
-        (units, is_deferred): (u32, bool),
+        units: u32,
+        is_deferred: bool,
         change: fn(u32, u32) -> u32,
     ) {
         self.used = change(self.used, units);

@@ -59,7 +59,7 @@ impl State {
         };
         let best = match config.cost_index(queue) {
             Some(cost_index) => {
-                let cheapest = classes.cheapest_for(class, (queue, cost_index), skipped_agents);
+                let cheapest = classes.cheapest_for(class, queue, cost_index, skipped_agents);
                 cheapest.map(|(_, agent)| agent)
             }
             None => first(),
@@ -79,7 +79,7 @@ impl State {
         let cost_index = config.cost_index(queue)?;
         if let Some((_, class)) = self.existing_class(kind) {
             let classes = &self.indexes.classes;
-            let cheapest = classes.cheapest_for(class, (queue, cost_index), &[]);
+            let cheapest = classes.cheapest_for(class, queue, cost_index, &[]);
             return cheapest.map(|(cost_ms, _)| cost_ms);
         }
         let rules = config.queues.get(queue)?;

@@ -587,7 +587,8 @@ impl State {
             match &claim.stage {
                 RemoteRequestStage::Pending { only_agent, queued, .. } => {
                     let request = self.reserve_command(
-                        (offer, claim),
+                        offer,
+                        claim,
                         only_agent.as_ref(),
                         queued.then_some(now),
                     );
@@ -693,7 +694,8 @@ impl State {
 
     fn reserve_command(
         &self,
-        (offer, claim): (OfferId, &RemoteAgentRequest),
+        offer: OfferId,
+        claim: &RemoteAgentRequest,
         only_agent: Option<&AgentId>,
         queued: Option<CellTime>,
     ) -> Option<Reserve> {

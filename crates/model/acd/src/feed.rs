@@ -219,7 +219,7 @@ fn end_event(before: &Phase, after: &Phase) -> Option<(&'static str, Facts)> {
 
 fn status_event(state: &State, after: &Agent, cause: Option<&Command>) -> Option<records::Event> {
     let before = state.agent(&after.name)?;
-    status_change(before, (after, before.retired), cause)
+    status_change(before, after, before.retired, cause)
 }
 
 /// Returns the changes of status of the agents that `event` removes from the routing configuration,
@@ -230,14 +230,15 @@ pub(crate) fn retirement_events(state: &State, event: &Event) -> Vec<records::Ev
     };
     let change = |agent: &Agent| {
         let is_retired = !config.config.agents.contains_key(&agent.name);
-        status_change(agent, (agent, is_retired), None)
+        status_change(agent, agent, is_retired, None)
     };
     state.agents.values().map(Arc::as_ref).filter_map(change).collect()
 }
 
 fn status_change(
     before: &Agent,
-    (after, is_retired): (&Agent, bool),
+    after: &Agent,
+    is_retired: bool,
     cause: Option<&Command>,
 ) -> Option<records::Event> {
     let previous = status(before, before.retired);

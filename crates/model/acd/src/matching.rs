@@ -290,7 +290,7 @@ impl State {
         let units = config.cost * u32::from(!mutant!(OfferWithoutUnits));
         let session = agent.session?;
         Some(Match {
-            simultaneous: self.simultaneous_targets(conversation, (&chosen, method), units),
+            simultaneous: self.simultaneous_targets(conversation, &chosen, method, units),
             target: OfferTarget { agent: chosen, session, units },
             method,
             alternatives,
@@ -305,7 +305,8 @@ impl State {
     fn simultaneous_targets(
         &self,
         conversation: &Conversation,
-        (first, found): (&AgentId, RoutingMethod),
+        first: &AgentId,
+        found: RoutingMethod,
         units: u32,
     ) -> Vec<OfferTarget> {
         let rules = self.rules(conversation);

@@ -383,7 +383,8 @@ impl RoutingClasses {
     pub(crate) fn cheapest_for<'c>(
         &'c self,
         class: &'c RoutingClass,
-        (queue, cost_index): (&QueueId, usize),
+        queue: &QueueId,
+        cost_index: usize,
         skipped_agents: &[AgentId],
     ) -> Option<(u64, &'c AgentId)> {
         let late = self.short_on_time.get(queue);

@@ -108,7 +108,7 @@ impl ControlState {
         let pending_moves = before.regions_to_move();
         for (region, from, to) in pending_moves.filter(|(.., to)| cells.contains(to)) {
             self.buckets.assign_region(&region, to);
-            self.record_lineage(&region, (Some(from), to));
+            self.record_lineage(&region, Some(from), to);
         }
         self.prune_lineages();
         if self.buckets.default_cell.is_some_and(|first| self.is_abandoned(first)) {

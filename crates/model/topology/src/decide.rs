@@ -156,7 +156,7 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
     let earlier =
         topology.nodes.iter().find(|(_, node)| node.request_id.as_ref() == Some(&join.request_id));
     if let Some((id, node)) = earlier {
-        return retried_join(*id, node, (join, fingerprint));
+        return retried_join(*id, node, join, fingerprint);
     }
     let token_id = join.credential.token_id;
     let has_used_token = |node: &NodeRecord| node.credential.token_id == token_id;
@@ -195,11 +195,7 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
 
 /// Handles a retried join whose first reply was lost. The node's addresses may have changed since
 /// then.
-fn retried_join(
-    id: NodeId,
-    node: &NodeRecord,
-    (join, fingerprint): (&Join, u64),
-) -> ControlDecision {
+fn retried_join(id: NodeId, node: &NodeRecord, join: &Join, fingerprint: u64) -> ControlDecision {
     if node.fingerprint != fingerprint || node.credential.public_key != join.credential.public_key {
         return Err(ControlRefusal::RequestIdReused { request_id: join.request_id.clone() });
     }

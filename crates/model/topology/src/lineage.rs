@@ -65,13 +65,13 @@ impl ControlState {
         let before = self.clone();
         let from = before.buckets.cell_of_region(region);
         self.buckets.assign_region(region, cell);
-        self.record_lineage(region, (from, cell));
+        self.record_lineage(region, from, cell);
         self.update_agent_placements(&before);
     }
 
     /// Records in the history of a region (one site's customers) that it moved from one cell to
     /// another.
-    pub(super) fn record_lineage(&mut self, region: &SiteId, (from, to): (Option<CellId>, CellId)) {
+    pub(super) fn record_lineage(&mut self, region: &SiteId, from: Option<CellId>, to: CellId) {
         let lineage = self.lineages.entry(region.clone()).or_default();
         lineage.successor = None;
         lineage.previous_cells.extend(from);

@@ -217,7 +217,7 @@ impl World {
                 }
             });
             let open_customers = open_customers.collect();
-            self.send_customers(to, (&region, cell), open_customers);
+            self.send_customers(to, &region, cell, open_customers);
         }
         let whole =
             TakeRegion { region: region.clone(), from, customers: Vec::new(), is_last_batch: true };
@@ -229,7 +229,8 @@ impl World {
     fn send_customers(
         &mut self,
         to: CellId,
-        (region, from): (&SiteId, CellId),
+        region: &SiteId,
+        from: CellId,
         customers: Vec<CustomerThread>,
     ) {
         let part = TakeRegion { region: region.clone(), from, customers, is_last_batch: false };

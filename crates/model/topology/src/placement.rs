@@ -187,7 +187,7 @@ fn desired_secondary_voters(
         return BTreeMap::new();
     }
     let found = members.iter().filter_map(|(site, member)| {
-        let secondary = secondary_voter_at(topology, cell, (site, *member))?;
+        let secondary = secondary_voter_at(topology, cell, site, *member)?;
         Some((site.clone(), secondary))
     });
     let mut secondary_voters: BTreeMap<SiteId, NodeId> = found.collect();
@@ -210,7 +210,8 @@ fn desired_secondary_voters(
 fn secondary_voter_at(
     topology: &ControlState,
     cell: &CellRecord,
-    (site, member): (&SiteId, NodeId),
+    site: &SiteId,
+    member: NodeId,
 ) -> Option<NodeId> {
     if !topology.is_voting_site(site) {
         return None;
@@ -265,23 +266,23 @@ pub fn desired_members(topology: &ControlState, id: CellId) -> BTreeMap<SiteId, 
     };
     let residency = topology.residency_of(id);
     let arranged = match topology.layouts.voter_sites().get(&id) {
-        Some(sites) => members_at(topology, cell, (sites, &residency)),
+        Some(sites) => members_at(topology, cell, sites, &residency),
         None => cell.members.clone(),
     };
     let mut desired = arranged.clone();
     for (site, member) in &arranged {
-        let next = replacement_voter(topology, cell, (&desired, &residency), (site, *member));
+        let next = replacement_voter(topology, cell, &desired, &residency, site, *member);
         if let Some((next, node)) = next.and_then(|id| Some((id, topology.nodes.get(&id)?))) {
             desired.remove(site);
             desired.insert(node.site.clone(), next);
         }
     }
     match desired.len() {
-        ..VOTING_SITES_MIN => grow_to_three_sites(topology, (&cell.home, &residency), &mut desired),
-        _ => restore_home_vote(topology, (&cell.home, &residency), &mut desired),
+        ..VOTING_SITES_MIN => grow_to_three_sites(topology, &cell.home, &residency, &mut desired),
+        _ => restore_home_vote(topology, &cell.home, &residency, &mut desired),
     }
     if desired == cell.members && !topology.layouts.voter_sites().contains_key(&id) {
-        move_vote_closer(topology, (&cell.home, &residency), &mut desired);
+        move_vote_closer(topology, &cell.home, &residency, &mut desired);
     }
     desired
 }
@@ -298,8 +299,10 @@ pub fn desired_members(topology: &ControlState, id: CellId) -> BTreeMap<SiteId, 
 fn replacement_voter(
     topology: &ControlState,
     cell: &CellRecord,
-    (desired, residency): (&BTreeMap<SiteId, NodeId>, &Residency),
-    (site, member): (&SiteId, NodeId),
+    desired: &BTreeMap<SiteId, NodeId>,
+    residency: &Residency,
+    site: &SiteId,
+    member: NodeId,
 ) -> Option<NodeId> {
     let known = topology.nodes.get(&member);
     let leaving = known.and_then(|node| node.decommissioning.as_ref());
@@ -355,7 +358,8 @@ fn replacement_voter(
 fn members_at(
     topology: &ControlState,
     cell: &CellRecord,
-    (sites, residency): (&BTreeSet<SiteId>, &Residency),
+    sites: &BTreeSet<SiteId>,
+    residency: &Residency,
 ) -> BTreeMap<SiteId, NodeId> {
     let oldest = allowed_candidates(topology, residency);
     let at = |site: &SiteId| {
@@ -376,7 +380,8 @@ fn members_at(
 /// two, because losing either site would then lose the quorum.
 fn grow_to_three_sites(
     topology: &ControlState,
-    (home, residency): (&SiteId, &Residency),
+    home: &SiteId,
+    residency: &Residency,
     members: &mut BTreeMap<SiteId, NodeId>,
 ) {
     let all = allowed_candidates(topology, residency);
@@ -394,7 +399,8 @@ fn grow_to_three_sites(
 /// it from a site that is not among the nearest.
 fn restore_home_vote(
     topology: &ControlState,
-    (home, residency): (&SiteId, &Residency),
+    home: &SiteId,
+    residency: &Residency,
     members: &mut BTreeMap<SiteId, NodeId>,
 ) {
     if members.contains_key(home) || !is_healthy(topology, home) {
@@ -415,7 +421,8 @@ fn restore_home_vote(
 /// Moves the vote of the site farthest from the home site to a much closer site, if there is one.
 fn move_vote_closer(
     topology: &ControlState,
-    (home, residency): (&SiteId, &Residency),
+    home: &SiteId,
+    residency: &Residency,
     members: &mut BTreeMap<SiteId, NodeId>,
 ) {
     let rtt_to = |site: &SiteId| Some((topology.rtt_ms(home, site)?, site.clone()));

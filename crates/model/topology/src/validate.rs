@@ -386,7 +386,7 @@ impl ErrorCollector {
         });
     }
 
-    fn require_range(&mut self, path: RoutingKeyPath, value: u64, (least, most): (u64, u64)) {
+    fn require_range(&mut self, path: RoutingKeyPath, value: u64, least: u64, most: u64) {
         if !(least..=most).contains(&value) {
             self.add(path, ValidationProblem::OutOfRange { value, least, most });
         }
@@ -399,7 +399,7 @@ impl ErrorCollector {
         }
     }
 
-    fn require_text(&mut self, path: RoutingKeyPath, text: &str, (least, most): (usize, usize)) {
+    fn require_text(&mut self, path: RoutingKeyPath, text: &str, least: usize, most: usize) {
         let bytes = text.len();
         if !(least..=most).contains(&bytes) {
             self.add(path, ValidationProblem::TextLength { bytes, least, most });

@@ -115,7 +115,7 @@ impl EvictionPoller {
         let next = match candidate.hashes.is_empty() {
             true => expiry_command(&record, candidate.upto, keep_from_day)?,
             false if poll.allows_eviction(candidate.range_digest, self.rounds) => {
-                eviction_command(&record, &candidate, (day, keep_from_day))
+                eviction_command(&record, &candidate, day, keep_from_day)
             }
             false => return None,
         };
@@ -207,7 +207,8 @@ fn parse_report(answer: Option<ArchiveDigestResponse>) -> (Option<RangeDigest>, 
 fn eviction_command(
     record: &ArchiveRecord,
     candidate: &EvictionCandidate,
-    (day, keep_from_day): (u32, u32),
+    day: u32,
+    keep_from_day: u32,
 ) -> ArchivedUpto {
     let day = day.min(candidate.ended_day);
     let day = record.ranges.last().map_or(day, |last| last.day.max(day));
@@ -335,9 +336,9 @@ mod tests {
     #[test]
     fn digest_continues_within_a_day_and_restarts_on_a_new_day() {
         let record = record(&[100, 101]);
-        let same = eviction_command(&record, &candidate(), (101, 11));
+        let same = eviction_command(&record, &candidate(), 101, 11);
         assert_eq!(same.digest.0, chain_hashes([2; 16], &candidate().hashes));
-        let next = eviction_command(&record, &candidate(), (102, 12));
+        let next = eviction_command(&record, &candidate(), 102, 12);
         assert_eq!((next.day, next.keep_from_day), (102, 12));
         assert_eq!(next.digest.0, candidate().range_digest.digest);
     }
@@ -345,7 +346,7 @@ mod tests {
     #[test]
     fn earlier_day_extends_the_last_range() {
         let record = record(&[100, 101]);
-        let next = eviction_command(&record, &candidate(), (0, 0));
+        let next = eviction_command(&record, &candidate(), 0, 0);
         assert_eq!((next.day, next.keep_from_day), (101, 0));
         assert_eq!(next.digest.0, chain_hashes([2; 16], &candidate().hashes));
     }

@@ -156,7 +156,7 @@ pub async fn recover(
     let mut data = DataDir::open(env, &dir).await?;
     let verified = VerifiedDirectory::new(&report, &data)?;
     let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
-    let done = rewrite_groups(&verified, (&mut data, &wal), env).await;
+    let done = rewrite_groups(&verified, &mut data, &wal, env).await;
     wal.close().await;
     let recovered = Recovered { cluster_id: done?, plan: verified.to_plan() };
     drop((report, data));
@@ -219,7 +219,8 @@ async fn begin_era(
 /// cluster ID.
 async fn rewrite_groups(
     verified: &VerifiedDirectory<'_>,
-    (data, wal): (&mut DataDir, &Wal),
+    data: &mut DataDir,
+    wal: &Wal,
     env: &Env,
 ) -> Result<String, RecoverError> {
     verified.check_log(wal)?;

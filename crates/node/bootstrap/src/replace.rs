@@ -159,9 +159,9 @@ pub async fn move_former_data_aside(env: &Env, data: &DataDir) -> io::Result<()>
     }
     let aside = damaged_dir(dir, former.id);
     for folder in MOVED_FOLDERS {
-        move_files(env, (&dir.join(folder), &aside.join(folder)), |_| true).await?;
+        move_files(env, &dir.join(folder), &aside.join(folder), |_| true).await?;
     }
-    move_files(env, (dir, &aside), group_markers::is_marker).await?;
+    move_files(env, dir, &aside, group_markers::is_marker).await?;
     let former = FormerIdentity { is_aside: true, ..former };
     former.write(env, dir).await
 }
@@ -348,7 +348,7 @@ async fn request_until_removed(
         match removal {
             RemovalState::Removed => return true,
             RemovalState::Request { request_id, node, successor } => {
-                let answer = request_removal(forwarder, request_id, (&node, &successor)).await;
+                let answer = request_removal(forwarder, request_id, &node, &successor).await;
                 if let Err(refusal) = answer
                     && last_logged != refusal.message
                 {
@@ -381,7 +381,8 @@ fn node_created_by<'a>(
 async fn request_removal(
     forwarder: &Forwarder,
     request_id: String,
-    (node, successor): (&str, &str),
+    node: &str,
+    successor: &str,
 ) -> Result<(), Refusal> {
     let request = RemoveNodeRequest {
         request_id,
@@ -439,11 +440,7 @@ async fn peers(env: &Env, dir: &Path) -> io::Result<Vec<String>> {
     Ok(stored.lines().map(str::to_owned).collect())
 }
 
-async fn move_files(
-    env: &Env,
-    (from, to): (&Path, &Path),
-    which: fn(&str) -> bool,
-) -> io::Result<()> {
+async fn move_files(env: &Env, from: &Path, to: &Path, which: fn(&str) -> bool) -> io::Result<()> {
     let names = match env.disk.list(from).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         listed => listed?,

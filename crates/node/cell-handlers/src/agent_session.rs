@@ -404,7 +404,7 @@ fn translate_event(
                 IndicatorSender::Customer => By::Customer,
                 IndicatorSender::Agent(agent) => By::Agent(agent.clone()),
             };
-            output.extend(session_view.indicator(state, *conversation, &by, (*typing, read.0)));
+            output.extend(session_view.indicator(state, *conversation, &by, *typing, read.0));
         }
         AgentStreamEvent::Interrupted { since_ms } => {
             output.push(Response::Interrupted(Interrupted { since_ms: *since_ms }))

@@ -173,7 +173,7 @@ impl LeaderHandler {
         let may = view.with(|cell, _| {
             let state = cell.state();
             if check.pick {
-                state.check_may_pick((&to.agent, check.session.map(Session)), &queue, &channel)?;
+                state.check_may_pick(&to.agent, check.session.map(Session), &queue, &channel)?;
             }
             state.check_may_transfer_to(&to, &queue, &channel)
         });

@@ -280,7 +280,8 @@ impl AgentSessionView {
         state: &State,
         id: ConversationId,
         by: &By,
-        (typing, read): (bool, u64),
+        typing: bool,
+        read: u64,
     ) -> Option<Response> {
         let progress = self.assigned.get_mut(&id)?;
         let author =

@@ -41,7 +41,8 @@ pub struct GroupStartContext<'a> {
 pub async fn prepare_group(
     context: GroupStartContext<'_>,
     group: GroupId,
-    (name, running): (&str, bool),
+    name: &str,
+    running: bool,
 ) -> Result<(), ReplicaStartError> {
     let GroupStartContext { env, dir, wal, host } = context;
     let marked = has_marker(env, dir, group).await?;

@@ -343,7 +343,7 @@ impl CellHost {
         let name = format!("cell {}", cell.name);
         // A node that was not yet a voter had no log to lose.
         let ran_here = cell.running && self.is_voter_in(cell);
-        group_markers::prepare_group(start_context, group, (&name, ran_here)).await?;
+        group_markers::prepare_group(start_context, group, &name, ran_here).await?;
         let cleared_log_end = group_markers::cleared_log_end(&deps.env, &deps.dir, group).await?;
         let (replica, view) = self.replica(id);
         let spec = GroupSpec {
@@ -357,12 +357,12 @@ impl CellHost {
         let stop = deps.stop.child_token().drop_guard();
         let archive = deps.archive.with_cancellation(stop.token().clone());
         let archive = CellArchive::start(archive, id, view.clone(), &handle);
-        let (cell_handle, duties) =
-            self.serve((id, stop.token().clone()), &handle, (&view, &archive));
+        let (cell_handle, duties) = self.serve(id, stop.token().clone(), &handle, &view, &archive);
         let handler = self.leader_handler(id, cell_handle.clone());
         let realtime_stats = handler.local_stats(&cell.name);
         let router = self.start_router(
-            (id, stop.token().clone()),
+            id,
+            stop.token().clone(),
             cell_handle.clone(),
             handler.wait_estimator(),
         );
@@ -434,9 +434,11 @@ impl CellHost {
 
     fn serve(
         &self,
-        (id, stop): (CellId, CancellationToken),
+        id: CellId,
+        stop: CancellationToken,
         group: &GroupHandle<CellReplica>,
-        (view, archive): (&ReplicaView, &CellArchive),
+        view: &ReplicaView,
+        archive: &CellArchive,
     ) -> (CellHandle, Task<()>) {
         let deps = &self.shared.deps;
         let parts_of_cell = CellDeps {
@@ -457,7 +459,8 @@ impl CellHost {
     /// Starts the router task, which lets waiting conversations be served by agents of other cells.
     fn start_router(
         &self,
-        (id, stop): (CellId, CancellationToken),
+        id: CellId,
+        stop: CancellationToken,
         handle: CellHandle,
         ewt: Arc<dyn router::EwtSource>,
     ) -> Task<()> {

@@ -85,7 +85,7 @@ pub fn summarize(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<S
 pub fn warnings(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<String> {
     let declared = before.into_iter().flat_map(|config| &config.attributes);
     let entry = declared.filter_map(|(name, attribute)| {
-        let restriction = attribute_restriction((name, attribute), after)?;
+        let restriction = attribute_restriction(name, attribute, after)?;
         Some(format!(
             "attribute {name} {restriction}: update clients first. Values that are no longer accepted \
              are dropped and match no intake rule"
@@ -118,7 +118,8 @@ fn unused_outsourcer_limits(config: &RoutingConfig) -> impl Iterator<Item = Stri
 }
 
 fn attribute_restriction(
-    (name, before): (&AttributeId, &AttributeConfig),
+    name: &AttributeId,
+    before: &AttributeConfig,
     after: &RoutingConfig,
 ) -> Option<String> {
     let is_read_only = |value: &&String| {

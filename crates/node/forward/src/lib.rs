@@ -283,7 +283,7 @@ impl Forwarder {
             Route::Peer(peer) => peer,
             Route::Unknown => return Err(errors::forming("the group")),
         };
-        let path = self.path_to((call.group, peer), deadline).await?;
+        let path = self.path_to(call.group, peer, deadline).await?;
         let call = ForwardCall {
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
             relay_to: path.onward_to,
@@ -333,7 +333,7 @@ impl Forwarder {
         first: &ForwardStreamRequest,
         deadline: Instant,
     ) -> Result<OpenedStream, Refusal> {
-        let path = self.path_to((first.group, peer), deadline).await?;
+        let path = self.path_to(first.group, peer, deadline).await?;
         let opening =
             path.conn.open(ForwardStreamRequest { relay_to: path.onward_to, ..first.clone() });
         let opened = tokio::select! {
@@ -360,7 +360,8 @@ impl Forwarder {
     /// Returns false if the deadline leaves no time for another attempt.
     async fn prepare_retry(
         &self,
-        (group, requested): (u32, Route),
+        group: u32,
+        requested: Route,
         refusal: &Refusal,
         retry: &mut RetryState,
     ) -> bool {
@@ -404,7 +405,7 @@ impl LeaderClient for Forwarder {
                     return Err(errors::no_such_cell(call.group));
                 }
                 Err(refusal) if is_retryable(&refusal) => {
-                    if !self.prepare_retry((call.group, route), &refusal, &mut retry).await {
+                    if !self.prepare_retry(call.group, route, &refusal, &mut retry).await {
                         return Err(self.shared.routes.with_leader_name(refusal));
                     }
                 }
@@ -425,7 +426,7 @@ impl LeaderClient for Forwarder {
                 }
                 Err(refusal) if is_retryable(&refusal) => {
                     if self.is_partitioned_from(first.group, &retry)
-                        || !self.prepare_retry((first.group, route), &refusal, &mut retry).await
+                        || !self.prepare_retry(first.group, route, &refusal, &mut retry).await
                     {
                         return Err(self.shared.routes.with_leader_name(refusal));
                     }

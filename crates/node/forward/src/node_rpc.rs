@@ -31,7 +31,8 @@ impl Forwarder {
     pub async fn realtime_stats(
         &self,
         node: u64,
-        (cell, detail): (u32, StatsDetail),
+        cell: u32,
+        detail: StatsDetail,
         within: Duration,
     ) -> Option<RealtimeStats> {
         let request = RealtimeStatsRequest { include_agents: detail == StatsDetail::Agents };

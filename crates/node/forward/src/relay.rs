@@ -91,7 +91,8 @@ impl Forwarder {
     /// the next attempt tries another member.
     pub(super) async fn path_to(
         &self,
-        (group, peer): (u32, u64),
+        group: u32,
+        peer: u64,
         deadline: Instant,
     ) -> Result<PeerPath, Refusal> {
         let link = self.link(peer);

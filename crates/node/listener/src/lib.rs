@@ -480,10 +480,10 @@ impl AcceptedConn {
             () = slot.abort.cancelled() => {}
             protocol = protocol => match protocol {
                 Ok(Ok((HttpProtocol::Http2, connection))) => {
-                    serve_http2((connection, from), &shared, &slot, services).await;
+                    serve_http2(connection, from, &shared, &slot, services).await;
                 }
                 Ok(Ok((HttpProtocol::Http1, connection))) => {
-                    serve_http1((connection, from), &shared, &slot, services).await;
+                    serve_http1(connection, from, &shared, &slot, services).await;
                 }
                 Ok(Err(error)) => tracing::debug!(%error, "connection closed before its protocol was identified"),
                 Err(_) => tracing::debug!("closing a connection that did not identify its protocol in time"),
@@ -563,7 +563,8 @@ macro_rules! drive {
 }
 
 async fn serve_http2(
-    (connection, from): (PrefacedConn, SocketAddr),
+    connection: PrefacedConn,
+    from: SocketAddr,
     shared: &Arc<ListenerShared>,
     slot: &Slot,
     services: ServiceSet,
@@ -586,7 +587,8 @@ async fn serve_http2(
 }
 
 async fn serve_http1(
-    (connection, from): (PrefacedConn, SocketAddr),
+    connection: PrefacedConn,
+    from: SocketAddr,
     shared: &Arc<ListenerShared>,
     slot: &Slot,
     services: ServiceSet,

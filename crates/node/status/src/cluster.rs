@@ -178,11 +178,12 @@ impl NodeRealtimeStats {
 
     async fn fetch_remote(
         &self,
-        (cell, detail): (u32, StatsDetail),
+        cell: u32,
+        detail: StatsDetail,
         members: Vec<u64>,
     ) -> Option<RealtimeStats> {
         for member in members {
-            let request = self.forwarder.realtime_stats(member, (cell, detail), MEMBER_TIMEOUT);
+            let request = self.forwarder.realtime_stats(member, cell, detail, MEMBER_TIMEOUT);
             if let Some(stats) = request.await {
                 self.last_responder.store(member, Ordering::Relaxed);
                 return Some(stats);
@@ -211,7 +212,7 @@ impl cell_handlers::StatsSource for NodeRealtimeStats {
                 let view = match here {
                     Some(view) => Some(view),
                     None => {
-                        let request = self.fetch_remote((id.0, detail), members);
+                        let request = self.fetch_remote(id.0, detail, members);
                         timeout(ALL_MEMBERS_TIMEOUT, request).await.ok().flatten()
                     }
                 };

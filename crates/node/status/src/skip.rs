@@ -176,7 +176,7 @@ pub async fn skip(
                 by: request.requested_by,
                 reason: request.reason,
             };
-            write_at_leader(aggregator, (id, &request.cell), marker).await?
+            write_at_leader(aggregator, id, &request.cell, marker).await?
         }
     };
     let (resumed, pending_nodes) =
@@ -197,7 +197,8 @@ fn find_cell(aggregator: &StatusAggregator, name: &str) -> Result<(CellId, CellR
 /// the skip marker.
 async fn write_at_leader(
     aggregator: &StatusAggregator,
-    (id, name): (CellId, &str),
+    id: CellId,
+    name: &str,
     marker: SkipMarkerRequest,
 ) -> Result<u64, Refusal> {
     let until = Instant::now() + LEADER_SEARCH_TIMEOUT;

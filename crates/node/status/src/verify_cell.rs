@@ -34,7 +34,7 @@ pub(crate) async fn verify(
     let replica_request = VerifyReplicaRequest { verification_id: request.verification_id, index };
     let calls = members
         .into_iter()
-        .map(|(node, name)| verify_on_node(gatherer, (node, name), id, replica_request.clone()));
+        .map(|(node, name)| verify_on_node(gatherer, node, name, id, replica_request.clone()));
     let replicas = join_all(calls).await;
     Ok(VerifyCellResponse { index, replicas })
 }
@@ -66,7 +66,8 @@ async fn common_index(gatherer: &StatusAggregator, cell: &str) -> u64 {
 
 async fn verify_on_node(
     gatherer: &StatusAggregator,
-    (node, name): (u64, String),
+    node: u64,
+    name: String,
     cell: CellId,
     replica_request: VerifyReplicaRequest,
 ) -> ReplicaVerification {

@@ -171,7 +171,7 @@ impl DataDirectory {
     ) -> Result<Self, VerifyError> {
         let lock = lock(&*disk, dir).await?;
         let snapshots = SnapshotStore::open_read_only(disk.clone(), &dir.join(SNAPSHOTS));
-        let first_pass = survey(&disk, (&dir.join(LOG), scope), &snapshots, skipped).await?;
+        let first_pass = survey(&disk, &dir.join(LOG), scope, &snapshots, skipped).await?;
         Ok(Self { disk, dir: dir.to_owned(), scope, first_pass, _lock: lock })
     }
 
@@ -328,7 +328,8 @@ struct FirstPass {
 /// Loads each group's snapshot and makes the first pass over the log.
 async fn survey(
     disk: &Arc<dyn Disk>,
-    (log, scope): (&Path, ScanScope),
+    log: &Path,
+    scope: ScanScope,
     snapshots: &SnapshotStore,
     skipped: &[u32],
 ) -> Result<FirstPass, VerifyError> {

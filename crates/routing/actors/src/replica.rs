@@ -334,7 +334,8 @@ impl CellReplica {
         &self,
         traceparent: &str,
         started: Instant,
-        (at, wall_ms): (LogPosition, u64),
+        at: LogPosition,
+        wall_ms: u64,
     ) {
         let cause = TraceContext::parse_sampled(traceparent);
         let span = cause.and_then(|cause| self.tracer.start_apply_span(cause, started, wall_ms));
@@ -410,7 +411,7 @@ impl StateMachine for CellReplica {
         self.shared.alarms.report(id, at.term, &applied.events);
         self.shared.state_hashes.lock().push(index, chain);
         if let Some(started) = traced {
-            self.record_apply_span(&traceparent, started, (at, entry.wall_ms));
+            self.record_apply_span(&traceparent, started, at, entry.wall_ms);
         }
         self.events.extend(applied.events);
         self.last_applied = at.index;

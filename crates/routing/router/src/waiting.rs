@@ -70,7 +70,7 @@ impl WaitingCache {
             work.waited_ms = entry.key.waited_ms(inputs.cell_now);
             if let Some(ahead) = entry.ahead {
                 work.cost_budget_ms =
-                    cost_budget_ms(inputs, &work.kind.queue, (entry.entered_at, ahead));
+                    cost_budget_ms(inputs, &work.kind.queue, entry.entered_at, ahead);
             }
         }
     }
@@ -200,7 +200,8 @@ fn has_remote_cost(state: &State, queue: &QueueId) -> bool {
 fn cost_budget_ms(
     inputs: &RouterInputs<'_>,
     queue: &QueueId,
-    (entered_at, ahead): (CellTime, usize),
+    entered_at: CellTime,
+    ahead: usize,
 ) -> u64 {
     let wait = (inputs.rates)(queue).and_then(|rates| rates.waits_by_position().nth(ahead));
     let waited_ms = inputs.cell_now.since_ms(entered_at);

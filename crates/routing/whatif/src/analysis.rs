@@ -193,7 +193,8 @@ pub fn routing_config(text: &str) -> Result<RoutingConfig, WhatIfError> {
 pub fn analyze_with_progress(
     recorder: &Recorder,
     changed: RoutingConfig,
-    (latency, on_progress): (CellLatency, ProgressCallback<'_>),
+    latency: CellLatency,
+    on_progress: ProgressCallback<'_>,
 ) -> Result<WhatIfReport, WhatIfError> {
     recorder.check_complete()?;
     let before = recorder.routing_config().cloned().ok_or(WhatIfError::NoCustomers)?;
@@ -364,7 +365,7 @@ struct QueueTotals {
 }
 
 impl QueueTotals {
-    fn add(&mut self, at_ms: u64, visit: &Visit, (within, short): (bool, bool)) {
+    fn add(&mut self, at_ms: u64, visit: &Visit, within: bool, short: bool) {
         let ended_ms = at_ms + visit.waited_ms;
         let accepted_ms = visit.agent().map(|_| ended_ms);
         self.wait_ends.push((ended_ms, accepted_ms));
@@ -445,7 +446,7 @@ fn summary(
         if let Some(slice) = slices.rfind(|slice| slice.start_wall_ms <= wall_ms) {
             slice.add(&visit, within);
         }
-        queues.entry(queue).or_default().add(at_ms, &visit, (within, short));
+        queues.entry(queue).or_default().add(at_ms, &visit, within, short);
         waits.push(visit.waited_ms);
         let home = visit.agent().and_then(|agent| homes.get(agent));
         summary.served += u64::from(visit.agent().is_some());

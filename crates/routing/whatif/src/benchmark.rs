@@ -227,7 +227,7 @@ pub fn run(
         remote_share: compared.ours.remote_share,
         p80_hit_rate: compared.seen.p80_hit_rate,
         jain: compared.ours.jain,
-        goals: evaluate_goals(&compared, &site_lost, (agents, latency.round_trip_ms)),
+        goals: evaluate_goals(&compared, &site_lost, agents, latency.round_trip_ms),
         compared,
         site_lost,
         closed_forms,

@@ -33,7 +33,8 @@ impl BenchmarkGoal {
 pub fn evaluate_goals(
     whole: &RoutingComparison,
     lost: &RoutingComparison,
-    (agents, round_trip_ms): (usize, u64),
+    agents: usize,
+    round_trip_ms: u64,
 ) -> Vec<BenchmarkGoal> {
     let least = |figure, is, least| BenchmarkGoal::new(figure, is, (Some(least), None));
     let most = |figure, is, most| BenchmarkGoal::new(figure, is, (None, Some(most)));
@@ -103,7 +104,7 @@ mod tests {
     }
 
     fn missed(agents: usize, round_trip_ms: u64) -> Vec<&'static str> {
-        let all = evaluate_goals(&compared(), &compared(), (agents, round_trip_ms));
+        let all = evaluate_goals(&compared(), &compared(), agents, round_trip_ms);
         let missed = all.iter().filter(|goal| !goal.met);
         missed.map(|goal| goal.figure).collect()
     }

@@ -269,7 +269,7 @@ impl Simulator<'_> {
         };
         open.closed = self.out_of_hours(contact.cell, &open);
         if open.closed.is_none() {
-            open.last_agent = self.previous_agent(at, (contact.cell, &open));
+            open.last_agent = self.previous_agent(at, contact.cell, &open);
         }
         // Schedule the abandonment before any offer, so that it wins a tie with an agent's accept.
         let leaves_ms = self.now_ms + customer.patience_ms;
@@ -292,7 +292,7 @@ impl Simulator<'_> {
 
     /// Returns the previous agent that a returning customer may wait for, using the same logic as a
     /// cell leader. The agent must be logged in to this cell or belong to another cell.
-    fn previous_agent(&self, at: usize, (cell, open): (usize, &Open)) -> Option<AgentId> {
+    fn previous_agent(&self, at: usize, cell: usize, open: &Open) -> Option<AgentId> {
         let before = self.workload.scripts.get(at)?.previous_agent.as_ref()?;
         let state = self.cells[cell].cell.state();
         let queue = state.queue_for(open)?;

@@ -57,7 +57,7 @@ impl Enforcer<'_> {
             for batch in self.candidates().await.unwrap_or_default() {
                 match timeout(BATCH_TIMEOUT, self.delete(batch, &mut deleted)).await {
                     Ok(Ok(BATCH_MAX)) => pause = BACKLOG_INTERVAL,
-                    Ok(Err(refused)) => log_failure(&log, (self.group, "retention"), &refused),
+                    Ok(Err(refused)) => log_failure(&log, self.group, "retention", &refused),
                     Ok(Ok(_)) | Err(_) => {}
                 }
             }

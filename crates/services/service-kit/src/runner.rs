@@ -235,7 +235,8 @@ impl DueTimers {
     /// Selects due timers that are neither `running` nor among those that have `failed`.
     fn select(
         records: &Records,
-        (timer, clock): (&dyn Timer, &dyn WallClock),
+        timer: &dyn Timer,
+        clock: &dyn WallClock,
         mut running: BTreeMap<Key, Arc<Record>>,
         failed: &BTreeSet<Key>,
     ) -> Self {
@@ -376,7 +377,7 @@ impl Runner {
                     }
                 }
                 Err(refused) => {
-                    log_failure(&log, (group, worker.name()), &refused);
+                    log_failure(&log, group, worker.name(), &refused);
                     sleep(RetryPolicy::RUNNER.delay(1)).await;
                 }
             }
@@ -483,7 +484,7 @@ impl Runner {
         let running = running.clone();
         let failed = failed.clone();
         let select = move |records: &Snapshot| {
-            Ok(DueTimers::select(&records.0, (&*timer, &*clock), running, &failed))
+            Ok(DueTimers::select(&records.0, &*timer, &*clock, running, &failed))
         };
         self.context.store.read(records, select).await
     }
@@ -508,7 +509,7 @@ impl Runner {
                         tracing::info!(group, timers, "reset timers that a wrong clock had set")
                     }
                     Ok(None) => {}
-                    Err(refused) => log_failure(&log, (group, "timers"), &refused),
+                    Err(refused) => log_failure(&log, group, "timers", &refused),
                 }
             }
             let expired = maintenance.txn.deletes.clone();
@@ -523,7 +524,7 @@ impl Runner {
             match &result {
                 Ok(Some(_)) => deleted.add(&expired),
                 Ok(None) => {}
-                Err(refused) => log_failure(&log, (group, "retention"), refused),
+                Err(refused) => log_failure(&log, group, "retention", refused),
             }
             deleted.log_if_due();
             sleep(if has_backlog && result.is_ok() { POLL_INTERVAL } else { UPKEEP_INTERVAL })
@@ -707,7 +708,7 @@ async fn fire(
     log: &platform::Throttle,
 ) -> (Arc<Record>, bool) {
     if let Err(refused) = timer.fire(group, &record).await {
-        log_failure(log, (group, timer.kind()), &refused);
+        log_failure(log, group, timer.kind(), &refused);
     }
     let key = record.key.clone();
     let latest = store.read_local(group, move |records| Ok(records.0.get(&key))).await;
@@ -731,7 +732,7 @@ impl Drop for LeaderTask {
 }
 
 /// Logs a failure, unless it is a transient one, such as a leader change.
-pub(crate) fn log_failure(log: &platform::Throttle, (group, task): (u32, &str), refused: &Refusal) {
+pub(crate) fn log_failure(log: &platform::Throttle, group: u32, task: &str, refused: &Refusal) {
     if refused.retry_after_ms == 0 && log.is_due(Duration::from_secs(60)) {
         let reason = refused.reason().as_str_name();
         tracing::warn!(group, task, reason, "a background task failed and will be retried");

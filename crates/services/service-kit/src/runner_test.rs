@@ -61,7 +61,7 @@ impl Timer for Counter {
     }
 }
 
-fn append(group: &MemoryGroup, (kind, subject_bytes): (&str, usize), count: usize) {
+fn append(group: &MemoryGroup, kind: &str, subject_bytes: usize, count: usize) {
     for _ in 0..count {
         group.append_event(
             Event { kind: kind.into(), subject: "x".repeat(subject_bytes), ..Event::default() },
@@ -80,11 +80,11 @@ async fn worker_continues_after_a_failover_and_the_feed_is_trimmed_behind_it() {
     let (context, memory) = context(platform::memory::env(1), Config::default());
     let cell = &memory.groups[1];
     Runner::start(&context, vec![Arc::new(Copier)], vec![]);
-    append(cell, ("copy", 0), 10);
+    append(cell, "copy", 0, 10);
     advance().await;
     cell.set_quorum(false);
-    append(cell, ("other", 0), 3_000);
-    append(cell, ("copy", 0), 10);
+    append(cell, "other", 0, 3_000);
+    append(cell, "copy", 0, 10);
     advance().await;
     assert_eq!(cell.records().feed_range(), 1..=3_020);
 
@@ -125,8 +125,8 @@ async fn stalled_worker_loses_no_event_of_a_large_feed() {
     let cell = &memory.groups[1];
     let worker = Arc::new(Stalling(Mutex::new(true)));
     Runner::start(&context, vec![worker.clone()], vec![]);
-    append(cell, ("copy", 0), 10);
-    append(cell, ("other", 7_000), 6_000);
+    append(cell, "copy", 0, 10);
+    append(cell, "other", 7_000, 6_000);
     tokio::time::sleep(Duration::from_secs(600)).await;
     assert!(cell.records().feed_bytes() > 40_000_000);
 
@@ -140,9 +140,9 @@ async fn stalled_worker_loses_no_event_of_a_large_feed() {
 async fn overrun_worker_reports_the_events_that_it_missed() {
     let (context, memory) = context(platform::memory::env(1), Config::default());
     let runner = Runner::start(&context, vec![Arc::new(Copier)], vec![]);
-    append(&memory.groups[1], ("copy", 0), 1);
+    append(&memory.groups[1], "copy", 0, 1);
     advance().await;
-    append(&memory.groups[1], ("other", 0), 500);
+    append(&memory.groups[1], "other", 0, 500);
     memory.groups[1].drop_events(100);
     let missed = memory.groups[1].records().feed_range().start() - 2;
     advance().await;
@@ -177,7 +177,7 @@ async fn feed_keeps_a_stalled_workers_events_as_far_as_the_quota_allows() {
     for (config, keeps_all) in [(Config::default(), true), (small_quota(), false)] {
         let (context, memory) = context(platform::memory::env(1), config);
         Runner::start(&context, vec![Arc::new(Stalled)], vec![]);
-        append(&memory.groups[1], ("other", 7_000), 5_000);
+        append(&memory.groups[1], "other", 7_000, 5_000);
         advance().await;
         assert_eq!(memory.groups[1].records().feed_len() == 5_000, keeps_all);
     }
@@ -211,13 +211,13 @@ async fn quota_is_a_problem_from_80_percent_and_workers_continue_above_it() {
     assert!(context.problems.list().is_empty());
     testing::fill(&context.store, 1, Headroom::None).await;
     assert!(context.problems.list()[0].starts_with("the records quota of c1 is 99% full"));
-    append(&memory.groups[1], ("copy", 0), 10);
+    append(&memory.groups[1], "copy", 0, 10);
     advance().await;
     let records = Snapshot(memory.groups[1].records());
     assert_eq!(records.0.usage_of(Item::KIND).records, 10);
 
     testing::fill(&context.store, 1, Headroom::Upkeep).await;
-    append(&memory.groups[1], ("copy", 0), 10);
+    append(&memory.groups[1], "copy", 0, 10);
     advance().await;
     assert!(context.problems.list()[0].contains("waiting to be handled (copier)"));
 }

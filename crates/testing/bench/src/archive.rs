@@ -112,7 +112,7 @@ async fn measure(
     let load = ArchiveLoad::new(account, dialogues);
     let count = u64::from(args.conversations);
     let began = Instant::now();
-    let (ids, memory) = run_conversations(&load, cluster, leader, (count, args.per_second)).await?;
+    let (ids, memory) = run_conversations(&load, cluster, leader, count, args.per_second).await?;
     let took = began.elapsed().as_secs_f64();
     let left_after_s = wait_until_archived(cluster, count).await?;
     let disk_bytes_each = disk_bytes_per_conversation(cluster, count).await?;
@@ -149,7 +149,8 @@ pub async fn run_conversations(
     load: &Arc<ArchiveLoad>,
     cluster: &LocalCluster,
     leader: usize,
-    (count, per_second): (u64, Option<u32>),
+    count: u64,
+    per_second: Option<u32>,
 ) -> anyhow::Result<(Vec<ClosedConversation>, Vec<MemorySample>)> {
     let channels = load::connect((&cluster.nodes[leader].api, &cluster.token), CONNECTIONS).await?;
     let began = Instant::now();

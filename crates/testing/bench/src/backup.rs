@@ -86,13 +86,14 @@ pub async fn run(
     let backups = std::path::absolute(dir.path().join("backups"))?;
     std::fs::create_dir_all(&backups)?;
     setup::with_cluster(binary, dir.path(), async |cluster| {
-        measure((binary, &backups), args, dialogues, cluster).await
+        measure(binary, &backups, args, dialogues, cluster).await
     })
     .await
 }
 
 async fn measure(
-    (binary, backups): (&Path, &Path),
+    binary: &Path,
+    backups: &Path,
     args: &BenchBackupArgs,
     dialogues: &[Arc<Dialogue>],
     cluster: &mut LocalCluster,
@@ -103,7 +104,7 @@ async fn measure(
     let configure = ["configure", "--to", &to, "--every", "off"];
     backup_command(binary, cluster, &configure).await?;
     let (load, count) = (ArchiveLoad::new(account.clone(), dialogues), args.conversations.into());
-    let (closed, _) = archive::run_conversations(&load, cluster, leader, (count, None)).await?;
+    let (closed, _) = archive::run_conversations(&load, cluster, leader, count, None).await?;
     if args.archived {
         archive::wait_until_archived(cluster, count).await?;
     }

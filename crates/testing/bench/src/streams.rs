@@ -137,7 +137,7 @@ pub async fn run(
     })
     .await?;
     setup::with_cluster(binary, &dir.path().join("3"), async |cluster| {
-        run_on_leader(args, executor, cluster, (idle, moved)).await
+        run_on_leader(args, executor, cluster, idle, moved).await
     })
     .await
 }
@@ -161,7 +161,8 @@ async fn run_on_leader(
     args: &BenchStreamsArgs,
     executor: &Executor,
     cluster: &LocalCluster,
-    (idle_elsewhere, moved): (IdleStreamStats, FailoverStats),
+    idle_elsewhere: IdleStreamStats,
+    moved: FailoverStats,
 ) -> anyhow::Result<StreamsReport> {
     let bench = StreamsBench::start(args, executor, cluster).await?;
     let address = &cluster.nodes[bench.leader].api;

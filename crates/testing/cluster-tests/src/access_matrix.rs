@@ -301,7 +301,7 @@ async fn upload(env: &Env, address: &str, customer: &Client, conversation_id: &s
         size_bytes: SECRET.len() as u64,
     };
     let path = customer.call(request).await.unwrap().path;
-    let stored = transfer(env, address, ("PUT", &path), Bytes::from(SECRET)).await;
+    let stored = transfer(env, address, "PUT", &path, Bytes::from(SECRET)).await;
     let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
     stored["id"].as_str().unwrap().to_owned()
 }

@@ -136,7 +136,7 @@ async fn archived_conversation_is_readable_searchable_and_repairable() {
     assert_searchable_during_eviction(&client, &id).await;
     let left = evicted(&dev, &id).await;
     crate::search_stories::until_found(&client, "orders", &id).await;
-    assert_readable_and_idempotent(&env, &dev, (&id, &sent, sequence)).await;
+    assert_readable_and_idempotent(&env, &dev, &id, &sent, sequence).await;
     assert_linked_and_searchable(&env, &dev, &id).await;
     assert_corrupt_record_found_on_peer(&env, &dev, &id).await;
     assert_repaired(&dev, left).await;
@@ -225,7 +225,9 @@ async fn assert_corrupt_record_found_on_peer(env: &Env, dev: &DevCluster, id: &s
 async fn assert_readable_and_idempotent(
     env: &Env,
     dev: &DevCluster,
-    (id, sent, sequence): (&str, &SendRequest, u64),
+    id: &str,
+    sent: &SendRequest,
+    sequence: u64,
 ) {
     for node in 0..3 {
         let client = at(env, dev, node);

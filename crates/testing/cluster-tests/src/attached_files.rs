@@ -16,7 +16,8 @@ use crate::sites::site_state;
 pub(crate) async fn transfer(
     env: &Env,
     address: &str,
-    (method, path): (&str, &str),
+    method: &str,
+    path: &str,
     body: Bytes,
 ) -> Bytes {
     let connection = TokioIo::new(env.network.dial(address).await.unwrap());
@@ -59,7 +60,7 @@ async fn file_survives_the_loss_of_the_site_that_received_it() {
         size_bytes: picture.len() as u64,
     };
     let path = visitor.call(request).await.unwrap().path;
-    let stored = transfer(&env, &addresses[0], ("PUT", &path), picture.clone()).await;
+    let stored = transfer(&env, &addresses[0], "PUT", &path, picture.clone()).await;
     let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
     assert_eq!(stored["contentType"], "image/png");
 
@@ -73,7 +74,7 @@ async fn file_survives_the_loss_of_the_site_that_received_it() {
     let admin = client_of(&env, &addresses[1..]);
     let path = admin.call(request).await.unwrap().path;
     for address in &addresses[1..] {
-        assert!(transfer(&env, address, ("GET", &path), Bytes::new()).await == picture);
+        assert!(transfer(&env, address, "GET", &path, Bytes::new()).await == picture);
     }
     for node in &dev.nodes()[1..] {
         node.kill().await;

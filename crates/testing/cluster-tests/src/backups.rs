@@ -77,11 +77,7 @@ pub(crate) async fn join(
 }
 
 /// Uploads a picture, and returns the request that downloads it, and its bytes.
-async fn upload(
-    env: &Env,
-    admin: &Client,
-    (address, id): (&str, &str),
-) -> (GetDownloadRequest, Bytes) {
+async fn upload(env: &Env, admin: &Client, address: &str, id: &str) -> (GetDownloadRequest, Bytes) {
     let picture = Bytes::from([&b"\x89PNG\r\n\x1a\n"[..], &[7; 9_000]].concat());
     let request = CreateUploadRequest {
         conversation_id: id.to_owned(),
@@ -89,7 +85,7 @@ async fn upload(
         size_bytes: picture.len() as u64,
     };
     let path = admin.call(request).await.unwrap().path;
-    let stored = transfer(env, address, ("PUT", &path), picture.clone()).await;
+    let stored = transfer(env, address, "PUT", &path, picture.clone()).await;
     let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
     let download = GetDownloadRequest {
         conversation_id: id.to_owned(),
@@ -127,7 +123,7 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     fast_forward(&env, CLOSE_INTERVAL / 2).await;
     evicted(&dev, &closed[0]).await;
     let open = open_conversation_as(&admin, "joe").await;
-    let (download, picture) = upload(&env, &admin, (&dev.api_addresses()[0], &open)).await;
+    let (download, picture) = upload(&env, &admin, &dev.api_addresses()[0], &open).await;
     let image = publish_image(&admin).await;
     assert!(back_up(&admin).await.parts[0].files >= 3);
     let late = message(&open, "late", "too late");
@@ -135,10 +131,10 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     let backup = newest_backup(&env, &dev.nodes()[0]).await;
     dev.shutdown().await;
 
-    let over_existing = server::restore((&node_config(1, "fra"), &env), &backup, &[1]).await;
+    let over_existing = server::restore(&node_config(1, "fra"), &env, &backup, &[1]).await;
     assert!(matches!(over_existing, Err(BackupError::Io(_))));
     let config = node_config(1, "fra-new");
-    server::restore((&config, &env), &backup, &[1]).await.unwrap();
+    server::restore(&config, &env, &backup, &[1]).await.unwrap();
     let node = start_and_wait_ready(&env, config).await.unwrap();
     assert!(node.cluster_key().active() > dev.nodes()[0].cluster_key().active());
     let refused = join(&env, &node, 0, "sha").await.map(drop).unwrap_err();
@@ -164,7 +160,7 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     assert_eq!(ids.filter(|id| closed.contains(id)).count(), 3);
     let path = admin.call(download).await.unwrap().path;
     for (path, bytes) in [(path, picture), image] {
-        assert!(transfer(&env, &address, ("GET", &path), Bytes::new()).await == bytes);
+        assert!(transfer(&env, &address, "GET", &path, Bytes::new()).await == bytes);
     }
     for other in others {
         other.kill().await;
@@ -191,7 +187,7 @@ async fn restored_cluster_uses_no_channel_until_it_is_resumed() {
 
     // The simulated provider exists only in a development cluster, which reuses this directory.
     let data = Some("/cluster/new".into());
-    server::restore((&node_config(0, "new/sha"), &env), &backup, &backup.cells()).await.unwrap();
+    server::restore(&node_config(0, "new/sha"), &env, &backup, &backup.cells()).await.unwrap();
     let dev = formed_with(&env, DevOptions { data, ..options() }).await;
     let admin = client_of(&env, &dev.api_addresses());
     let write = simulator::SendSimulatedMessageRequest {

@@ -89,7 +89,7 @@ impl Center {
         self.admin.call(create).await.unwrap();
     }
 
-    async fn write(&self, (account, address): (&str, &str), text: &str) {
+    async fn write(&self, account: &str, address: &str, text: &str) {
         let send = simulator::SendSimulatedMessageRequest {
             account: account.to_owned(),
             address: address.to_owned(),
@@ -101,7 +101,7 @@ impl Center {
 
     /// Writes in the messenger, and returns the ID of the new conversation.
     async fn open(&self, customer: &str, text: &str) -> String {
-        self.write((MESSENGER, customer), text).await;
+        self.write(MESSENGER, customer, text).await;
         let queued = async || {
             let list = api::ListConversationsRequest {
                 state: api::ConversationState::Queued.into(),
@@ -198,7 +198,7 @@ async fn last_reply_is_delivered_after_closing_and_the_next_message_opens_a_conv
 
     let pause = api::AgentStatus { ready: false, reason: "break".to_owned() };
     agent.set_status(pause).await.unwrap();
-    center.write((MESSENGER, "ann"), "one more thing").await;
+    center.write(MESSENGER, "ann", "one more thing").await;
     let next = async || {
         let listed = center.admin.call(api::ListConversationsRequest::default());
         let mut all = listed.await.unwrap().conversations.into_iter();
@@ -239,7 +239,7 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     let mailbox = (MAIL, "ann@example.com");
     agent.reply(&active, epoch, "by mail").await.unwrap();
     center.received(mailbox, "by mail").await;
-    center.write((MESSENGER, "eve"), "still there?").await;
+    center.write(MESSENGER, "eve", "still there?").await;
 
     center.set_down(false).await;
     center.transcript(&stranger, "still there?").await;
@@ -278,7 +278,7 @@ async fn leader_change_during_delivery_loses_and_reorders_nothing() {
     let numbered = |prefix: &str| Vec::from_iter((0..8).map(|at| format!("{prefix}{at}")));
     let (questions, answers) = (numbered("in-"), numbered("out-"));
     for (at, (question, answer)) in questions.iter().zip(&answers).enumerate() {
-        center.write((MESSENGER, "ann"), question).await;
+        center.write(MESSENGER, "ann", question).await;
         agent.reply(&id, epoch, answer).await.unwrap();
         if at == 3 {
             center.dev.nodes()[center.leader].shutdown().await;

@@ -158,11 +158,11 @@ async fn drain_transfers_leadership_within_deadline() {
 
 /// Adds a second node at the first site. It has no replica of the cell.
 pub(super) async fn join_second_node(env: &Env, dev: &DevCluster) -> Node {
-    join_node_at(env, dev, (0, "sha-n2")).await
+    join_node_at(env, dev, 0, "sha-n2").await
 }
 
 /// Adds a node with the given name at the site with index `at`.
-pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, (at, name): (usize, &str)) -> Node {
+pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, at: usize, name: &str) -> Node {
     let options = DevOptions { port: 0, ..DevOptions::default() };
     let mut config = config(&options, at);
     config.node.name = name.to_owned();

@@ -105,12 +105,12 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
         CloseRequest { conversation_id: id, reason: reason.to_owned(), ..CloseRequest::default() };
     // The result of the second close does not matter, only that its reason is not logged.
     let _ = customer.close(again).await;
-    run_supervisor_actions(agents, (note, reason)).await;
+    run_supervisor_actions(agents, note, reason).await;
 }
 
 /// Runs accepted and refused supervisor actions whose reasons contain marker strings that must
 /// never appear in logs.
-async fn run_supervisor_actions(client: &Client, (first, second): (&str, &str)) {
+async fn run_supervisor_actions(client: &Client, first: &str, second: &str) {
     let supervisor = client.supervisor();
     let listed = supervisor.list_queues(ListQueuesRequest {}).await.unwrap();
     let queue = listed.queues[0].queue.clone();

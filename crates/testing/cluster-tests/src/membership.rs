@@ -114,7 +114,7 @@ async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
 async fn leadership_stays_at_home_site_when_one_of_its_two_nodes_fails() {
     let (env, dev) = formed(75).await;
     let near = join_second_node(&env, &dev).await;
-    let far = join_node_at(&env, &dev, (1, "fra-n2")).await;
+    let far = join_node_at(&env, &dev, 1, "fra-n2").await;
     let main = |status: &GetStatusResponse| {
         let found = status.groups.iter().find(|group| group.group == "c1");
         found.cloned().unwrap_or_default()
@@ -153,7 +153,7 @@ async fn cell_survives_dead_second_voter_then_loss_of_other_two_voter_site() {
         panic!("expected three nodes");
     };
     let near = join_second_node(&env, &dev).await;
-    let far = join_node_at(&env, &dev, (1, "fra-n2")).await;
+    let far = join_node_at(&env, &dev, 1, "fra-n2").await;
     status_until(&env, sha, |status| failures_tolerated(status) == (2, 1)).await;
     near.kill().await;
     status_until(&env, sha, |status| failures_tolerated(status) == (1, 0)).await;

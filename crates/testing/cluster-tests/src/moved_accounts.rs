@@ -99,7 +99,7 @@ impl Company {
             size_bytes: FILE.len() as u64,
         };
         let path = client.call(request).await.unwrap().path;
-        let stored = transfer(&self.env, &addresses[0], ("PUT", &path), FILE).await;
+        let stored = transfer(&self.env, &addresses[0], "PUT", &path, FILE).await;
         let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
         let ticket = async || client.call(ListMyTicketsRequest {}).await.unwrap().tickets.pop();
         until("the visitor has a ticket", ticket).await;
@@ -118,7 +118,7 @@ impl Company {
     async fn assert_found(&self, visitor: &Visitor) {
         let path = self.admin.call(visitor.download.clone()).await.unwrap().path;
         let address = &self.dev.api_addresses()[0];
-        assert_eq!(transfer(&self.env, address, ("GET", &path), Bytes::new()).await, FILE);
+        assert_eq!(transfer(&self.env, address, "GET", &path, Bytes::new()).await, FILE);
         let history = visitor.client.call(ListMyTicketsRequest {}).await.unwrap();
         assert_eq!(history.tickets.len(), 1);
         assert_eq!(self.customer_id(&visitor.download.conversation_id).await, visitor.customer_id);

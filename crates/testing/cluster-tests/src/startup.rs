@@ -128,7 +128,7 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
     bootstrap::data_format::initialize(&env, dir).await.unwrap();
     for group in [0, 1] {
         let context = GroupStartContext { env: &env, dir, wal: &wal, host: &host };
-        group_markers::prepare_group(context, GroupId(group), ("it", false)).await.unwrap();
+        group_markers::prepare_group(context, GroupId(group), "it", false).await.unwrap();
     }
     wal.close().await;
     let advertised = control_plane::watcher::AdvertisedAddresses {

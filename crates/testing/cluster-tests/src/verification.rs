@@ -192,7 +192,7 @@ async fn altered_entry_with_a_valid_checksum_is_reported() {
 }
 
 /// Writes a control group snapshot at log index `index` into a site's data directory.
-async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &ControlStateMachine)) {
+async fn snapshot_of_control(env: &Env, site: &str, index: u64, control: &ControlStateMachine) {
     let dir = Path::new("/data").join(site).join("snapshots");
     let snapshots = SnapshotStore::open(env, &dir).await.unwrap();
     let last = LogId { index, ..LogId::default() };
@@ -218,11 +218,11 @@ async fn control_snapshot_that_differs_from_the_log_is_reported() {
     let whole = verify_directory(disk.clone(), Path::new("/data/fra")).await;
     let whole = whole.unwrap();
     let (index, control) = (whole.groups[0].last, whole.control.unwrap());
-    snapshot_of_control(&env, "fra", (index, &control)).await;
+    snapshot_of_control(&env, "fra", index, &control).await;
     assert_eq!(verify_site(&disk, "fra").await[0].violation, None);
     let mut state = control.state().clone();
     state.cluster.as_mut().unwrap().name.push_str(" of others");
-    snapshot_of_control(&env, "fra", (index, &ControlStateMachine::from_state(state))).await;
+    snapshot_of_control(&env, "fra", index, &ControlStateMachine::from_state(state)).await;
     let reports = verify_site(&disk, "fra").await;
     let violation = reports[0].violation.clone().expect("the altered snapshot should be detected");
     assert_eq!((violation.index, violation.rule.as_str()), (index, rules::SNAPSHOT));

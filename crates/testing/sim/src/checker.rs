@@ -346,7 +346,7 @@ mod tests {
     fn violation_includes_recent_events_of_its_conversation() {
         let checker = Checker::new(Trace::default());
         let acknowledged =
-            checker.guarantees(|guarantees| guarantees.acknowledged(7, "c1-5", (2, "a")));
+            checker.guarantees(|guarantees| guarantees.acknowledged(7, "c1-5", 2, "a"));
         assert_eq!(acknowledged, Ok(()));
         for subject in ["conversation c1-5", "conversation c1-6", "node 1"] {
             checker.report(ViolationReport::new("a rule", subject, "it is broken"));

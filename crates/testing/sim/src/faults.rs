@@ -84,7 +84,8 @@ impl FaultInjector {
         world: &mut World,
         cluster: &mut Cluster,
         params: &RunParams,
-        (fault, until_ms): (&Fault, u64),
+        fault: &Fault,
+        until_ms: u64,
     ) -> bool {
         let fault = &resolve_targets(cluster, fault);
         let node = fault.node;
@@ -342,7 +343,7 @@ impl FaultInjector {
             FaultKind::ArchiveTail => match archive_segment(cluster, node) {
                 Some(path) => {
                     cluster.terminate(world, node, Termination::Killed, &Unsynced::Kept);
-                    truncate(cluster, (node, &path), fault.draw);
+                    truncate(cluster, node, &path, fault.draw);
                 }
                 None => return false,
             },
@@ -499,7 +500,7 @@ mod tests {
             (fault(FaultKind::DiskFull, 0, 0), 2_000),
         ];
         for (fault, until_ms) in &all {
-            assert!(faults.inject(&mut world, &mut cluster, &params, (fault, *until_ms)));
+            assert!(faults.inject(&mut world, &mut cluster, &params, fault, *until_ms));
         }
         let (host, other) = (cluster.nodes()[0].host, cluster.nodes()[1].host);
         let mut seen = Vec::new();
@@ -523,10 +524,10 @@ mod tests {
             each
         };
         let fault = fault(FaultKind::ReadsFail, 0, 6);
-        let injected = faults.inject(&mut world, &mut cluster, &params, (&fault, 1_000));
+        let injected = faults.inject(&mut world, &mut cluster, &params, &fault, 1_000);
         assert!(!injected && each() == 0, "the fault needs a running process");
         world.start(host, disk.clone(), |_env| std::future::pending());
-        assert!(faults.inject(&mut world, &mut cluster, &params, (&fault, 1_000)));
+        assert!(faults.inject(&mut world, &mut cluster, &params, &fault, 1_000));
         assert_eq!(each(), 3);
         faults.heal_expired(&mut world, &mut cluster, &params, 1_000);
         assert_eq!(each(), 0);
@@ -543,12 +544,12 @@ mod tests {
             seen
         };
         let read_only = fault(FaultKind::SyncFails, 0, 4 << 8);
-        assert!(faults.inject(&mut world, &mut cluster, &params, (&read_only, 1_000)));
+        assert!(faults.inject(&mut world, &mut cluster, &params, &read_only, 1_000));
         assert_eq!(seen(), (Some("log"), None));
         faults.heal_expired(&mut world, &mut cluster, &params, 1_000);
         assert_eq!(seen(), (None, None));
         let other = fault(FaultKind::SyncFails, 0, 1 << 8);
-        assert!(faults.inject(&mut world, &mut cluster, &params, (&other, 2_000)));
+        assert!(faults.inject(&mut world, &mut cluster, &params, &other, 2_000));
         assert_eq!(seen(), (None, Some(SyncFault::Once)));
     }
 
@@ -567,7 +568,7 @@ mod tests {
             }
         });
         let fault = fault(FaultKind::Power, 0, 2 * 7);
-        assert!(faults.inject(&mut world, &mut cluster, &params, (&fault, 1_000)));
+        assert!(faults.inject(&mut world, &mut cluster, &params, &fault, 1_000));
         assert!(world.is_up(host), "no disk operation has run yet");
         for _ in 0..20 {
             world.step();

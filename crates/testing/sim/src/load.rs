@@ -366,7 +366,7 @@ impl ClientCtx {
     fn record_acknowledged(&self, conversation: &str, sequence: u64, request_id: &str) {
         let now_us = self.now_us();
         let result = self.checker().guarantees(|guarantees| {
-            guarantees.acknowledged(now_us, conversation, (sequence, request_id))
+            guarantees.acknowledged(now_us, conversation, sequence, request_id)
         });
         self.checker().check(result);
     }

@@ -123,7 +123,7 @@ fn main() -> anyhow::Result<ExitCode> {
     if args.log.is_some() {
         println!("logged {}", trace.log_hash());
     }
-    Ok(print_summary((&args, seed), &report, &trace.hash()))
+    Ok(print_summary(&args, seed, &report, &trace.hash()))
 }
 
 fn list_mutants() {
@@ -182,7 +182,7 @@ fn print_linearizability(result: &HistoryReport) {
 }
 
 /// Prints any violations with a replay command, then the summary line, and returns the exit code.
-fn print_summary((args, seed): (&Args, u64), report: &RunReport, hash: &str) -> ExitCode {
+fn print_summary(args: &Args, seed: u64, report: &RunReport, hash: &str) -> ExitCode {
     let hours = report.ran_ms as f64 / 3_600_000.0;
     for violation in &report.violations {
         print!("{violation}");

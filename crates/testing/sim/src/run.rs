@@ -303,7 +303,8 @@ impl Simulation {
                     &mut self.world,
                     &mut self.cluster,
                     &self.params,
-                    (fault, until_ms),
+                    fault,
+                    until_ms,
                 );
                 if injected {
                     self.checker.record_event(|| fault.to_string())

@@ -53,7 +53,7 @@ impl Trace {
     }
 
     /// Records the delivery of a packet from one host to another.
-    pub(crate) fn record_packet(&self, now_us: u64, (from, to): (usize, usize), bytes: &[u8]) {
+    pub(crate) fn record_packet(&self, now_us: u64, from: usize, to: usize, bytes: &[u8]) {
         let mut inner = self.inner.lock();
         for number in [now_us, from as u64, to as u64, bytes.len() as u64] {
             inner.hasher.update(&number.to_le_bytes());

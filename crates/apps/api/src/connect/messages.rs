@@ -119,7 +119,8 @@ pub(super) async fn prefetch(request: super::Request) -> super::Request {
 /// Reads a unary request, and converts it to protobuf of at most `limit` bytes.
 pub(super) async fn read_whole(
     body: AxumBody,
-    (input, limit): (&MessageDescriptor, usize),
+    input: &MessageDescriptor,
+    limit: usize,
     encoding: Encoding,
 ) -> Result<Bytes, Status> {
     let body_limit = match encoding {

@@ -55,7 +55,8 @@ const BACKOFF_MS: (u64, u64) = (250, 2_000);
 /// work in other cells.
 pub(super) fn join(
     edge: &Edge,
-    (agent, home): (&str, CellId),
+    agent: &str,
+    home: CellId,
     principal: Option<Principal>,
     own: OpenedStream,
 ) -> OpenedStream {

@@ -67,7 +67,7 @@ impl StreamKind for AgentStreamKind {
 
     fn fan_in(edge: &Edge, params: &AgentStreamParams, opened: OpenedStream) -> OpenedStream {
         let principal = params.principal.clone();
-        let joined = agent_fan_in::join(edge, (&params.agent, params.home), principal, opened);
+        let joined = agent_fan_in::join(edge, &params.agent, params.home, principal, opened);
         if !acts_as_self(params.principal.as_ref()) {
             return joined;
         }

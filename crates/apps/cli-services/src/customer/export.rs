@@ -68,7 +68,7 @@ pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
             let id = conversation.conversation_id;
             let dir = dir.join("conversations").join(file_name(&id));
             for (attachment, name) in transcript(&client, &id, &dir).await? {
-                let Some(bytes) = download((&client, &target), &id, &attachment).await? else {
+                let Some(bytes) = download(&client, &target, &id, &attachment).await? else {
                     eprintln!("warning: the file {name} of {id} no longer exists");
                     continue;
                 };
@@ -151,7 +151,8 @@ async fn transcript(
 
 /// Fetches a file from the first node that serves it. Returns `None` if it no longer exists.
 async fn download(
-    (client, target): (&Client, &Target),
+    client: &Client,
+    target: &Target,
     conversation_id: &str,
     attachment_id: &str,
 ) -> Result<Option<Vec<u8>>, CliError> {

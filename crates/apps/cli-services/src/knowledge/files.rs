@@ -90,7 +90,8 @@ async fn upload_images(client: &Client, source: Source) -> Result<Document, CliE
 async fn store(
     client: &Client,
     document: Document,
-    (revision, action): (Option<u64>, Action),
+    revision: Option<u64>,
+    action: Action,
 ) -> Result<api::SaveArticleResponse, CliError> {
     let request = api::SaveArticleRequest {
         article_id: revision.map(|_| document.id()).unwrap_or_default(),
@@ -136,7 +137,7 @@ pub(super) async fn save(conn: &CliConnection, args: SaveArgs) -> Result<(), Cli
         _ => Action::Unspecified,
     };
     let document = upload_images(&conn.client, source).await?;
-    let saved = store(&conn.client, document, (args.revision, action)).await?;
+    let saved = store(&conn.client, document, args.revision, action).await?;
     match conn.output {
         OutputFormat::Json => json::print("SaveArticleResponse", &saved)?,
         OutputFormat::Table => outln!("{}", summary(&saved.article.unwrap_or_default())),
@@ -255,7 +256,7 @@ pub(super) async fn import(conn: &CliConnection, args: ImportArgs) -> Result<(),
     for document in changes {
         let revision = articles.get(&document.id()).map(|article| article.revision);
         let action = if document.is_draft { Action::Unspecified } else { Action::Publish };
-        let saved = store(client, document, (revision, action)).await?.article;
+        let saved = store(client, document, revision, action).await?.article;
         articles.extend(saved.map(|article| (article.article_id.clone(), article)));
     }
     let files = pluralize(imported as u64, "file", "files");

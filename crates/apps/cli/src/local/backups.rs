@@ -161,7 +161,7 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     }
     let cells =
         Some(args.cells).filter(|cells| !cells.is_empty()).unwrap_or_else(|| backup.cells());
-    let restored = server::restore((config, env), &backup, &cells).await.map_err(failure)?;
+    let restored = server::restore(config, env, &backup, &cells).await.map_err(failure)?;
     pending.as_ref().map(PendingFile::save).transpose()?;
     if let Some(warning) = restrict_data_dir(Path::new(&config.node.data_dir)) {
         eprintln!("warning: {warning}");

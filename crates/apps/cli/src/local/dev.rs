@@ -23,7 +23,7 @@ pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
     config.log.level = log_level();
     let logs = process::init_logging(&config, LogContext::default())?;
     let production = server::production(Threads::default())?;
-    let result = production.block_on(run(args, production.env(), (terminal, logs)));
+    let result = production.block_on(run(args, production.env(), terminal, logs));
     process::shutdown_executors(production);
     result
 }
@@ -39,7 +39,8 @@ fn log_level() -> String {
 async fn run(
     args: DevArgs,
     env: Env,
-    (terminal, logs): (Terminal, LogHandles),
+    terminal: Terminal,
+    logs: LogHandles,
 ) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
     let prefixes =

@@ -113,7 +113,8 @@ mod tests {
 
     fn section_diff(
         kind: DifferenceKind,
-        (section, name): (&str, &str),
+        section: &str,
+        name: &str,
         keys: Vec<api::KeyDifference>,
     ) -> api::RoutingConfigDifference {
         api::RoutingConfigDifference {
@@ -132,16 +133,18 @@ mod tests {
             differences: vec![
                 section_diff(
                     DifferenceKind::Changed,
-                    ("policy", ""),
+                    "policy",
+                    "",
                     vec![key("agent_lost_timeout", Some("\"60s\""), Some("\"90s\""))],
                 ),
                 section_diff(
                     DifferenceKind::Added,
-                    ("intake", "3"),
+                    "intake",
+                    "3",
                     vec![key("queue", None, Some("\"orders\""))],
                 ),
-                section_diff(DifferenceKind::Changed, ("queue", "orders"), changed),
-                section_diff(DifferenceKind::Removed, ("agent", "bo"), Vec::new()),
+                section_diff(DifferenceKind::Changed, "queue", "orders", changed),
+                section_diff(DifferenceKind::Removed, "agent", "bo", Vec::new()),
             ],
             differences_omitted: 2,
             ..Default::default()

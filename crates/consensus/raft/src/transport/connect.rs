@@ -55,7 +55,7 @@ pub(crate) async fn open(
     let dialing = ConnPurpose::Consensus.dial_with_retry(&*transport.env.network, &address, within);
     let conn = dialing.await.map_err(|error| unreachable(error.to_string()))?;
     // The handshake has its own timeout, so it gets the full time even if dialing succeeded late.
-    let response = handshake(transport, (peer, kind), &address, conn);
+    let response = handshake(transport, peer, kind, &address, conn);
     match tokio::time::timeout(within, response).await {
         Ok(result) => result,
         Err(_) => {
@@ -66,7 +66,8 @@ pub(crate) async fn open(
 
 async fn handshake(
     transport: &Transport,
-    (peer, kind): (u64, PeerChannel),
+    peer: u64,
+    kind: PeerChannel,
     address: &str,
     conn: BoxConn,
 ) -> Result<PeerStream, ConnectError> {

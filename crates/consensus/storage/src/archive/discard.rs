@@ -150,7 +150,8 @@ async fn store(
     dir: &Path,
     cell: u32,
     salt: u32,
-    (discards, watermark): (&[Discard], u64),
+    discards: &[Discard],
+    watermark: u64,
 ) -> io::Result<()> {
     let path = path(dir, cell);
     let temp_path = path.with_extension("new");
@@ -177,7 +178,7 @@ impl ArchiveCore {
     /// files that no longer exist.
     pub async fn store_discards(&self, cell: u32, discards: Vec<Discard>) -> io::Result<()> {
         let watermark = self.state.lock().eviction_watermarks.get(&cell).copied();
-        self.store_discards_and_watermark(cell, (discards, watermark.unwrap_or_default())).await
+        self.store_discards_and_watermark(cell, discards, watermark.unwrap_or_default()).await
     }
 
     /// Durably raises the eviction watermark of `cell`: conversations sealed (made immutable) up to
@@ -190,13 +191,14 @@ impl ArchiveCore {
             (discards, state.eviction_watermarks.get(&cell).copied())
         };
         let watermark = before.map_or(watermark, |before| before.max(watermark));
-        self.store_discards_and_watermark(cell, (discards, watermark)).await
+        self.store_discards_and_watermark(cell, discards, watermark).await
     }
 
     async fn store_discards_and_watermark(
         &self,
         cell: u32,
-        (mut discards, watermark): (Vec<Discard>, u64),
+        mut discards: Vec<Discard>,
+        watermark: u64,
     ) -> io::Result<()> {
         {
             let state = self.state.lock();
@@ -208,7 +210,7 @@ impl ArchiveCore {
         let dir = self.dir.join(cell.to_string());
         self.disk.create_dir_all(&dir).await?;
         let salt = self.random.next_u64() as u32;
-        store(&*self.disk, &self.dir, cell, salt, (&discards, watermark)).await?;
+        store(&*self.disk, &self.dir, cell, salt, &discards, watermark).await?;
         let mut state = self.state.lock();
         state.eviction_watermarks.insert(cell, watermark);
         state.discards.retain(|discard| discard.cell != cell);

@@ -103,7 +103,7 @@ impl State {
         let SharedWork { remote_requests, reservations } = self.shared_work_with(other);
         let lost = remote_requests.into_iter().filter_map(|(agent_session, mut held)| {
             held.retain(|n| unknown.remote_requests.contains(n));
-            let offers = request_ids((local_cell, other), &held);
+            let offers = request_ids(local_cell, other, &held);
             // An agent who lost no reservation also keeps their conversations on hold.
             (!offers.is_empty()).then(|| {
                 self.agent_gone_command(&agent_session.agent, agent_session.session, offers)
@@ -111,7 +111,7 @@ impl State {
         });
         let freed = reservations.into_iter().filter(|n| unknown.reservations.contains(n));
         let freed: Vec<u64> = freed.collect();
-        let freed = request_ids((other, local_cell), &freed).into_iter().map(|offer| {
+        let freed = request_ids(other, local_cell, &freed).into_iter().map(|offer| {
             let outcome = ReservationOutcome::Released;
             Command::ReleaseReservation(ReleaseReservation { offer, outcome })
         });
@@ -152,7 +152,7 @@ impl State {
             RemoteAgentPresence {
                 agent: agent_session.agent,
                 session: agent_session.session,
-                offers: request_ids((self.meta.cell, unreachable), &held),
+                offers: request_ids(self.meta.cell, unreachable, &held),
                 state: LeaseState::Lost,
                 silent_ms: self.meta.leader.elapsed_ms(since, now),
                 our_fault: false,
@@ -190,7 +190,7 @@ impl State {
 }
 
 /// Builds the IDs of one cell's requests to another from their numbers.
-fn request_ids((cell, agent_cell): (CellId, CellId), numbers: &[u64]) -> Vec<OfferId> {
+fn request_ids(cell: CellId, agent_cell: CellId, numbers: &[u64]) -> Vec<OfferId> {
     let offer = |n: &u64| OfferId { cell, agent_cell, n: *n };
     numbers.iter().map(offer).collect()
 }

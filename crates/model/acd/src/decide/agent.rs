@@ -362,7 +362,8 @@ fn merged_assignment(batch: &EventBatch<'_>, action: &ReassignAgent) -> AgentAss
 /// Refuses a skill or team name that is not in the routing configuration, and suggests the closest
 /// match. No queue could match such a name, so a typo would go unnoticed.
 fn check_name_exists<'p>(
-    (kind, name): (&'static str, &str),
+    kind: &'static str,
+    name: &str,
     known: impl Iterator<Item = &'p str> + Clone,
 ) -> Result<(), Refusal> {
     if known.clone().any(|known| known == name) {
@@ -402,12 +403,13 @@ fn validate_assignment(
     }
     for skill in action.assignment.skills.keys() {
         let known = config.skills.keys().map(SkillId::as_str);
-        check_name_exists(("skill", skill.as_str()), known)?;
+        check_name_exists("skill", skill.as_str(), known)?;
     }
     if !action.assignment.team.is_empty() {
         let teams = config.agents.values().map(|agent| agent.team.as_str());
         check_name_exists(
-            ("team", action.assignment.team.as_str()),
+            "team",
+            action.assignment.team.as_str(),
             teams.filter(|team| !team.is_empty()),
         )?;
     }

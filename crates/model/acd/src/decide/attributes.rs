@@ -107,7 +107,8 @@ pub(super) fn merge(
 /// and the rule's condition is true.
 pub(super) fn match_rule(
     config: &RoutingConfig,
-    (account, open): (&ChannelAccountConfig, &Open),
+    account: &ChannelAccountConfig,
+    open: &Open,
     rule: &IntakeCriteria,
 ) -> bool {
     let is_known = |(name, values): (&String, &Vec<String>)| {

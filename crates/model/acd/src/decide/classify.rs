@@ -127,7 +127,7 @@ pub(super) fn classify(
     };
     classified.requested_priority = route.priority;
     classified.requested_boost_ms = route.requested_boost_ms;
-    let waiting = wait_after_classification(state, &classified, (&classify.open, rules));
+    let waiting = wait_after_classification(state, &classified, &classify.open, rules);
     batch.push(Event::DetailsUpdated { conversation: Arc::new(classified.clone()) });
     let to = (RoutingMethod::ByFirstMessage, system_order("", Some(route.queue)));
     transfer_to_queue(batch, &classified, (route.queue, waiting), to)?;
@@ -143,7 +143,8 @@ pub(super) fn classify(
 fn wait_after_classification(
     state: &State,
     conversation: &Conversation,
-    (open, rules): (&Open, &QueueConfig),
+    open: &Open,
+    rules: &QueueConfig,
 ) -> Waiting {
     let whose = (&conversation.account, open.last_agent.as_ref());
     let mut waiting = last_agent_wait(state, whose, (&conversation.channel, rules));

@@ -57,7 +57,7 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
             } else {
                 Exit::Other
             };
-            close_into_wrap_up(batch, conversation, (by, reason), exit);
+            close_into_wrap_up(batch, conversation, by, reason, exit);
         }
     }
     if let Actor::Supervisor { supervisor } = &close.by {
@@ -180,7 +180,8 @@ pub(super) fn count_handled_on_hold(
 fn close_into_wrap_up(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    (by, reason): (Author, Option<&str>),
+    by: Author,
+    reason: Option<&str>,
     exit: Exit,
 ) {
     // The wrap-up phase needs a remote agent's reservation, which a hold has released.

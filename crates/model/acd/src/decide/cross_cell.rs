@@ -135,7 +135,7 @@ pub(super) fn handle_response(
         return CommandResult::Nothing;
     };
     if let Some(agent) = remote_request.stage.unreserved_wrap_up() {
-        super::wrap_up::on_reservation_reply(batch, (agent, offer), &message.reply);
+        super::wrap_up::on_reservation_reply(batch, agent, offer, &message.reply);
     }
     let RemoteRequestStage::Pending { only_agent, selection, .. } = &remote_request.stage else {
         // The request was already answered, or it was abandoned and any reservation is being
@@ -147,7 +147,7 @@ pub(super) fn handle_response(
         (
             ReservationReply::Reserved { agent, session, units, alternatives },
             Some(conversation),
-        ) if still_needs_agent(state, conversation, (only_agent.as_ref(), agent))
+        ) if still_needs_agent(state, conversation, only_agent.as_ref(), agent)
             || mutant!(GrantForWhoIsServed) =>
         {
             let asked = OfferTarget { agent: agent.clone(), session: *session, units: *units };
@@ -188,7 +188,8 @@ pub(super) fn handle_response(
 fn still_needs_agent(
     state: &State,
     conversation: &Conversation,
-    (only, agent): (Option<&AgentId>, &AgentId),
+    only: Option<&AgentId>,
+    agent: &AgentId,
 ) -> bool {
     let mut passed = conversation.skipped_agents.iter();
     let fits = match only {
@@ -565,7 +566,7 @@ fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: R
             let rules = batch.state.queue_config(batch.state.meta.config_version, &slot.queue);
             let timers = rules.map(|rules| rules.timers.clone()).unwrap_or_default();
             if same_login {
-                record_miss(batch, &slot.agent, (&slot.channel, slot.since), &timers);
+                record_miss(batch, &slot.agent, &slot.channel, slot.since, &timers);
             }
         }
         ReservationOutcome::Answered { handled } => {

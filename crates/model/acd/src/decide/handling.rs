@@ -346,7 +346,7 @@ pub(super) fn finish_wrap_up(
             }
             clear_missed_offers(batch, agent);
             let ends_at = wrap_up.since.plus_ms(wrap_up.limit_ms);
-            check_may_finish(conversation.id, (wrap_up.mode, ends_at), batch.now())?;
+            check_may_finish(conversation.id, wrap_up.mode, ends_at, batch.now())?;
         }
         Actor::Supervisor { .. } => {}
         Actor::Customer | Actor::Bot { .. } => {

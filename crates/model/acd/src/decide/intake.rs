@@ -191,7 +191,7 @@ fn create_conversation(
     };
     let queue = route.queue.clone();
     let mut conversation =
-        new_conversation(batch, record, open, config, &account.channel, (&route, rules));
+        new_conversation(batch, record, open, config, &account.channel, &route, rules);
     if let Some(to) = &open.agent {
         conversation.phase = Phase::Queued(initial_wait_for_agent(batch, &conversation, to)?);
     }
@@ -402,7 +402,7 @@ fn first_matching_rule<'p>(
             && topic.is_none_or(|topic| open.topics.contains(topic))
             && rule.criteria.as_deref().is_none_or(|words| {
                 let is_read = !words.needs_classification() || matched_rows.contains(at);
-                is_read && attributes::match_rule(config, (account, open), words)
+                is_read && attributes::match_rule(config, account, open, words)
             })
     };
     (0..).zip(&config.intake).find(fits).map(|(_, rule)| rule)
@@ -503,7 +503,8 @@ fn new_conversation(
     open: &Open,
     config: &RoutingConfig,
     channel: &ChannelId,
-    (route, rules): (&IntakeRoute<'_>, &QueueConfig),
+    route: &IntakeRoute<'_>,
+    rules: &QueueConfig,
 ) -> Conversation {
     let meta = &batch.state.meta;
     let names = shared_names(record, open, config, route.queue);

@@ -69,7 +69,7 @@ impl State {
     pub fn is_lost_work_due(&self, name: &AgentId, now: CellTime) -> bool {
         let lost = self.agent(name);
         lost.filter(|agent| agent.lease == LeaseState::Lost).is_some_and(|agent| {
-            !self.overdue_conversations(name, (agent.silent_since, now), true).is_empty()
+            !self.overdue_conversations(name, agent.silent_since, now, true).is_empty()
         })
     }
 
@@ -93,7 +93,8 @@ impl State {
     fn overdue_conversations(
         &self,
         name: &AgentId,
-        (silent_since, now): (CellTime, CellTime),
+        silent_since: CellTime,
+        now: CellTime,
         our_fault: bool,
     ) -> Vec<&Conversation> {
         let owned = self.local_conversations(name);
@@ -341,7 +342,7 @@ fn apply_lost_policy(batch: &mut EventBatch<'_>, name: &AgentId, our_fault: bool
     let state = batch.state;
     let agent = batch.pending_agent(name);
     let silent_since = agent.map_or(batch.now(), |agent| agent.silent_since);
-    for conversation in state.overdue_conversations(name, (silent_since, batch.now()), our_fault) {
+    for conversation in state.overdue_conversations(name, silent_since, batch.now(), our_fault) {
         match &conversation.phase {
             Phase::Active(active) => handle_owner_lost(batch, conversation, active),
             Phase::OnHold(hold) => handle_owner_lost_on_hold(batch, conversation, hold),

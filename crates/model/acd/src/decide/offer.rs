@@ -144,7 +144,7 @@ pub(super) fn accept_offer(
     if let Some(others) = offered.without(&[offer]) {
         batch.end_offers(conversation, &others, OfferOutcome::Rescinded);
     }
-    detect_expiry_spike(batch, conversation, (offered.to.len(), false));
+    detect_expiry_spike(batch, conversation, offered.to.len(), false);
     start_handling(batch, conversation, &offer.agent, offer.units)
 }
 
@@ -214,7 +214,7 @@ pub(super) fn decline(
     let (conversation, offered, offer) = open_offer(batch.state, offer_ref)?;
     clear_missed_offers(batch, &offer_ref.agent);
     batch.end_offer(conversation, offer, OfferOutcome::Declined);
-    detect_expiry_spike(batch, conversation, (1, false));
+    detect_expiry_spike(batch, conversation, 1, false);
     let until = batch.now().plus_ms(batch.rules(conversation)?.timers.missed_offer_backoff_max_ms);
     let passed = SkippedAgent { agent: offer.agent.clone(), until };
     batch.push(Event::AgentSkipped {
@@ -277,7 +277,7 @@ pub(super) fn expire(
     tick: &Tick,
 ) {
     batch.end_offers(conversation, offered, OfferOutcome::Expired);
-    let spike = detect_expiry_spike(batch, conversation, (offered.to.len(), true));
+    let spike = detect_expiry_spike(batch, conversation, offered.to.len(), true);
     batch.return_to_queue(conversation, offered.prefer.clone());
     let missed = offered.to.iter();
     let missed =
@@ -289,7 +289,7 @@ pub(super) fn expire(
             let end = ReservationOutcome::Missed;
             batch.push(Event::RemoteRequestEnded { offer, outcome: end });
         } else {
-            record_miss(batch, &offer.agent, (&conversation.channel, offered.made_at), &timers);
+            record_miss(batch, &offer.agent, &conversation.channel, offered.made_at, &timers);
         }
     }
 }
@@ -321,7 +321,8 @@ fn is_server_fault(state: &State, offered: &Offered, offer: &Offer, tick: &Tick)
 pub(super) fn record_miss(
     batch: &mut EventBatch<'_>,
     name: &AgentId,
-    (channel, made_at): (&ChannelId, CellTime),
+    channel: &ChannelId,
+    made_at: CellTime,
     timers: &QueueTimers,
 ) {
     let now = batch.now();
@@ -368,7 +369,8 @@ pub(super) fn record_miss(
 fn detect_expiry_spike(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    (ends, have_expired): (usize, bool),
+    ends: usize,
+    have_expired: bool,
 ) -> bool {
     let state = batch.state;
     let Some(record) = state.queues.get(&conversation.queue) else {

@@ -196,7 +196,8 @@ impl State {
     /// Returns the reason why the agent may not pick the conversation.
     pub fn check_may_pick(
         &self,
-        (name, session): (&AgentId, Option<Session>),
+        name: &AgentId,
+        session: Option<Session>,
         queue: &QueueId,
         channel: &ChannelId,
     ) -> Result<(), Refusal> {

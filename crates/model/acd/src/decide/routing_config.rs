@@ -71,7 +71,8 @@ fn effective_profile<'s>(
 /// Returns true if the new routing configuration does not allow the agent's site to serve this
 /// conversation. If it omits the channel account, the previous residency restriction applies.
 fn violates_residency(
-    (state, config): (&State, &RoutingConfig),
+    state: &State,
+    config: &RoutingConfig,
     conversation: &Conversation,
     profile: &AgentProfile,
 ) -> bool {
@@ -86,14 +87,15 @@ fn violates_residency(
 /// Returns true if an agent's site and skills allow them to be offered a conversation under the new
 /// routing configuration. A take-over needs no skills.
 fn may_serve(
-    (state, config): (&State, &RoutingConfig),
+    state: &State,
+    config: &RoutingConfig,
     conversation: &Conversation,
     profile: &AgentProfile,
 ) -> bool {
     let last_rules = || state.queue_config(state.meta.config_version, &conversation.queue);
     let rules = config.queues.get(&conversation.queue).or_else(last_rules);
     let is_qualified = is_skilled(profile, rules) || conversation.pending_take_over().is_some();
-    is_qualified && !violates_residency((state, config), conversation, profile)
+    is_qualified && !violates_residency(state, config, conversation, profile)
 }
 
 /// Rescinds open offers to local agents who were removed from the configuration and to any agent
@@ -110,7 +112,7 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
             let profile = effective_profile(state, config, name);
             let is_removed = is_local && !config.agents.contains_key(*name);
             is_removed
-                || profile.is_some_and(|found| !may_serve((state, config), conversation, &found))
+                || profile.is_some_and(|found| !may_serve(state, config, conversation, &found))
         });
         let ended: Vec<&AgentId> = ended.collect();
         rescind(batch, conversation, offered, &ended);
@@ -128,12 +130,11 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConf
         };
         end_detached(batch, name, |one| {
             let found = state.conversation(one.conversation);
-            found.is_some_and(|found| violates_residency((state, config), found, profile))
+            found.is_some_and(|found| violates_residency(state, config, found, profile))
         });
         let has = index.conversations.iter();
         let found = has.filter_map(|index| state.conversations.get(index));
-        for conversation in
-            found.filter(|found| violates_residency((state, config), found, profile))
+        for conversation in found.filter(|found| violates_residency(state, config, found, profile))
         {
             match &conversation.phase {
                 Phase::Active(_) | Phase::OnHold(_) => {
@@ -162,7 +163,7 @@ fn release_unservable(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
         release_waiting_where(batch, name, |conversation: &Conversation| {
             let channel = config.channels.get(&conversation.channel);
             let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);
-            !may_serve((state, config), conversation, profile)
+            !may_serve(state, config, conversation, profile)
                 || !can_ever_hold(channel, profile, &conversation.channel)
         });
     }

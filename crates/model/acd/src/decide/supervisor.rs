@@ -154,7 +154,7 @@ pub(super) fn assign(
     let epoch = batch.state.next_epoch(conversation);
     match route_to_named_agent(batch, conversation, &action.to)? {
         DirectRouting::Offer { units } => {
-            let found = direct_match(batch, name, units, (RoutingMethod::Assigned, ordered))?;
+            let found = direct_match(batch, name, units, RoutingMethod::Assigned, ordered)?;
             detach_from_agents(batch, conversation);
             add_reason_remark(batch, conversation, &action.supervisor, &action.reason);
             batch.offer(conversation, epoch, found);
@@ -252,7 +252,7 @@ pub(super) fn pause(
             reason: overridden.reason.to_string(),
         });
     }
-    set_queue_override(batch, (action, hash), record, true)
+    set_queue_override(batch, action, hash, record, true)
 }
 
 pub(super) fn resume(
@@ -274,12 +274,13 @@ pub(super) fn resume(
             by_config: batch.state.is_paused_by_config(&action.queue),
         });
     }
-    set_queue_override(batch, (action, hash), record, false)
+    set_queue_override(batch, action, hash, record, false)
 }
 
 fn set_queue_override(
     batch: &mut EventBatch<'_>,
-    (action, hash): (&QueueAction, u64),
+    action: &QueueAction,
+    hash: u64,
     record: &QueueRecord,
     paused: bool,
 ) -> Result<CommandResult, Refusal> {

@@ -194,7 +194,7 @@ fn transfer_to_agent(
     let epoch = batch.state.next_epoch(conversation);
     match route_to_named_agent(batch, conversation, to)? {
         DirectRouting::Offer { units } => {
-            let found = direct_match(batch, name, units, (RoutingMethod::Named, ordered))?;
+            let found = direct_match(batch, name, units, RoutingMethod::Named, ordered)?;
             detach_from_agents(batch, conversation);
             batch.push_item(conversation, item);
             batch.set_owner(conversation, None, epoch);
@@ -320,7 +320,8 @@ pub(super) fn direct_match(
     batch: &EventBatch<'_>,
     name: &AgentId,
     units: u32,
-    (method, ordered): (RoutingMethod, Box<RoutingDirective>),
+    method: RoutingMethod,
+    ordered: Box<RoutingDirective>,
 ) -> Result<Match, Refusal> {
     let session = batch.state.agents.get(name).and_then(|agent| agent.session);
     let session = session.ok_or_else(|| Refusal::AgentNotLoggedIn { agent: name.clone() })?;

@@ -160,7 +160,8 @@ pub(super) fn end_detached(
 /// agent has left, the wrap-up ends.
 pub(super) fn on_reservation_reply(
     batch: &mut EventBatch<'_>,
-    (name, offer): (&AgentId, OfferId),
+    name: &AgentId,
+    offer: OfferId,
     reply: &ReservationReply,
 ) {
     let ReservationReply::Reserved { session, .. } = reply else {
@@ -185,7 +186,8 @@ pub(super) fn on_reservation_reply(
 /// Refuses an agent's request to finish a wrap-up that must run until `ends_at`.
 pub(super) fn check_may_finish(
     conversation: ConversationId,
-    (mode, ends_at): (WrapUpMode, CellTime),
+    mode: WrapUpMode,
+    ends_at: CellTime,
     now: CellTime,
 ) -> Result<(), Refusal> {
     let remaining_ms = ends_at.since_ms(now);
@@ -223,7 +225,7 @@ pub(super) fn finish_detached(
         check_session(state, agent, *session)?;
     }
     let ends_at = wrap_up.since.plus_ms(wrap_up.limit_ms);
-    check_may_finish(action.conversation, (wrap_up.mode, ends_at), batch.now())?;
+    check_may_finish(action.conversation, wrap_up.mode, ends_at, batch.now())?;
     clear_missed_offers(batch, agent);
     end_detached(batch, agent, |other| other == wrap_up);
     let request = IdempotentRequest {

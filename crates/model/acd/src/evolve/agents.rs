@@ -110,7 +110,8 @@ impl State {
     pub(super) fn record_agent_offered(
         &mut self,
         name: &AgentId,
-        (queue, channel): (&QueueId, Option<&ChannelId>),
+        queue: &QueueId,
+        channel: Option<&ChannelId>,
     ) {
         let (index, now) = (self.meta.applied, self.meta.now);
         // Interruptible work must not delay the next chat, so it leaves the ramp-up alone.

@@ -218,7 +218,7 @@ impl State {
             self.meta.offers = self.meta.offers.max(made.offer.n);
             let channel = self.conversations.get(&made.conversation.index);
             let channel = channel.map(|found| found.channel.clone());
-            self.record_agent_offered(&made.agent, (&made.queue, channel.as_ref()));
+            self.record_agent_offered(&made.agent, &made.queue, channel.as_ref());
         }
         if !self.is_synthetic(made.conversation) {
             self.update_queue_totals(&made.queue, &made.site, |totals| totals.offers += 1);

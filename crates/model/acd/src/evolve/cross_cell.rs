@@ -211,7 +211,7 @@ impl State {
         if mutant!(SlotTakesNoUnits) {
             return;
         }
-        self.record_agent_offered(&slot.agent, (&slot.queue, Some(&slot.channel)));
+        self.record_agent_offered(&slot.agent, &slot.queue, Some(&slot.channel));
         self.index_reservation(offer, slot);
         self.reindex_agent(&slot.agent);
     }

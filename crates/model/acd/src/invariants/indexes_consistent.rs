@@ -162,7 +162,7 @@ fn availability_matches_index(whole: &FullState<'_>, class: &RoutingClass) -> bo
     });
     free.sort_by(|one, other| {
         let (of_one, of_other) = (held(&one.name), held(&other.name));
-        reference::compare_agents(&class.key, (one, of_one), (other, of_other))
+        reference::compare_agents(&class.key, one, of_one, other, of_other)
     });
     let classes = &state.indexes.classes;
     let indexed = classes.available_in(class).map(|key| &key.agent);

@@ -14,7 +14,7 @@ impl Invariant for OneOwnerPerEpoch {
     fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let new = after.state.conversation(old.id);
-            new.map_or(Ok(()), |new| check((old.phase.owner(), old.owner_epoch), new))
+            new.map_or(Ok(()), |new| check(old.phase.owner(), old.owner_epoch, new))
         })
     }
 
@@ -25,11 +25,11 @@ impl Invariant for OneOwnerPerEpoch {
         is: &Conversation,
     ) -> CheckResult {
         let was = known.tracked(is.id.index);
-        was.map_or(Ok(()), |was| check((was.owner.as_ref(), was.epoch), is))
+        was.map_or(Ok(()), |was| check(was.owner.as_ref(), was.epoch, is))
     }
 }
 
-fn check((was, epoch): (Option<&AgentId>, OwnerEpoch), is: &Conversation) -> CheckResult {
+fn check(was: Option<&AgentId>, epoch: OwnerEpoch, is: &Conversation) -> CheckResult {
     let owner = is.phase.owner();
     if owner.is_none() || owner == was || is.owner_epoch != epoch {
         return Ok(());

@@ -39,7 +39,7 @@ impl Invariant for OvertakesBounded {
             {
                 Ok(())
             }
-            Some(winner) => check(known, at.state, (winner, &made.agent), &held),
+            Some(winner) => check(known, at.state, winner, &made.agent, &held),
             None => Ok(()),
         }
     }
@@ -50,7 +50,8 @@ impl Invariant for OvertakesBounded {
 fn check(
     known: &ShadowState,
     state: &State,
-    (winner, name): (&Conversation, &AgentId),
+    winner: &Conversation,
+    name: &AgentId,
     held: &AgentWorkload,
 ) -> CheckResult {
     let Some(agent) = state.agents.get(name) else {
@@ -66,7 +67,7 @@ fn check(
         if other.id != winner.id
             && other.is_call() == winner.is_call()
             && !passed
-            && cache.compute(other, || could_take(state, (agent, held), other))
+            && cache.compute(other, || could_take(state, agent, held, other))
         {
             let what = format!(
                 "conversation {} was offered to agent {name} before {}, which has an earlier queue position",
@@ -81,18 +82,14 @@ fn check(
 
 /// Returns true if an agent with the given work could take a waiting conversation, ignoring
 /// exclusions after a decline.
-fn could_take(
-    state: &State,
-    (agent, held): (&Agent, &AgentWorkload),
-    other: &Conversation,
-) -> bool {
+fn could_take(state: &State, agent: &Agent, held: &AgentWorkload, other: &Conversation) -> bool {
     let rules = reference::rules(state, other.class_config_version, other);
     rules.is_some()
         && !is_paused(state, other)
         && !reference::awaits_pick(state, other)
         && reference::fits_in_shift(agent, other)
         && reference::meets_requirements(agent, reference::requires(rules, other))
-        && reference::satisfies_residency(state, other.class_config_version, (agent, other))
+        && reference::satisfies_residency(state, other.class_config_version, agent, other)
         && reference::is_available(state, agent, held, &other.channel)
 }
 
@@ -163,8 +160,8 @@ mod tests {
         for name in ["ana", "ben", "cem"] {
             let (person, mut cache) = (&state.agents[&agent(name)], EligibilityCache::default());
             for found in state.conversations() {
-                let uncached = could_take(&state, (person, &held), found);
-                let cached = cache.compute(found, || could_take(&state, (person, &held), found));
+                let uncached = could_take(&state, person, &held, found);
+                let cached = cache.compute(found, || could_take(&state, person, &held, found));
                 assert_eq!(cached, uncached, "{name} and {}", found.id);
                 results.push((name, found.id, uncached));
             }

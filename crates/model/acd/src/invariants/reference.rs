@@ -356,7 +356,8 @@ pub(crate) fn residency<'s>(
 pub fn satisfies_residency(
     state: &State,
     version: RoutingConfigVersion,
-    (agent, found): (&Agent, &Conversation),
+    agent: &Agent,
+    found: &Conversation,
 ) -> bool {
     residency(state, version, found).is_none_or(|bound| {
         let mut sites = bound.sites();
@@ -373,8 +374,10 @@ pub(crate) fn is_queued(conversation: &Conversation) -> bool {
 /// strategy.
 pub(crate) fn compare_agents(
     class: &ClassKey,
-    (one, of_one): (&Agent, &AgentWorkload),
-    (other, of_other): (&Agent, &AgentWorkload),
+    one: &Agent,
+    of_one: &AgentWorkload,
+    other: &Agent,
+    of_other: &AgentWorkload,
 ) -> Ordering {
     // An agent with zero capacity counts as fully loaded.
     let share = |agent: &Agent, work: &AgentWorkload| match agent.profile.capacity {

@@ -24,7 +24,7 @@ impl Invariant for ResidencyRespected {
             return Ok(());
         };
         let mut versions = [state.meta.config_version, found.class_config_version].into_iter();
-        if versions.any(|version| reference::satisfies_residency(state, version, (agent, found))) {
+        if versions.any(|version| reference::satisfies_residency(state, version, agent, found)) {
             return Ok(());
         }
         let what = format!(

@@ -35,9 +35,9 @@ impl Invariant for WithinCapacity {
                 before.work.get(name).map_or(0, |work| reference::binding_units(after.state, work));
             let used = reference::binding_units(after.state, work);
             // Computing the wrap-up units scans the state, so do it only for an apparent violation.
-            check_capacity(after.state, name, (units_before, used)).or_else(|_| {
+            check_capacity(after.state, name, units_before, used).or_else(|_| {
                 let used = used.saturating_sub(wrap_up_units(after.state, name));
-                check_capacity(after.state, name, (units_before, used))
+                check_capacity(after.state, name, units_before, used)
             })
         })
     }
@@ -80,7 +80,7 @@ impl Invariant for WithinCapacity {
     ) -> CheckResult {
         self.units_before.iter().try_for_each(|(agent, units_before)| {
             let used = reference::binding_units(at.state, &known.capacity_in_use(agent));
-            check_capacity(at.state, agent, (*units_before, used))
+            check_capacity(at.state, agent, *units_before, used)
         })
     }
 }
@@ -109,7 +109,7 @@ fn wrap_up_units(state: &State, name: &AgentId) -> u64 {
     all.map(u64::from).sum()
 }
 
-fn check_capacity(state: &State, name: &AgentId, (units_before, used): (u64, u64)) -> CheckResult {
+fn check_capacity(state: &State, name: &AgentId, units_before: u64, used: u64) -> CheckResult {
     let agent = state.agents.get(name);
     let capacity = agent.map_or(0, |agent| agent.profile.capacity);
     if used <= units_before || used <= u64::from(capacity) {

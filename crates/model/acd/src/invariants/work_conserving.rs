@@ -36,7 +36,7 @@ impl Invariant for WorkConserving {
         for found in state.conversations().filter(|found| reference::is_queued(found)) {
             for (agent, cache) in ready.iter().zip(&mut cache) {
                 let held = || whole.work.get(&agent.name).unwrap_or(&none).clone();
-                check_pair_cached(state, found, (agent, &held), cache)?;
+                check_pair_cached(state, found, agent, &held, cache)?;
             }
         }
         Ok(())
@@ -60,7 +60,7 @@ impl Invariant for WorkConserving {
         });
         for wanted in waiting.filter_map(|found| OfferableWork::new(state, found)) {
             for agent in state.agents.values() {
-                check_pair(state, &wanted, (agent, &|| known.capacity_in_use(&agent.name)))?;
+                check_pair(state, &wanted, agent, &|| known.capacity_in_use(&agent.name))?;
             }
         }
         let freed = touched.freed.iter();
@@ -71,7 +71,7 @@ impl Invariant for WorkConserving {
             let line = line.filter_map(|(_, _, index)| state.conversations.get(index));
             let mut cache = EligibilityCache::default();
             for found in line {
-                check_pair_cached(state, found, (agent, &|| held.clone()), &mut cache)?;
+                check_pair_cached(state, found, agent, &|| held.clone(), &mut cache)?;
             }
         }
         Ok(())
@@ -105,17 +105,18 @@ impl<'s> OfferableWork<'s> {
 fn check_pair_cached<'s>(
     state: &'s State,
     found: &'s Conversation,
-    (agent, held): (&Agent, &dyn Fn() -> AgentWorkload),
+    agent: &Agent,
+    held: &dyn Fn() -> AgentWorkload,
     cache: &mut EligibilityCache<'s>,
 ) -> CheckResult {
     let wanted = || OfferableWork::new(state, found);
     let is_offerable =
-        || wanted().is_some_and(|wanted| could_be_offered(state, &wanted, (agent, held)));
+        || wanted().is_some_and(|wanted| could_be_offered(state, &wanted, agent, held));
     if !cache.compute(found, is_offerable) {
         return Ok(());
     }
     match wanted() {
-        Some(wanted) => check_pair(state, &wanted, (agent, held)),
+        Some(wanted) => check_pair(state, &wanted, agent, held),
         None => Ok(()),
     }
 }
@@ -128,7 +129,8 @@ fn check_pair_cached<'s>(
 fn could_be_offered(
     state: &State,
     OfferableWork { found, requires }: &OfferableWork<'_>,
-    (agent, held): (&Agent, &dyn Fn() -> AgentWorkload),
+    agent: &Agent,
+    held: &dyn Fn() -> AgentWorkload,
 ) -> bool {
     let fits = || match reference::exclusive_agent(found) {
         Some(only) => *only == agent.name && reference::is_skilled(state, agent, found),
@@ -138,18 +140,19 @@ fn could_be_offered(
         && reference::fits_in_shift(agent, found)
         && fits()
         && reference::is_available(state, agent, &held(), &found.channel)
-        && reference::satisfies_residency(state, state.meta.config_version, (agent, found))
+        && reference::satisfies_residency(state, state.meta.config_version, agent, found)
 }
 
 /// Fails if the conversation could be offered to the agent.
 fn check_pair(
     state: &State,
     wanted: &OfferableWork<'_>,
-    (agent, held): (&Agent, &dyn Fn() -> AgentWorkload),
+    agent: &Agent,
+    held: &dyn Fn() -> AgentWorkload,
 ) -> CheckResult {
     let (found, name) = (wanted.found, &agent.name);
     let passed = found.skipped_agents.iter().any(|passed| passed.agent == *name);
-    if passed || !could_be_offered(state, wanted, (agent, held)) {
+    if passed || !could_be_offered(state, wanted, agent, held) {
         return Ok(());
     }
     let what = format!(

@@ -44,14 +44,15 @@ pub(super) fn condition<'d>(
     reader: &mut TomlReader<'d>,
     table: &TomlSection<'d>,
 ) -> Option<Expression<AgentAttribute>> {
-    compile_condition(reader, (table, "agents"))
+    compile_condition(reader, table, "agents")
 }
 
 /// Compiles the condition expression at `key`. Reports a compile error at its position inside the
 /// string.
 pub(super) fn compile_condition<'d, A: Attribute>(
     reader: &mut TomlReader<'d>,
-    (table, key): (&TomlSection<'d>, &str),
+    table: &TomlSection<'d>,
+    key: &str,
 ) -> Option<Expression<A>> {
     let source = reader.text(table, key)?;
     let error = match Expression::compile(&source) {
@@ -61,7 +62,7 @@ pub(super) fn compile_condition<'d, A: Attribute>(
     let part = source.get(error.at.clone()).filter(|part| !part.is_empty());
     let location = part.map_or("at the end".to_owned(), |part| format!("at {part}"));
     let message = format!("{location}: {}", error.problem);
-    reader.add_error_in_string((table, key), error.at.start, message, error.suggestion);
+    reader.add_error_in_string(table, key, error.at.start, message, error.suggestion);
     None
 }
 
@@ -156,7 +157,7 @@ fn relax<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>, requires: &mut 
         Some(_) => {
             let message =
                 "cannot be changed by an overflow step, only removed: use agents = \"\"".to_owned();
-            reader.add_error_in_string((row, "agents"), 0, message, None);
+            reader.add_error_in_string(row, "agents", 0, message, None);
         }
     }
     if reader.flag(row, "any_agent") == Some(true) {

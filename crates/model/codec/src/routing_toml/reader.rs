@@ -339,7 +339,8 @@ impl<'d> TomlReader<'d> {
     /// Records an error at byte `offset` inside the string value of `key`.
     pub(super) fn add_error_in_string(
         &mut self,
-        (section, key): (&TomlSection<'_>, &str),
+        section: &TomlSection<'_>,
+        key: &str,
         offset: usize,
         message: String,
         suggestion: Option<String>,

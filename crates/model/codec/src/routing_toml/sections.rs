@@ -51,20 +51,20 @@ pub(super) fn routing_config<'d>(
     reader.reject_unknown_keys(root, SECTIONS);
     let tenant = reader.name(root, "tenant").or_else(|| TenantId::new(DEFAULT_TENANT).ok());
     let policy = policy(reader, root);
-    let sites = records(reader, (root, "site"), site);
+    let sites = records(reader, root, "site", site);
     let skills = labels(reader, root, "skill");
     let languages = labels(reader, root, "language");
-    let channels = records(reader, (root, "channel"), channel);
-    let channel_accounts = records(reader, (root, "channel_account"), account);
-    let attributes = records(reader, (root, "attribute"), attribute);
-    let intents = records(reader, (root, "intent"), |reader, table| {
+    let channels = records(reader, root, "channel", channel);
+    let channel_accounts = records(reader, root, "channel_account", account);
+    let attributes = records(reader, root, "attribute", attribute);
+    let intents = records(reader, root, "intent", |reader, table| {
         reader.reject_unknown_keys(table, &["phrases"]);
         Some(reader.texts(table, "phrases").unwrap_or_default())
     });
     let intake = reader.rows(root, "intake").iter().filter_map(|row| rule(reader, row)).collect();
-    let hours = records(reader, (root, "hours"), hours);
-    let queues = records(reader, (root, "queue"), queues::queue);
-    let agents = records(reader, (root, "agent"), agent);
+    let hours = records(reader, root, "hours", hours);
+    let queues = records(reader, root, "queue", queues::queue);
+    let agents = records(reader, root, "agent", agent);
     Some(RoutingConfig {
         tenant: tenant?,
         sites,
@@ -85,7 +85,8 @@ pub(super) fn routing_config<'d>(
 /// Parses all named tables of one section type. Tables that cannot be parsed are omitted.
 fn records<'d, K: FromStr<Err = IdError> + Ord, V>(
     reader: &mut TomlReader<'d>,
-    (root, key): (&TomlSection<'d>, &str),
+    root: &TomlSection<'d>,
+    key: &str,
     read: impl Fn(&mut TomlReader<'d>, &TomlSection<'d>) -> Option<V>,
 ) -> BTreeMap<K, V> {
     let mut found = BTreeMap::new();
@@ -105,7 +106,7 @@ fn labels<'d, K: FromStr<Err = IdError> + Ord>(
     root: &TomlSection<'d>,
     key: &str,
 ) -> BTreeMap<K, String> {
-    values(reader, (root, key), TomlReader::text)
+    values(reader, root, key, TomlReader::text)
 }
 
 /// Parses a table that maps IDs to proficiency levels.
@@ -114,7 +115,7 @@ pub(super) fn levels<'d, K: FromStr<Err = IdError> + Ord>(
     section: &TomlSection<'d>,
     key: &str,
 ) -> BTreeMap<K, Level> {
-    values(reader, (section, key), |reader, section, key| reader.number(section, key).map(Level))
+    values(reader, section, key, |reader, section, key| reader.number(section, key).map(Level))
 }
 
 /// Parses a table that maps IDs to durations, in milliseconds.
@@ -123,12 +124,13 @@ pub(super) fn durations<'d, K: FromStr<Err = IdError> + Ord>(
     section: &TomlSection<'d>,
     key: &str,
 ) -> BTreeMap<K, u64> {
-    values(reader, (section, key), TomlReader::duration)
+    values(reader, section, key, TomlReader::duration)
 }
 
 fn values<'d, K: FromStr<Err = IdError> + Ord, V>(
     reader: &mut TomlReader<'d>,
-    (section, key): (&TomlSection<'d>, &str),
+    section: &TomlSection<'d>,
+    key: &str,
     read: impl Fn(&mut TomlReader<'d>, &TomlSection<'d>, &str) -> Option<V>,
 ) -> BTreeMap<K, V> {
     let mut found = BTreeMap::new();
@@ -142,7 +144,7 @@ fn values<'d, K: FromStr<Err = IdError> + Ord, V>(
             && found.insert(id, value).is_some()
         {
             let message = "repeats an earlier key in another spelling".to_owned();
-            reader.add_error_in_string((&table, &name), 0, message, None);
+            reader.add_error_in_string(&table, &name, 0, message, None);
         }
     }
     found
@@ -282,7 +284,7 @@ fn attribute<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option
     let has = |key: &str| written.iter().any(|known| known == key);
     if has("values") == has("type") {
         let message = "or type is required, but not both".to_owned();
-        reader.add_error_in_string((table, "values"), 0, message, None);
+        reader.add_error_in_string(table, "values", 0, message, None);
     }
     let values = reader.texts(table, "values").map(AttributeConfig::Listed);
     let of_type = reader.keyword(table, "type", ATTRIBUTE_TYPE);
@@ -337,7 +339,7 @@ fn criteria<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<
     for (key, _) in is_empty.into_iter().filter(|(_, is_empty)| *is_empty) {
         let message =
             "is empty: remove the key, or remove the rule if it should never match".to_owned();
-        reader.add_error_in_string((table, key), 0, message, None);
+        reader.add_error_in_string(table, key, 0, message, None);
     }
     let min_confidence = reader.percentage(table, "min_confidence");
     let defaults = IntakeCriteria::default();
@@ -350,7 +352,7 @@ fn criteria<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<
                 min_confidence.try_into().unwrap_or(u16::MAX)
             }),
         attributes: attributes(reader, table),
-        condition: compile_condition(reader, (table, "when")),
+        condition: compile_condition(reader, table, "when"),
         recent: recent(reader, table),
     };
     // `min_confidence` on its own is not a criterion.
@@ -374,7 +376,7 @@ fn attributes<'d>(
         };
         if values.is_empty() {
             let message = "is empty and can never match: add a value or remove the key".to_owned();
-            reader.add_error_in_string((&table, &name), 0, message, None);
+            reader.add_error_in_string(&table, &name, 0, message, None);
         }
         found.insert(name, values);
     }
@@ -387,7 +389,7 @@ fn recent<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>) -> Option<Rece
     let count_min = reader.number(&table, "count").unwrap_or(1);
     if !(1..=RECENT_MAX).contains(&count_min) {
         let message = format!("is {count_min}, expected 1 to {RECENT_MAX}");
-        reader.add_error_in_string((&table, "count"), 0, message, None);
+        reader.add_error_in_string(&table, "count", 0, message, None);
     }
     Some(RecentContacts {
         count_min,
@@ -418,7 +420,7 @@ fn agent<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<Age
     let capacity = reader.number(table, "capacity").unwrap_or(DEFAULT_CAPACITY);
     let skills = levels(reader, table, "skills");
     let languages = levels(reader, table, "languages");
-    let count_max = values(reader, (table, "count_max"), TomlReader::number);
+    let count_max = values(reader, table, "count_max", TomlReader::number);
     let team = reader.text(table, "team").unwrap_or_default();
     let tier = reader.number(table, "tier").unwrap_or(1);
     let pool = reader.keyword(table, "pool", &Pool::NAMES).unwrap_or_default();

@@ -16,7 +16,7 @@ const TAGS_MAX: u64 = 32;
 pub(super) fn check(config: &RoutingConfig, errors: &mut ErrorCollector) {
     for (id, site) in &config.sites {
         let path = RoutingKeyPath::keys(["site", id.as_str()]);
-        errors.require_text(path.key("name"), &site.display_name, (1, LABEL_BYTES_MAX));
+        errors.require_text(path.key("name"), &site.display_name, 1, LABEL_BYTES_MAX);
         if !has_time_zone_form(&site.time_zone) {
             let problem = ValidationProblem::BadTimeZone { zone: site.time_zone.clone() };
             errors.add(path.key("time_zone"), problem);
@@ -26,7 +26,7 @@ pub(super) fn check(config: &RoutingConfig, errors: &mut ErrorCollector) {
             ("outsourced_per_hour", site.outsourced_per_hour),
         ] {
             if let Some(count) = limit {
-                errors.require_range(path.key(key), count.into(), (1, u32::MAX.into()));
+                errors.require_range(path.key(key), count.into(), 1, u32::MAX.into());
             }
         }
     }
@@ -41,8 +41,8 @@ fn check_agent(
     agent: &AgentProfile,
     errors: &mut ErrorCollector,
 ) {
-    errors.require_text(path.key("name"), &agent.display_name, (1, LABEL_BYTES_MAX));
-    errors.require_text(path.key("team"), &agent.team, (0, LABEL_BYTES_MAX));
+    errors.require_text(path.key("name"), &agent.display_name, 1, LABEL_BYTES_MAX);
+    errors.require_text(path.key("team"), &agent.team, 0, LABEL_BYTES_MAX);
     let site = ("site", agent.site.as_str());
     errors.require_known(path.key("site"), site, config.sites.keys().map(SiteId::as_str));
     if let Some(shift) = &agent.shift {
@@ -51,23 +51,23 @@ fn check_agent(
     }
     for (skill, level) in &agent.skills {
         let entry_path = path.key("skills").key(skill.as_str());
-        require_skill(config, (&entry_path, skill, *level), errors);
+        require_skill(config, &entry_path, skill, *level, errors);
     }
     for (language, level) in &agent.languages {
         let entry_path = path.key("languages").key(language.as_str());
-        require_language(config, (&entry_path, language, *level), errors);
+        require_language(config, &entry_path, language, *level, errors);
     }
     for (channel, count) in &agent.count_max {
         let entry_path = path.key("count_max").key(channel.as_str());
         let known = config.channels.keys().map(types::ids::ChannelId::as_str);
         errors.require_known(entry_path.clone(), ("channel", channel.as_str()), known);
-        errors.require_range(entry_path, (*count).into(), (0, UNITS_MAX.into()));
+        errors.require_range(entry_path, (*count).into(), 0, UNITS_MAX.into());
     }
-    errors.require_range(path.key("tier"), agent.tier.into(), (1, TIER_MAX.into()));
+    errors.require_range(path.key("tier"), agent.tier.into(), 1, TIER_MAX.into());
     let tags = path.key("tags");
-    errors.require_range(tags.clone(), agent.tags.len() as u64, (0, TAGS_MAX));
+    errors.require_range(tags.clone(), agent.tags.len() as u64, 0, TAGS_MAX);
     for tag in &agent.tags {
-        errors.require_text(tags.clone(), tag, (1, LABEL_BYTES_MAX));
+        errors.require_text(tags.clone(), tag, 1, LABEL_BYTES_MAX);
     }
     check_capacity(config, path, agent, errors);
 }
@@ -79,7 +79,7 @@ fn check_capacity(
     errors: &mut ErrorCollector,
 ) {
     let path = path.key("capacity");
-    errors.require_range(path.clone(), agent.capacity.into(), (1, UNITS_MAX.into()));
+    errors.require_range(path.clone(), agent.capacity.into(), 1, UNITS_MAX.into());
     let costs = config.channels.iter().filter(|(id, _)| agent.count_max.get(*id) != Some(&0));
     let Some(cheapest) = costs.map(|(_, channel)| channel.cost).min() else {
         return;
@@ -92,7 +92,9 @@ fn check_capacity(
 
 pub(super) fn require_skill(
     config: &RoutingConfig,
-    (path, skill, level): (&RoutingKeyPath, &SkillId, Level),
+    path: &RoutingKeyPath,
+    skill: &SkillId,
+    level: Level,
     errors: &mut ErrorCollector,
 ) {
     if !config.skills.contains_key(skill) {
@@ -104,7 +106,9 @@ pub(super) fn require_skill(
 
 pub(super) fn require_language(
     config: &RoutingConfig,
-    (path, language, level): (&RoutingKeyPath, &LanguageId, Level),
+    path: &RoutingKeyPath,
+    language: &LanguageId,
+    level: Level,
     errors: &mut ErrorCollector,
 ) {
     let known = config.languages.keys().map(LanguageId::as_str);

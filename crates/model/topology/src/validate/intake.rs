@@ -36,7 +36,7 @@ pub(super) fn check(
             let message = "this attribute is already declared in another spelling".to_owned();
             errors.add(path.clone(), ValidationProblem::InvalidValue { message });
         }
-        check_attribute(&path, (id, attribute), errors);
+        check_attribute(&path, id, attribute, errors);
     }
     check_rules(config, errors);
 }
@@ -45,7 +45,8 @@ pub(super) fn check(
 /// and unique.
 fn check_attribute(
     path: &RoutingKeyPath,
-    (id, attribute): (&AttributeId, &AttributeConfig),
+    id: &AttributeId,
+    attribute: &AttributeConfig,
     errors: &mut ErrorCollector,
 ) {
     if BUILT_IN_ATTRIBUTES.contains(&normalize_tag(id.as_str()).as_str()) {
@@ -57,10 +58,10 @@ fn check_attribute(
         return;
     };
     let path = path.key("values");
-    errors.require_range(path.clone(), values.len() as u64, (1, VALUES_MAX));
+    errors.require_range(path.clone(), values.len() as u64, 1, VALUES_MAX);
     let mut distinct = BTreeSet::new();
     for value in values {
-        errors.require_text(path.clone(), value, (1, NAME_BYTES_MAX));
+        errors.require_text(path.clone(), value, 1, NAME_BYTES_MAX);
         if !distinct.insert(normalize_tag(value)) {
             let message = format!("\"{value}\" is listed twice");
             errors.add(path.clone(), ValidationProblem::InvalidValue { message });
@@ -89,7 +90,7 @@ fn check_accounts(
         } else {
             errors.require_known(path.key("queue"), ("queue", account.queue.as_str()), queues());
         }
-        check_account_boost((config, reach), &path.key("boost"), account, errors);
+        check_account_boost(config, reach, &path.key("boost"), account, errors);
     }
 }
 
@@ -112,7 +113,7 @@ fn check_rules(config: &RoutingConfig, errors: &mut ErrorCollector) {
         }
         check_customer_criteria(config, &path, rule, errors);
         if let Some(topic) = &rule.topic {
-            errors.require_text(path.key("topic"), topic, (1, LABEL_BYTES_MAX));
+            errors.require_text(path.key("topic"), topic, 1, LABEL_BYTES_MAX);
         }
         check_rule_boost(config, &path.key("boost"), rule, errors);
         if let Some(by) = config.intake[..at].iter().position(|earlier| shadows(earlier, rule)) {
@@ -133,7 +134,7 @@ fn check_customer_criteria(
     };
     for (name, values) in &criteria.attributes {
         let path = path.key("attributes").key(name);
-        check_attribute_values(config, &path, (name, values), errors);
+        check_attribute_values(config, &path, name, values, errors);
     }
     if let Some(condition) = &criteria.condition {
         check_condition(config, &path.key("when"), condition, errors);
@@ -142,7 +143,7 @@ fn check_customer_criteria(
         let path = path.key("recent");
         errors.require_ms(path.key("within"), recent.within_ms, (1, RECENT_MS_MAX));
         if let Some(topic) = &recent.topic {
-            errors.require_text(path.key("topic"), topic, (1, LABEL_BYTES_MAX));
+            errors.require_text(path.key("topic"), topic, 1, LABEL_BYTES_MAX);
         }
     }
 }
@@ -151,7 +152,8 @@ fn check_customer_criteria(
 fn check_attribute_values(
     config: &RoutingConfig,
     path: &RoutingKeyPath,
-    (name, values): (&str, &[String]),
+    name: &str,
+    values: &[String],
     errors: &mut ErrorCollector,
 ) {
     let declared = config.attributes.iter().find(|(id, _)| id.as_str() == name);
@@ -183,7 +185,7 @@ fn check_attribute_values(
                 errors.require_known(path.clone(), ("value", value), FLAGS.into_iter());
             }
             Some((_, AttributeConfig::Any(AttributeType::Text))) => {
-                errors.require_text(path.clone(), value, (1, NAME_BYTES_MAX));
+                errors.require_text(path.clone(), value, 1, NAME_BYTES_MAX);
             }
             Some((_, AttributeConfig::Any(AttributeType::Number))) | None => {}
         }
@@ -214,7 +216,7 @@ fn check_condition(
                 errors.require_known(path, ("site", site), known);
             }
             (ContactAttribute::Customer(name) | ContactAttribute::Number(name), None) => {
-                check_declared(config, path, (&attribute, name), errors);
+                check_declared(config, path, &attribute, name, errors);
             }
             (ContactAttribute::Customer(name), Some(value)) => match config.attributes.get(name) {
                 Some(AttributeConfig::Listed(listed)) => {
@@ -235,7 +237,8 @@ fn check_condition(
 fn check_declared(
     config: &RoutingConfig,
     path: RoutingKeyPath,
-    (usage, name): (&ContactAttribute, &AttributeId),
+    usage: &ContactAttribute,
+    name: &AttributeId,
     errors: &mut ErrorCollector,
 ) {
     let Some(declared) = config.attributes.get(name) else {
@@ -275,7 +278,8 @@ fn check_rule_boost(
 /// Checks that a channel account's boost (head start in the queue) has an effect in at least one
 /// queue that the account routes to.
 fn check_account_boost(
-    (config, reach): (&RoutingConfig, &ReachableQueues<'_>),
+    config: &RoutingConfig,
+    reach: &ReachableQueues<'_>,
     path: &RoutingKeyPath,
     account: &ChannelAccountConfig,
     errors: &mut ErrorCollector,

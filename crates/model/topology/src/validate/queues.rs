@@ -46,27 +46,24 @@ pub(super) fn check(
             check_sticky(&path.key("sticky"), sticky, errors);
         }
         check_texts(&path.key("texts"), queue, errors);
-        check_staffing((config, reach), (&path, id, queue), errors);
+        check_staffing(config, reach, &path, id, queue, errors);
     }
     check_classes(config, errors);
 }
 
 fn check_numbers(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
-    errors.require_range(path.key("waiting_max"), queue.waiting_max.into(), (1, UNITS_MAX.into()));
+    errors.require_range(path.key("waiting_max"), queue.waiting_max.into(), 1, UNITS_MAX.into());
     errors.require_range(
         path.key("simultaneous_offers"),
         queue.simultaneous_offers.into(),
-        (1, SIMULTANEOUS_OFFERS_MAX.into()),
+        1,
+        SIMULTANEOUS_OFFERS_MAX.into(),
     );
     errors.require_ms(path.key("boost_max"), queue.boost_max_ms, (0, BOOST_MS_MAX));
     errors.require_ms(path.key("local_wait"), queue.local_wait_ms, (0, TIMER_MS_MAX));
     let level = path.key("service_level");
-    errors.require_range(
-        level.key("target"),
-        queue.service_level.target_permille.into(),
-        (1, 1_000),
-    );
-    errors.require_range(level.key("within"), queue.service_level.threshold_ms, (1, TIMER_MS_MAX));
+    errors.require_range(level.key("target"), queue.service_level.target_permille.into(), 1, 1_000);
+    errors.require_range(level.key("within"), queue.service_level.threshold_ms, 1, TIMER_MS_MAX);
 }
 
 fn check_texts(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
@@ -78,13 +75,16 @@ fn check_texts(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCol
         ("no_agents", &texts.no_agents),
         ("closed", &texts.closed),
     ] {
-        errors.require_text(path.key(key), text, (0, TEXT_BYTES_MAX));
+        errors.require_text(path.key(key), text, 0, TEXT_BYTES_MAX);
     }
 }
 
 fn check_staffing(
-    (config, reach): (&RoutingConfig, &ReachableQueues<'_>),
-    (path, id, queue): (&RoutingKeyPath, &QueueId, &QueueConfig),
+    config: &RoutingConfig,
+    reach: &ReachableQueues<'_>,
+    path: &RoutingKeyPath,
+    id: &QueueId,
+    queue: &QueueConfig,
     errors: &mut ErrorCollector,
 ) {
     let eligible = || config.agents.values().filter(|agent| queue.is_eligible(agent));
@@ -94,7 +94,7 @@ fn check_staffing(
         return;
     }
     requirements::check_catch_all(config, path, queue, errors);
-    for channel in channels_reaching((config, reach), id) {
+    for channel in channels_reaching(config, reach, id) {
         let Some(kind) = config.channels.get(channel) else {
             continue;
         };
@@ -114,7 +114,8 @@ fn check_staffing(
 
 /// Returns the channels whose conversations can be routed to `queue`.
 fn channels_reaching<'a>(
-    (config, reach): (&'a RoutingConfig, &ReachableQueues<'_>),
+    config: &'a RoutingConfig,
+    reach: &ReachableQueues<'_>,
     queue: &QueueId,
 ) -> BTreeSet<&'a ChannelId> {
     let accounts = config.channel_accounts.values();

@@ -27,13 +27,13 @@ pub(super) fn check(
     queue: &QueueConfig,
     errors: &mut ErrorCollector,
 ) {
-    check_all(config, path, (&queue.requires, &[]), errors);
+    check_all(config, path, &queue.requires, &[], errors);
     let steps = path.key("overflow");
-    errors.require_range(steps.clone(), queue.overflow.len() as u64, (0, STEPS_MAX));
+    errors.require_range(steps.clone(), queue.overflow.len() as u64, 0, STEPS_MAX);
     let mut before = (0, &queue.requires);
     for (at, step) in queue.overflow.iter().enumerate() {
         let path = steps.index(at);
-        check_all(config, &path, (&step.requires, before.1), errors);
+        check_all(config, &path, &step.requires, before.1, errors);
         check_step(&path, before, step, errors);
         before = (step.after_ms, &step.requires);
     }
@@ -85,9 +85,9 @@ fn check_step(
     }
     if let Some(crowd) = step.trigger.queue_depth {
         let most = UNITS_MAX.into();
-        errors.require_range(path.key("queue_depth"), crowd.waiting.into(), (1, most));
+        errors.require_range(path.key("queue_depth"), crowd.waiting.into(), 1, most);
         let below = u64::from(crowd.waiting.saturating_sub(1));
-        errors.require_range(path.key("queue_depth_until"), crowd.until.into(), (0, below));
+        errors.require_range(path.key("queue_depth_until"), crowd.until.into(), 0, below);
     }
     if !are_implied(&step.requires, before) {
         errors.add(path.clone(), ValidationProblem::OverflowStepNarrows);
@@ -101,7 +101,8 @@ fn check_step(
 fn check_all(
     config: &RoutingConfig,
     path: &RoutingKeyPath,
-    (requires, before): (&[Requirement], &[Requirement]),
+    requires: &[Requirement],
+    before: &[Requirement],
     errors: &mut ErrorCollector,
 ) {
     for requirement in requires.iter().filter(|one| !before.contains(one)) {
@@ -122,11 +123,11 @@ fn check_one(
     match requirement {
         Requirement::Skill(skill, level) => {
             let entry_path = path.key("skills").key(skill.as_str());
-            require_skill(config, (&entry_path, skill, *level), errors);
+            require_skill(config, &entry_path, skill, *level, errors);
         }
         Requirement::Language(language, level) => {
             let entry_path = path.key("languages").key(language.as_str());
-            require_language(config, (&entry_path, language, *level), errors);
+            require_language(config, &entry_path, language, *level, errors);
         }
         Requirement::Sites(sites) => {
             let known = config.sites.keys().map(SiteId::as_str);
@@ -136,7 +137,7 @@ fn check_one(
             }
         }
         Requirement::Tier(tier) => {
-            errors.require_range(path.key("tier"), (*tier).into(), (1, TIER_MAX.into()));
+            errors.require_range(path.key("tier"), (*tier).into(), 1, TIER_MAX.into());
         }
         Requirement::Pools(_) => {}
         Requirement::Condition(condition) => {
@@ -155,7 +156,7 @@ pub(super) fn check_costs(
 ) {
     let path = path.key("costs");
     let count = queue.costs.len() as u64;
-    errors.require_range(path.clone(), count, (0, COSTS_MAX as u64));
+    errors.require_range(path.clone(), count, 0, COSTS_MAX as u64);
     for (at, cost) in queue.costs.iter().enumerate() {
         let path = path.index(at);
         check_condition(config, &path.key("agents"), &cost.agents, errors);
@@ -174,10 +175,10 @@ fn check_condition(
         let (path, text) = (&path.byte(at.start), text.as_deref());
         match (&attribute, text) {
             (AgentAttribute::Skill(skill), None) => {
-                require_skill(config, (path, skill, Level(1)), errors);
+                require_skill(config, path, skill, Level(1), errors);
             }
             (AgentAttribute::Language(language), None) => {
-                require_language(config, (path, language, Level(1)), errors);
+                require_language(config, path, language, Level(1), errors);
             }
             (AgentAttribute::Site, Some(site)) => {
                 let known = config.sites.keys().map(SiteId::as_str);

@@ -23,7 +23,7 @@ pub(super) fn check(
             continue;
         }
         let path = RoutingKeyPath::keys(["channel_account", id.as_str(), "residency"]);
-        check_account((config, reach), &path, account, errors);
+        check_account(config, reach, &path, account, errors);
         // All channel accounts of a site share one cell.
         let common = common.entry(&account.site).or_default();
         let before = common.clone();
@@ -38,7 +38,8 @@ pub(super) fn check(
 }
 
 fn check_account(
-    (config, reach): (&RoutingConfig, &ReachableQueues<'_>),
+    config: &RoutingConfig,
+    reach: &ReachableQueues<'_>,
     path: &RoutingKeyPath,
     account: &ChannelAccountConfig,
     errors: &mut ErrorCollector,

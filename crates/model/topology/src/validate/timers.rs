@@ -30,17 +30,20 @@ pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) 
     timer.after(
         "agent_suspect_timeout",
         policy.agent_suspect_timeout_ms,
-        ("heartbeat", policy.heartbeat_ms),
+        "heartbeat",
+        policy.heartbeat_ms,
     );
     timer.after(
         "agent_lost_timeout",
         policy.agent_lost_timeout_ms,
-        ("agent_suspect_timeout", policy.agent_suspect_timeout_ms),
+        "agent_suspect_timeout",
+        policy.agent_suspect_timeout_ms,
     );
     timer.after(
         "agent_lost_site_down_timeout",
         policy.agent_lost_site_down_timeout_ms,
-        ("heartbeat", policy.heartbeat_ms),
+        "heartbeat",
+        policy.heartbeat_ms,
     );
     timer.range("failback", policy.failback_ms, (0, TIMER_MS_MAX));
     timer.range("login_ramp_up", policy.login_ramp_up_ms, (0, LOGIN_RAMP_UP_MS_MAX));
@@ -48,20 +51,21 @@ pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) 
         timer.range("customer_window", policy.customer_window_ms, (1, TIMER_MS_MAX));
     }
     let permille = u64::from(policy.expiry_spike_permille);
-    errors.require_range(path.key("expiry_spike_share"), permille, (1, 1_000));
+    errors.require_range(path.key("expiry_spike_share"), permille, 1, 1_000);
     errors.require_range(
         path.key("expiry_spike_min"),
         policy.expiry_spike_min.into(),
-        (1, UNITS_MAX.into()),
+        1,
+        UNITS_MAX.into(),
     );
 }
 
 pub(super) fn check_channels(config: &RoutingConfig, errors: &mut ErrorCollector) {
     for (id, channel) in &config.channels {
         let path = RoutingKeyPath::keys(["channel", id.as_str()]);
-        errors.require_range(path.key("cost"), channel.cost.into(), (1, UNITS_MAX.into()));
+        errors.require_range(path.key("cost"), channel.cost.into(), 1, UNITS_MAX.into());
         if let Some(count) = channel.count_max {
-            errors.require_range(path.key("count_max"), count.into(), (1, UNITS_MAX.into()));
+            errors.require_range(path.key("count_max"), count.into(), 1, UNITS_MAX.into());
         }
         let mut timer = TimerValidator { path: &path, errors };
         timer.range("abandon_timeout", channel.abandon_timeout_ms, (1, TIMER_MS_MAX));
@@ -85,11 +89,7 @@ pub(super) fn check_queue(
     timers: &QueueTimers,
     errors: &mut ErrorCollector,
 ) {
-    errors.require_range(
-        path.key("max_missed_offers"),
-        timers.max_missed_offers.into(),
-        (1, 1_000),
-    );
+    errors.require_range(path.key("max_missed_offers"), timers.max_missed_offers.into(), 1, 1_000);
     let mut timer = TimerValidator { path, errors };
     for (key, value) in [
         ("offer", timers.offer_ms),
@@ -109,18 +109,21 @@ pub(super) fn check_queue(
     timer.after(
         "first_reply_reclaim",
         timers.first_reply_reclaim_ms,
-        ("first_reply_warn", timers.first_reply_warn_ms),
+        "first_reply_warn",
+        timers.first_reply_warn_ms,
     );
     timer.after(
         "customer_idle_hold",
         timers.customer_idle_hold_ms,
-        ("customer_idle_warning", timers.customer_idle_warning_ms),
+        "customer_idle_warning",
+        timers.customer_idle_warning_ms,
     );
     if timers.missed_offer_backoff_max_ms < timers.missed_offer_backoff_ms {
         timer.after(
             "missed_offer_backoff_max",
             timers.missed_offer_backoff_max_ms,
-            ("missed_offer_backoff", timers.missed_offer_backoff_ms),
+            "missed_offer_backoff",
+            timers.missed_offer_backoff_ms,
         );
     }
 }
@@ -136,7 +139,7 @@ impl TimerValidator<'_> {
         self.errors.require_ms(self.path.key(key), value_ms, range);
     }
 
-    fn after(&mut self, key: &str, value_ms: u64, (earlier, earlier_ms): (&'static str, u64)) {
+    fn after(&mut self, key: &str, value_ms: u64, earlier: &'static str, earlier_ms: u64) {
         if value_ms <= earlier_ms {
             self.errors.add(
                 self.path.key(key),

@@ -97,7 +97,8 @@ mod tests {
     fn cell_stats(
         cell: &str,
         longest_wait_ms: u64,
-        (answered, answered_in): (u64, u64),
+        answered: u64,
+        answered_in: u64,
     ) -> RealtimeStats {
         let sums = KpiTotals {
             longest_wait_ms,
@@ -118,10 +119,8 @@ mod tests {
 
     #[test]
     fn site_kpis_merge_across_cells_and_cells_are_listed_separately() {
-        let whole = merge_stats(vec![
-            cell_stats("sha", 9_000, (10, 10)),
-            cell_stats("fra", 4_000, (30, 0)),
-        ]);
+        let whole =
+            merge_stats(vec![cell_stats("sha", 9_000, 10, 10), cell_stats("fra", 4_000, 30, 0)]);
         let cells: Vec<&str> = whole.cells.iter().map(|cell| &*cell.cell).collect();
         assert_eq!(cells, ["fra", "sha"]);
         let figures = whole.sites[0].kpis.as_ref().unwrap();

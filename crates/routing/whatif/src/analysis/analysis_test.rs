@@ -131,7 +131,7 @@ fn analyze(
     changed: RoutingConfig,
     latency: CellLatency,
 ) -> Result<WhatIfReport, WhatIfError> {
-    analyze_with_progress(recorder, changed, (latency, &|_| {}))
+    analyze_with_progress(recorder, changed, latency, &|_| {})
 }
 
 #[test]
@@ -162,7 +162,8 @@ fn analysis_reports_progress() {
     let report = analyze_with_progress(
         &record_workload(&setup, 1),
         (*setup.routing_config).clone(),
-        (LATENCY, &on_progress),
+        LATENCY,
+        &on_progress,
     );
     report.unwrap();
     let reported = percents.into_inner().unwrap();

@@ -251,7 +251,7 @@ impl CellHistory {
             self.decisions.choices_changed += u64::from(is_other);
         }
         if let (Command::Open(open), Err(refusal)) = (&entry.command, &applied.reply) {
-            self.on_refused(state, open, (refusal, wall_ms));
+            self.on_refused(state, open, refusal, wall_ms);
         }
         let cause =
             EventSource { command: &entry.command, index: state.meta().applied, at: state.now() };
@@ -273,7 +273,7 @@ impl CellHistory {
                 Event::Counted { delta: CounterDelta::Worked { ms, wrap_up }, .. } => {
                     self.record_work(worked.take(), *ms, *wrap_up)
                 }
-                _ => self.on_conversation_event(state, (entry, wall_ms), event),
+                _ => self.on_conversation_event(state, entry, wall_ms, event),
             }
         }
     }
@@ -385,12 +385,7 @@ impl CellHistory {
     }
 
     /// Records a customer who was refused because the queue was full, paused or closed.
-    fn on_refused(
-        &mut self,
-        state: &State,
-        open: &Open,
-        (refusal_reason, wall_ms): (&Refusal, u64),
-    ) {
+    fn on_refused(&mut self, state: &State, open: &Open, refusal_reason: &Refusal, wall_ms: u64) {
         let (Refusal::QueueFull { queue, .. }
         | Refusal::QueuePaused { queue, .. }
         | Refusal::QueueClosed { queue, .. }) = refusal_reason
@@ -399,7 +394,7 @@ impl CellHistory {
         };
         if self.recorded_period.contains(&wall_ms) && !self.omits(open.synthetic) {
             let inputs = RoutingInputs::from_open(state, open, queue.clone());
-            let record = self.new_record(state, open, (inputs, Some(wall_ms)));
+            let record = self.new_record(state, open, inputs, Some(wall_ms));
             let customer_key = (open.account.clone(), open.customer.clone());
             self.refused.insert(customer_key, record);
         }
@@ -417,14 +412,9 @@ impl CellHistory {
         }
     }
 
-    fn on_conversation_event(
-        &mut self,
-        state: &State,
-        (entry, wall_ms): (&Entry, u64),
-        event: &Event,
-    ) {
+    fn on_conversation_event(&mut self, state: &State, entry: &Entry, wall_ms: u64, event: &Event) {
         match event {
-            Event::Opened { conversation } => self.on_opened(state, conversation, (entry, wall_ms)),
+            Event::Opened { conversation } => self.on_opened(state, conversation, entry, wall_ms),
             Event::QueueEntered { conversation, queue, first: true, .. } => {
                 let is_kept = self.recorded_period.contains(&wall_ms);
                 match self.contacts.get_mut(conversation) {
@@ -442,7 +432,7 @@ impl CellHistory {
             }
             Event::PhaseChanged { conversation, phase, .. } => {
                 self.on_ended(state, *conversation, phase);
-                self.on_phase_change(state, *conversation, (phase, &entry.command));
+                self.on_phase_change(state, *conversation, phase, &entry.command);
             }
             _ => {}
         }
@@ -489,7 +479,8 @@ impl CellHistory {
         &mut self,
         state: &State,
         conversation: &Conversation,
-        (entry, wall_ms): (&Entry, u64),
+        entry: &Entry,
+        wall_ms: u64,
     ) {
         let Command::Open(open) = &entry.command else {
             return;
@@ -507,7 +498,7 @@ impl CellHistory {
             boost_ms: boost_ms(state, conversation),
             ..RoutingInputs::from_open(state, open, conversation.queue.clone())
         };
-        let record = self.new_record(state, open, (inputs, arrived_ms));
+        let record = self.new_record(state, open, inputs, arrived_ms);
         self.contacts.insert(conversation.id, record);
     }
 
@@ -516,7 +507,8 @@ impl CellHistory {
         &self,
         state: &State,
         open: &Open,
-        (inputs, arrived_ms): (RoutingInputs, Option<u64>),
+        inputs: RoutingInputs,
+        arrived_ms: Option<u64>,
     ) -> ContactRecord {
         ContactRecord {
             previous_agent: self.previous_agent(state, open, &inputs.queue),
@@ -573,7 +565,8 @@ impl CellHistory {
         &mut self,
         state: &State,
         id: ConversationId,
-        (phase, command): (&Phase, &Command),
+        phase: &Phase,
+        command: &Command,
     ) {
         let (Some(record), Some(found)) = (self.contacts.get_mut(&id), state.conversation(id))
         else {

@@ -46,7 +46,7 @@ impl PeerLogProgress {
     }
 
     /// Returns true if the cell's log was past `index` in any minute that ended by `then_ms`.
-    fn is_beyond(&self, (cell, index): (CellId, LogIndex), then_ms: u64) -> bool {
+    fn is_beyond(&self, cell: CellId, index: LogIndex, then_ms: u64) -> bool {
         let mut observed = self.0.range((cell, 0)..(cell, then_ms / MINUTE_MS));
         observed.any(|(_, known)| *known > index)
     }
@@ -135,8 +135,8 @@ impl Recorder {
     /// difference is that other cells have references to the entries that a lagging replica lacks.
     pub(super) fn complete_until_ms(&self, id: CellId, history: &CellHistory) -> u64 {
         let mut others = self.cells.values();
-        let lags = others
-            .any(|other| other.peer_progress.is_beyond((id, history.applied), history.end_ms));
+        let lags =
+            others.any(|other| other.peer_progress.is_beyond(id, history.applied, history.end_ms));
         if lags { history.end_ms.min(history.wall_ms) } else { history.end_ms }
     }
 

@@ -145,7 +145,7 @@ async fn create(
     let id: String =
         auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
     // The key exists now, so a retryable failure must not claim that nothing was applied.
-    let revision = match add_secret(auth, (&key.name, &id), &hash).await {
+    let revision = match add_secret(auth, &key.name, &id, &hash).await {
         Err(refused) if is_transient(&refused) => Err(requests::errors::outcome_unknown()),
         result => result,
     }?;
@@ -155,7 +155,7 @@ async fn create(
 
 /// Makes sure that the key with this name and ID accepts a secret, and returns a revision from
 /// which on it does.
-async fn add_secret(auth: &Auth, (name, id): (&str, &str), hash: &str) -> Result<u64, Refusal> {
+async fn add_secret(auth: &Auth, name: &str, id: &str, hash: &str) -> Result<u64, Refusal> {
     for _ in 0..SECRETS_MAX {
         let read = auth.get::<ApiKey>(name).await?.filter(|read| read.value.id == id);
         let read = read.ok_or_else(|| not_found(ApiKey::KIND, name))?;

@@ -132,12 +132,13 @@ impl Provider {
     /// Exchanges a code for the user's identity. The provider accepts each code once.
     pub(crate) async fn redeem(
         &self,
-        (attempt, code): (&Attempt, &str),
+        attempt: &Attempt,
+        code: &str,
         client_secret: Option<Vec<u8>>,
         now_ms: u64,
     ) -> Result<Identity, Refusal> {
         let metadata = self.metadata().await?;
-        let tokens = self.exchange(&metadata, (attempt, code), client_secret).await?;
+        let tokens = self.exchange(&metadata, attempt, code, client_secret).await?;
         let invalid = || unauthenticated("the identity provider's ID token is invalid");
         let id_token = tokens["id_token"].as_str().and_then(Unverified::parse);
         let id_token = id_token.ok_or_else(invalid)?;
@@ -163,7 +164,8 @@ impl Provider {
     async fn exchange(
         &self,
         metadata: &Metadata,
-        (attempt, code): (&Attempt, &str),
+        attempt: &Attempt,
+        code: &str,
         client_secret: Option<Vec<u8>>,
     ) -> Result<Value, Refusal> {
         let mut request = self.http.post(endpoint(&metadata.discovery.token_endpoint)?).form(&[

@@ -97,7 +97,7 @@ async fn finish(
     // The user is not known yet, so failures count against the attempt and the address.
     let charge = auth.throttle.admit(&format!("sso:{}", attempt.state), &call.client_address)?;
     let secret = auth.open_available(&secrets::sealed_name(CLIENT_SECRET)).await?;
-    let identity = provider.redeem((&attempt, &request.code), secret, auth.context.now_ms()).await;
+    let identity = provider.redeem(&attempt, &request.code, secret, auth.context.now_ms()).await;
     let (name, user) = match identity {
         Ok(identity) => {
             (user_name(&identity), admit(auth, &provider.config.issuer, &identity).await)

@@ -21,7 +21,8 @@ fn admin_token(node: &Node) -> String {
 async fn visit(
     node: &Node,
     account: &str,
-    (identity_jwt, previous_token): (&str, &str),
+    identity_jwt: &str,
+    previous_token: &str,
 ) -> Result<v1::CreateVisitorTokenResponse, Refusal> {
     let request = v1::CreateVisitorTokenRequest {
         account: account.into(),
@@ -55,7 +56,7 @@ async fn token_from_a_resume_link_names_its_conversation_and_cannot_be_renewed()
     let principal = node.authenticator.authenticate(&token).unwrap();
     assert_eq!(principal.conversation_id, "c1-7");
     assert!(!principal.verified);
-    let refused = visit(&node, "web", ("", &token)).await.unwrap_err();
+    let refused = visit(&node, "web", "", &token).await.unwrap_err();
     assert_eq!(refused.reason(), Unauthenticated);
 }
 
@@ -67,7 +68,7 @@ async fn malformed_unsigned_foreign_and_expired_tokens_are_refused() {
     let parts: Vec<&str> = token.split('.').collect();
     let header = String::from_utf8(jwt::decode(parts[0]).unwrap()).unwrap();
     let unsigned = format!("{}.{}.", jwt::encode(header.replace("HS256", "none")), parts[1]);
-    let visitor = visit(&node, "web", ("", "")).await.unwrap().token;
+    let visitor = visit(&node, "web", "", "").await.unwrap().token;
     let spliced = visitor.replace(visitor.split('.').nth(1).unwrap(), parts[1]);
     let foreign = admin_token(&Node::start(2, false).await);
     let truncated = (0..token.len()).map(|length| &token[..length]);
@@ -95,12 +96,12 @@ async fn rotation_revokes_old_tokens_and_a_distributed_key_is_accepted_before_ac
 #[tokio::test]
 async fn only_an_anonymous_token_of_the_same_account_is_renewed() {
     let node = Node::start(1, false).await;
-    let first = visit(&node, "web", ("", "")).await.unwrap();
-    let renewed = visit(&node, "web", ("", &first.token)).await.unwrap();
+    let first = visit(&node, "web", "", "").await.unwrap();
+    let renewed = visit(&node, "web", "", &first.token).await.unwrap();
     assert_eq!(renewed.principal, first.principal);
-    assert_ne!(visit(&node, "web", ("", "")).await.unwrap().principal, first.principal);
-    assert_eq!(reason(visit(&node, "app", ("", &first.token)).await), Some(Unauthenticated));
-    assert_eq!(reason(visit(&node, "web", ("", &admin_token(&node))).await), Some(Unauthenticated));
+    assert_ne!(visit(&node, "web", "", "").await.unwrap().principal, first.principal);
+    assert_eq!(reason(visit(&node, "app", "", &first.token).await), Some(Unauthenticated));
+    assert_eq!(reason(visit(&node, "web", "", &admin_token(&node)).await), Some(Unauthenticated));
 }
 
 #[tokio::test]
@@ -112,7 +113,7 @@ async fn mailbox_has_no_visitors() {
     node.context.links.channels.set(&(channels.clone() as Arc<dyn Channels>));
     let signed = identity(&json!({"sub": "jo@example.com", "exp": 4e9}));
     for identity_jwt in ["", signed.as_str()] {
-        assert_eq!(reason(visit(&node, "web", (identity_jwt, "")).await), Some(FieldInvalid));
+        assert_eq!(reason(visit(&node, "web", identity_jwt, "").await), Some(FieldInvalid));
     }
 }
 
@@ -121,14 +122,14 @@ async fn verified_customer_has_a_normalized_id_and_attributes() {
     let node = node_with_identity_secret().await;
     let claims =
         json!({"sub": " Jo@Example.COM", "exp": 4e9, "attributes": {"vip": 2, "tag": ["a", "b"]}});
-    let token = visit(&node, "web", (&identity(&claims), "")).await.unwrap().token;
+    let token = visit(&node, "web", &identity(&claims), "").await.unwrap().token;
     let customer = node.authenticator.authenticate(&token).unwrap();
     assert_eq!(
         (customer.name.as_str(), customer.verified, customer.attributes.len()),
         ("jo@example.com", true, 3)
     );
-    assert_eq!(reason(visit(&node, "web", ("", &token)).await), Some(Unauthenticated));
-    assert_eq!(reason(visit(&node, "app", (&identity(&claims), "")).await), Some(Unauthenticated));
+    assert_eq!(reason(visit(&node, "web", "", &token).await), Some(Unauthenticated));
+    assert_eq!(reason(visit(&node, "app", &identity(&claims), "").await), Some(Unauthenticated));
 }
 
 #[tokio::test]
@@ -141,6 +142,6 @@ async fn invalid_identities_are_refused() {
         (identity(&json!({"sub": " anonymous:1", "exp": 4e9})), FieldInvalid),
         (jwt::sign("", b"guess", &json!({"sub": "jo", "exp": 4e9})), Unauthenticated),
     ] {
-        assert_eq!(reason(visit(&node, "web", (&token, "")).await), Some(expected), "{token}");
+        assert_eq!(reason(visit(&node, "web", &token, "").await), Some(expected), "{token}");
     }
 }

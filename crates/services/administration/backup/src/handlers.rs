@@ -52,7 +52,7 @@ pub(crate) async fn validate(
 ) -> Result<v1::BackupSettings, Refusal> {
     let context = &service.context;
     let cells = context.store.cells();
-    let settings = model::normalize(given, (&context.node_name, &context.cluster.nodes()), &cells)?;
+    let settings = model::normalize(given, &context.node_name, &context.cluster.nodes(), &cells)?;
     for group in context.store.groups() {
         let destination = settings.destination_of(group).cloned().unwrap_or_default();
         let residency = service.replicas.residency(group);

@@ -268,7 +268,8 @@ pub(crate) fn residency_problem(
 /// Validates settings and fills in the defaults. `own_node` is the node that received them.
 pub(crate) fn normalize(
     mut settings: BackupSettings,
-    (own_node, nodes): (&str, &[ClusterNode]),
+    own_node: &str,
+    nodes: &[ClusterNode],
     cells: &[u32],
 ) -> Result<BackupSettings, Refusal> {
     if settings.keep_last == 0 {

@@ -144,9 +144,9 @@ impl Account {
         if !mailbox.is_ascii() {
             return Err(OptionError::new("imap_mailbox", "must be in ASCII or modified UTF-7"));
         }
-        let imap = server(options, "IMAP", (993, 143))?;
-        let smtp = server(options, "SMTP", (465, 587))?;
-        let tls = outbound::http::tls_config(env, ("ca_file", options.get("ca_file"))).await;
+        let imap = server(options, "IMAP", 993, 143)?;
+        let smtp = server(options, "SMTP", 465, 587)?;
+        let tls = outbound::http::tls_config(env, "ca_file", options.get("ca_file")).await;
         let tls = tls.map_err(|_| OptionError::new("ca_file", "must be a readable PEM file"))?;
 
         let secret = match (options.get("oauth_token_url"), options.get("password")) {
@@ -179,7 +179,8 @@ impl Account {
 fn server(
     options: &Options,
     protocol: &'static str,
-    (tls_port, plain_port): (u16, u16),
+    tls_port: u16,
+    plain_port: u16,
 ) -> Result<Server, OptionError> {
     let option = |suffix| format!("{}_{suffix}", protocol.to_ascii_lowercase());
     let host = options.get(&option("host"));

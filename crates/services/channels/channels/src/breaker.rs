@@ -165,7 +165,8 @@ impl SendFailures {
     /// Records a failed send, and returns the sites that cannot send at all.
     pub(crate) fn fail(
         &mut self,
-        (recipient, site): (&str, &str),
+        recipient: &str,
+        site: &str,
         started: Instant,
         now: Instant,
     ) -> BTreeSet<String> {

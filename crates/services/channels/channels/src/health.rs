@@ -71,7 +71,7 @@ impl Monitor {
     /// Counts a send that has failed through a site.
     pub(crate) fn report_unsent(&self, recipient: &str, site: &str, started: Instant) {
         let mut state = self.state.lock();
-        let mut sites = state.sends.fail((recipient, site), started, Instant::now());
+        let mut sites = state.sends.fail(recipient, site, started, Instant::now());
         if !sites.is_empty() {
             state.failing_sites.append(&mut sites);
             self.alarm_raised.notify_one();

@@ -252,7 +252,7 @@ impl Media {
             self.bridges.remove(&id);
         }
         for (serial, audio) in &layout.audio {
-            self.set_audio(connection, (call, line), *serial, *audio).await?;
+            self.set_audio(connection, call, line, *serial, *audio).await?;
         }
         for pair in &layout.bridges {
             let id = name(*pair);
@@ -392,7 +392,8 @@ impl Media {
     async fn set_audio(
         &mut self,
         connection: &Connection,
-        (call, line): (&Call, &Line),
+        call: &Call,
+        line: &Line,
         serial: u32,
         audio: Audio,
     ) -> Result<(), Refusal> {
@@ -422,7 +423,7 @@ impl Media {
             self.audio.remove(&serial);
         }
         let is_playing = match audio {
-            Audio::Music => self.play_music(connection, (call, line), &channel_id, before).await?,
+            Audio::Music => self.play_music(connection, call, line, &channel_id, before).await?,
             _ if before == Some(audio) => true,
             Audio::Silence => true,
             Audio::Ringing => {
@@ -448,7 +449,8 @@ impl Media {
     async fn play_music(
         &mut self,
         connection: &Connection,
-        (call, line): (&Call, &Line),
+        call: &Call,
+        line: &Line,
         channel_id: &str,
         before: Option<Audio>,
     ) -> Result<bool, Refusal> {

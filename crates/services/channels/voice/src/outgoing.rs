@@ -69,7 +69,7 @@ async fn start(
             .await
             .map(|(server, started)| (server.site, started))?;
         match callback {
-            Some(callback) => continue_in(context, (&mut call, cell), callback, user).await?,
+            Some(callback) => continue_in(context, &mut call, cell, callback, user).await?,
             None => {
                 call.source_ticket_id.clone_from(&request.ticket_id);
                 open(context, &mut call, source.as_ref(), user).await?;
@@ -100,7 +100,8 @@ fn choose_line(context: &ServiceContext, user: &Principal, asked: &str) -> Resul
 /// Makes the call part of a callback or a voicemail that the agent has accepted.
 async fn continue_in(
     context: &ServiceContext,
-    (call, cell): (&mut Call, u32),
+    call: &mut Call,
+    cell: u32,
     conversation: &ConversationSummary,
     user: &Principal,
 ) -> Result<(), Refusal> {

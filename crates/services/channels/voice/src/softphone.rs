@@ -216,7 +216,8 @@ pub(crate) fn browser_leg(context: &ServiceContext, role: Role, party: &str) -> 
 /// user. Returns the answer and the leg's number.
 async fn connect<'a>(
     service: &Service,
-    (call_id, offer_sdp): (&str, &str),
+    call_id: &str,
+    offer_sdp: &str,
     rpc: &ForwardCall,
     admit: impl Fn(&Loaded) -> Result<(Role, &'a str), Refusal>,
 ) -> Result<(String, u32), Refusal> {
@@ -254,7 +255,7 @@ async fn join(
         _ => Err(not_on_call()),
     };
     let (answer_sdp, leg) =
-        connect(service, (&request.call_id, &request.offer_sdp), call, admit).await?;
+        connect(service, &request.call_id, &request.offer_sdp, call, admit).await?;
     Ok(v1::JoinCallResponse { answer_sdp, leg })
 }
 
@@ -280,6 +281,6 @@ async fn monitor(
         }
     };
     let (answer_sdp, leg) =
-        connect(service, (&request.call_id, &request.offer_sdp), call, admit).await?;
+        connect(service, &request.call_id, &request.offer_sdp, call, admit).await?;
     Ok(v1::MonitorCallResponse { answer_sdp, leg })
 }

@@ -76,7 +76,7 @@ impl Service {
             profile.add(&identity)?;
             profile.members[0].group = id;
             let pointer = pointer_to(&profile, &identity).unwrap_or_default();
-            let mut writes = self.take((cell, &found), &pointer)?;
+            let mut writes = self.take(cell, &found, &pointer)?;
             writes.create(&profile);
             if self.context.store.commit(cell, writes).await?.is_some() {
                 return Ok(profile);

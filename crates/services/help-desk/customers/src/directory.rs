@@ -118,7 +118,8 @@ impl Service {
     /// Returns the writes to `cell` that point a free identity to a new profile.
     pub(crate) fn take(
         &self,
-        (cell, found): (u32, &Lookup),
+        cell: u32,
+        found: &Lookup,
         pointer: &Pointer,
     ) -> Result<Transaction, Refusal> {
         let before = found.pointer.as_ref();
@@ -152,7 +153,7 @@ impl Service {
                 ..Pointer::default()
             };
             let cell = self.home_cell(identity)?;
-            claims.push(self.commit(cell, self.take((cell, &found), &pointer)?));
+            claims.push(self.commit(cell, self.take(cell, &found, &pointer)?));
         }
         try_join_all(claims).await.map(drop)
     }

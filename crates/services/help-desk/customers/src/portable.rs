@@ -90,7 +90,8 @@ impl Service {
     /// Creates a profile with several identities. For one identity, it only returns the writes.
     async fn create_imported(
         &self,
-        (first, found): (&Address, &Lookup),
+        first: &Address,
+        found: &Lookup,
         others: &[Address],
         details: Details,
     ) -> Result<Option<(u32, Transaction)>, Refusal> {
@@ -104,7 +105,7 @@ impl Service {
         profile.members[0].group.clone_from(&id);
         if others.is_empty() {
             let pointer = pointer_to(&profile, first).unwrap_or_default();
-            let mut writes = self.take((cell, found), &pointer)?;
+            let mut writes = self.take(cell, found, &pointer)?;
             writes.require_absent::<Tombstone>(&hash_of(first));
             writes.create(&Profile { updated_wall_ms: now_ms, revision: 1, ..profile });
             return Ok(Some((cell, writes)));
@@ -151,7 +152,7 @@ impl Service {
         if is_dry {
             return Ok((outcome, None));
         }
-        let writes = within_lease(self.create_imported((first, &found), &others, details)).await?;
+        let writes = within_lease(self.create_imported(first, &found, &others, details)).await?;
         Ok((outcome, writes))
     }
 

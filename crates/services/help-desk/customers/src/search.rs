@@ -186,7 +186,8 @@ impl Service {
     /// Finds profiles by words. The page token has the cursor of each cell with more results.
     async fn matching(
         &self,
-        (query, token): (&str, &str),
+        query: &str,
+        token: &str,
         response: &mut v1::SearchCustomersResponse,
     ) -> Result<Vec<Profile>, Refusal> {
         let store = &self.context.store;
@@ -258,7 +259,7 @@ async fn search(
     let found = match query {
         "" if is_lookup => service.with_ids(&request.customer_ids).await?,
         "" => service.recent(token, &mut response).await?,
-        query => service.matching((query, token), &mut response).await?,
+        query => service.matching(query, token, &mut response).await?,
     };
     let mut resolving = Vec::new();
     for profile in found {

@@ -129,7 +129,7 @@ async fn review(
         impact.follow_ups_queued += counted.follow_ups_queued;
     }
     Ok(v1::GetIncidentReviewResponse {
-        markdown: markdown(&incident, (&impact, &missing_cells), entries),
+        markdown: markdown(&incident, &impact, &missing_cells, entries),
         impact: Some(impact),
         missing_cells,
     })
@@ -149,7 +149,8 @@ fn escape(text: &str) -> String {
 
 fn markdown(
     incident: &IncidentRecord,
-    (impact, missing_cells): (&Impact, &[String]),
+    impact: &Impact,
+    missing_cells: &[String],
     entries: Vec<EntryRecord>,
 ) -> String {
     let details = incident.details();

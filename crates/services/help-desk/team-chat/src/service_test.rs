@@ -51,7 +51,8 @@ impl Fixture {
         &self,
         user: &str,
         room: &str,
-        (after_number, before_number): (u64, u64),
+        after_number: u64,
+        before_number: u64,
     ) -> Result<(Vec<u64>, bool), ErrorReason> {
         let request =
             ListTeamMessagesRequest { room: room.to_owned(), after_number, before_number };
@@ -81,7 +82,7 @@ async fn only_members_read_and_post() {
     let chat = Fixture::start();
     assert_eq!(chat.post(LI, "all", "hi").await, Err(ErrorReason::PermissionDenied));
     assert_eq!(chat.post(LI, "team:europe", "hi").await, Err(ErrorReason::NotFound));
-    assert_eq!(chat.page(LI, "team:europe", (0, 0)).await, Err(ErrorReason::NotFound));
+    assert_eq!(chat.page(LI, "team:europe", 0, 0).await, Err(ErrorReason::NotFound));
     assert_eq!(chat.post("sue", "all", "news").await, Ok(1));
     assert_eq!(chat.post("sue", "team:asia", "hi").await, Ok(1));
     assert_eq!(chat.post(FELIX, "user:li-wei", "hi").await, Ok(1));
@@ -89,7 +90,7 @@ async fn only_members_read_and_post() {
     assert_eq!(chat.unread(LI).await, "all=1 team:asia=1 user:felix-braun=0");
     assert_eq!(chat.unread(FELIX).await, "all=1 team:europe=0 user:li-wei=1");
     assert!(!chat.unread("sue").await.contains("user:"));
-    assert_eq!(chat.page("sue", "user:li-wei", (0, 0)).await, Ok((vec![], false)));
+    assert_eq!(chat.page("sue", "user:li-wei", 0, 0).await, Ok((vec![], false)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,8 +109,8 @@ async fn bad_input_is_refused() {
     ] {
         assert_eq!(chat.post(LI, room, text).await, Err(reason), "{room}");
     }
-    assert_eq!(chat.page(LI, "all", (1, 5)).await, Err(ErrorReason::FieldInvalid));
-    assert_eq!(chat.page(LI, "all", (u64::MAX, 0)).await, Ok((vec![], false)));
+    assert_eq!(chat.page(LI, "all", 1, 5).await, Err(ErrorReason::FieldInvalid));
+    assert_eq!(chat.page(LI, "all", u64::MAX, 0).await, Ok((vec![], false)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,9 +119,9 @@ async fn pages_go_both_ways_and_the_read_position_only_advances() {
     for _ in 0..102 {
         chat.post("sue", "all", "news").await.unwrap();
     }
-    assert_eq!(chat.page(LI, "all", (0, 0)).await, Ok((Vec::from_iter(3..=102), true)));
-    assert_eq!(chat.page(LI, "all", (0, 3)).await, Ok((vec![1, 2], false)));
-    assert_eq!(chat.page(LI, "all", (1, 0)).await, Ok((Vec::from_iter(2..=101), true)));
+    assert_eq!(chat.page(LI, "all", 0, 0).await, Ok((Vec::from_iter(3..=102), true)));
+    assert_eq!(chat.page(LI, "all", 0, 3).await, Ok((vec![1, 2], false)));
+    assert_eq!(chat.page(LI, "all", 1, 0).await, Ok((Vec::from_iter(2..=101), true)));
     chat.mark_read(LI, "all", 100).await;
     chat.mark_read(LI, "all", 5).await;
     assert_eq!(chat.unread(LI).await, "all=2 team:asia=0");
@@ -136,7 +137,7 @@ async fn expired_messages_disappear_and_numbering_continues() {
         chat.post("sue", "all", "news").await.unwrap();
         chat.clock.advance_ms(20 * DAY_MS);
     }
-    assert_eq!(chat.page(LI, "all", (0, 0)).await, Ok((vec![2], false)));
+    assert_eq!(chat.page(LI, "all", 0, 0).await, Ok((vec![2], false)));
     assert_eq!(chat.unread(LI).await, "all=1 team:asia=0");
     chat.clock.advance_ms(20 * DAY_MS);
     assert_eq!(chat.unread(LI).await, "all=0 team:asia=0");
@@ -168,7 +169,7 @@ async fn supervisors_still_read_the_room_of_a_renamed_team() {
     chat.post(LI, "team:asia", "hi").await.unwrap();
     chat.set_routing(&SAMPLE_ROUTING.replace("\"asia\"", "\"pacific\""));
     assert!(chat.unread("sue").await.contains("team:asia=1"));
-    assert_eq!(chat.page("sue", "team:asia", (0, 0)).await, Ok((vec![1], false)));
+    assert_eq!(chat.page("sue", "team:asia", 0, 0).await, Ok((vec![1], false)));
     assert_eq!(chat.post("sue", "team:asia", "hi").await, Err(ErrorReason::NotFound));
-    assert_eq!(chat.page(FELIX, "team:asia", (0, 0)).await, Err(ErrorReason::NotFound));
+    assert_eq!(chat.page(FELIX, "team:asia", 0, 0).await, Err(ErrorReason::NotFound));
 }

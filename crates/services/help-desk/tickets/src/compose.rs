@@ -101,7 +101,7 @@ impl Service {
         let mut comment = Comment { text, is_public: true, attachments, ..Comment::default() };
         if is_email {
             let mut composed = self.compose(record, mail, &mut comment).await?;
-            self.attach_body(ticket, html, (&mut comment, &mut composed), caller).await?;
+            self.attach_body(ticket, html, &mut comment, &mut composed, caller).await?;
             comment.mail = Some(composed);
         }
         Ok(comment)
@@ -181,7 +181,8 @@ impl Service {
         &self,
         ticket: &Ticket,
         html: String,
-        (comment, mail): (&mut Comment, &mut ComposedMail),
+        comment: &mut Comment,
+        mail: &mut ComposedMail,
         caller: &Principal,
     ) -> Result<(), Refusal> {
         if html.is_empty() {

@@ -410,7 +410,7 @@ impl Service {
                 return Ok(Step::unchanged(None));
             }
         }
-        self.commit_batch(position, (found, channel), writes, options).await
+        self.commit_batch(position, found, channel, writes, options).await
     }
 
     /// Lets the cursor of a deleted ticket expire with its conversation.
@@ -544,7 +544,8 @@ impl Service {
     async fn commit_batch(
         &self,
         mut position: Position,
-        (found, channel): (Option<Stored<TicketRecord>>, Option<ChannelInfo>),
+        found: Option<Stored<TicketRecord>>,
+        channel: Option<ChannelInfo>,
         writes: Transaction,
         options: Options<'_>,
     ) -> Result<Step, Refusal> {
@@ -597,7 +598,7 @@ impl Service {
                 .require_unchanged(sync_task)
                 .delete::<SyncTask>(&sync_task.value.conversation_id);
         }
-        Ok(match self.commit_copy((cell, writes), (home, &envelope_ids)).await? {
+        Ok(match self.commit_copy(cell, writes, home, &envelope_ids).await? {
             false => Step::Conflict,
             true if !batch.is_complete => Step::More,
             true => {
@@ -609,8 +610,10 @@ impl Service {
     /// Commits a copy and deletes its envelopes. Returns false after a conflict.
     async fn commit_copy(
         &self,
-        (cell, mut writes): (u32, Transaction),
-        (home, envelope_ids): (u32, &[String]),
+        cell: u32,
+        mut writes: Transaction,
+        home: u32,
+        envelope_ids: &[String],
     ) -> Result<bool, Refusal> {
         let store = &self.context.store;
         let mut afterward = Transaction::default();

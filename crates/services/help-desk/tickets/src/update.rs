@@ -388,7 +388,8 @@ pub(crate) async fn execute(
 /// Returns the validated changes of an update, which must change or add something.
 async fn checked_update(
     service: &Service,
-    (changes, comment): (&Option<TicketChanges>, &Option<NewComment>),
+    changes: &Option<TicketChanges>,
+    comment: &Option<NewComment>,
     call: &ForwardCall,
 ) -> Result<Option<TicketChanges>, Refusal> {
     require(changes.is_some() || comment.is_some(), "changes", "or comment is required")?;
@@ -403,7 +404,7 @@ async fn update(
     request: &v1::UpdateTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateTicketResponse, Refusal> {
-    let changes = checked_update(service, (&request.changes, &request.comment), call).await?;
+    let changes = checked_update(service, &request.changes, &request.comment, call).await?;
     let update = Update {
         request_id: request.request_id.clone(),
         ticket_id: request.ticket_id.clone(),
@@ -502,7 +503,7 @@ async fn bulk_update(
     call: &ForwardCall,
 ) -> Result<v1::BulkUpdateTicketsResponse, Refusal> {
     validate::request_id(&request.request_id)?;
-    let changes = checked_update(service, (&request.changes, &request.comment), call).await?;
+    let changes = checked_update(service, &request.changes, &request.comment, call).await?;
     let mut ids = BTreeSet::new();
     let mut updates = Vec::new();
     for target in &request.tickets {

@@ -125,7 +125,8 @@ async fn list(
 async fn change<R: prost::Message + Default>(
     service: &Service,
     call: &ForwardCall,
-    (request_id, is_shared): (&str, bool),
+    request_id: &str,
+    is_shared: bool,
     change: impl Fn(&mut Vec<TicketView>) -> Result<R, Refusal>,
 ) -> Result<R, Refusal> {
     let caller = principal(call)?;
@@ -180,7 +181,7 @@ async fn save(
         count("views", views.len(), SAVED_MAX)?;
         Ok(v1::SaveTicketViewResponse { view: Some(view) })
     };
-    change(service, call, (&request.request_id, given.shared), save).await
+    change(service, call, &request.request_id, given.shared, save).await
 }
 
 async fn delete(
@@ -194,5 +195,5 @@ async fn delete(
         views.remove(at.ok_or_else(|| not_found(KIND, id))?);
         Ok(v1::DeleteTicketViewResponse {})
     };
-    change(service, call, (&request.request_id, id.starts_with(SHARED)), delete).await
+    change(service, call, &request.request_id, id.starts_with(SHARED), delete).await
 }

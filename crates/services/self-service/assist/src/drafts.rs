@@ -93,7 +93,7 @@ async fn of_conversation(
     }
     let mut messages = BTreeMap::new();
     for _ in 0..PAGES_MAX {
-        let (_, page) = assist.transcript(id, (after, ITEMS_MAX), call).await?;
+        let (_, page) = assist.transcript(id, after, ITEMS_MAX, call).await?;
         for item in page.items {
             after = item.sequence;
             if let Some(Content::Message(message)) = item.content {

@@ -69,7 +69,8 @@ impl Assist {
     async fn transcript(
         &self,
         conversation_id: &str,
-        (after_sequence, page_size): (u64, u32),
+        after_sequence: u64,
+        page_size: u32,
         call: &ForwardCall,
     ) -> Result<(ConversationSummary, SupervisorServiceGetTranscriptResponse), Refusal> {
         // The engine does not restrict a call without a principal.
@@ -102,7 +103,7 @@ impl Assist {
 
     /// Returns a conversation whose transcript the caller may read.
     async fn readable(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
-        Ok(self.transcript(id, (0, 1), call).await?.0)
+        Ok(self.transcript(id, 0, 1, call).await?.0)
     }
 }
 

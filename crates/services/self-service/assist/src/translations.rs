@@ -152,7 +152,7 @@ async fn translate_message(
     }
     let (cell, id) = locate_conversation(&request.conversation_id)?;
     let after = request.sequence.checked_sub(1).ok_or_else(no_message)?;
-    let (conversation, mut page) = assist.transcript(&id, (after, 1), call).await?;
+    let (conversation, mut page) = assist.transcript(&id, after, 1, call).await?;
     let Some(Content::Message(message)) = page.items.pop().and_then(|item| item.content) else {
         return Err(no_message());
     };

@@ -62,7 +62,7 @@ impl Service {
                         Some(Answer::Articles(found))
                     }
                     Some(found) => {
-                        let call = self.generate(turn, session, (&text, found), deadline);
+                        let call = self.generate(turn, session, &text, found, deadline);
                         self.guarded(turn, deadline, Box::pin(call)).await
                     }
                     None => None,

@@ -110,7 +110,7 @@ impl Dialogue<'_> {
         let picked = chosen(&self.session.choices, text);
         if self.session.request.is_some() {
             self.begin_turn("");
-            return self.continue_request(offer, (text, picked), is_early);
+            return self.continue_request(offer, text, picked, is_early);
         }
         // A second yes during the call does not answer the question that follows its result.
         if is_early && !self.session.actions.is_empty() && (is_yes(text) || text == "1") {
@@ -383,7 +383,8 @@ impl Dialogue<'_> {
     fn continue_request(
         &mut self,
         offer: &Offer,
-        (text, picked): (&str, Option<Choice>),
+        text: &str,
+        picked: Option<Choice>,
         is_early: bool,
     ) -> Step {
         let request = self.session.request.clone().unwrap_or_default();
@@ -402,7 +403,7 @@ impl Dialogue<'_> {
             return self.ask(text);
         }
         if request.step() == RequestStep::Confirming {
-            return self.handle_confirmation(offer, &call, (text, picked), is_early);
+            return self.handle_confirmation(offer, &call, text, picked, is_early);
         }
         if request.asked_field.is_empty() {
             return self.handle_correction(offer, &call, text, &picked.unwrap_or_default());
@@ -465,7 +466,8 @@ impl Dialogue<'_> {
         &mut self,
         offer: &Offer,
         call: &Call,
-        (text, picked): (&str, Option<Choice>),
+        text: &str,
+        picked: Option<Choice>,
         is_early: bool,
     ) -> Step {
         let picked = picked.unwrap_or_default();

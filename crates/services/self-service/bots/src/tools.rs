@@ -172,7 +172,8 @@ impl Service {
         &self,
         turn: &Turn,
         session: &Session,
-        (question, sources): (&str, Vec<ArticleMatch>),
+        question: &str,
+        sources: Vec<ArticleMatch>,
         deadline: Instant,
     ) -> Result<Answer, String> {
         // While the customer waits, an agent may take over at any moment.

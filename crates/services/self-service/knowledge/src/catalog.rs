@@ -143,7 +143,7 @@ impl Catalog {
                         if previous.is_some() {
                             writer.delete(&id);
                         }
-                        Arc::new(add(&mut writer, (id, revision), content)?)
+                        Arc::new(add(&mut writer, id, revision, content)?)
                     }
                 });
             }
@@ -241,7 +241,8 @@ fn position(entries: &[Arc<Entry>], id: &str) -> Option<usize> {
 /// Adds an article to the full-text index, and returns its entry.
 fn add(
     writer: &mut fulltext::Writer,
-    (id, revision): (String, u64),
+    id: String,
+    revision: u64,
     content: ArticleContent,
 ) -> Result<Entry, Error> {
     let body = markdown::plain_text(&markdown::parse(&content.body, ""), None);

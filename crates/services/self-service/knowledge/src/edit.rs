@@ -65,11 +65,8 @@ impl Service {
             images::claim(&self.context, &text.image_ids, &mut writes).await?;
             let mut after = before.clone();
             after.save(text.clone(), caller);
-            let event = after.apply(
-                (action, ""),
-                caller,
-                (self.context.now_ms(), self.context.store.era()),
-            )?;
+            let event =
+                after.apply(action, "", caller, self.context.now_ms(), self.context.store.era())?;
             writes_between(&before, &after, &mut writes);
             announce(event, &after.article, &caller.label(), &mut writes);
             let article = Some(self.summary_of(&after)?);
@@ -93,9 +90,11 @@ impl Service {
             let before = (self.begin(&request.article_id, request.revision, &mut writes)).await?;
             let mut after = before.clone();
             let event = after.apply(
-                (request.action(), &note),
+                request.action(),
+                &note,
                 caller,
-                (self.context.now_ms(), self.context.store.era()),
+                self.context.now_ms(),
+                self.context.store.era(),
             )?;
             writes_between(&before, &after, &mut writes);
             announce(event, &after.article, &caller.label(), &mut writes);

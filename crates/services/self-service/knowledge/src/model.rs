@@ -204,9 +204,11 @@ impl Edit {
     /// Takes a step, and returns the type of the event that it causes.
     pub(crate) fn apply(
         &mut self,
-        (action, note): (Action, &str),
+        action: Action,
+        note: &str,
         caller: &Principal,
-        (now_ms, era): (u64, Era),
+        now_ms: u64,
+        era: Era,
     ) -> Result<Option<&'static str>, Refusal> {
         let is_allowed = match action {
             Action::Unspecified | Action::Submit => true,
@@ -217,7 +219,7 @@ impl Edit {
             let message = "an agent can only submit a draft, or discard their own";
             return Err(permission_denied(message));
         }
-        let event = self.step((action, note), caller, (now_ms, era))?;
+        let event = self.step(action, note, caller, now_ms, era)?;
         self.article.has_draft = self.draft.is_some();
         self.article.is_in_review &= self.article.has_draft;
         self.article.published_version = self.published.as_ref().map_or(0, |text| text.version);
@@ -235,9 +237,11 @@ impl Edit {
 
     fn step(
         &mut self,
-        (action, note): (Action, &str),
+        action: Action,
+        note: &str,
         caller: &Principal,
-        (now_ms, era): (u64, Era),
+        now_ms: u64,
+        era: Era,
     ) -> Result<Option<&'static str>, Refusal> {
         let article = &mut self.article;
         if matches!(action, Action::Submit | Action::Publish | Action::Discard) {

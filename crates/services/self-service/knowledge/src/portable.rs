@@ -115,7 +115,7 @@ impl Service {
         after.save(text, &author);
         let action =
             if article.draft { ArticleAction::Unspecified } else { ArticleAction::Publish };
-        after.apply((action, ""), &author, (self.context.now_ms(), store.era()))?;
+        after.apply(action, "", &author, self.context.now_ms(), store.era())?;
         writes_between(&Edit::default(), &after, &mut writes);
         store.commit(CONTROL_GROUP, writes).await?.ok_or_else(contended)?;
         Ok(outcome)

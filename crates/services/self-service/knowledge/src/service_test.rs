@@ -148,7 +148,7 @@ impl Fixture {
     }
 
     /// Returns the titles that the bot finds.
-    async fn ask(&self, (account, language): (&str, &str), text: &str) -> Vec<String> {
+    async fn ask(&self, account: &str, language: &str, text: &str) -> Vec<String> {
         let query = ArticleQuery {
             account: account.into(),
             customer: "ann".into(),
@@ -162,7 +162,7 @@ impl Fixture {
     }
 
     async fn find(&self, text: &str) -> Vec<String> {
-        self.ask(("web", "en"), text).await
+        self.ask("web", "en", text).await
     }
 
     /// Returns the status and the body of a response from the help center.
@@ -306,9 +306,9 @@ async fn translations_are_one_result_in_the_language_of_the_question_or_the_read
     fixture.publish("bags.en", content("Lost bags", "Report them.")).await;
     fixture.publish("bags.zh-Hans", content("行李遗失", "请登记。")).await;
     fixture.publish("bags.zh-Hant", content("行李遺失", "請登記。")).await;
-    assert_eq!(fixture.ask(("web", "zh-TW"), "行李遗失").await, ["行李遺失"]);
-    assert_eq!(fixture.ask(("web", "zh-CN"), "行李遺失").await, ["行李遗失"]);
-    assert_eq!(fixture.ask(("web", "zh-CN"), "lost bag").await, ["Lost bags"]);
+    assert_eq!(fixture.ask("web", "zh-TW", "行李遗失").await, ["行李遺失"]);
+    assert_eq!(fixture.ask("web", "zh-CN", "行李遺失").await, ["行李遗失"]);
+    assert_eq!(fixture.ask("web", "zh-CN", "lost bag").await, ["Lost bags"]);
     let list = async |page_token| {
         let request = v1::ListArticlesRequest { page_size: 2, page_token, ..Default::default() };
         fixture.call("mia", request).await.unwrap()
@@ -496,11 +496,11 @@ async fn embeddings_find_synonyms_within_residency_and_keywords_remain_when_they
     fixture.world.has_model.store(true, Relaxed);
     assert_eq!(fixture.find("ferret").await, [""; 0]);
     drop(fixture.service.cache.embedding.lock().await);
-    assert_eq!(fixture.ask(("web", "de"), "ferret").await, ["Pets"]);
-    assert_eq!(fixture.ask(("web", "zh"), "ferret").await, ["宠物 (pets)"]);
+    assert_eq!(fixture.ask("web", "de", "ferret").await, ["Pets"]);
+    assert_eq!(fixture.ask("web", "zh", "ferret").await, ["宠物 (pets)"]);
 
     fixture.world.embedded.lock().clear();
-    assert_eq!(fixture.ask(("restricted", "en"), "ferret").await, [""; 0]);
+    assert_eq!(fixture.ask("restricted", "en", "ferret").await, [""; 0]);
     fixture.publish("seats.en", content("Seats", "Pick one.")).await;
     assert_eq!(fixture.find("seat").await, ["Seats"]);
     drop(fixture.service.cache.embedding.lock().await);

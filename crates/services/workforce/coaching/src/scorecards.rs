@@ -69,7 +69,8 @@ pub(crate) fn month(
 
 /// Builds a scorecard for each agent who handled a segment, was rated or was reviewed.
 fn build(
-    (config, settings): (&RoutingConfig, &v1::CoachingSettings),
+    config: &RoutingConfig,
+    settings: &v1::CoachingSettings,
     totals: Vec<MeasureRow>,
     [quality, adherence]: [BTreeMap<String, f64>; 2],
 ) -> Vec<v1::AgentScorecard> {
@@ -163,7 +164,7 @@ async fn get(
     let settings = service.context.store.settings::<v1::CoachingSettings>(SETTINGS_ID).await?.value;
     let (month, wall_ms) = month(&request.month, &settings.time_zone, service.context.now_ms())?;
     let figures = figures(service, wall_ms).await?;
-    let mut scorecards = build((&config, &settings), figures.totals, figures.shares);
+    let mut scorecards = build(&config, &settings, figures.totals, figures.shares);
     let board = score::rank(&settings, &mut scorecards);
     scorecards.retain(|card| may_see(&config, caller, &card.agent));
     let csv = request.csv.then(|| score::to_csv(&month, &scorecards, figures.has_sample));

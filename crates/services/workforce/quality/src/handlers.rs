@@ -76,7 +76,8 @@ impl Reviews {
     async fn change<R: prost::Message + Default>(
         &self,
         call: &ForwardCall,
-        (id, request_id): (&str, &str),
+        id: &str,
+        request_id: &str,
         rule: impl Fn(&mut QualityReview, &mut String) -> Result<(Option<&'static str>, R), Refusal>,
     ) -> Result<R, Refusal> {
         let caller = principal(call)?;
@@ -258,11 +259,11 @@ async fn score(
     }
     let rule = |review: &mut QualityReview, customer_key: &mut String| {
         customer_key.clone_from(&key);
-        let event = review.evaluate(caller, request, (&settings, service.context.now_ms()))?;
+        let event = review.evaluate(caller, request, &settings, service.context.now_ms())?;
         let revision = service.context.store.era().next(review.revision);
         Ok((event, v1::ScoreReviewResponse { revision }))
     };
-    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+    (service.change(call, &request.review_id, &request.request_id, rule)).await
 }
 
 async fn respond(
@@ -275,7 +276,7 @@ async fn respond(
         let event = review.respond(caller, request.appeal.as_deref(), service.context.now_ms())?;
         Ok((Some(event), v1::RespondToReviewResponse {}))
     };
-    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+    (service.change(call, &request.review_id, &request.request_id, rule)).await
 }
 
 async fn close(
@@ -287,7 +288,7 @@ async fn close(
         review.close(request.revision)?;
         Ok((None, v1::CloseReviewResponse {}))
     };
-    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+    (service.change(call, &request.review_id, &request.request_id, rule)).await
 }
 
 async fn assign_training(
@@ -324,5 +325,5 @@ async fn assign_training(
         let training_id = training_id.clone();
         Ok((None, v1::AssignReviewTrainingResponse { training_id }))
     };
-    (service.change(call, (&request.review_id, &request.request_id), rule)).await
+    (service.change(call, &request.review_id, &request.request_id, rule)).await
 }

@@ -192,7 +192,8 @@ impl QualityReview {
         &mut self,
         caller: &Principal,
         request: &ScoreReviewRequest,
-        (settings, now_ms): (&QualitySettings, u64),
+        settings: &QualitySettings,
+        now_ms: u64,
     ) -> Result<Option<&'static str>, Refusal> {
         if !self.is_calibration() {
             self.require_revision(request.revision)?;

@@ -62,7 +62,8 @@ fn is_long(settings: &QualitySettings, wait_ms: u64) -> bool {
 fn select(
     settings: &QualitySettings,
     event: &Event,
-    (draw, is_new_agent): (u32, bool),
+    draw: u32,
+    is_new_agent: bool,
     wait_ms: u64,
 ) -> Option<(ReviewReason, u32)> {
     let number = |name| event_fact(event, name).parse::<u64>().unwrap_or_default();
@@ -83,7 +84,8 @@ fn select(
 /// Records the writer or the long wait of a segment that is not the last of its conversation.
 fn remember(
     settings: &QualitySettings,
-    (records, writes): (&Snapshot, &mut Transaction),
+    records: &Snapshot,
+    writes: &mut Transaction,
     entry: &FeedEvent,
 ) -> Result<(), Refusal> {
     let event = &entry.event;
@@ -132,7 +134,7 @@ impl Worker for Reviews {
         }
         let settings = self.settings()?;
         if is_segment_end && fact("last").is_empty() {
-            return remember(&settings, (records, writes), entry);
+            return remember(&settings, records, writes, entry);
         }
         let agent = fact(if is_segment_end { "lastWriter" } else { "agent" });
         if agent.is_empty() {
@@ -145,7 +147,7 @@ impl Worker for Reviews {
         let context = &self.context;
         let is_new_agent = context.links.coaching.get()?.is_new_agent(agent);
         let draw = draw(&context.cluster_id, id);
-        let selected = select(&settings, event, (draw, is_new_agent), wait_ms);
+        let selected = select(&settings, event, draw, is_new_agent, wait_ms);
         let Some((reason, backlog_max)) = selected else {
             return Ok(());
         };

@@ -232,5 +232,5 @@ pub async fn report(
         }
         found.rows.extend(part.rows);
     }
-    plan.assemble((&scan, &found), None)
+    plan.assemble(&scan, &found, None)
 }

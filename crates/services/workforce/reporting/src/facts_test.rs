@@ -39,7 +39,7 @@ fn block_without_all_of_its_rows_is_corrupt() {
     assert!(FactBlock { count: 3, ..block }.unpack().is_err());
 }
 
-fn write(writes: &mut Transaction, (number, index): (u64, u32), opened_wall_ms: u64) {
+fn write(writes: &mut Transaction, number: u64, index: u32, opened_wall_ms: u64) {
     let target = (&Snapshot::default(), writes);
     let written = facts::update(target, (SERIES, number, index), (&[], 0), |fact| {
         fact.opened_wall_ms = opened_wall_ms;
@@ -57,10 +57,10 @@ fn starts(writes: &Transaction) -> Vec<u64> {
 fn facts_of_a_conversation_stay_together_when_blocks_fill_and_divide() {
     let mut writes = Transaction::default();
     let last = BLOCK_FACTS as u64;
-    (0..=last).for_each(|number| write(&mut writes, (number, 0), 1));
+    (0..=last).for_each(|number| write(&mut writes, number, 0, 1));
     assert_eq!(starts(&writes), [last]);
     for (number, index) in (0..130).flat_map(|number| [(number, 2), (number, 1)]) {
-        write(&mut writes, (number, index), 1);
+        write(&mut writes, number, index, 1);
     }
     assert_eq!(starts(&writes).len(), 2);
     for number in 0..=last {
@@ -73,6 +73,6 @@ fn facts_of_a_conversation_stay_together_when_blocks_fill_and_divide() {
 #[test]
 fn quiet_cell_starts_a_block_each_week() {
     let mut writes = Transaction::default();
-    (1..=20).for_each(|day| write(&mut writes, (day, 0), day * DAY_MS));
+    (1..=20).for_each(|day| write(&mut writes, day, 0, day * DAY_MS));
     assert_eq!(starts(&writes), [9, 17]);
 }

@@ -42,7 +42,7 @@ fn report(facts: &[Fact], query: ReportQuery) -> RunReportResponse {
     let scan = plan.scan(&plan.period).unwrap();
     let rows = scan.parts().into_iter().flat_map(|part| part.run(&records, NOW_MS).unwrap().rows);
     let found = CellResults { rows: rows.collect(), ..CellResults::default() };
-    plan.assemble((&scan, &found), None).unwrap()
+    plan.assemble(&scan, &found, None).unwrap()
 }
 
 /// Returns the totals in business time and in calendar time.

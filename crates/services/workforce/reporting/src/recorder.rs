@@ -128,7 +128,8 @@ fn periods(source: (&Snapshot, &Transaction), key: (Series, u64)) -> Result<Vec<
 
 /// Records that a ticket and its conversations in the same cell have become spam, or no longer are.
 fn record_spam(
-    (records, writes): (&Snapshot, &mut Transaction),
+    records: &Snapshot,
+    writes: &mut Transaction,
     cell: u32,
     entry: &FeedEvent,
 ) -> Result<(), Refusal> {
@@ -164,10 +165,7 @@ fn erase_topic(
 /// Stops counting the facts that were open before events were lost, because their ends can be among
 /// those. It asks the tickets service to restate its tickets, so that those that are really open, and
 /// the mails that they wait with, count again.
-fn record_gap(
-    (records, writes): (&Snapshot, &mut Transaction),
-    gap: FeedGap,
-) -> Result<(), Refusal> {
+fn record_gap(records: &Snapshot, writes: &mut Transaction, gap: FeedGap) -> Result<(), Refusal> {
     writes.event(Event {
         kind: "report.events_lost".to_owned(),
         subject: "reporting".to_owned(),
@@ -248,20 +246,20 @@ impl Reporting {
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
-        self.record_ticket((records, &mut *writes), number, entry)?;
+        self.record_ticket(records, &mut *writes, number, entry)?;
         let own = |name: &str| Series::locate(data.text(name)).filter(|found| found.1 == cell);
         if let Some((_, _, number)) = own("conversation") {
             if entry.event.kind == REPLY_UNDONE {
-                self.record_undo((records, &mut *writes), number, entry)?;
+                self.record_undo(records, &mut *writes, number, entry)?;
             } else if !data.text("replier").is_empty() {
-                self.record_ticket_reply((records, &mut *writes), number, entry)?;
+                self.record_ticket_reply(records, &mut *writes, number, entry)?;
             }
         }
         if let Some((_, _, number)) = own("waitingConversation") {
             segments::record_waiting((records, &mut *writes), number, entry.wall_ms)?;
         }
         segments::record_unanswered((records, &mut *writes), cell, entry)?;
-        record_spam((records, writes), cell, entry)
+        record_spam(records, writes, cell, entry)
     }
 
     fn record_status(
@@ -308,7 +306,7 @@ impl Worker for Reporting {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         if let Some(gap) = FeedGap::before(entry, self.name(), records)? {
-            record_gap((records, &mut *writes), gap)?;
+            record_gap(records, &mut *writes, gap)?;
         }
         let data = Data(&entry.event);
         let target = (records, writes);

@@ -211,7 +211,8 @@ impl Plan {
     /// Turns the results of the scans into a report. `earlier` is the period to compare with.
     pub(crate) fn assemble(
         &self,
-        (scan, found): (&CellScan, &CellResults),
+        scan: &CellScan,
+        found: &CellResults,
         earlier: Option<(&CellScan, &CellResults)>,
     ) -> Result<v1::RunReportResponse, Refusal> {
         let nothing = CellResults::default();
@@ -285,10 +286,10 @@ impl Reporting {
         if compare {
             let earlier_scan = plan.scan(&plan.previous())?;
             let (found, earlier) = try_join(self.gather(&scan), self.gather(&earlier_scan)).await?;
-            plan.assemble((&scan, &found), Some((&earlier_scan, &earlier)))
+            plan.assemble(&scan, &found, Some((&earlier_scan, &earlier)))
         } else {
             let found = self.gather(&scan).await?;
-            plan.assemble((&scan, &found), None)
+            plan.assemble(&scan, &found, None)
         }
     }
 }

@@ -351,7 +351,8 @@ impl CellScan {
     /// Visits each period in which a selected agent was signed in, with the day on which it began.
     fn each_status(
         &self,
-        (records, now_ms): (&Records, u64),
+        records: &Records,
+        now_ms: u64,
         mut visit: impl FnMut(&StatusDay, Range<u64>, Presence),
     ) -> Result<(), Refusal> {
         let period = self.period();
@@ -427,7 +428,7 @@ impl CellScan {
             });
         };
         if self.with_ready_time && self.part() != Part::Segments {
-            self.each_status((records, now_ms), add_ready_time)?;
+            self.each_status(records, now_ms, add_ready_time)?;
         }
         let is_too_large = groups.is_too_large();
         let rows = if is_too_large { Vec::new() } else { groups.rows() };
@@ -485,7 +486,7 @@ impl CellScan {
 
     fn statuses(&self, records: &Records, now_ms: u64) -> Result<CellRows, Refusal> {
         let mut found = CellRows::default();
-        self.each_status((records, now_ms), |day, period, presence| {
+        self.each_status(records, now_ms, |day, period, presence| {
             found.has_sample |= day.is_sample;
             found.is_too_large |= found.rows.len() == STATUS_ROWS_MAX;
             if !found.is_too_large {

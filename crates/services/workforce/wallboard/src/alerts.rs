@@ -28,7 +28,7 @@ pub(crate) fn alerts(
     }
     for view in &stats.queues {
         let figures = figures_of(&board.queues, &view.queue);
-        let drifting = drift(&view.queue, (board.wall_ms, &figures), samples, limits);
+        let drifting = drift(&view.queue, board.wall_ms, &figures, samples, limits);
         let found = queue_alerts(view, &figures, limits).chain(drifting);
         alerts.extend(found.map(|alert| Alert { queue: view.queue.clone(), ..alert }));
     }
@@ -107,7 +107,8 @@ fn service_level(figures: &Figures, target: u32, limits: &Thresholds) -> Option<
 /// the horizon. Every wait grows while a customer waits, so a short one is not worth an alert.
 fn drift(
     queue: &str,
-    (now_ms, figures): (u64, &Figures),
+    now_ms: u64,
+    figures: &Figures,
     samples: &[Sample],
     limits: &Thresholds,
 ) -> Option<Alert> {

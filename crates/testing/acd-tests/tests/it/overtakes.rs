@@ -90,7 +90,7 @@ pub(super) fn check_overtakes(before: &State, after: &State, applied: &Applied) 
     let mut compared = 0;
     for nth in 0..offers.len() {
         let held = work_before(&work, &offers, nth);
-        compared += check_offer((before, after), applied, &offers[nth], &held);
+        compared += check_offer(before, after, applied, &offers[nth], &held);
     }
     compared
 }
@@ -98,7 +98,8 @@ pub(super) fn check_overtakes(before: &State, after: &State, applied: &Applied) 
 /// Checks one offer against every waiting conversation. Returns how many of those compared were in
 /// another queue or channel.
 fn check_offer(
-    (before, after): (&State, &State),
+    before: &State,
+    after: &State,
     applied: &Applied,
     matched: &MatchedOffer<'_>,
     held: &AgentWorkload,
@@ -128,7 +129,7 @@ fn check_offer(
         let requires = reference::requires(rules, other);
         let eligible = rules.is_some()
             && reference::meets_requirements(agent, requires)
-            && reference::satisfies_residency(after, other.class_config_version, (agent, other))
+            && reference::satisfies_residency(after, other.class_config_version, agent, other)
             && reference::fits_in_shift(agent, other);
         if !offerable || !eligible || !reference::is_available(after, agent, held, &other.channel) {
             continue;

@@ -138,8 +138,8 @@ fn resolve(acd: &mut TestAcd, step: &Step) -> Command {
         23 | 24 => agent_command(acd, step, chosen.agent),
         27 if step.b.is_multiple_of(2) => Command::ArchivedUpto(acd.archived_command()),
         27 => Command::MatchMore,
-        SUPERVISOR_ACTION => random_supervisor_command(acd, (step.a, step.b), id, chosen.agent),
-        QUEUE_ACTION => random_queue_command(acd, (step.a, step.b)),
+        SUPERVISOR_ACTION => random_supervisor_command(acd, step.a, step.b, id, chosen.agent),
+        QUEUE_ACTION => random_queue_command(acd, step.a, step.b),
         _ => Command::tick(),
     }
 }
@@ -335,7 +335,7 @@ struct Coverage {
 }
 
 impl Coverage {
-    fn record(&mut self, (before, after): (&State, &State), entry: &Entry, done: &Applied) {
+    fn record(&mut self, before: &State, after: &State, entry: &Entry, done: &Applied) {
         self.compared += check_overtakes(before, after, done);
         if matches!(entry.command, Command::Tick(_)) {
             for kind in fired_kinds(before, done) {
@@ -410,7 +410,7 @@ fn run_with_coverage(
         ] {
             violation.unwrap_or_else(|violation| panic!("{violation} after {entry:?}: {done:?}"));
         }
-        coverage.record((&before, acd.cell.state()), &entry, &done);
+        coverage.record(&before, acd.cell.state(), &entry, &done);
         if let Some(first) = retry.and_then(|at| originals[at].as_ref()) {
             check_retry(first, &done, acd.cell.state());
         }

@@ -10,7 +10,8 @@ use types::routing_config::Residency;
 /// random values `a` and `b` select the variant.
 pub(super) fn random_supervisor_command(
     acd: &mut TestAcd,
-    (a, b): (u8, u8),
+    a: u8,
+    b: u8,
     conversation: ConversationId,
     name: &str,
 ) -> Command {
@@ -35,7 +36,7 @@ pub(super) fn random_supervisor_command(
 
 /// Builds a random pause, resume, overflow or shift command. One call in four pauses a queue. A
 /// paused queue is usually resumed by the next call, so that runs keep making progress.
-pub(super) fn random_queue_command(acd: &mut TestAcd, (a, b): (u8, u8)) -> Command {
+pub(super) fn random_queue_command(acd: &mut TestAcd, a: u8, b: u8) -> Command {
     let names = ["sales", "billing"];
     let state = acd.state();
     let paused = names.into_iter().find(|name| {

@@ -31,8 +31,8 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         (Stubs::at(&env, &dev.nodes()[1]).await, ObservedReasons::default());
     let (id, mut ben) = ineligible_agents(&client, &mut node, &mut observed).await;
     let mut ana = seat(&client, "ana", true).await;
-    let epoch = offer_refusals(&mut node, &mut observed, (&mut ana, &ben), &id).await;
-    ownership_refusals(&mut node, &mut observed, (&ana, &ben), (&id, epoch)).await;
+    let epoch = offer_refusals(&mut node, &mut observed, &mut ana, &ben, &id).await;
+    ownership_refusals(&mut node, &mut observed, &ana, &ben, &id, epoch).await;
     expired_offer(&mut node, &mut observed, &mut ana).await;
     ready(&ana, false).await;
     ready(&ben, true).await;
@@ -149,7 +149,8 @@ async fn accepted(node: &mut Stubs, request: AcceptOfferRequest) -> Answer<Accep
 async fn offer_refusals(
     node: &mut Stubs,
     observed: &mut ObservedReasons,
-    (ana, ben): (&mut SignedInAgent, &SignedInAgent),
+    ana: &mut SignedInAgent,
+    ben: &SignedInAgent,
     id: &str,
 ) -> u64 {
     let offer = offer(ana).await;
@@ -182,7 +183,8 @@ async fn offer_refusals(
 async fn reply(
     node: &mut Stubs,
     seat: &SignedInAgent,
-    (id, owner_epoch): (&str, u64),
+    id: &str,
+    owner_epoch: u64,
 ) -> Answer<ReplyResponse> {
     let request = ReplyRequest {
         agent: seat.agent.to_owned(),
@@ -199,15 +201,17 @@ async fn reply(
 async fn ownership_refusals(
     node: &mut Stubs,
     observed: &mut ObservedReasons,
-    (ana, ben): (&SignedInAgent, &SignedInAgent),
-    (id, epoch): (&str, u64),
+    ana: &SignedInAgent,
+    ben: &SignedInAgent,
+    id: &str,
+    epoch: u64,
 ) {
-    let metadata = observed.expect_refusal(R::NotOwner, reply(node, ben, (id, epoch)).await);
+    let metadata = observed.expect_refusal(R::NotOwner, reply(node, ben, id, epoch).await);
     assert_eq!(metadata["owner"], "ana");
     let metadata =
-        observed.expect_refusal(R::StaleOwnerEpoch, reply(node, ana, (id, epoch - 1)).await);
+        observed.expect_refusal(R::StaleOwnerEpoch, reply(node, ana, id, epoch - 1).await);
     assert_eq!(metadata["currentOwnerEpoch"], epoch.to_string());
-    reply(node, ana, (id, epoch)).await.unwrap();
+    reply(node, ana, id, epoch).await.unwrap();
 }
 
 async fn expired_offer(node: &mut Stubs, observed: &mut ObservedReasons, ana: &mut SignedInAgent) {

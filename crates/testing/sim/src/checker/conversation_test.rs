@@ -14,7 +14,7 @@ struct HistoryBuilder {
 }
 
 impl HistoryBuilder {
-    fn call(mut self, op: &str, args: &str, (from, to): (u64, Option<u64>), end: &str) -> Self {
+    fn call(mut self, op: &str, args: &str, from: u64, to: Option<u64>, end: &str) -> Self {
         self.count += 1;
         let returned = to.map_or(String::new(), |to| format!("\"return_ns\":{},", to * 1_000_000));
         writeln!(
@@ -39,13 +39,13 @@ impl HistoryBuilder {
     fn send(self, id: &str, times: (u64, u64), sequence: u64) -> Self {
         let args = format!("{{\"id\":\"{id}\"}}");
         let end = format!("\"outcome\":\"ok\",\"value\":{{\"sequence\":{sequence}}}");
-        self.call("send", &args, (times.0, Some(times.1)), &end)
+        self.call("send", &args, times.0, Some(times.1), &end)
     }
 
     /// Adds a send with an unknown outcome.
     fn send_unknown(self, id: &str, from: u64) -> Self {
         let args = format!("{{\"id\":\"{id}\"}}");
-        self.call("send", &args, (from, None), "\"outcome\":\"unknown\"")
+        self.call("send", &args, from, None, "\"outcome\":\"unknown\"")
     }
 
     /// Adds a read that returned `messages` and items up to `last`.
@@ -57,23 +57,23 @@ impl HistoryBuilder {
 
     fn read_as(self, times: (u64, u64), value: &str) -> Self {
         let end = format!("\"outcome\":\"ok\",\"value\":{value}");
-        self.call("read", "null", (times.0, Some(times.1)), &end)
+        self.call("read", "null", times.0, Some(times.1), &end)
     }
 
     fn refused(self, op: &str, args: &str, times: (u64, u64), reason: &str) -> Self {
         let end = format!("\"outcome\":\"refused\",\"value\":{{\"reason\":\"{reason}\"}}");
-        self.call(op, args, (times.0, Some(times.1)), &end)
+        self.call(op, args, times.0, Some(times.1), &end)
     }
 
     fn accept(self, times: (u64, u64), epoch: u64) -> Self {
         let end = format!("\"outcome\":\"ok\",\"value\":{{\"epoch\":{epoch}}}");
-        self.call("accept", "{}", (times.0, Some(times.1)), &end)
+        self.call("accept", "{}", times.0, Some(times.1), &end)
     }
 
     /// Adds a successful agent action that used `epoch` as the conversation's fencing token.
     fn action(self, op: &str, times: (u64, u64), epoch: u64) -> Self {
         let args = format!("{{\"epoch\":{epoch}}}");
-        self.call(op, &args, (times.0, Some(times.1)), "\"outcome\":\"ok\"")
+        self.call(op, &args, times.0, Some(times.1), "\"outcome\":\"ok\"")
     }
 
     /// Adds a complete list of open conversations, containing `conversations` and one unrelated
@@ -83,7 +83,7 @@ impl HistoryBuilder {
         let shown = format!("{{{unrelated}{conversations}}}");
         let value = format!("{{\"whole\":true,\"conversations\":{shown}}}");
         let end = format!("\"outcome\":\"ok\",\"value\":{value}");
-        self.call("list", "null", (times.0, Some(times.1)), &end)
+        self.call("list", "null", times.0, Some(times.1), &end)
     }
 
     fn report(&self) -> HistoryReport {

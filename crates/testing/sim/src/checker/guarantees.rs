@@ -100,7 +100,8 @@ impl GuaranteeChecker {
         &mut self,
         now_us: u64,
         conversation: &str,
-        (sequence, id): (u64, &str),
+        sequence: u64,
+        id: &str,
     ) -> Result<(), ViolationReport> {
         let cell = conversation.split('-').next().unwrap_or_default();
         let latest = (cell.to_owned(), conversation.to_owned());
@@ -138,7 +139,8 @@ impl GuaranteeChecker {
     pub fn streamed(
         &mut self,
         conversation: &str,
-        (sequence, id): (u64, &str),
+        sequence: u64,
+        id: &str,
     ) -> Result<(), ViolationReport> {
         self.record_mut(conversation).observe(conversation, sequence, id)
     }
@@ -151,7 +153,8 @@ impl GuaranteeChecker {
     /// message has a different sequence number than before.
     pub fn read(
         &mut self,
-        (called_us, now_us): (u64, u64),
+        called_us: u64,
+        now_us: u64,
         conversation: &str,
         last: u64,
         messages: &[ObservedMessage],
@@ -204,10 +207,10 @@ mod tests {
     fn latest_conversation_follows_last_acknowledgment_per_cell() {
         let mut guarantees = GuaranteeChecker::default();
         assert_eq!(guarantees.latest(0), None);
-        guarantees.acknowledged(1, "c1-1", (2, "a")).unwrap();
-        guarantees.acknowledged(2, "c1-2", (2, "b")).unwrap();
-        guarantees.acknowledged(3, "c2-1", (2, "c")).unwrap();
-        guarantees.read((4, 5), "c1-1", 2, &seen(&[(2, "a")])).unwrap();
+        guarantees.acknowledged(1, "c1-1", 2, "a").unwrap();
+        guarantees.acknowledged(2, "c1-2", 2, "b").unwrap();
+        guarantees.acknowledged(3, "c2-1", 2, "c").unwrap();
+        guarantees.read(4, 5, "c1-1", 2, &seen(&[(2, "a")])).unwrap();
         let latest = [0, 1, 2].map(|nth| guarantees.latest(nth).unwrap());
         assert_eq!(latest, ["c1-2", "c2-1", "c1-2"]);
     }
@@ -215,13 +218,13 @@ mod tests {
     #[test]
     fn detects_lost_acknowledged_message() {
         let mut guarantees = GuaranteeChecker::default();
-        guarantees.acknowledged(10, "c", (2, "a")).unwrap();
+        guarantees.acknowledged(10, "c", 2, "a").unwrap();
         assert_eq!(
-            guarantees.read((5, 20), "c", 1, &[]),
+            guarantees.read(5, 20, "c", 1, &[]),
             Ok(()),
             "the read started before the acknowledgment"
         );
-        let found = guarantees.read((11, 20), "c", 1, &[]).unwrap_err();
+        let found = guarantees.read(11, 20, "c", 1, &[]).unwrap_err();
         assert_eq!(found.rule, "acknowledged messages are never lost");
         assert!(found.context.iter().any(|line| line.contains("a acknowledged at sequence 2")));
     }
@@ -229,11 +232,11 @@ mod tests {
     #[test]
     fn detects_conflicting_sequence_numbers() {
         let mut guarantees = GuaranteeChecker::default();
-        guarantees.acknowledged(1, "c", (2, "a")).unwrap();
-        guarantees.acknowledged(2, "c", (2, "a")).unwrap();
-        let same_sequence = guarantees.acknowledged(3, "c", (2, "b")).unwrap_err();
+        guarantees.acknowledged(1, "c", 2, "a").unwrap();
+        guarantees.acknowledged(2, "c", 2, "a").unwrap();
+        let same_sequence = guarantees.acknowledged(3, "c", 2, "b").unwrap_err();
         assert_eq!(same_sequence.rule, "all clients see the same transcript");
-        let same_id = guarantees.streamed("c", (5, "a")).unwrap_err();
+        let same_id = guarantees.streamed("c", 5, "a").unwrap_err();
         assert_eq!(same_id.rule, "requests are idempotent");
     }
 
@@ -241,8 +244,8 @@ mod tests {
     fn detects_refused_message_in_either_order() {
         let mut guarantees = GuaranteeChecker::default();
         guarantees.refused(1, "c", "a", "CLOSED").unwrap();
-        assert_eq!(guarantees.streamed("c", (2, "a")).unwrap_err().rule, "a refusal is final");
-        guarantees.streamed("c", (3, "b")).unwrap();
+        assert_eq!(guarantees.streamed("c", 2, "a").unwrap_err().rule, "a refusal is final");
+        guarantees.streamed("c", 3, "b").unwrap();
         assert_eq!(
             guarantees.refused(4, "c", "b", "CLOSED").unwrap_err().rule,
             "a refusal is final"
@@ -252,13 +255,13 @@ mod tests {
     #[test]
     fn detects_non_monotonic_read() {
         let mut guarantees = GuaranteeChecker::default();
-        guarantees.read((1, 2), "c", 5, &seen(&[(2, "a")])).unwrap();
+        guarantees.read(1, 2, "c", 5, &seen(&[(2, "a")])).unwrap();
         assert_eq!(
-            guarantees.read((1, 3), "c", 4, &seen(&[(2, "a")])),
+            guarantees.read(1, 3, "c", 4, &seen(&[(2, "a")])),
             Ok(()),
             "the reads are concurrent"
         );
-        let found = guarantees.read((4, 5), "c", 4, &seen(&[(2, "a")])).unwrap_err();
+        let found = guarantees.read(4, 5, "c", 4, &seen(&[(2, "a")])).unwrap_err();
         assert_eq!(found.rule, "reads are monotonic");
     }
 }

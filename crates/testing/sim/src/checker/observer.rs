@@ -128,7 +128,7 @@ impl NodeObserver {
             if self.has_changed(group, progress)
                 && let Some(status) = inspector.status(group)
             {
-                self.report_changes(inspector, group, (&status, progress)).await;
+                self.report_changes(inspector, group, &status, progress).await;
             }
             let now_ms = self.checker.now_us() / 1_000;
             let clock = self.checker.groups(|groups| groups.check_clock(group, now_ms));
@@ -159,11 +159,12 @@ impl NodeObserver {
         &mut self,
         inspector: &NodeInspector,
         group: u32,
-        (status, progress): (&GroupStatus, ReplicaProgress),
+        status: &GroupStatus,
+        progress: ReplicaProgress,
     ) {
         let node = self.node;
         if let Some(term) = progress.elected {
-            self.elected(inspector, group, (term, status.last_log)).await;
+            self.elected(inspector, group, term, status.last_log).await;
         }
         if let Some(term) = progress.leads {
             self.check_single_leader(group, term);
@@ -189,12 +190,12 @@ impl NodeObserver {
 
     /// Checks leader completeness once per term. This runs at election time, because a confirmed
     /// leader has already overwritten any entries that it lacked.
-    async fn elected(&mut self, inspector: &NodeInspector, group: u32, (term, last): (u64, u64)) {
+    async fn elected(&mut self, inspector: &NodeInspector, group: u32, term: u64, last: u64) {
         if self.elected.get(&group) == Some(&term) {
             return;
         }
         // If the log cannot be read now, retry at the next change.
-        let Some(last_index) = last_index_before_term(inspector, group, (term, last)).await else {
+        let Some(last_index) = last_index_before_term(inspector, group, term, last).await else {
             return;
         };
         self.elected.insert(group, term);
@@ -365,7 +366,8 @@ impl NodeObserver {
 async fn last_index_before_term(
     inspector: &NodeInspector,
     group: u32,
-    (term, last): (u64, u64),
+    term: u64,
+    last: u64,
 ) -> Option<u64> {
     let mut index = last;
     while index > inspector.purged(group) {

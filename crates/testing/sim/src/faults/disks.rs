@@ -115,7 +115,7 @@ pub(super) fn archive_segment(cluster: &Cluster, index: usize) -> Option<PathBuf
 }
 
 /// Truncates a file of a stopped node by 1 to 4,096 bytes.
-pub(super) fn truncate(cluster: &Cluster, (index, path): (usize, &Path), draw: u64) {
+pub(super) fn truncate(cluster: &Cluster, index: usize, path: &Path, draw: u64) {
     let disk = &cluster.nodes()[index].disk;
     let len = disk.content(path).map_or(0, |content| content.len() as u64);
     disk.truncate_file(path, len.saturating_sub(1 + draw % 4_096));

@@ -78,24 +78,24 @@ pub fn check(index: u64, voters: &[u64], holders: &[u64]) -> CheckResult {
 mod tests {
     use super::*;
 
-    fn report(term: u64, voters: &[u64], (last_log, committed): (u64, u64)) -> LeaderReport {
+    fn report(term: u64, voters: &[u64], last_log: u64, committed: u64) -> LeaderReport {
         LeaderReport { term, voters: voters.to_vec(), is_joint: false, last_log, committed }
     }
 
     #[test]
     fn checks_each_entry_once_and_only_after_first_leader_report() {
         let mut group = CommitTracker::default();
-        assert_eq!(group.observe(&report(1, &[1, 2, 3], (5, 3))), None);
+        assert_eq!(group.observe(&report(1, &[1, 2, 3], 5, 3)), None);
         assert_eq!(
-            group.observe(&report(1, &[1, 2, 3], (5, 5))),
+            group.observe(&report(1, &[1, 2, 3], 5, 5)),
             None,
             "appended before the first report"
         );
-        assert_eq!(group.observe(&report(1, &[1, 2, 3], (7, 6))), Some(6));
-        assert_eq!(group.observe(&report(1, &[1, 2, 3], (7, 6))), None, "again");
-        assert_eq!(group.observe(&report(1, &[1, 2], (8, 8))), None, "the voter set changed");
-        assert_eq!(group.observe(&report(1, &[1, 2], (9, 9))), Some(9));
-        assert_eq!(group.observe(&report(2, &[1, 2], (9, 9))), None, "the leader changed");
+        assert_eq!(group.observe(&report(1, &[1, 2, 3], 7, 6)), Some(6));
+        assert_eq!(group.observe(&report(1, &[1, 2, 3], 7, 6)), None, "again");
+        assert_eq!(group.observe(&report(1, &[1, 2], 8, 8)), None, "the voter set changed");
+        assert_eq!(group.observe(&report(1, &[1, 2], 9, 9)), Some(9));
+        assert_eq!(group.observe(&report(2, &[1, 2], 9, 9)), None, "the leader changed");
     }
 
     #[test]
@@ -104,8 +104,8 @@ mod tests {
         let mut group = CommitTracker::default();
         assert_eq!(group.observe(&joint((5, 4))), None);
         assert_eq!(group.observe(&joint((7, 7))), None, "nodes 1 and 2 can be both majorities");
-        assert_eq!(group.observe(&report(1, &[1, 2, 4], (8, 7))), None);
-        assert_eq!(group.observe(&report(1, &[1, 2, 4], (9, 9))), Some(9));
+        assert_eq!(group.observe(&report(1, &[1, 2, 4], 8, 7)), None);
+        assert_eq!(group.observe(&report(1, &[1, 2, 4], 9, 9)), Some(9));
     }
 
     #[test]

@@ -88,10 +88,10 @@ impl StatsHistory {
             return Ok(());
         };
         for (name, numbers) in &reported.queues {
-            check_equal(index, ("queue", name), expected.queues.get(name), numbers)?;
+            check_equal(index, "queue", name, expected.queues.get(name), numbers)?;
         }
         for (name, numbers) in &reported.agents {
-            check_equal(index, ("agent", name), expected.agents.get(name), numbers)?;
+            check_equal(index, "agent", name, expected.agents.get(name), numbers)?;
         }
         Ok(())
     }
@@ -184,7 +184,8 @@ fn is_sum(cells: &[&CellStats], reported: &CellStats) -> bool {
 
 fn check_equal<N: PartialEq + std::fmt::Debug>(
     index: u64,
-    (kind, name): (&str, &str),
+    kind: &str,
+    name: &str,
     expected: Option<&N>,
     reported: &N,
 ) -> Result<(), CheckFailure> {

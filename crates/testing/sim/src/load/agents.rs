@@ -250,7 +250,7 @@ impl<'c> SimAgent<'c> {
             9 => return !self.ctx.one_in(4),
             _ => {
                 let text = format!("{} at {}", self.ctx.name, self.ctx.now_us());
-                if let Some(done) = reply(self.ctx, &self.handle, (&id, epoch), &text).await {
+                if let Some(done) = reply(self.ctx, &self.handle, &id, epoch, &text).await {
                     let duplicate = Request::Reply(ReplyRequest {
                         request_id: done.request_id.clone(),
                         conversation_id: id,
@@ -373,7 +373,8 @@ pub async fn accept(
 pub async fn reply(
     ctx: &ClientCtx,
     handle: &AgentSessionHandle,
-    (id, epoch): (&str, u64),
+    id: &str,
+    epoch: u64,
     text: &str,
 ) -> Option<ActionDone> {
     let _storing = ctx.storing();

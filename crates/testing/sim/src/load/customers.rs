@@ -278,7 +278,7 @@ async fn write(ctx: &ClientCtx, writer: &ConversationWriter, id: &str, text: &st
                 ctx.pause().await;
                 sent = writer.resend(unsent.draft).await;
             }
-            Err(unsent) => return record_failure(ctx, id, (called_us, is_spooled), &unsent),
+            Err(unsent) => return record_failure(ctx, id, called_us, is_spooled, &unsent),
         }
     }
     SendOutcome::Unknown
@@ -297,7 +297,8 @@ pub(super) fn record_acknowledged(ctx: &ClientCtx, id: &str, called_us: u64, sen
 fn record_failure(
     ctx: &ClientCtx,
     id: &str,
-    (called_us, is_spooled): (u64, bool),
+    called_us: u64,
+    is_spooled: bool,
     unsent: &UnsentMessage,
 ) -> SendOutcome {
     let request_id = unsent.draft.request_id.clone();

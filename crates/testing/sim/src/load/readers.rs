@@ -153,7 +153,7 @@ pub async fn read(ctx: &ClientCtx, id: &str) -> bool {
             let now_us = ctx.now_us();
             let result = ctx
                 .checker()
-                .guarantees(|guarantees| guarantees.read((called_us, now_us), id, last, &found));
+                .guarantees(|guarantees| guarantees.read(called_us, now_us, id, last, &found));
             ctx.checker().check(result);
             check_no_duplicates(ctx, id, &transcript.items);
             let value = value_of_transcript(&transcript, last, &found);
@@ -197,7 +197,7 @@ pub fn observed(ctx: &ClientCtx, id: &str, items: &[TranscriptItem]) {
 
 fn observed_message(ctx: &ClientCtx, id: &str, sequence: u64, request_id: &str) {
     let result =
-        ctx.checker().guarantees(|guarantees| guarantees.streamed(id, (sequence, request_id)));
+        ctx.checker().guarantees(|guarantees| guarantees.streamed(id, sequence, request_id));
     ctx.checker().check(result);
 }
 

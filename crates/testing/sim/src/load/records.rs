@@ -180,7 +180,7 @@ async fn read_back(store: &Store, random: &Random, checker: &Checker) -> Result<
         report(checker, group, check_present(&id, found.is_some()));
         let found = store.get::<Expiring>(group, &id).await?;
         report(checker, group, check_unexpired(&id, found.is_some()));
-        revise(store, random, checker, (group, &id)).await?;
+        revise(store, random, checker, group, &id).await?;
     }
     Ok(())
 }
@@ -191,7 +191,8 @@ async fn revise(
     store: &Store,
     random: &Random,
     checker: &Checker,
-    (group, id): (u32, &str),
+    group: u32,
+    id: &str,
 ) -> Result<(), Refusal> {
     let acknowledged = checker.records(|facts| facts.versions.get(id).copied().unwrap_or(0));
     let stored = store.get::<Revised>(group, id).await?;

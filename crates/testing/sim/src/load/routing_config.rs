@@ -186,7 +186,7 @@ fn render_chat(params: &RoutingParams<'_>, changes: &RoutingChanges) -> String {
             toml.push_str(&format!("residency = {:?}\n", near.collect::<Vec<_>>()));
         }
         for number in 0..params.agents {
-            toml.push_str(&agent(params, changes, (site_index, number)));
+            toml.push_str(&agent(params, changes, site_index, number));
         }
     }
     if changes.wrap_up_on_request {
@@ -201,7 +201,8 @@ fn render_chat(params: &RoutingParams<'_>, changes: &RoutingChanges) -> String {
 fn agent(
     params: &RoutingParams<'_>,
     changes: &RoutingChanges,
-    (site_index, number): (usize, usize),
+    site_index: usize,
+    number: usize,
 ) -> String {
     let moves = number == 0 && changes.moved_from == Some(site_index);
     let works_at = params.sites[(site_index + usize::from(moves)) % params.sites.len()];

@@ -67,7 +67,7 @@ async fn check_lists(ctx: &ClientCtx, supervisor: &Supervisor) {
         Ok(listed) => {
             reading.finish((Outcome::Ok, value_of_queues(&listed)));
             if listed.missing_cells.is_empty() {
-                check_stats(ctx, (from, listed.applied_index), queues_of(&listed));
+                check_stats(ctx, from, listed.applied_index, queues_of(&listed));
             }
         }
         Err(error) => reading.finish_with::<()>(Err(&error)),
@@ -78,7 +78,7 @@ async fn check_lists(ctx: &ClientCtx, supervisor: &Supervisor) {
         Ok(listed) => {
             reading.finish((Outcome::Ok, value_of_agents(ctx, &listed)));
             if listed.missing_cells.is_empty() {
-                check_stats(ctx, (from, listed.applied_index), agents_of(&listed));
+                check_stats(ctx, from, listed.applied_index, agents_of(&listed));
             }
         }
         Err(error) => reading.finish_with::<()>(Err(&error)),
@@ -134,7 +134,7 @@ fn value_of_agents(ctx: &ClientCtx, listed: &ListAgentsResponse) -> Value {
     json!({ "agents": agents, "missing": listed.missing_cells })
 }
 
-fn check_stats(ctx: &ClientCtx, (from, index): (AppliedIndexes, u64), shown: CellStats) {
+fn check_stats(ctx: &ClientCtx, from: AppliedIndexes, index: u64, shown: CellStats) {
     let found = ctx.checker().groups(|groups| groups.check_stats(from, index, shown));
     ctx.checker().check(found);
 }

@@ -426,7 +426,7 @@ impl NetState {
             if let Some(PacketContent::Bytes(bytes)) =
                 pipe.in_flight.front().map(|packet| &packet.content)
             {
-                self.trace.record_packet(self.now_us, (from, to), bytes);
+                self.trace.record_packet(self.now_us, from, to, bytes);
                 self.stats.bytes += bytes.len() as u64;
                 pipe.traffic = pipe.traffic.observe(bytes);
             }

@@ -70,7 +70,8 @@ pub async fn store(admin: &Client) -> anyhow::Result<[String; 4]> {
     let ([canceled, cello], [refund, name]) = (of_mia, of_noah);
     let submitted = score(
         &supervisor,
-        (&canceled, false),
+        &canceled,
+        false,
         [Yes, Yes, Yes, Yes, Partly, Yes, Yes],
         [
             "Fast and warm. Close with the next steps.",
@@ -84,7 +85,7 @@ pub async fn store(admin: &Client) -> anyhow::Result<[String; 4]> {
             "She waited two weeks, and got neither an apology nor a date.",
             "Give the usual time: five business days.",
         ];
-        score(&manager, (&refund, false), answers, feedback).await?;
+        score(&manager, &refund, false, answers, feedback).await?;
         let appeal = RespondToReviewRequest {
             request_id: String::new(),
             review_id: refund.clone(),
@@ -95,7 +96,8 @@ pub async fn store(admin: &Client) -> anyhow::Result<[String; 4]> {
     };
     let calibration = score(
         &manager,
-        (&name, true),
+        &name,
+        true,
         [Partly, Yes, Yes, Yes, Partly, Yes, Yes],
         ["Correct and quick.", "Confirm the new spelling."],
     );
@@ -184,7 +186,8 @@ async fn create(reviewer: &Client, id: &str, calibration: bool) -> anyhow::Resul
 /// Reviews a conversation, with a summary and a comment on its last message.
 async fn score(
     reviewer: &Client,
-    (id, calibration): (&str, bool),
+    id: &str,
+    calibration: bool,
     answers: [ReviewAnswer; 7],
     [summary, comment]: [&str; 2],
 ) -> anyhow::Result<()> {

@@ -248,9 +248,9 @@ impl JournalVerifier {
         let group = frame.group;
         match frame.body {
             FrameBody::Entry { at, payload } => {
-                self.apply_entry((group, at), &payload, is_first, location)
+                self.apply_entry(group, at, &payload, is_first, location)
             }
-            FrameBody::Truncate { keep } => self.apply_truncate((group, keep), location),
+            FrameBody::Truncate { keep } => self.apply_truncate(group, keep, location),
             FrameBody::Purge { upto } => self.track(group).purge(upto),
             FrameBody::State(state) => self.check_summary(group, &state, location),
             FrameBody::BatchHeader { .. }
@@ -264,7 +264,8 @@ impl JournalVerifier {
     /// that one are reported as missing.
     fn apply_truncate(
         &mut self,
-        (group, keep): (GroupId, Option<ChainedEntryId>),
+        group: GroupId,
+        keep: Option<ChainedEntryId>,
         location: &dyn Fn() -> RecordPosition,
     ) {
         let last = self.track(group).last.map(|(last, _)| last);
@@ -282,7 +283,8 @@ impl JournalVerifier {
 
     fn apply_entry(
         &mut self,
-        (group, at): (GroupId, ChainedEntryId),
+        group: GroupId,
+        at: ChainedEntryId,
         payload: &[u8],
         is_first: bool,
         location: &dyn Fn() -> RecordPosition,

@@ -108,13 +108,13 @@ fn merged_journals_match_full_recording_and_missing_cell_is_rejected() {
 fn idle_recorder(first: u64, cells: &[(u32, u64)]) -> Recorder {
     let mut recorder = Recorder::new(HOUR_MS..48 * HOUR_MS);
     for (id, hour) in cells {
-        record_entry(&mut recorder, (*id, first), (*hour, Command::tick()));
+        record_entry(&mut recorder, *id, first, *hour, Command::tick());
     }
     recorder
 }
 
 /// Applies and records one entry of a cell at the given hour.
-fn record_entry(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command): (u64, Command)) {
+fn record_entry(recorder: &mut Recorder, id: u32, index: u64, hour: u64, command: Command) {
     let mut cell = Cell::new(CellId(id));
     let entry = Entry { at: CellTime(hour * HOUR_MS), wall_ms: hour * HOUR_MS, command, txn: None };
     let applied = cell.apply(LogIndex(index), &entry);
@@ -149,8 +149,8 @@ fn wanted(index: u64) -> Command {
 fn lagging_replica_limits_covered_period() {
     let period_with = |conversation| {
         let mut recorder = idle_recorder(1, &[(1, 6), (2, 10)]);
-        record_entry(&mut recorder, (2, 2), (20, wanted(conversation)));
-        record_entry(&mut recorder, (2, 3), (30, Command::tick()));
+        record_entry(&mut recorder, 2, 2, 20, wanted(conversation));
+        record_entry(&mut recorder, 2, 3, 30, Command::tick());
         recorder.finish_directory((None, None), logs([1, 2]));
         recorder.covered_period()
     };

@@ -101,7 +101,7 @@ impl Page {
         };
         let greeting = self.text("server.help.greeting");
         let heading = format!("<h1>{greeting}</h1>");
-        self.frame(greeting, (&heading, ""), &content)
+        self.frame(greeting, &heading, "", &content)
     }
 
     /// Returns a page of a category's articles, counted from 1, or `None` if there is no such page.
@@ -156,7 +156,7 @@ impl Page {
             title = escape(&text.title),
             body = html::render(markup),
         );
-        self.frame(&text.title, ("", ""), &content)
+        self.frame(&text.title, "", "", &content)
     }
 
     /// Returns the page in which a script renders `view`, or `None` if there is no widget.
@@ -180,7 +180,7 @@ impl Page {
 
     fn listing(&self, title: &str, query: &str, content: &str) -> String {
         let content = format!("{}<h1>{}</h1>{content}", self.trail(""), escape(title));
-        self.frame(title, ("", query), &content)
+        self.frame(title, "", query, &content)
     }
 
     fn trail(&self, rest: &str) -> String {
@@ -208,7 +208,7 @@ impl Page {
     }
 
     /// Returns a whole document with the search box. `heading` and `content` are HTML.
-    fn frame(&self, title: &str, (heading, query): (&str, &str), content: &str) -> String {
+    fn frame(&self, title: &str, heading: &str, query: &str, content: &str) -> String {
         let body = format!(
             r#"{masthead}{heading}
 <form role="search" action="/help/{language}">

@@ -269,14 +269,15 @@ impl Reporting {
                 fact.index < index
             })?;
         }
-        record_return((records, writes), cell, entry)
+        record_return(records, writes, cell, entry)
     }
 
     /// Lets a reply that staff sent from a ticket answer the segment in which the customer waits. Its
     /// author need not have accepted it, and it can have ended, as when the ticket was assigned by hand.
     pub(super) fn record_ticket_reply(
         &self,
-        (records, writes): (&Snapshot, &mut Transaction),
+        records: &Snapshot,
+        writes: &mut Transaction,
         number: u64,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
@@ -335,7 +336,8 @@ impl Reporting {
     /// Takes a reply that was undone out of its segment, unless an earlier reply there still stands.
     pub(super) fn record_undo(
         &self,
-        (records, writes): (&Snapshot, &mut Transaction),
+        records: &Snapshot,
+        writes: &mut Transaction,
         number: u64,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
@@ -440,7 +442,8 @@ fn has_ended_unanswered(fact: &Fact) -> bool {
 
 /// Marks the customer's previous conversation as repeated, if they have returned soon after it.
 fn record_return(
-    (records, writes): (&Snapshot, &mut Transaction),
+    records: &Snapshot,
+    writes: &mut Transaction,
     cell: u32,
     entry: &FeedEvent,
 ) -> Result<(), Refusal> {

@@ -249,7 +249,8 @@ impl Reporting {
     /// Records a ticket under its assignee and its queue, and the channel and region of its account.
     pub(super) fn record_ticket(
         &self,
-        (records, writes): (&Snapshot, &mut Transaction),
+        records: &Snapshot,
+        writes: &mut Transaction,
         number: u64,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
@@ -307,7 +308,7 @@ impl Reporting {
             let change = |fact: &mut Fact| update.note_first_reply(fact, opened_ms, missed);
             facts::update((records, &mut *writes), key, (names.as_slice(), entry.wall_ms), change)?;
         }
-        record_missed_reply((records, &mut *writes), (number, index), entry.wall_ms)?;
+        record_missed_reply(records, &mut *writes, number, index, entry.wall_ms)?;
         if index == 0 {
             return Ok(());
         }
@@ -320,8 +321,10 @@ impl Reporting {
 /// Counts a first reply that missed its target against the SLA of the ticket's latest period. A queue
 /// can have a shorter target than the SLA policy.
 fn record_missed_reply(
-    (records, writes): (&Snapshot, &mut Transaction),
-    (number, index): (u64, u32),
+    records: &Snapshot,
+    writes: &mut Transaction,
+    number: u64,
+    index: u32,
     wall_ms: u64,
 ) -> Result<(), Refusal> {
     let all = facts::read((records, &*writes), (SERIES, number))?;

@@ -55,7 +55,7 @@ impl PayPeriod {
     }
 
     /// Returns the nights that overlap the period, given their local start and end in minutes.
-    fn nights(self, (start, end): (u32, u32), zone: &TimeZone) -> Periods {
+    fn nights(self, start: u32, end: u32, zone: &TimeZone) -> Periods {
         let night =
             |day| self.at(day, start, zone)..self.at(day + i32::from(end < start), end, zone);
         (-1..self.days).map(night).collect()
@@ -134,7 +134,7 @@ async fn export(
         let profile = setup.profile(agent).ok();
         let zone = profile.map_or(TimeZone::UTC, |profile| setup.zone(&profile.site));
         let counted = Periods::from(period.at(0, 0, &zone)..period.at(period.days, 0, &zone));
-        let nights = period.nights((rules.night_start_hour * 60, rules.night_end_hour * 60), &zone);
+        let nights = period.nights(rules.night_start_hour * 60, rules.night_end_hour * 60, &zone);
         let shifts = published.get(agent).map_or(&[][..], Vec::as_slice);
         let work = shifts.iter().filter(|shift| !shift.reserve);
         let work = Periods::from_iter(work.map(ScheduledShift::wall_ms)).within(&counted);
