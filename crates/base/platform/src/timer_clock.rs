@@ -1,7 +1,7 @@
 //! The monotonic clock of business timers and infrequent jobs.
 //!
-//! Invariant: nothing that detects a failure uses this clock. Heartbeats, leases and call timeouts
-//! use `tokio::time` directly, so advancing this clock causes no election and ends no connection.
+//! Invariant: heartbeats, leases and call timeouts use `tokio::time` directly, so advancing this
+//! clock causes no election and ends no connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,8 @@ impl TimerClock {
         millis(self.now() - earlier)
     }
 
-    /// Skips `duration`, rounded down to milliseconds. Only tests call this.
+    /// Skips `duration`, rounded down to milliseconds. A release build does not have this method.
+    #[cfg(any(test, debug_assertions))]
     pub fn advance(&self, duration: Duration) {
         self.skipped_ms.fetch_add(millis(duration), Ordering::Relaxed);
     }
