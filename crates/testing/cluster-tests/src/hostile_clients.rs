@@ -228,22 +228,24 @@ fn check_reason(reason: ErrorReason) -> Result<(), String> {
 fn check_stream_message(path: &str, message: &[u8]) -> Result<(), String> {
     let check_refusal =
         |refusal: Option<Refusal>| check_reason(refusal.unwrap_or_default().reason());
-    if path.ends_with("/Attach") {
+    if path.ends_with("/StreamConversation") {
         use stream_conversation_response::Response;
         match StreamConversationResponse::decode(message).unwrap().response {
             Some(Response::Refused(refused)) => check_refusal(refused.refusal),
             Some(Response::Ended(ended)) => check_reason(ended.reason()),
             _ => Ok(()),
         }
-    } else if path.ends_with("/Work") {
+    } else if path.ends_with("/AgentSession") {
         use agent_session_response::Response;
         match AgentSessionResponse::decode(message).unwrap().response {
             Some(Response::Refused(refused)) => check_refusal(refused.refusal),
             Some(Response::Ended(ended)) => check_reason(ended.reason()),
             _ => Ok(()),
         }
-    } else {
+    } else if path.ends_with("/WatchRealtimeStats") {
         Ok(())
+    } else {
+        Err("the test does not know this stream's messages".to_owned())
     }
 }
 
