@@ -15,7 +15,6 @@ use storage::archive::ArchiveRecord;
 use tokio::time::timeout;
 use types::ids::CellId;
 
-use crate::channel_failover::until;
 use crate::conversations::{WAIT, client_of, formed_with};
 use crate::dev_cluster::{cell_with_home, status_until};
 use crate::late_site::{
@@ -131,12 +130,7 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     for node in [&gru, &iad, sha] {
         assert_conversation_lost(&env, node, &gone.conversation_id).await;
     }
-    fast_forward_in_stages(&env, WAIT, 4).await;
-    let has_new_cell = async || {
-        let control = sha.inspector().control();
-        control.cells.values().any(|cell| cell.home.as_str() == "gru").then_some(())
-    };
-    until("the site gets a new cell", has_new_cell).await;
+    fast_forward_in_stages(&env, WAIT, 6).await;
     let new = &cell_with_home(sha, "gru");
     let status = status_until(&env, sha, |status| has_group(status, new)).await;
     assert!(!has_group(&status, "c4"));

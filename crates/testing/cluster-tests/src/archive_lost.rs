@@ -10,7 +10,7 @@ use platform::{Env, memory};
 use ports::{Archive as _, ArchiveError, ArchiveFilter, ArchiveQuery};
 use server::dev::{DevCluster, DevOptions};
 use storage::archive::ArchiveRecord;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use types::ids::ConversationId;
 
 use crate::archive_repair::{query_for_ann, record, sealed_conversation};
@@ -19,10 +19,10 @@ use crate::archiving::{
     until_complete,
 };
 use crate::conversations::{WAIT, client_of, formed_with, slow_heartbeat_options, texts};
-use crate::dev_cluster::{STATUS_WAIT, join_second_node, status_until, status_within};
+use crate::dev_cluster::{join_second_node, status_until, status_within};
 use crate::membership::{remove, voters};
 use crate::stubs::Stubs;
-use crate::time::{fast_forward, fast_forward_in_stages};
+use crate::time::{Deadline, fast_forward, fast_forward_in_stages};
 
 /// Time after which a node searches its peers for lost records again.
 const LOST_RETRY_INTERVAL: Duration = Duration::from_secs(700);
@@ -57,7 +57,8 @@ async fn archived_cluster_with(seed: u64, options: DevOptions) -> ArchivedCluste
         if !ids.is_empty() {
             fast_forward(&env, CLOSE_INTERVAL).await;
         }
-        ids.push(evicted(&dev, &id).await);
+        let gone = timeout(CLOSE_INTERVAL / 2, evicted(&dev, &id)).await;
+        ids.push(gone.expect("it is evicted before the next is sealed"));
         for (site, archive) in archives(&dev).iter().enumerate() {
             until_complete(archive).await;
             let segments = segments(archive, site).await;
@@ -268,8 +269,9 @@ async fn dead_node_with_only_copy_keeps_its_vote_until_removed() {
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
     // A failed range repair is retried after a delay.
     let is_settled = |status: &GetStatusResponse| votes(status) && names(status);
-    status_within(&three.env, near, 2 * WAIT + STATUS_WAIT, is_settled).await;
-    fast_forward(&three.env, WAIT).await;
+    let deadline = Deadline::after(&three.env, 2 * WAIT);
+    status_within(&three.env, near, 2 * WAIT, is_settled).await;
+    fast_forward(&three.env, deadline.remaining()).await;
     let after = status_until(&three.env, near, votes).await;
     assert!(
         names(&after),

@@ -304,7 +304,8 @@ async fn page_corrupt_on_every_node_merges_all_readable_records() {
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let client = client_of(&env, &dev.api_addresses());
     for id in close_at_intervals(&env, &client, ["x", "y", "z"]).await {
-        evicted(&dev, &id).await;
+        let gone = timeout(CLOSE_INTERVAL / 2, evicted(&dev, &id)).await;
+        gone.expect("it is evicted before the next is sealed");
         fast_forward(&env, CLOSE_INTERVAL).await;
     }
     let archives = archives(&dev);

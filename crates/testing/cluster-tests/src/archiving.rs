@@ -17,7 +17,7 @@ use types::ids::{CellId, ConversationId};
 use crate::conversations::{
     WAIT, client_of, formed, formed_with, open_conversation, resolve, slow_heartbeat_options, texts,
 };
-use crate::time::fast_forward;
+use crate::time::{Deadline, fast_forward};
 
 /// Time until a closed conversation becomes immutable (ten minutes), plus a margin for archiving
 /// it.
@@ -47,7 +47,7 @@ pub(crate) async fn close_at_intervals<const N: usize>(
     client: &Client,
     texts: [&str; N],
 ) -> Vec<String> {
-    let end = env.timer_clock.now() + SEAL_WAIT - CLOSE_INTERVAL / 2;
+    let deadline = Deadline::after(env, SEAL_WAIT - CLOSE_INTERVAL / 2);
     let mut ids = Vec::new();
     for text in texts {
         if !ids.is_empty() {
@@ -57,7 +57,7 @@ pub(crate) async fn close_at_intervals<const N: usize>(
         send_and_close(client, &message(&id, text, text)).await;
         ids.push(id);
     }
-    fast_forward(env, end - env.timer_clock.now()).await;
+    fast_forward(env, deadline.remaining()).await;
     ids
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn evicted(dev: &DevCluster, id: &str) -> ConversationId {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(CLOSE_INTERVAL + WAIT, gone).await.expect("every replica evicts the conversation");
+    timeout(WAIT, gone).await.expect("every replica evicts the conversation");
     id
 }
 

@@ -25,7 +25,7 @@ use crate::channel_failover::until;
 use crate::conversations::{client_of, formed_with, open_conversation_as, texts};
 use crate::dev_cluster::{status_until, status_within};
 use crate::recover::{is_fully_replicated, options, start_and_wait_ready};
-use crate::time::fast_forward;
+use crate::time::{Deadline, fast_forward};
 
 const MAIL: &str = "mail-us";
 
@@ -143,9 +143,10 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
         join(&env, &node, 0, "sha-new").await.unwrap(),
         join(&env, &node, 2, "iad-new").await.unwrap(),
     ];
+    let deadline = Deadline::after(&env, SEAL_WAIT);
     status_within(&env, &node, SEAL_WAIT, is_fully_replicated).await;
     // The remaining conversations are archived, and the files get their second copies.
-    fast_forward(&env, SEAL_WAIT).await;
+    fast_forward(&env, deadline.remaining()).await;
     status_until(&env, &node, is_fully_replicated).await;
     node.kill().await;
 

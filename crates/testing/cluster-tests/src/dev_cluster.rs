@@ -62,7 +62,8 @@ pub(super) async fn status_within(
         }
         let waited = started.elapsed();
         assert!(waited < limit, "{status:#?}");
-        tokio::time::sleep((waited / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+        let interval = (waited / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
+        tokio::time::sleep(interval.min(limit.saturating_sub(waited))).await;
     }
 }
 

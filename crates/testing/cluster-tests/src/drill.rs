@@ -10,7 +10,7 @@ use crate::dev_cluster::{cell_with_home, status, status_until};
 use crate::multi_cell::start_with_cell_per_site;
 use crate::sites::site_state;
 use crate::stubs::Stubs;
-use crate::time::fast_forward_in_stages;
+use crate::time::{Deadline, fast_forward_in_stages};
 
 fn leader(status: &GetStatusResponse, cell: &str) -> String {
     let mut groups = status.groups.iter();
@@ -114,9 +114,10 @@ async fn drilled_site_fails_over_and_returns_automatically() {
         nodes.all(|node| node.reachable) && site_state(status, "fra") == SiteState::Up
     };
     // Wait for the one-minute drill, plus the 30 s for which the site must be healthy.
+    let deadline = Deadline::after(&env, Duration::from_secs(90));
     tokio::time::sleep(Duration::from_secs(60)).await;
     status_until(&env, near, |status| status.nodes.iter().all(|node| node.reachable)).await;
-    fast_forward_in_stages(&env, Duration::from_secs(30), 2).await;
+    fast_forward_in_stages(&env, deadline.remaining(), 2).await;
     status_until(&env, near, is_back).await;
     let there = status(&env, &dev.nodes()[1]).await;
     assert_eq!(there.answered_by, "fra-n1");

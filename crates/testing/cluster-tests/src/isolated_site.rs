@@ -25,7 +25,7 @@ use crate::late_site::{self, cell_of, open, open_in_other_cell, start_for_fourth
 use crate::recover::start_and_wait_ready;
 use crate::sites::site_state;
 use crate::stubs::Stubs;
-use crate::time::fast_forward;
+use crate::time::{Deadline, fast_forward};
 
 /// Returns options for three sites with persistent data and fixed ports, so that nodes can be
 /// restarted. The routing configuration adds a `level` customer attribute.
@@ -182,8 +182,9 @@ async fn former_replica_spools_through_local_voter() {
     status_until(&env, sha, |_| near.cells().all().is_empty()).await;
     let is_removed =
         |status: &GetStatusResponse| status.nodes.iter().all(|node| node.node != "fra-n2");
+    let deadline = Deadline::after(&env, WAIT);
     status_within(&env, sha, WAIT, is_removed).await;
-    fast_forward(&env, WAIT).await;
+    fast_forward(&env, deadline.remaining()).await;
     far.kill().await;
 
     // The node's former replicas never saw this conversation.

@@ -15,7 +15,7 @@ use types::ids::{AgentId, CellId};
 use crate::channel_failover::until;
 use crate::conversations::{WAIT, accept_by_any, client_of, formed_with};
 use crate::recover::start_and_wait_ready;
-use crate::time::fast_forward;
+use crate::time::{Deadline, fast_forward};
 
 /// Returns the sample routing configuration with a fourth site, its channel account and its only
 /// agent.
@@ -168,8 +168,9 @@ async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_s
     session.log_out().await.unwrap();
     drop(session);
     let is_moved = async || late.control().latest().agents_to_move().is_empty().then_some(());
+    let deadline = Deadline::after(&env, WAIT);
     until("the old cell releases the agent", is_moved).await;
-    fast_forward(&env, WAIT).await;
+    fast_forward(&env, deadline.remaining()).await;
     let _session = sign_in_rosa(&client);
     let is_there = async {
         while !has_session(&late, own) {

@@ -31,7 +31,7 @@ use crate::error_reasons::formed;
 use crate::late_site;
 use crate::sites::site_state;
 use crate::stubs::Stubs;
-use crate::time::{fast_forward, fast_forward_in_stages};
+use crate::time::{Deadline, fast_forward, fast_forward_in_stages};
 
 /// Returns the names of a group's voters.
 pub(super) fn voters(status: &GetStatusResponse, group: &str) -> BTreeSet<String> {
@@ -100,8 +100,9 @@ async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
     let wanted = BTreeSet::from(["sha-n2", "fra-n1", "iad-n1"].map(str::to_owned));
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
     // The dead node is also queried, so wait for that to time out.
+    let deadline = Deadline::after(&env, WAIT);
     status_within(&env, &dev.nodes()[1], WAIT + STATUS_WAIT, votes).await;
-    fast_forward_in_stages(&env, WAIT, 4).await;
+    fast_forward_in_stages(&env, deadline.remaining(), 4).await;
     let after = status_until(&env, &dev.nodes()[1], votes).await;
     let is_lost = |line: &&String| line.contains("corrupt in every node's archive");
     let lost = after.problems.iter().find(is_lost);
@@ -157,9 +158,10 @@ async fn cell_survives_dead_second_voter_then_loss_of_other_two_voter_site() {
     status_until(&env, sha, |status| failures_tolerated(status) == (2, 1)).await;
     near.kill().await;
     status_until(&env, sha, |status| failures_tolerated(status) == (1, 0)).await;
+    let deadline = Deadline::after(&env, Duration::from_millis(ABSENT_AFTER_MS));
     // The absence counts from when the control leader notices it.
     status_until(&env, sha, |status| site_state(status, "sha") == SiteState::Degraded).await;
-    fast_forward(&env, Duration::from_millis(ABSENT_AFTER_MS)).await;
+    fast_forward(&env, deadline.remaining()).await;
     let after = status_until(&env, sha, |status| failures_tolerated(status) == (1, 1)).await;
     assert!(votes_in_both(&after, ["sha-n1", "fra-n1", "iad-n1"]));
     for node in [fra, &far] {
@@ -286,8 +288,9 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
     assert_eq!(replaced.into_inner().cells, [cell.as_str()]);
     let is_removed =
         |status: &GetStatusResponse| status.nodes.iter().all(|node| node.node != "iad-n1");
+    let deadline = Deadline::after(&env, FAILBACK_WAIT);
     status_within(&env, sha, FAILBACK_WAIT, is_removed).await;
-    fast_forward_in_stages(&env, FAILBACK_WAIT, 6).await;
+    fast_forward_in_stages(&env, deadline.remaining(), 6).await;
     let is_replaced = |status: &GetStatusResponse| {
         is_removed(status) && leads(status, &cell, "gru-n1") && status.health() == Health::Ok
     };
@@ -332,8 +335,9 @@ async fn former_member_deletes_its_archive_once_members_have_everything() {
     }
     let late = late_site::join_site(&env, &dev, "gru").await;
     move_vote_from_frankfurt(&env, &dev).await;
+    let deadline = Deadline::after(&env, PRUNE_WAIT);
     until_complete(&archive_of(&late)).await;
-    fast_forward(&env, PRUNE_WAIT).await;
+    fast_forward(&env, deadline.remaining()).await;
     let files = |at: usize| archives[at].shared.node_archive.store.cells().contains(&1);
     assert_eq!([0, 1, 2].map(files), [true, false, true]);
     assert!(record(&archives[0], id).await.is_some());
@@ -376,8 +380,9 @@ async fn former_member_keeps_records_that_most_members_pruned_for_space() {
     assert!(record(&archives[0], old).await.is_none(), "the old record was pruned");
     let late = late_site::join_site(&env, &dev, "gru").await;
     move_vote_from_frankfurt(&env, &dev).await;
+    let deadline = Deadline::after(&env, PRUNE_WAIT);
     until_complete(&archive_of(&late)).await;
-    fast_forward(&env, PRUNE_WAIT).await;
+    fast_forward(&env, deadline.remaining()).await;
     let left = &archives[1];
     assert!(record(left, old).await.is_some(), "only one member has the old record");
     assert!(record(left, new).await.is_none(), "all members have the new record");
@@ -408,8 +413,9 @@ async fn assign_votes(env: &Env, dev: &DevCluster, sites: [&str; 3]) {
     near.cluster.apply_layout(request).await.unwrap();
     let wanted = BTreeSet::from(sites.map(|site| format!("{site}-n1")));
     let votes = |status: &GetStatusResponse| voters(status, "c1") == wanted;
+    let deadline = Deadline::after(env, WAIT);
     status_within(env, &dev.nodes()[0], WAIT + STATUS_WAIT, votes).await;
     // The former voter stops its replica, and the new votes must last.
-    fast_forward_in_stages(env, WAIT, 3).await;
+    fast_forward_in_stages(env, deadline.remaining(), 3).await;
     status_until(env, &dev.nodes()[0], votes).await;
 }

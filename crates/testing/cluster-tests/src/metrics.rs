@@ -269,7 +269,7 @@ async fn one_halted_cell_of_three_is_reported_and_node_stays_ready() {
     fast_forward(&env, CHECKPOINT_INTERVAL).await;
     let mut halted = cell.group.halted();
     let halts = halted.wait_for(Option::is_some);
-    let halts = timeout(Duration::from_secs(180), halts).await;
+    let halts = timeout(Duration::from_secs(120), halts).await;
     drop(halts.expect("the diverged replica halts"));
     let expected = format!("ready\nthe local replica of {} is halted\n", cell.name);
     let result = async {
