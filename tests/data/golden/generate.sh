@@ -92,7 +92,7 @@ add_ended_conversations() {
     file=$("$antiphon" conversation attachment upload "$id" receipt.txt)
     api api.v1.ConversationService/Send "\"conversationId\": \"$id\", \"text\": \"Hier ist der Beleg.\",
         \"attachments\": [{\"id\": \"$file\"}]"
-    "$antiphon" conversation tag "$id" --add delivery
+    "$antiphon" api TagConversation conversation_id="$id" add=delivery
     "$antiphon" conversation close "$id" --reason solved --yes
     echo "$id" >golden/archived-id
     echo "$file" >golden/attachment-id

@@ -119,7 +119,8 @@ def check_policies():
 
 def install():
     kube.use_new_namespace("antiphon")
-    secret = subprocess.run([antiphon, "cluster", "bootstrap-secret", *SITE_FLAGS], capture_output=True, text=True, check=True)
+    generate = [antiphon, "cluster", "bootstrap-secret", *SITE_FLAGS]
+    secret = subprocess.run(generate, capture_output=True, text=True, check=True)
     run("kubectl", "create", "--filename", "-", input=secret.stdout)
     release("install", "fra", BACKUPS)
     release("install", "sha")
@@ -171,7 +172,8 @@ def restore(recovery_key):
     run(*command.split(), cwd=work)
     release("install", "fra", BACKUPS, "--set=restore.from={/var/backups/antiphon}")
     start("fra-0")
-    secret = pods["fra-0"].exec("antiphon", "cluster", "bootstrap-secret", *SITE_FLAGS, "--data", "/var/lib/antiphon/data")
+    generate = ["antiphon", "cluster", "bootstrap-secret", *SITE_FLAGS]
+    secret = pods["fra-0"].exec(*generate, "--data", "/var/lib/antiphon/data")
     run("kubectl", "create", "--filename", "-", input=secret)
     release("upgrade", "fra", BACKUPS)
     pods["fra-0"].terminate()

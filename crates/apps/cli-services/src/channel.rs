@@ -18,7 +18,7 @@ use cli_core::{OutputFormat, json};
 use crate::command::{Command, command, group, printed, standalone, with_args};
 
 pub(crate) const COMMAND: Command = group("channel")
-    .about("Connect channel accounts to email, messengers and the chat widget, and check their health.")
+    .about("Set up email, messengers and the chat widget, and check their health.")
     .subcommands(&[
         LIST,
         command("show", &with_args(show)),
@@ -30,8 +30,8 @@ pub(crate) const COMMAND: Command = group("channel")
         command("staff-mail", &with_args(staff_mail)),
         command("adapters", &with_args(adapters)),
         command("suspended", &with_args(suspended::run)),
-widget::COMMAND,
-command("chat", &standalone(chat::run)),
+        widget::COMMAND,
+        command("chat", &standalone(chat::run)),
     ]);
 
 const LIST: Command = command("list", &printed::<api::ListChannelsRequest>(print_list))

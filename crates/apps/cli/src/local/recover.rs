@@ -53,7 +53,8 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     super::print_join_steps(config);
     if lost_files > 0 {
         eprintln!(
-            "the status reports the lost files until you restore them or accept their loss: antiphon conversation attachment lost"
+            "the status reports the lost files until you restore them or accept their loss: \
+             antiphon conversation attachment lost"
         );
     }
     Ok(Exit::Ok)

@@ -46,7 +46,8 @@ const RETRY: RetryPolicy = RetryPolicy::growing(1_000, INTERVAL.as_millis() as u
 const COPIES_IN_FLIGHT: usize = 4;
 
 /// What the status says about files that have no copy left.
-const NO_COPY_LEFT: &str = "no copy of some is left; run `antiphon conversation attachment lost` to restore them or accept their loss";
+const NO_COPY_LEFT: &str = "no copy of some is left; run `antiphon conversation attachment lost` \
+                            to restore them or accept their loss";
 
 /// The copies that are known to be lost, as pairs of a node and a blob.
 type Lost = BTreeSet<(String, String)>;
