@@ -208,11 +208,14 @@ async fn prepare_invitee(
     if user.display_name.is_empty() || !invitee.display_name.is_empty() {
         user.display_name = display_name(&invitee.display_name, &user.email);
     }
-    let agent = match request.answers || request.role() == Role::Agent {
-        _ if !invitee.agent.is_empty() => invitee.agent.clone(),
-        true => own_agent(auth, user).await?,
-        false if user.disabled => String::new(),
-        false => user.agent.clone(),
+    let agent = if !invitee.agent.is_empty() {
+        invitee.agent.clone()
+    } else if request.answers || request.role() == Role::Agent {
+        own_agent(auth, user).await?
+    } else if user.disabled {
+        String::new()
+    } else {
+        user.agent.clone()
     };
     user.assign(request.role(), &agent, [&[], &[]])?;
     if user.disabled {
@@ -256,10 +259,12 @@ async fn decide_update(
     let previous = &read.value.agent;
     let has_agent = !previous.is_empty() || !request.agent.is_empty();
     let answers = is_agent || request.answers.unwrap_or(has_agent);
-    user.agent = match answers {
-        true if request.agent.is_empty() => own_agent(auth, &read.value).await?,
-        true => request.agent.clone(),
-        false => String::new(),
+    user.agent = if !answers {
+        String::new()
+    } else if request.agent.is_empty() {
+        own_agent(auth, &read.value).await?
+    } else {
+        request.agent.clone()
     };
     let mut transaction = Transaction::default();
     users::replace(auth, &read, &user, &mut transaction).await?;

@@ -186,11 +186,10 @@ async fn start_enrollment(
     };
     let checked = checked.and_then(|user| {
         let policy = store.local_settings::<SignInPolicy>(POLICY_ID)?;
-        if policy.requires_enrollment(&user.value) {
-            Ok(user)
-        } else {
-            Err(not_allowed("this user does not have to enroll a second factor; sign in"))
+        if !policy.requires_enrollment(&user.value) {
+            return Err(not_allowed("this user does not have to enroll a second factor; sign in"));
         }
+        Ok(user)
     });
     auth.throttle.settle(attempt, &checked);
     let action = "AuthService.StartEnrollment";

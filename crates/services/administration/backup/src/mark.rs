@@ -45,11 +45,10 @@ pub(crate) async fn read(root: &Storage) -> io::Result<String> {
 
 /// Fails unless `root`, which is the opened destination of `target`, has the target's mark.
 pub(crate) async fn check(root: &Storage, target: &Target) -> Result<()> {
-    if read(root).await? == target.mark {
-        Ok(())
-    } else {
-        Err(BackupError::Unmarked(target.destination.url.clone()))
+    if read(root).await? != target.mark {
+        return Err(BackupError::Unmarked(target.destination.url.clone()));
     }
+    Ok(())
 }
 
 impl Service {

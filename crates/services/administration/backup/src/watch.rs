@@ -128,10 +128,9 @@ impl Service {
         };
         // A test restore is not expected to reach the destinations of the real cluster.
         if store.is_outbound_paused() {
-            BTreeMap::new()
-        } else {
-            store.groups().into_iter().filter_map(target).collect()
+            return BTreeMap::new();
         }
+        store.groups().into_iter().filter_map(target).collect()
     }
 
     async fn mark_problem(&self, target: &Target) -> Option<String> {

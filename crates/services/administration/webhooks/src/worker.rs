@@ -144,10 +144,9 @@ impl Dispatcher {
         let next = records.0.timers(Delivery::KIND).next();
         let has_due = next.is_some_and(|delivery| delivery.due_at_ms <= now_ms);
         if has_due && self.keeps_up(group, endpoint_id, now_ms - first.wall_ms) {
-            Err(exhausted("pending deliveries", half))
-        } else {
-            Ok(share)
+            return Err(exhausted("pending deliveries", half));
         }
+        Ok(share)
     }
 
     /// Notes that an event of the age `lag_ms` would wait for an endpoint. Returns false, for the

@@ -137,10 +137,10 @@ impl Service {
         // An upset customer and a broken bot are better left without further answers.
         let is_welcome = !matches!(session.reason(), Reason::Anger | Reason::BotFailed);
         if keeps_answering && is_welcome && matches!(action.1, Action::HandOff(_)) {
-            writes.put(&session).use_reserve()
+            writes.put(&session).use_reserve();
         } else {
-            writes.delete::<Session>(&session.conversation_id)
-        };
+            writes.delete::<Session>(&session.conversation_id);
+        }
         act(action, writes).await?;
         self.metrics.count_end(session.reason());
         Ok(())

@@ -42,10 +42,10 @@ impl Service {
         let mut writes = Transaction::default();
         let now_ms = self.context.now_ms();
         if is_enabled {
-            writes.put(&BotAccount { account: account.to_owned() })
+            writes.put(&BotAccount { account: account.to_owned() });
         } else {
-            writes.delete::<BotAccount>(account)
-        };
+            writes.delete::<BotAccount>(account);
+        }
         writes.put(&Sweep { due_wall_ms: now_ms, changed_wall_ms: now_ms });
         writes
     }

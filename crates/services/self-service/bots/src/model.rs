@@ -181,10 +181,12 @@ impl Dialogue<'_> {
         if let Some(chosen) = chosen(&choices, text) {
             return self.choose(chosen);
         }
-        let intent = match intent::normalize(text) == "0" {
-            true => Some(Intent::Person),
-            false if intent::is_farewell(text) => Some(Intent::Thanks),
-            false => intent::of(text),
+        let intent = if intent::normalize(text) == "0" {
+            Some(Intent::Person)
+        } else if intent::is_farewell(text) {
+            Some(Intent::Thanks)
+        } else {
+            intent::of(text)
         };
         Step::Reply(match intent {
             Some(Intent::Person) => {
@@ -469,11 +471,14 @@ impl Dialogue<'_> {
         use Reason::{BotFailed, Disabled, Supervisor};
         let needs_queue = matches!(self.session.reason(), BotFailed | Disabled | Supervisor);
         self.session.choices.clear();
-        self.session.set_stage(match self.is_closed {
-            false => Stage::ToQueue,
-            true if self.bot.ticket_when_closed && !needs_queue => Stage::ToTicket,
-            true => Stage::ToClosedQueue,
-        });
+        let stage = if !self.is_closed {
+            Stage::ToQueue
+        } else if self.bot.ticket_when_closed && !needs_queue {
+            Stage::ToTicket
+        } else {
+            Stage::ToClosedQueue
+        };
+        self.session.set_stage(stage);
         None
     }
 

@@ -82,7 +82,11 @@ pub(crate) fn has_word(words: &str, word: &str) -> bool {
 fn terms(text: &str) -> Vec<String> {
     let mut spaced = String::new();
     for letter in text.chars() {
-        if is_unspaced(letter) { spaced.extend([' ', letter, ' ']) } else { spaced.push(letter) }
+        if is_unspaced(letter) {
+            spaced.extend([' ', letter, ' ']);
+        } else {
+            spaced.push(letter);
+        }
     }
     let is_value = |word: &&str| word.contains(|sign: char| sign.is_numeric() || sign == '@');
     let words = Vec::from_iter(spaced.split_whitespace().filter(|word| !is_value(word)));

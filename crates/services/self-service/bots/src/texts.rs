@@ -12,11 +12,8 @@ pub(crate) fn detect_chinese(tag: &str, text: &str) -> Option<&'static str> {
     let is_chinese = text.chars().filter(is_han).count() * 4 > text.chars().count();
     let is_traditional = text.chars().any(|letter| simplified(letter) != letter);
     let is_settled = tag.starts_with("zh-") || tag.starts_with("ja");
-    (is_chinese && !has_kana && !is_settled).then_some(if is_traditional {
-        "zh-Hant"
-    } else {
-        "zh-Hans"
-    })
+    let detected = if is_traditional { "zh-Hant" } else { "zh-Hans" };
+    (is_chinese && !has_kana && !is_settled).then_some(detected)
 }
 
 /// Returns the key of the text that explains a handoff to the agent.

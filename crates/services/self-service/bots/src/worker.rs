@@ -162,10 +162,10 @@ impl Timer for Sweeper {
         let mut writes = Transaction::default();
         writes.require_unchanged(&read);
         if is_needed || is_recent {
-            writes.put(&Sweep { due_wall_ms: now_ms + interval_ms, ..read.value })
+            writes.put(&Sweep { due_wall_ms: now_ms + interval_ms, ..read.value });
         } else {
-            writes.delete::<Sweep>(&read.value.id())
-        };
+            writes.delete::<Sweep>(&read.value.id());
+        }
         self.0.store.commit(CONTROL_GROUP, writes).await.map(drop)
     }
 }

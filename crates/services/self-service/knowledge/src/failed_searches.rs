@@ -65,9 +65,9 @@ fn masked(query: &str) -> String {
     let mut masked = String::new();
     for run in characters.chunk_by(|a, b| a.is_ascii_graphic() && b.is_ascii_graphic()) {
         if run.iter().any(|character| *character == '@' || character.is_numeric()) {
-            masked.push('…')
+            masked.push('…');
         } else {
-            masked.extend(run)
+            masked.extend(run);
         }
     }
     let masked = masked.trim_end_matches(['?', '!', '.', '。', ' ']);

@@ -60,11 +60,10 @@ pub(crate) fn is_image_id(text: &str) -> bool {
 pub(crate) fn check_id(id: &str) -> Result<(), Refusal> {
     let (slug, tag) = split_id(id);
     let problem = "must be a slug, a dot and a language tag, such as lost-baggage.en";
-    if is_slug(slug) && language::normalize(tag).is_some() {
-        Ok(())
-    } else {
-        Err(field_invalid("article_id", problem))
+    if !is_slug(slug) || language::normalize(tag).is_none() {
+        return Err(field_invalid("article_id", problem));
     }
+    Ok(())
 }
 
 /// Returns the ID of a new article. Without a slug, it derives one from the title.
@@ -97,20 +96,18 @@ pub(crate) fn new_id(slug: &str, tag: &str, title: &str) -> Result<String, Refus
 /// Returns `text` on one line, provided that it has at most `limit` characters.
 pub(crate) fn line(field: &str, text: &str, limit: usize) -> Result<String, Refusal> {
     let text = normalize::metadata(text);
-    if text.chars().count() <= limit {
-        Ok(text)
-    } else {
-        Err(field_invalid(field, format!("exceeds {limit} characters")))
+    if text.chars().count() > limit {
+        return Err(field_invalid(field, format!("exceeds {limit} characters")));
     }
+    Ok(text)
 }
 
 pub(crate) fn check_body(field: &'static str, body: &str) -> Result<(), Refusal> {
     validate::max_bytes(field, body, BODY_BYTES_MAX)?;
     if markdown::is_too_complex(body) {
-        Err(field_invalid(field, "has too many elements; split it"))
-    } else {
-        Ok(())
+        return Err(field_invalid(field, "has too many elements; split it"));
     }
+    Ok(())
 }
 
 /// Validates and normalizes what an author wrote. The result has no article ID yet.

@@ -49,10 +49,12 @@ fn features(words: &[Word]) -> Box<[u32]> {
     let mut features = Vec::new();
     let mut previous = None;
     for Word { term, .. } in words {
-        let kind = match is_stop_word(term) {
-            true => Kind::StopWord,
-            false if is_frame(term) => Kind::Frame,
-            false => Kind::Word,
+        let kind = if is_stop_word(term) {
+            Kind::StopWord
+        } else if is_frame(term) {
+            Kind::Frame
+        } else {
+            Kind::Word
         };
         let is_stop = !matches!(kind, Kind::Word);
         features.push(feature(kind, term));

@@ -72,9 +72,9 @@ impl Vocabulary {
             }
             for form in forms.split(',').map(str::trim) {
                 if line.contains('<') {
-                    vocabulary.related.entry(stem(form)).or_default().push(meaning.into())
+                    vocabulary.related.entry(stem(form)).or_default().push(meaning.into());
                 } else {
-                    vocabulary.add_synonym(form, meaning)
+                    vocabulary.add_synonym(form, meaning);
                 }
             }
         }

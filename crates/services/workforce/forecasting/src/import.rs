@@ -176,10 +176,9 @@ impl Arrivals {
 
     fn check_size(&self) -> Result<(), String> {
         if self.series.len() > FILE_DAYS_MAX {
-            Err(format!("a file may have at most {FILE_DAYS_MAX} days"))
-        } else {
-            Ok(())
+            return Err(format!("a file may have at most {FILE_DAYS_MAX} days"));
         }
+        Ok(())
     }
 
     /// Adds each row to the half hours that its interval overlaps.
@@ -273,7 +272,10 @@ pub(crate) fn arrivals(text: &str, zone: &TimeZone) -> Result<Arrivals, String> 
     if slots.any(|contacts| *contacts > CONTACTS_MAX) {
         return Err(format!("a half hour has more than {CONTACTS_MAX} contacts"));
     }
-    if found.series.is_empty() { Err("the file has no rows of data".to_owned()) } else { Ok(found) }
+    if found.series.is_empty() {
+        return Err("the file has no rows of data".to_owned());
+    }
+    Ok(found)
 }
 
 /// Parses rows of a date and an optional name, with an optional header that starts with `date`.

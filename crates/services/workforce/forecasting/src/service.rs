@@ -457,10 +457,10 @@ impl Forecaster {
             };
             let mut writes = Transaction::default();
             if series.is_empty() {
-                writes.delete::<ImportedHistory>(&id)
+                writes.delete::<ImportedHistory>(&id);
             } else {
-                writes.create_or_update(read.as_ref(), &record)
-            };
+                writes.create_or_update(read.as_ref(), &record);
+            }
             writes.event(changed(queue, "history"));
             let response = v1::ImportForecastHistoryResponse {
                 days: file.series.len() as u32,

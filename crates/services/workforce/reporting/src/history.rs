@@ -30,10 +30,9 @@ const SEGMENT_MEASURE: &str = "offered";
 
 fn check_length(wall_ms: &Range<u64>) -> Result<(), Refusal> {
     if wall_ms.end.saturating_sub(wall_ms.start) > (DAYS_MAX + 1) * DAY_MS {
-        Err(field_invalid("period", format!("must span at most {DAYS_MAX} days")))
-    } else {
-        Ok(())
+        return Err(field_invalid("period", format!("must span at most {DAYS_MAX} days")));
     }
+    Ok(())
 }
 
 fn grouping(dimension: Dimension) -> i32 {

@@ -57,10 +57,9 @@ service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
 
 fn check_size(bytes: usize, advice: &str) -> Result<(), Refusal> {
     if bytes > REPORT_BYTES_MAX {
-        Err(field_invalid("query", format!("gives too many figures; {advice}")))
-    } else {
-        Ok(())
+        return Err(field_invalid("query", format!("gives too many figures; {advice}")));
     }
+    Ok(())
 }
 
 fn measures() -> v1::ListReportMeasuresResponse {
@@ -201,7 +200,11 @@ impl Plan {
         let mut total = Sums::default();
         let mut last = Sums::default();
         for ((slot, _), sums) in rows {
-            if Some(*slot) == last_slot { last.add(sums) } else { total.add(sums) }
+            if Some(*slot) == last_slot {
+                last.add(sums);
+            } else {
+                total.add(sums);
+            }
         }
         total.clear_backlog();
         total.add(&last);

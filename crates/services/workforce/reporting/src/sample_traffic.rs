@@ -179,12 +179,12 @@ impl<'a> Step<'a> {
         let ended_wall_ms = visit.fact.opened_wall_ms;
         let duration_ms = 30_000 + self.rng.0.below(MINUTE_MS);
         let percentile = duration_ms % 100;
-        let (outcome, reason) = match is_handed_off {
-            true => (BotOutcome::HandedOff, handoff_reason(percentile)),
-            false if percentile < CONFIRMED_PERCENT => {
-                (BotOutcome::Resolved, HandoffReason::Unspecified)
-            }
-            false => (BotOutcome::Left, HandoffReason::Unspecified),
+        let (outcome, reason) = if is_handed_off {
+            (BotOutcome::HandedOff, handoff_reason(percentile))
+        } else if percentile < CONFIRMED_PERCENT {
+            (BotOutcome::Resolved, HandoffReason::Unspecified)
+        } else {
+            (BotOutcome::Left, HandoffReason::Unspecified)
         };
         let fact = Fact {
             opened_wall_ms: ended_wall_ms.saturating_sub(duration_ms),

@@ -49,11 +49,10 @@ impl Week {
     pub(crate) fn parse_writable(text: &str, now_ms: u64) -> Result<Self, Refusal> {
         let week = Self::parse("week", text)?;
         let current = Self::containing(now_ms, &TimeZone::UTC);
-        if (current.plus(-16)..=current.plus(53)).contains(&week) {
-            Ok(week)
-        } else {
-            Err(field_invalid("week", "must be at most 16 weeks ago and a year ahead"))
+        if !(current.plus(-16)..=current.plus(53)).contains(&week) {
+            return Err(field_invalid("week", "must be at most 16 weeks ago and a year ahead"));
         }
+        Ok(week)
     }
 
     /// Returns the instants of the week in a time zone.

@@ -63,10 +63,10 @@ fn write_duty(setup: &Setup, row: &AgentWeek, writes: &mut Transaction) -> Resul
         pauses: pauses.map(|pause| period(pause.start_wall_ms, pause.end_wall_ms)).collect(),
     };
     if is_enforced(setup, &row.agent) {
-        writes.put(&duty)
+        writes.put(&duty);
     } else {
-        writes.delete::<AgentDuty>(&duty.id())
-    };
+        writes.delete::<AgentDuty>(&duty.id());
+    }
     Ok(())
 }
 

@@ -66,11 +66,8 @@ async fn get(
         let selected = board.setup.select(&caller, &request.site)?;
         let mut response = with_roster(response, &board, &selected);
         let is_served = |queue: &str| {
-            if caller.sites.is_empty() && request.site.is_empty() {
-                true
-            } else {
-                selected.iter().any(|(_, profile)| board.setup.covers(profile, queue))
-            }
+            (caller.sites.is_empty() && request.site.is_empty())
+                || selected.iter().any(|(_, profile)| board.setup.covers(profile, queue))
         };
         let is_allowed = |queue: &str| allows(&caller.queues, queue);
         let queues = needs.iter().map(|need| need.queue.clone());

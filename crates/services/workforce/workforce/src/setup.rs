@@ -101,11 +101,10 @@ pub(crate) fn is_generated(agent: &AgentProfile) -> bool {
 
 /// Refuses a supervisor who is limited to sites or queues. `action` is such as "change the settings".
 pub(crate) fn require_unlimited(caller: &Principal, action: &str) -> Result<(), Refusal> {
-    if is_unlimited(caller) {
-        Ok(())
-    } else {
-        Err(permission_denied(format!(
+    if !is_unlimited(caller) {
+        return Err(permission_denied(format!(
             "a supervisor who is limited to sites or queues cannot {action}"
-        )))
+        )));
     }
+    Ok(())
 }

@@ -292,10 +292,10 @@ async fn set_feed(
                 user: caller.name.clone(),
                 agent: caller.agent.clone(),
                 feed_id: context.env.random.uuid(),
-            })
+            });
         } else {
-            writes.delete::<CalendarFeed>(&caller.name)
-        };
+            writes.delete::<CalendarFeed>(&caller.name);
+        }
         Ok((writes, v1::SetCalendarFeedResponse {}))
     };
     let target = (CONTROL_GROUP, request.request_id.as_str());

@@ -202,10 +202,9 @@ impl Workforce {
                     < other.end_wall_ms.min(new.end_wall_ms)
         };
         if own.iter().any(overlaps) {
-            Err(not_allowed("time off was already requested for a part of that period"))
-        } else {
-            Ok(())
+            return Err(not_allowed("time off was already requested for a part of that period"));
         }
+        Ok(())
     }
 }
 
