@@ -242,12 +242,13 @@ impl Log {
             }
         }
         let commits = batches.into_iter();
-        let commits = commits.map(|(group, batch)| self.commit(group, batch));
+        let commits = commits
+            .map(|(group, (transaction, sequences))| self.commit(group, transaction, sequences));
         join_all(commits).await.contains(&BATCH_MAX)
     }
 
     /// Commits a batch, and returns the number of entries that left the queue.
-    async fn commit(&self, group: u32, (transaction, sequences): (Transaction, Vec<u64>)) -> usize {
+    async fn commit(&self, group: u32, transaction: Transaction, sequences: Vec<u64>) -> usize {
         let is_committed = match group {
             AuditEvent::ANY_CELL => placement::commit_to_any_cell(&self.store, transaction).await,
             cell => placement::commit(&self.store, cell, transaction).await,

@@ -154,7 +154,7 @@ async fn create(
     request: &v1::CreatePasswordLinkRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreatePasswordLinkResponse, Refusal> {
-    let updated = users::update(auth, call, (&request.request_id, &request.name), |user, _| {
+    let updated = users::update(auth, call, &request.request_id, &request.name, |user, _| {
         user.require_local()?;
         if user.disabled {
             return Err(not_allowed(format!("user {} is disabled; invite them again", user.name)));

@@ -294,7 +294,7 @@ async fn disable(
     let agent = auth.context.store.existing::<User>(CONTROL_GROUP, name).await?.value.agent;
     let settings = settings_to_save(auth, &agent, name).await;
     let saved = settings.clone().unwrap_or_default();
-    let updated = users::update(auth, call, (&request.request_id, name), |user, _| {
+    let updated = users::update(auth, call, &request.request_id, name, |user, _| {
         // A repeated call no longer finds the agent.
         if !user.disabled || !saved.is_empty() {
             user.saved_agent.clone_from(&saved);
@@ -330,7 +330,7 @@ async fn enable(
     request: &v1::EnableUserRequest,
     call: &ForwardCall,
 ) -> Result<v1::EnableUserResponse, Refusal> {
-    let updated = users::update(auth, call, (&request.request_id, &request.name), |user, _| {
+    let updated = users::update(auth, call, &request.request_id, &request.name, |user, _| {
         user.disabled = false;
         user.imported = false;
         Ok(())

@@ -306,7 +306,8 @@ pub(crate) async fn replace(
 pub(crate) async fn update(
     auth: &Auth,
     call: &ForwardCall,
-    (request_id, name): (&str, &str),
+    request_id: &str,
+    name: &str,
     change: impl Fn(&mut User, &mut Transaction) -> Result<(), Refusal>,
 ) -> Result<Option<v1::User>, Refusal> {
     let rule = || async {
@@ -328,7 +329,7 @@ async fn reset_password(
     let owner = auth.get::<User>(&request.name).await?;
     let owner = owner.ok_or_else(|| not_found(User::KIND, &request.name))?.value;
     let password = auth.hasher.hash("password", &request.password, &owner).await?;
-    let updated = update(auth, call, (&request.request_id, &request.name), |user, transaction| {
+    let updated = update(auth, call, &request.request_id, &request.name, |user, transaction| {
         user.require_local()?;
         user.set_password(password.clone(), transaction, auth.context.now_ms());
         Ok(())
@@ -341,7 +342,7 @@ async fn reset_totp(
     request: &v1::ResetTotpRequest,
     call: &ForwardCall,
 ) -> Result<v1::ResetTotpResponse, Refusal> {
-    let updated = update(auth, call, (&request.request_id, &request.name), |user, transaction| {
+    let updated = update(auth, call, &request.request_id, &request.name, |user, transaction| {
         user.totp = false;
         user.revoke_tokens();
         transaction.delete::<SealedValue>(&totp::secret_name(&user.name));

@@ -393,11 +393,12 @@ impl Service {
             self.context.store.commit(CONTROL_GROUP, writes).await?;
         }
         own.retain(|entry| kept.contains(&entry.id()));
-        let (control, cells) = places?;
+        let ((control_node, control_target), cells) = places?;
         // The manifests go first, so that no backup is listed without its parts.
-        self.prune_group(control, through, &own).await?;
+        self.prune_group(control_node, control_target, through, &own).await?;
         let cells = cells.into_iter();
-        let pruned = join_all(cells.map(|cell| self.prune_group(cell, through, &own)));
+        let pruned =
+            join_all(cells.map(|(node, target)| self.prune_group(node, target, through, &own)));
         pruned.await.into_iter().collect()
     }
 
@@ -413,7 +414,8 @@ impl Service {
 
     async fn prune_group(
         &self,
-        (node, target): (String, Target),
+        node: String,
+        target: Target,
         through: &str,
         kept: &[&CatalogEntry],
     ) -> Result<()> {

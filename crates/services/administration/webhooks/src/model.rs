@@ -107,7 +107,8 @@ impl Delivery {
     /// endpoint asked for, which can only lengthen the schedule.
     pub(crate) fn after_attempt(
         mut self,
-        (error, retry_after): (String, Duration),
+        error: String,
+        retry_after: Duration,
         now_ms: u64,
         random: &Random,
     ) -> Self {
@@ -143,7 +144,7 @@ mod tests {
         let random = Random::from_seed(1);
         while delivery.state() == State::Pending {
             let now_ms = delivery.due_wall_ms;
-            delivery = delivery.after_attempt(Default::default(), now_ms, &random);
+            delivery = delivery.after_attempt(String::new(), Duration::ZERO, now_ms, &random);
         }
         assert_eq!((delivery.attempts, delivery.due_at_ms()), (11, 0));
         assert!((19..29).contains(&(delivery.failed_wall_ms / 3_600_000)));
@@ -152,8 +153,9 @@ mod tests {
     #[test]
     fn retry_after_lengthens_the_delay_up_to_a_limit() {
         let due_after = |retry_after| {
-            let failure = (String::new(), retry_after);
-            let delivery = Delivery::default().after_attempt(failure, 0, &Random::from_seed(1));
+            let random = Random::from_seed(1);
+            let delivery =
+                Delivery::default().after_attempt(String::new(), retry_after, 0, &random);
             Duration::from_millis(delivery.due_wall_ms)
         };
         assert_eq!(due_after(Duration::from_secs(90)), Duration::from_secs(90));

@@ -47,11 +47,12 @@ impl DeliveryTimer {
         self.metrics.attempt_seconds.observe(seconds);
         let failure = outcome.failure();
         self.dispatcher.note_attempt(&delivery.endpoint_id, failure.is_none());
-        let Some(failure) = failure else {
+        let Some((error, retry_after)) = failure else {
             self.metrics.delivered.inc();
             return None;
         };
-        let next = delivery.clone().after_attempt(failure, env.clock.now_ms(), &env.random);
+        let next =
+            delivery.clone().after_attempt(error, retry_after, env.clock.now_ms(), &env.random);
         match next.state() {
             State::Pending => self.metrics.retrying.inc(),
             State::Failed => self.metrics.failed.inc(),

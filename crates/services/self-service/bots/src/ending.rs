@@ -105,12 +105,11 @@ impl Service {
         // An earlier attempt may have said goodbye under the usual name.
         let name = if is_interrupted { "kept-open" } else { "last" };
         let reply = (!message.is_empty()).then_some((name, Action::Reply(message)));
-        let act = |(name, action): (&str, Action), writes| {
-            let read = (conversation, read_sequence);
-            self.act(cell, read, (name.to_owned(), action), writes)
+        let act = |name: &str, action: Action, writes| {
+            self.act(cell, conversation, read_sequence, name.to_owned(), action, writes)
         };
-        let writing = note.into_iter().chain(reply).map(|action| {
-            let acting = act(action, Transaction::default());
+        let writing = note.into_iter().chain(reply).map(|(name, action)| {
+            let acting = act(name, action, Transaction::default());
             async move { skip_if_refused(acting.await) }
         });
         try_join_all(writing).await?;
@@ -125,7 +124,7 @@ impl Service {
         if let Some(event) = event(conversation, &session, &ticket) {
             writes.event(event);
         }
-        let action = match stage {
+        let (name, action) = match stage {
             Stage::ToTicket => ("close", Action::Close("bot: ticket".to_owned())),
             Stage::ToClose => {
                 let reason = format!("bot: {}", reason_name(session.reason()));
@@ -136,12 +135,12 @@ impl Service {
         session.set_stage(Stage::Waiting);
         // An upset customer and a broken bot are better left without further answers.
         let is_welcome = !matches!(session.reason(), Reason::Anger | Reason::BotFailed);
-        if keeps_answering && is_welcome && matches!(action.1, Action::HandOff(_)) {
+        if keeps_answering && is_welcome && matches!(action, Action::HandOff(_)) {
             writes.put(&session).use_reserve();
         } else {
             writes.delete::<Session>(&session.conversation_id);
         }
-        act(action, writes).await?;
+        act(name, action, writes).await?;
         self.metrics.count_end(session.reason());
         Ok(())
     }

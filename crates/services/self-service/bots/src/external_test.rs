@@ -57,7 +57,8 @@ fn bot(kind: BotKind, url: &str) -> Bot {
 
 async fn ask(
     service: &Service,
-    (kind, url): (BotKind, &str),
+    kind: BotKind,
+    url: &str,
     text: &str,
 ) -> Result<TakeTurnResponse, String> {
     let request = TakeTurnRequest {
@@ -129,7 +130,7 @@ async fn bots_over_tls_need_the_configured_ca() {
         let _server = serve(&env, tls.wrap(port), grpc_bot(&env).route("/", webhook));
         let service = service(&env, &url, CA_FILE).await;
         for kind in [BotKind::Webhook, BotKind::Grpc] {
-            let found = ask(&service, (kind, &url), "Hi").await;
+            let found = ask(&service, kind, &url, "Hi").await;
             let found = found.map_or_else(|error| error, |response| response.text);
             assert!(found.contains(expected), "{kind:?}: {found}");
         }
@@ -167,13 +168,12 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
     let url = format!("http://{}/bot", port.local_addr().unwrap());
     let _server = serve(&env, port, axum::Router::new().route("/bot", axum::routing::post(bot)));
     let allowed = service(&env, &url, "").await;
-    let target = (BotKind::Webhook, &*url);
     let valid = json!({"text": "Hi", "handOff": true, "later": 1}).to_string();
-    let response = ask(&allowed, target, &valid).await.unwrap();
+    let response = ask(&allowed, BotKind::Webhook, &url, &valid).await.unwrap();
     assert_eq!((&*response.text, response.hand_off), ("Hi", true));
     let huge = json!({"text": "x".repeat(70_000)}).to_string();
     for garbage in ["<html>", "[]", r#"{"text": 7}"#, &huge] {
-        let error = ask(&allowed, target, garbage).await.unwrap_err();
+        let error = ask(&allowed, BotKind::Webhook, &url, garbage).await.unwrap_err();
         assert!(error.starts_with("the response is"), "{error}");
     }
     for kind in [BotKind::Webhook, BotKind::Grpc] {
@@ -181,7 +181,7 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
         let error = allowed.send(&public, TakeTurnRequest::default()).await.unwrap_err();
         assert!(error.contains("no public address"), "{kind:?}: {error}");
     }
-    let moved = ask(&allowed, (BotKind::Webhook, "http://127.0.0.1:9/bot"), &valid).await;
+    let moved = ask(&allowed, BotKind::Webhook, "http://127.0.0.1:9/bot", &valid).await;
     assert!(moved.unwrap_err().contains("another purpose or address"));
 }
 
@@ -191,11 +191,10 @@ async fn grpc_bot_receives_a_signed_call() {
     let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
     let _server = serve(&env, port.unwrap(), grpc_bot(&env));
     let service = service(&env, GRPC_URL, "").await;
-    let target = (BotKind::Grpc, GRPC_URL);
-    assert_eq!(ask(&service, target, "Hi").await.unwrap().text, "Hi");
-    let failed = ask(&service, target, "fail").await;
+    assert_eq!(ask(&service, BotKind::Grpc, GRPC_URL, "Hi").await.unwrap().text, "Hi");
+    let failed = ask(&service, BotKind::Grpc, GRPC_URL, "fail").await;
     assert_eq!(failed.unwrap_err(), "gRPC status Internal");
-    assert_eq!(ask(&service, target, "Again").await.unwrap().text, "Again");
+    assert_eq!(ask(&service, BotKind::Grpc, GRPC_URL, "Again").await.unwrap().text, "Again");
 }
 
 #[test]

@@ -136,9 +136,11 @@ impl Service {
             return result;
         }
         let text = locales::text(language, "server.bots.oneMoment").to_owned();
-        let action = (format!("{}-wait", turn.sequence), Action::Reply(text));
-        let read = (&turn.conversation, turn.sequence);
-        let (result, told) = join(call, self.act(cell, read, action, Transaction::default())).await;
+        let name = format!("{}-wait", turn.sequence);
+        let action = Action::Reply(text);
+        let telling =
+            self.act(cell, &turn.conversation, turn.sequence, name, action, Transaction::default());
+        let (result, told) = join(call, telling).await;
         if let Some(refused) = told.err().filter(|refused| !is_stale(refused)) {
             let reason = refused.reason().as_str_name();
             tracing::debug!(reason, "a bot cannot ask its customer to wait");

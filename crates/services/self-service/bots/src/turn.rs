@@ -299,9 +299,9 @@ impl Service {
         if let Some(reply) = reply {
             let mut writes = Transaction::default();
             writes.create_or_update(stored, dialogue.session);
-            let action = (turn.sequence.to_string(), Action::Reply(reply));
-            let read = (&turn.conversation, turn.sequence);
-            match self.act(cell, read, action, writes).await {
+            let name = turn.sequence.to_string();
+            let action = Action::Reply(reply);
+            match self.act(cell, &turn.conversation, turn.sequence, name, action, writes).await {
                 // The conversation or the store is full.
                 Err(refused) if needs_fallback(&refused) => dialogue.leave(Reason::BotFailed),
                 sent => return sent.map(|()| self.metrics.count_reply()),
@@ -322,8 +322,10 @@ impl Service {
     pub(crate) async fn act(
         &self,
         cell: u32,
-        (conversation, read_sequence): (&ConversationSummary, u64),
-        (name, action): (String, Action),
+        conversation: &ConversationSummary,
+        read_sequence: u64,
+        name: String,
+        action: Action,
         writes: Transaction,
     ) -> Result<(), Refusal> {
         let request = BotActionRequest {

@@ -105,7 +105,8 @@ impl Fixture {
     /// Saves over `base`, which creates an article if its revision is 0.
     async fn save(
         &self,
-        (user, action): (&str, Action),
+        user: &str,
+        action: Action,
         base: &v1::Article,
         content: v1::ArticleContent,
     ) -> Result<v1::Article, Refusal> {
@@ -123,7 +124,7 @@ impl Fixture {
     }
 
     async fn publish(&self, id: &str, content: v1::ArticleContent) -> v1::Article {
-        (self.save(("sam", Action::Publish), &new(id), content).await).unwrap()
+        (self.save("sam", Action::Publish, &new(id), content).await).unwrap()
     }
 
     async fn change(
@@ -202,9 +203,9 @@ fn reason<T: std::fmt::Debug>(result: Result<T, Refusal>) -> ErrorReason {
 async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published() {
     let fixture = fixture();
     let first = content("Lost bags", "Go to the desk.");
-    let direct = (fixture.save(("mia", Action::Publish), &new(".en"), first.clone())).await;
+    let direct = (fixture.save("mia", Action::Publish, &new(".en"), first.clone())).await;
     assert_eq!(reason(direct), ErrorReason::PermissionDenied);
-    let draft = (fixture.save(("mia", Action::Submit), &new(".en"), first).await).unwrap();
+    let draft = (fixture.save("mia", Action::Submit, &new(".en"), first).await).unwrap();
     assert_eq!((&*draft.article_id, draft.state()), ("lost-bags.en", ArticleState::InReview));
     assert_eq!(fixture.find("lost bag").await, [""; 0]);
     let returned = fixture.change("sam", &draft, Action::Return).await.unwrap();
@@ -213,7 +214,7 @@ async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published(
     assert_eq!(live.url, "https://fra.example.com/help/en/lost-bags");
 
     let second = content("Missing bags", "Call us.");
-    let edited = (fixture.save(("mia", Action::Unspecified), &live, second).await).unwrap();
+    let edited = (fixture.save("mia", Action::Unspecified, &live, second).await).unwrap();
     assert_eq!(fixture.find("bag").await, ["Lost bags"]);
     let foreign = fixture.change("noah", &edited, Action::Discard).await;
     assert_eq!(reason(foreign), ErrorReason::PermissionDenied);
@@ -235,12 +236,11 @@ async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published(
 async fn stale_and_invalid_edits_change_nothing() {
     let fixture = fixture();
     let read = fixture.publish("a.en", content("A", "one")).await;
-    let step = ("mia", Action::Unspecified);
-    fixture.save(step, &read, content("A", "two")).await.unwrap();
-    let stale = fixture.save(step, &read, content("A", "three")).await;
+    fixture.save("mia", Action::Unspecified, &read, content("A", "two")).await.unwrap();
+    let stale = fixture.save("mia", Action::Unspecified, &read, content("A", "three")).await;
     assert_eq!(reason(stale), ErrorReason::Conflict);
     assert_eq!(reason(fixture.change("sam", &read, Action::Publish).await), ErrorReason::Conflict);
-    let twice = fixture.save(step, &new("a.EN"), content("A", "four")).await;
+    let twice = fixture.save("mia", Action::Unspecified, &new("a.EN"), content("A", "four")).await;
     assert_eq!(reason(twice), ErrorReason::AlreadyExists);
     let unknown_image = format!("![](/help/images/{})", "a".repeat(64));
     for (id, title, body) in [
@@ -251,7 +251,8 @@ async fn stale_and_invalid_edits_change_nothing() {
         ("B/.en", "B", "text"),
         ("b.english!", "B", "text"),
     ] {
-        let refused = fixture.save(step, &new(id), content(title, body)).await;
+        let refused =
+            fixture.save("mia", Action::Unspecified, &new(id), content(title, body)).await;
         assert_eq!(reason(refused), ErrorReason::FieldInvalid, "{id}");
     }
     assert_eq!(fixture.get("a.en", 0).await.unwrap().text, "two");
@@ -264,7 +265,7 @@ async fn history_is_bounded_and_deleted_with_its_article() {
     let mut article = new("a.en");
     for version in 1..=12 {
         let text = content("A", &format!("text {version}"));
-        article = (fixture.save(("sam", Action::Publish), &article, text).await).unwrap();
+        article = (fixture.save("sam", Action::Publish, &article, text).await).unwrap();
     }
     assert_eq!(fixture.get("a.en", 3).await.unwrap().text, "text 3");
     assert_eq!(reason(fixture.get("a.en", 2).await), ErrorReason::NotFound);
@@ -286,7 +287,7 @@ async fn customers_never_see_internal_articles_and_search_needs_no_quorum() {
     let leaked = fixture.publish("limits.en", secret.clone()).await;
     assert_eq!(fixture.find("voucher").await.len(), 2);
     secret.internal = true;
-    (fixture.save(("sam", Action::Publish), &leaked, secret).await).unwrap();
+    (fixture.save("sam", Action::Publish, &leaked, secret).await).unwrap();
     (fixture.memory.groups.iter()).for_each(|group| group.set_quorum(false));
 
     assert_eq!(fixture.find("secret voucher limits").await, ["Voucher terms"]);
@@ -469,7 +470,7 @@ async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted()
     let used = upload("used").await;
     let _ = upload("unused").await;
     let text = content("A", &format!("![map]({used})"));
-    let draft = (fixture.save(("mia", Action::Submit), &new("a.en"), text).await).unwrap();
+    let draft = (fixture.save("mia", Action::Submit, &new("a.en"), text).await).unwrap();
     let signed = &fixture.get("a.en", 0).await.unwrap().markup[0].children[0].url;
     assert_eq!(fixture.page(signed).await, (200, "used".into()));
     assert_eq!(fixture.page(&format!("{used}?signature=00")).await.0, 404);

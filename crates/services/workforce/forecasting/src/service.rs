@@ -213,7 +213,7 @@ impl Profile {
         (live, mail)
     }
 
-    fn workload(self, (demand, now_ms): Reading<QueueDemand>) -> Result<Workload, Refusal> {
+    fn workload(self, demand: &HistoryRows<QueueDemand>, now_ms: u64) -> Result<Workload, Refusal> {
         let staffing = settings::staffing_model(&self.staffing())?;
         let can_all_wait = self.threshold_s() >= erlang::DEFERRED_S_MIN;
         let (mut live, mut mail) = self.series(&demand.rows, can_all_wait);
@@ -357,8 +357,8 @@ impl Forecaster {
         let now_ms = self.context.now_ms();
         let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
         let demand = history.demand(queue, end_ms.saturating_sub(HISTORY_DAYS * DAY_MS)..end_ms);
-        let demand = self.demand.get(queue, now_ms, demand).await?;
-        self.compute(move || profile.workload(demand).map(job)).await
+        let (demand, read_ms) = self.demand.get(queue, now_ms, demand).await?;
+        self.compute(move || profile.workload(&demand, read_ms).map(job)).await
     }
 
     async fn get(

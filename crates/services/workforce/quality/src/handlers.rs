@@ -107,7 +107,8 @@ impl Reviews {
     async fn transcript_page(
         &self,
         review: &QualityReview,
-        (after_sequence, after_note): (u64, u64),
+        after_sequence: u64,
+        after_note: u64,
     ) -> Result<api::SupervisorServiceGetTranscriptResponse, Refusal> {
         let request = api::SupervisorServiceGetTranscriptRequest {
             conversation_id: review.conversation_id.clone(),
@@ -134,13 +135,14 @@ impl Reviews {
         };
         let mut key = String::new();
         let mut messages = BTreeSet::new();
-        let mut cursor = (0, 0);
+        let mut after_sequence = 0;
+        let mut after_note = 0;
         for _ in 0..TRANSCRIPT_PAGES_MAX {
-            let page = self.transcript_page(review, cursor).await?;
+            let page = self.transcript_page(review, after_sequence, after_note).await?;
             key = Address::of(&page.conversation.unwrap_or_default()).index_key();
-            cursor.1 = page.notes.last().map_or(cursor.1, |note| note.number);
+            after_note = page.notes.last().map_or(after_note, |note| note.number);
             for item in page.items {
-                cursor.0 = item.sequence;
+                after_sequence = item.sequence;
                 if let Some(Content::Message(message)) = item.content {
                     if message.author.as_ref().is_some_and(is_caller) {
                         let problem = "you cannot review a conversation in which you have written";
@@ -182,7 +184,7 @@ async fn create(
         earlier.filter(|earlier| earlier.writer == writer && conversation.agent != writer);
     let queue = earlier.as_ref().map_or(&conversation.queue, |earlier| &earlier.queue);
     let facts = [writer, queue.as_str(), &conversation.site];
-    let new = QualityReview::new(&id.to_string(), facts, reason, (&settings, now_ms));
+    let new = QualityReview::new(&id.to_string(), facts, reason, &settings, now_ms);
     if new.is_about(caller) {
         return Err(permission_denied("you cannot review your own conversation"));
     }
@@ -233,8 +235,7 @@ async fn transcript(
     call: &ForwardCall,
 ) -> Result<v1::GetReviewTranscriptResponse, Refusal> {
     let (review, _) = service.read(principal(call)?, &request.review_id).await?;
-    let cursor = (request.after_sequence, request.after_note);
-    let page = service.transcript_page(&review, cursor).await?;
+    let page = service.transcript_page(&review, request.after_sequence, request.after_note).await?;
     let account = page.conversation.as_ref().map_or("", |found| found.account.as_str());
     // The reviewed agent may have moved to a site that the account's residency excludes.
     if !service.context.may_see(principal(call)?, &RequestFacts::given_on(account)) {

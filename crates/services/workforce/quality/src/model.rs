@@ -91,7 +91,8 @@ impl QualityReview {
         conversation_id: &str,
         [agent, queue, site]: [&str; 3],
         reason: ReviewReason,
-        (settings, now_ms): (&QualitySettings, u64),
+        settings: &QualitySettings,
+        now_ms: u64,
     ) -> Self {
         let is_calibration = reason == ReviewReason::Calibration;
         let suffix = if is_calibration { CALIBRATION } else { "" };

@@ -162,7 +162,7 @@ impl Worker for Reviews {
             return Ok(());
         }
         let facts = [agent, queue, fact("site")];
-        let review = QualityReview::new(id, facts, reason, (&settings, entry.wall_ms));
+        let review = QualityReview::new(id, facts, reason, &settings, entry.wall_ms);
         writes.create(&StoredReview {
             review: Some(review),
             customer_key: String::new(),

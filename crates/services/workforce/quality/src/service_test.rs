@@ -205,15 +205,15 @@ impl Fixture {
     }
 
     /// Appends an event about a conversation of `ada`, unless `facts` name another agent.
-    fn emit(&self, kind: &str, (cell, number): (usize, u32), facts: &[(&str, &str)]) {
+    fn emit(&self, kind: &str, cell: usize, number: u32, facts: &[(&str, &str)]) {
         let facts = [facts, &[("agent", "ada")]].concat();
         self.append_event(cell, kind, &format!("c{cell}-{number}"), &facts);
     }
 
     /// Ends a conversation in which `ada` wrote last, unless `facts` name another writer.
-    fn end(&self, conversation: (usize, u32), facts: &[(&str, &str)]) {
+    fn end(&self, cell: usize, number: u32, facts: &[(&str, &str)]) {
         let last = [("outcome", "closed"), ("last", "true"), ("lastWriter", "ada")];
-        self.emit("segment.updated", conversation, &[facts, &last].concat());
+        self.emit("segment.updated", cell, number, &[facts, &last].concat());
     }
 
     async fn scores(&self) -> Vec<(String, f64)> {
@@ -355,14 +355,14 @@ async fn rules_sample_each_conversation_once_and_untouched_samples_expire() {
         .configure(|settings| (settings.random_percent, settings.new_agent_percent) = (0, 100))
         .await;
     let long = ("waitMs", "600000");
-    fixture.end((1, 1), &[long]);
-    fixture.end((1, 1), &[long]);
-    fixture.end((1, 2), &[("lastWriter", "ben")]);
-    fixture.emit("survey.scored", (1, 3), &[("score", "2")]);
-    fixture.emit("survey.scored", (1, 4), &[("score", "3")]);
-    fixture.end((1, 5), &[long, ("asynchronous", "true")]);
-    fixture.end((1, 6), &[long, ("synthetic", "true")]);
-    fixture.end((1, 7), &[long, ("lastWriter", "")]);
+    fixture.end(1, 1, &[long]);
+    fixture.end(1, 1, &[long]);
+    fixture.end(1, 2, &[("lastWriter", "ben")]);
+    fixture.emit("survey.scored", 1, 3, &[("score", "2")]);
+    fixture.emit("survey.scored", 1, 4, &[("score", "3")]);
+    fixture.end(1, 5, &[long, ("asynchronous", "true")]);
+    fixture.end(1, 6, &[long, ("synthetic", "true")]);
+    fixture.end(1, 7, &[long, ("lastWriter", "")]);
     fixture.pass(0).await;
     let reasons = Vec::from_iter(fixture.list("sue").await.iter().map(QualityReview::reason));
     use ReviewReason::{LongWait, LowCsat, NewAgent};
@@ -379,9 +379,9 @@ async fn mail_is_sampled_if_its_agent_wrote_or_its_ticket_has_a_low_score() {
     let fixture = Fixture::start();
     fixture.configure(|settings| settings.random_percent = 100).await;
     let asynchronous = ("asynchronous", "true");
-    fixture.end((1, 1), &[asynchronous, ("lastWriter", "")]);
-    fixture.end((1, 2), &[asynchronous]);
-    fixture.emit("survey.scored", (1, 9), &[("score", "1"), ("conversation", "c1-3")]);
+    fixture.end(1, 1, &[asynchronous, ("lastWriter", "")]);
+    fixture.end(1, 2, &[asynchronous]);
+    fixture.emit("survey.scored", 1, 9, &[("score", "1"), ("conversation", "c1-3")]);
     fixture.pass(0).await;
     let reviews = fixture.list("sue").await;
     let ids = Vec::from_iter(reviews.iter().map(|review| review.review_id.as_str()));
@@ -401,8 +401,8 @@ async fn review_after_a_transfer_is_about_the_agent_who_wrote_and_their_queue() 
         ("waitMs", "600000"),
         ("replyMs", "2000"),
     ];
-    fixture.emit("segment.updated", (1, 500), &transferred);
-    fixture.end((1, 500), &[("queue", "support"), ("waitMs", "1000"), ("lastWriter", "ben")]);
+    fixture.emit("segment.updated", 1, 500, &transferred);
+    fixture.end(1, 500, &[("queue", "support"), ("waitMs", "1000"), ("lastWriter", "ben")]);
     fixture.pass(0).await;
     let sampled = fixture.review("sue", "c1-500").await;
     assert_eq!(sampled.reason(), ReviewReason::LongWait);
@@ -418,9 +418,9 @@ async fn random_sample_takes_its_share_and_leaves_half_of_the_backlog() {
     let fixture = Fixture::start();
     fixture.configure(|settings| (settings.random_percent, settings.backlog_max) = (20, 240)).await;
     for (cell, count) in [(1, 1_500), (2, 300)] {
-        (1..=count).for_each(|number| fixture.end((cell, number), &[]));
+        (1..=count).for_each(|number| fixture.end(cell, number, &[]));
     }
-    fixture.emit("survey.scored", (1, 2_000), &[("score", "1")]);
+    fixture.emit("survey.scored", 1, 2_000, &[("score", "1")]);
     fixture.pass(0).await;
     let all = fixture.list("sue").await;
     let count = |cell| all.iter().filter(|review| review.review_id.starts_with(cell)).count();
@@ -479,7 +479,7 @@ async fn reviews_are_exported_and_erased_with_their_customer() {
     let fixture = Fixture::start();
     fixture.submit(ID, Yes).await;
     fixture.create(ID, true).await.unwrap();
-    fixture.emit("survey.scored", (2, 1), &[("score", "1")]);
+    fixture.emit("survey.scored", 2, 1, &[("score", "1")]);
     fixture.pass(0).await;
     let account = "web".to_owned();
     let customer = "ann".to_owned();

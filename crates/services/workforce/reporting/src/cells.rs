@@ -172,7 +172,7 @@ impl Reporting {
             found.map_err(records_unreadable)?
         };
         let mut found = self.jobs.run(CellScan { after, ..scan.clone() }, read).await?;
-        found.rows.retain(|row| scan.is_wanted(row.order()));
+        found.rows.retain(|row| scan.is_wanted(row.position, &row.key));
         Ok(found)
     }
 

@@ -184,10 +184,20 @@ impl<'a> Entry<'a> {
     }
 }
 
+/// Identifies one fact of a conversation or a ticket.
+#[derive(Clone, Copy)]
+pub(crate) struct FactKey {
+    pub(crate) series: Series,
+    pub(crate) number: u64,
+    pub(crate) index: u32,
+}
+
 /// Returns the directory and the block for a number. Each is empty if it does not exist yet.
 fn find(
-    (records, writes): (&Snapshot, &Transaction),
-    (series, number): (Series, u64),
+    records: &Snapshot,
+    writes: &Transaction,
+    series: Series,
+    number: u64,
 ) -> Result<(FactDirectory, FactBlock), Refusal> {
     let id = series.directory_id(number);
     let directory = writes.latest::<FactDirectory>(records, &id)?;
@@ -199,10 +209,12 @@ fn find(
 
 /// Returns the facts of a conversation or a ticket, by ascending index.
 pub(crate) fn read(
-    source: (&Snapshot, &Transaction),
-    (series, number): (Series, u64),
+    records: &Snapshot,
+    writes: &Transaction,
+    series: Series,
+    number: u64,
 ) -> Result<Vec<Fact>, Refusal> {
-    let (_, block) = find(source, (series, number))?;
+    let (_, block) = find(records, writes, series, number)?;
     let table = block.unpack()?;
     let facts = (0..table.count).map(|row| table.fact(row));
     Ok(facts.filter(|fact| fact.number == number).collect())
@@ -211,13 +223,16 @@ pub(crate) fn read(
 /// Changes a fact, which starts empty if it is new, and replaces some of its names. Nothing is
 /// written if `change` returns false.
 pub(crate) fn update(
-    (records, writes): (&Snapshot, &mut Transaction),
-    (series, number, index): (Series, u64, u32),
-    (names, now_ms): (&[(ReportGrouping, &str)], u64),
+    records: &Snapshot,
+    writes: &mut Transaction,
+    key: FactKey,
+    names: &[(ReportGrouping, &str)],
+    now_ms: u64,
     change: impl FnOnce(&mut Fact) -> bool,
 ) -> Result<(), Refusal> {
+    let FactKey { series, number, index } = key;
     let index = index.min(INDEX_MAX);
-    let (mut directory, block) = find((records, &*writes), (series, number))?;
+    let (mut directory, block) = find(records, writes, series, number)?;
     let mut entries = Vec::from_iter(block.unpack()?.entries());
     let is_appended = entries.last().is_some_and(|last| last.fact.number < number);
     let position = entries.partition_point(|entry| entry.key() < (number, index));
@@ -264,12 +279,15 @@ fn middle(entries: &[Entry<'_>]) -> usize {
 /// Offers each fact of a conversation or a ticket to `change`, by ascending index. Those for which it
 /// returns true are written, and get the names.
 pub(crate) fn update_all(
-    (records, writes): (&Snapshot, &mut Transaction),
-    (series, number): (Series, u64),
-    (names, now_ms): (&[(ReportGrouping, &str)], u64),
+    records: &Snapshot,
+    writes: &mut Transaction,
+    series: Series,
+    number: u64,
+    names: &[(ReportGrouping, &str)],
+    now_ms: u64,
     mut change: impl FnMut(&mut Fact) -> bool,
 ) -> Result<(), Refusal> {
-    let (_, block) = find((records, &*writes), (series, number))?;
+    let (_, block) = find(records, writes, series, number)?;
     let mut entries = Vec::from_iter(block.unpack()?.entries());
     let mut is_changed = false;
     for entry in entries.iter_mut().filter(|entry| entry.fact.number == number) {

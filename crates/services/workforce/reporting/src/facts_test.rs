@@ -3,7 +3,7 @@
 use prost::Message as _;
 use service_kit::{DAY_MS, Snapshot, Transaction};
 
-use crate::facts::{self, BLOCK_FACTS, Entry, Names, Series};
+use crate::facts::{self, BLOCK_FACTS, Entry, FactKey, Names, Series};
 use crate::stored::{Fact, FactBlock, FactDirectory};
 
 const SERIES: Series = Series::Conversations;
@@ -40,8 +40,8 @@ fn block_without_all_of_its_rows_is_corrupt() {
 }
 
 fn write(writes: &mut Transaction, number: u64, index: u32, opened_wall_ms: u64) {
-    let target = (&Snapshot::default(), writes);
-    let written = facts::update(target, (SERIES, number, index), (&[], 0), |fact| {
+    let key = FactKey { series: SERIES, number, index };
+    let written = facts::update(&Snapshot::default(), writes, key, &[], 0, |fact| {
         fact.opened_wall_ms = opened_wall_ms;
         true
     });
@@ -64,7 +64,7 @@ fn facts_of_a_conversation_stay_together_when_blocks_fill_and_divide() {
     }
     assert_eq!(starts(&writes).len(), 2);
     for number in 0..=last {
-        let found = facts::read((&Snapshot::default(), &writes), (SERIES, number)).unwrap();
+        let found = facts::read(&Snapshot::default(), &writes, SERIES, number).unwrap();
         let indexes = Vec::from_iter(found.iter().map(|fact| fact.index));
         assert_eq!(indexes, [0, 1, 2][..if number < 130 { 3 } else { 1 }], "{number}");
     }

@@ -17,7 +17,7 @@ use service_kit::{
 use types::ids::ChannelId;
 use types::routing_config::{ChannelConfig, RoutingConfig};
 
-use crate::facts::{self, FIRST_REPLY_INDEX, INDEX_MAX, Series};
+use crate::facts::{self, FIRST_REPLY_INDEX, FactKey, INDEX_MAX, Series};
 use crate::personal_data::TOPIC_ERASED;
 use crate::stored::{BotOutcome, Fact, Presence, StatusDay};
 use crate::v1::ReportGrouping::{
@@ -119,9 +119,14 @@ fn agent_names<'a>(
 }
 
 /// Returns the segments of a conversation or the periods of a ticket, oldest first.
-fn periods(source: (&Snapshot, &Transaction), key: (Series, u64)) -> Result<Vec<Fact>, Refusal> {
-    let mut found = facts::read(source, key)?;
-    let end = if key.0.is_tickets() { FIRST_REPLY_INDEX } else { RATING_INDEX };
+fn periods(
+    records: &Snapshot,
+    writes: &Transaction,
+    series: Series,
+    number: u64,
+) -> Result<Vec<Fact>, Refusal> {
+    let mut found = facts::read(records, writes, series, number)?;
+    let end = if series.is_tickets() { FIRST_REPLY_INDEX } else { RATING_INDEX };
     found.retain(|fact| fact.index < end);
     Ok(found)
 }
@@ -140,8 +145,7 @@ fn record_spam(
     let ids = data.text("conversations").split(',').chain([entry.event.subject.as_str()]);
     let subjects = ids.filter_map(Series::locate).filter(|location| location.1 == cell);
     for (series, _, number) in subjects {
-        let target = (records, &mut *writes);
-        facts::update_all(target, (series, number), (&[], entry.wall_ms), |fact| {
+        facts::update_all(records, writes, series, number, &[], entry.wall_ms, |fact| {
             fact.is_spam = data.flag("spam");
             true
         })?;
@@ -151,15 +155,17 @@ fn record_spam(
 
 /// Removes a conversation's topic. This always writes, because the erasure waits for the cursor.
 fn erase_topic(
-    (records, writes): (&Snapshot, &mut Transaction),
-    (series, number): (Series, u64),
+    records: &Snapshot,
+    writes: &mut Transaction,
+    series: Series,
+    number: u64,
     wall_ms: u64,
 ) -> Result<(), Refusal> {
-    if facts::read((records, &*writes), (series, number))?.is_empty() {
-        let key = (series, number, RATING_INDEX);
-        return facts::update((records, writes), key, (&[], wall_ms), |_| true);
+    if facts::read(records, writes, series, number)?.is_empty() {
+        let key = FactKey { series, number, index: RATING_INDEX };
+        return facts::update(records, writes, key, &[], wall_ms, |_| true);
     }
-    facts::update_all((records, writes), (series, number), (&[(Topic, "")], wall_ms), |_| true)
+    facts::update_all(records, writes, series, number, &[(Topic, "")], wall_ms, |_| true)
 }
 
 /// Stops counting the facts that were open before events were lost, because their ends can be among
@@ -185,8 +191,8 @@ fn record_gap(records: &Snapshot, writes: &mut Transaction, gap: FeedGap) -> Res
         };
         let open = table.entries().map(|entry| entry.fact).filter(is_open);
         for fact in open.filter(|_| !series.is_sample()) {
-            let key = (series, fact.number, fact.index);
-            facts::update((records, &mut *writes), key, (&[], gap.to_wall_ms), |fact| {
+            let key = FactKey { series, number: fact.number, index: fact.index };
+            facts::update(records, writes, key, &[], gap.to_wall_ms, |fact| {
                 fact.is_waiting = false;
                 fact.set_bot_outcome(BotOutcome::Unspecified);
                 if fact.is_request {
@@ -207,12 +213,14 @@ impl Reporting {
     /// Gives a rating to the agent who last wrote to the customer, or else to the last who had them.
     fn record_rating(
         &self,
-        (records, writes): (&Snapshot, &mut Transaction),
-        (series, number): (Series, u64),
+        records: &Snapshot,
+        writes: &mut Transaction,
+        series: Series,
+        number: u64,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
-        let all = periods((records, &*writes), (series, number))?;
+        let all = periods(records, writes, series, number)?;
         let written = all.iter().rfind(|fact| fact.reply_ms.is_some());
         let accepted = all.iter().rfind(|fact| fact.is_answered);
         let own = written.or(accepted).or(all.last()).filter(|_| series == Series::Conversations);
@@ -225,8 +233,8 @@ impl Reporting {
             let writer = if series == Series::Tickets { data.text("agent") } else { "" };
             names.extend(agent_names(config, writer));
         }
-        let key = (series, number, own.map_or(RATING_INDEX, |fact| fact.index));
-        facts::update((records, writes), key, (names.as_slice(), entry.wall_ms), |fact| {
+        let key = FactKey { series, number, index: own.map_or(RATING_INDEX, |fact| fact.index) };
+        facts::update(records, writes, key, &names, entry.wall_ms, |fact| {
             if fact.opened_wall_ms == 0 {
                 fact.opened_wall_ms =
                     all.first().map_or(entry.wall_ms, |first| first.opened_wall_ms);
@@ -241,30 +249,33 @@ impl Reporting {
     /// Handles any event of a ticket that describes its state.
     fn record_ticket_event(
         &self,
-        (records, writes): (&Snapshot, &mut Transaction),
-        (cell, number): (u32, u64),
+        records: &Snapshot,
+        writes: &mut Transaction,
+        cell: u32,
+        number: u64,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
-        self.record_ticket(records, &mut *writes, number, entry)?;
+        self.record_ticket(records, writes, number, entry)?;
         let own = |name: &str| Series::locate(data.text(name)).filter(|found| found.1 == cell);
         if let Some((_, _, number)) = own("conversation") {
             if entry.event.kind == REPLY_UNDONE {
-                self.record_undo(records, &mut *writes, number, entry)?;
+                self.record_undo(records, writes, number, entry)?;
             } else if !data.text("replier").is_empty() {
-                self.record_ticket_reply(records, &mut *writes, number, entry)?;
+                self.record_ticket_reply(records, writes, number, entry)?;
             }
         }
         if let Some((_, _, number)) = own("waitingConversation") {
-            segments::record_waiting((records, &mut *writes), number, entry.wall_ms)?;
+            segments::record_waiting(records, writes, number, entry.wall_ms)?;
         }
-        segments::record_unanswered((records, &mut *writes), cell, entry)?;
+        segments::record_unanswered(records, writes, cell, entry)?;
         record_spam(records, writes, cell, entry)
     }
 
     fn record_status(
         &self,
-        (records, writes): (&Snapshot, &mut Transaction),
+        records: &Snapshot,
+        writes: &mut Transaction,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
@@ -306,12 +317,11 @@ impl Worker for Reporting {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         if let Some(gap) = FeedGap::before(entry, self.name(), records)? {
-            record_gap(records, &mut *writes, gap)?;
+            record_gap(records, writes, gap)?;
         }
         let data = Data(&entry.event);
-        let target = (records, writes);
         if entry.event.kind == "agent.status_changed" {
-            return self.record_status(target, entry);
+            return self.record_status(records, writes, entry);
         }
         let subject = Series::locate(&entry.event.subject);
         let subject = subject.filter(|location| location.1 == cell && !data.flag("synthetic"));
@@ -319,13 +329,13 @@ impl Worker for Reporting {
             return Ok(());
         };
         match entry.event.kind.as_str() {
-            "segment.updated" => self.record_segment(target, (cell, number), entry),
-            "segment.wrapped_up" => segments::record_wrap_up(target, number, entry),
+            "segment.updated" => self.record_segment(records, writes, cell, number, entry),
+            "segment.wrapped_up" => segments::record_wrap_up(records, writes, number, entry),
             "bot.resolved" => {
-                segments::record_bot_outcome(target, (number, BotOutcome::Resolved), entry)
+                segments::record_bot_outcome(records, writes, number, BotOutcome::Resolved, entry)
             }
             "bot.handed_off" => {
-                segments::record_bot_outcome(target, (number, BotOutcome::HandedOff), entry)
+                segments::record_bot_outcome(records, writes, number, BotOutcome::HandedOff, entry)
             }
             REPLY_UNDONE
             | TICKET_RESTATED
@@ -335,19 +345,18 @@ impl Worker for Reporting {
             | "ticket.queued"
             | "ticket.resolved"
             | "ticket.sla_breached"
-            | "ticket.updated" => self.record_ticket_event(target, (cell, number), entry),
-            WAIT_CHANGED => segments::record_unanswered(target, cell, entry),
+            | "ticket.updated" => self.record_ticket_event(records, writes, cell, number, entry),
+            WAIT_CHANGED => segments::record_unanswered(records, writes, cell, entry),
             "ticket.deleted" => {
-                let (records, writes) = target;
-                segments::record_unanswered((records, &mut *writes), cell, entry)?;
-                tickets::record_deletion((records, writes), number, entry.wall_ms)
+                segments::record_unanswered(records, writes, cell, entry)?;
+                tickets::record_deletion(records, writes, number, entry.wall_ms)
             }
-            "survey.scored" => self.record_rating(target, (series, number), entry),
+            "survey.scored" => self.record_rating(records, writes, series, number, entry),
             "conversation.disposition_set" => {
                 let names = [(Disposition, data.text("disposition"))];
-                facts::update_all(target, (series, number), (&names, entry.wall_ms), |_| true)
+                facts::update_all(records, writes, series, number, &names, entry.wall_ms, |_| true)
             }
-            TOPIC_ERASED => erase_topic(target, (series, number), entry.wall_ms),
+            TOPIC_ERASED => erase_topic(records, writes, series, number, entry.wall_ms),
             _ => Ok(()),
         }
     }

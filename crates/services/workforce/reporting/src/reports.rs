@@ -175,7 +175,7 @@ impl Plan {
     }
 
     /// Returns the row for a slot and a key, without its values.
-    fn line(&self, scan: &CellScan, (slot, key): (u64, &str)) -> ReportLine {
+    fn line(&self, scan: &CellScan, slot: u64, key: &str) -> ReportLine {
         let is_weekly = self.interval == ReportInterval::HourOfWeek;
         let edge = |index: u64| scan.edges.get(index as usize).copied().unwrap_or_default();
         let (from_wall_ms, to_wall_ms) = if is_weekly {
@@ -250,7 +250,9 @@ impl Plan {
         };
         let zero = Sums::default();
         let rows = rows.map(|(order, now)| {
-            let mut line = fill(self.line(scan, *order), now, previous.get(order).unwrap_or(&zero));
+            let (slot, key) = *order;
+            let mut line =
+                fill(self.line(scan, slot, key), now, previous.get(order).unwrap_or(&zero));
             // The row without an agent lacks the visits that were answered.
             if by_agent {
                 line.values.remove("service_level");

@@ -218,10 +218,12 @@ impl<'a> Step<'a> {
         fact.business_wait_ms = fact.wait_ms;
         fact.ended_wall_ms = fact.opened_wall_ms + wait_ms;
         if let Some(queue) = self.config.queues.get(&self.flow.queue) {
-            let level = (queue.service_level.threshold_ms, queue.service_level.definition);
-            fact.threshold_ms = queue.service_level.threshold_ms as u32;
+            let level = &queue.service_level;
+            let is_short_abandon = fact.is_abandoned && wait_ms < 10_000;
+            fact.threshold_ms = level.threshold_ms as u32;
             fact.business_due_ms = fact.threshold_ms;
-            fact.met_service_level = fact.meets(level, fact.is_abandoned && wait_ms < 10_000);
+            fact.met_service_level =
+                fact.meets(level.threshold_ms, level.definition, is_short_abandon);
             fact.business_met_service_level = fact.met_service_level;
         }
     }

@@ -292,13 +292,13 @@ impl CellScan {
             Output::Facts => self.facts(records, now_ms)?,
             Output::Statuses => self.statuses(records, now_ms)?,
         };
-        (found.rows).retain(|row| !found.is_too_large && self.is_wanted(row.order()));
+        (found.rows).retain(|row| !found.is_too_large && self.is_wanted(row.position, &row.key));
         found.rows.sort_by(|a, b| a.order().cmp(&b.order()));
         Ok(found)
     }
 
-    pub(crate) fn is_wanted(&self, order: (u64, &str)) -> bool {
-        self.after.as_ref().is_none_or(|row| row.order() < order)
+    pub(crate) fn is_wanted(&self, position: u64, key: &str) -> bool {
+        self.after.as_ref().is_none_or(|row| row.order() < (position, key))
     }
 
     pub(crate) fn period(&self) -> Range<u64> {
@@ -470,7 +470,7 @@ impl CellScan {
                 }
                 let id = series.subject_id(self.cell, fact.number);
                 let key = format!("{id}{INDEX_SEPARATOR}{}", fact.index);
-                if self.is_wanted((position, &key)) {
+                if self.is_wanted(position, &key) {
                     let summed = count(series, &fact, true).to_row(position, &key);
                     let names = table.names_of(row).0.map(str::to_owned).into();
                     newest.insert((position, key), Row { fact: Some(fact), names, ..summed });

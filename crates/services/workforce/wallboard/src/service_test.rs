@@ -84,7 +84,8 @@ impl Fixture {
     async fn call_limited<R: Rpc>(
         &self,
         request: R,
-        (sites, queues): (&[&str], &[&str]),
+        sites: &[&str],
+        queues: &[&str],
     ) -> Result<R::Response, Refusal> {
         let mut caller = root_as(Role::Supervisor);
         caller.sites = sites.iter().map(|name| (*name).to_owned()).collect();
@@ -93,7 +94,7 @@ impl Fixture {
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
-        self.call_limited(request, (&[], &[])).await
+        self.call_limited(request, &[], &[]).await
     }
 
     fn emit(&self, cell: usize, kind: &str) {
@@ -292,8 +293,8 @@ async fn limited_supervisor_sees_only_their_sites_and_queues() {
     fixture.history.rows.lock().push((vec![Region, Site], flow));
     fixture.emit(1, "conversation.assigned");
     fixture.intervals(1).await;
-    let limits: (&[&str], &[&str]) = (&[], &["travel"]);
-    let board = fixture.call_limited(GetWallboardRequest {}, limits).await;
+    let queues = ["travel"];
+    let board = fixture.call_limited(GetWallboardRequest {}, &[], &queues).await;
     let board = board.unwrap();
     assert!(board.total.is_none() && board.sites.is_empty() && board.overflow.is_empty());
     assert_eq!((board.queues.len(), board.alerts.len()), (1, 1));
@@ -304,18 +305,18 @@ async fn limited_supervisor_sees_only_their_sites_and_queues() {
         site: site.into(),
         queue: queue.into(),
     };
-    let trend = fixture.call_limited(request("", ""), limits).await.unwrap();
+    let trend = fixture.call_limited(request("", ""), &[], &queues).await.unwrap();
     assert_eq!((trend.points[0].figures, trend.queues.len()), (None, 1));
-    let own = fixture.call_limited(request("", "travel"), limits).await;
+    let own = fixture.call_limited(request("", "travel"), &[], &queues).await;
     assert_eq!(own.unwrap().points[0].figures.unwrap().waiting, 1);
     for other in [request("fra", ""), request("", "billing")] {
-        let refused = fixture.call_limited(other, limits).await.unwrap_err();
+        let refused = fixture.call_limited(other, &[], &queues).await.unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::PermissionDenied);
     }
-    let refused = fixture.call_limited(set("a", 5, 0), limits).await;
+    let refused = fixture.call_limited(set("a", 5, 0), &[], &queues).await;
     assert_eq!(refused.unwrap_err().reason(), ErrorReason::PermissionDenied);
 
-    let board = fixture.call_limited(GetWallboardRequest {}, (&["iad"], &[]));
+    let board = fixture.call_limited(GetWallboardRequest {}, &["iad"], &[]);
     let board = board.await.unwrap();
     assert!(board.queues.is_empty() && board.alerts.is_empty());
     assert_eq!((board.sites.len(), board.overflow.len()), (1, 1));

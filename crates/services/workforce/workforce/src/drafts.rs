@@ -108,7 +108,7 @@ async fn set_shift(
         if !request.template.is_empty() {
             shifts.extend(new_shifts(&board, &needs, request, &dates)?);
         }
-        let violations = board.check_draft((agent, profile), &shifts);
+        let violations = board.check_draft(agent, profile, &shifts);
         let mut writes = Transaction::default();
         board.set_draft(agent, shifts, &mut writes);
         Ok((writes, v1::SetShiftResponse { violations }))

@@ -199,7 +199,8 @@ impl Generator {
     async fn finish(
         &self,
         job: &Stored<GenerationJob>,
-        (mut writes, status): (Transaction, ScheduleGeneration),
+        mut writes: Transaction,
+        status: ScheduleGeneration,
     ) -> Result<bool, Refusal> {
         let finished = GenerationJob { status: Some(status), ..job.value.clone() };
         writes.update(job, &finished);
@@ -225,7 +226,10 @@ impl Timer for Generator {
 
     async fn fire(&self, _: u32, due: &Record) -> Result<(), Refusal> {
         let job = Stored::<GenerationJob>::decode(due)?;
-        let finished = async { self.finish(&job, self.generate(&job.value).await?).await };
+        let finished = async {
+            let (writes, status) = self.generate(&job.value).await?;
+            self.finish(&job, writes, status).await
+        };
         let is_recent =
             || !RETRY.has_expired(job.value.requested_wall_ms, self.service.context.now_ms());
         let error = match finished.await {
@@ -239,7 +243,7 @@ impl Timer for Generator {
             error,
             ..ScheduleGeneration::default()
         };
-        let failed = self.finish(&job, (Transaction::default(), status));
+        let failed = self.finish(&job, Transaction::default(), status);
         failed.await.map(drop)
     }
 }

@@ -149,7 +149,10 @@ impl Board {
             first_day: self.week.0,
             start_wall_ms: first.map_or(0, |interval| interval.start_wall_ms),
             queues: needs.iter().map(demand).collect(),
-            agents: agents.iter().map(|agent| self.agent(*agent, needs, version)).collect(),
+            agents: agents
+                .iter()
+                .map(|&(id, profile)| self.agent(id, profile, needs, version))
+                .collect(),
             templates: self.setup.settings.templates.iter().map(template).collect(),
             rules: Rules {
                 min_rest_minutes: rules.min_rest_hours * 60,
@@ -167,7 +170,8 @@ impl Board {
 
     fn agent(
         &self,
-        (id, profile): (&str, &AgentProfile),
+        id: &str,
+        profile: &AgentProfile,
         needs: &[QueueNeed],
         version: Version,
     ) -> Agent {
@@ -221,19 +225,20 @@ impl Board {
     /// Returns the rules that an agent would break by working these shifts in the week.
     pub(crate) fn check(
         &self,
-        agent: (&str, &AgentProfile),
+        agent: &str,
+        profile: &AgentProfile,
         shifts: &[ScheduledShift],
         version: Version,
     ) -> Vec<ScheduleViolation> {
-        let mut problem = self.problem(&[agent], &[], version);
-        self.ignore_later_drafts(agent.0, &mut problem.agents[0]);
+        let mut problem = self.problem(&[(agent, profile)], &[], version);
+        self.ignore_later_drafts(agent, &mut problem.agents[0]);
         // Overtime is on top of the contract. The limit for everyone still applies.
         let overtime =
             shifts.iter().filter(|shift| !shift.reserve).map(|shift| shift.overtime_minutes);
         problem.agents[0].max_weekly_minutes += overtime.sum::<u32>();
         let found = shift_planner::check(&problem, &to_planner(0, shifts));
         let convert = |violation: shift_planner::Violation| ScheduleViolation {
-            agent: agent.0.to_owned(),
+            agent: agent.to_owned(),
             rule: violation.rule.name().to_owned(),
             start_wall_ms: violation.shift_start_wall_ms.unwrap_or(0),
             message: violation.message,

@@ -99,11 +99,12 @@ impl Board {
     /// either as they are planned or as they are published. Another draft may never be published.
     pub(crate) fn check_draft(
         &self,
-        agent: (&str, &AgentProfile),
+        agent: &str,
+        profile: &AgentProfile,
         shifts: &[ScheduledShift],
     ) -> Vec<ScheduleViolation> {
-        let mut found = self.check(agent, shifts, AgentWeek::planned_shifts);
-        let mut others = self.check(agent, shifts, AgentWeek::published_shifts);
+        let mut found = self.check(agent, profile, shifts, AgentWeek::planned_shifts);
+        let mut others = self.check(agent, profile, shifts, AgentWeek::published_shifts);
         others.retain(|other| {
             !found
                 .iter()
@@ -129,8 +130,8 @@ fn publication(
     let mut writes = Transaction::default();
     let mut broken = Vec::new();
     let mut agents = 0;
-    for agent in selected {
-        let Some(read) = board.row(agent.0).filter(|row| row.value.draft.is_some()) else {
+    for (agent, profile) in selected {
+        let Some(read) = board.row(agent).filter(|row| row.value.draft.is_some()) else {
             continue;
         };
         let mut row = read.value.clone();
@@ -140,7 +141,7 @@ fn publication(
         }
         row.published = row.draft.take();
         row.is_additive = false;
-        broken.extend(board.check_draft(agent, row.published_shifts()));
+        broken.extend(board.check_draft(agent, profile, row.published_shifts()));
         write_duty(&board.setup, &row, writes.update(read, &row))?;
         agents += 1;
     }
@@ -238,8 +239,9 @@ impl Workforce {
     ) -> Result<Vec<ScheduleViolation>, Refusal> {
         let mut introduced = Vec::new();
         for change in changes {
-            let agent = (change.agent.as_str(), setup.profile(&change.agent)?);
-            let zone = setup.zone(&agent.1.site);
+            let agent = change.agent.as_str();
+            let profile = setup.profile(agent)?;
+            let zone = setup.zone(&profile.site);
             let shifts = change.remove.iter().chain(&change.add);
             let weeks: BTreeSet<_> =
                 shifts.map(|shift| Week::containing(shift.start_wall_ms, &zone)).collect();
@@ -247,7 +249,7 @@ impl Workforce {
                 continue;
             };
             let around = first.plus(-WEEKS_BEFORE)..=last.plus(WEEKS_BEFORE);
-            let rows = self.rows(around, Some(agent.0)).await?;
+            let rows = self.rows(around, Some(agent)).await?;
             let mut board = Board {
                 setup: setup.clone(),
                 week: first,
@@ -259,18 +261,18 @@ impl Workforce {
                 for &week in &weeks {
                     board.week = week;
                     let shifts =
-                        board.row(agent.0).map_or(&[][..], |row| row.value.published_shifts());
-                    found.extend(board.check(agent, shifts, AgentWeek::published_shifts));
+                        board.row(agent).map_or(&[][..], |row| row.value.published_shifts());
+                    found.extend(board.check(agent, profile, shifts, AgentWeek::published_shifts));
                 }
                 found
             };
             let before = check(&mut board);
             for &week in &weeks {
-                let read = board.rows.remove(&AgentWeek::id_of(week, agent.0));
+                let read = board.rows.remove(&AgentWeek::id_of(week, agent));
                 let mut row = (read.clone())
-                    .map_or_else(|| AgentWeek::empty(week, agent.0), |stored| stored.value);
-                if row.published.is_none() && is_generated(agent.1) {
-                    let message = format!("the week of {week} is not published for {}", agent.0);
+                    .map_or_else(|| AgentWeek::empty(week, agent), |stored| stored.value);
+                if row.published.is_none() && is_generated(profile) {
+                    let message = format!("the week of {week} is not published for {agent}");
                     return Err(not_allowed(message));
                 }
                 apply(&mut row, change, &week.range(&zone))?;

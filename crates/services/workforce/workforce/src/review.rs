@@ -170,7 +170,7 @@ fn with_roster(
         });
         if let Some(row) = row {
             response.has_draft |= row.value.draft.is_some();
-            let found = board.check_draft((agent, profile), planned);
+            let found = board.check_draft(agent, profile, planned);
             response.violations.extend(found);
         }
     }
@@ -294,8 +294,9 @@ fn suggest(board: &Board, selected: &Selected<'_>, now_ms: u64, gaps: &mut [v1::
         let period = gap.start_wall_ms.max(soonest_ms)..gap.end_wall_ms;
         let eligible = free.iter().filter(|(_, profile)| board.setup.covers(profile, &gap.queue));
         let mut options: Vec<_> = eligible
-            .flat_map(|agent| {
-                options(board, *agent, &period).into_iter().map(move |option| (*agent, option))
+            .flat_map(|&(agent, profile)| {
+                let found = options(board, agent, profile, &period);
+                found.into_iter().map(move |option| ((agent, profile), option))
             })
             .filter(|(_, (_, shift))| shift.overlaps(&period) && shift.start_wall_ms >= now_ms)
             .collect();
@@ -304,9 +305,9 @@ fn suggest(board: &Board, selected: &Selected<'_>, now_ms: u64, gaps: &mut [v1::
             let covered = shift.end_wall_ms.min(period.end) - shift.start_wall_ms.max(period.start);
             (std::cmp::Reverse(covered), shift.end_wall_ms - shift.start_wall_ms)
         });
-        let found = options.into_iter().find(|(agent, (_, shift))| {
-            let shifts = [board.planned(agent.0), std::slice::from_ref(shift)].concat();
-            let broken = board.check_draft(*agent, &shifts);
+        let found = options.into_iter().find(|((agent, profile), (_, shift))| {
+            let shifts = [board.planned(agent), std::slice::from_ref(shift)].concat();
+            let broken = board.check_draft(agent, profile, &shifts);
             broken
                 .iter()
                 .all(|violation| violation.rule == shift_planner::Rule::MinWeeklyHours.name())
@@ -329,7 +330,8 @@ fn suggest(board: &Board, selected: &Selected<'_>, now_ms: u64, gaps: &mut [v1::
 /// Returns the additional work in the week by which an agent might help in a period, unchecked.
 fn options(
     board: &Board,
-    (agent, profile): (&str, &AgentProfile),
+    agent: &str,
+    profile: &AgentProfile,
     period: &Range<u64>,
 ) -> Vec<(ScheduleFixKind, ScheduledShift)> {
     let extra = |kind, start_wall_ms: u64, end_wall_ms: u64| {

@@ -98,7 +98,8 @@ fn proof(is_verified: bool) -> Proof {
 /// Returns the cell and the customer of a ticket or a conversation on which the caller may act.
 async fn find_subject(
     service: &Service,
-    (ticket_id, conversation_id): (&str, &str),
+    ticket_id: &str,
+    conversation_id: &str,
     call: &ForwardCall,
 ) -> Result<(u32, Subject), Refusal> {
     if ticket_id.is_empty() == conversation_id.is_empty() {
@@ -182,8 +183,8 @@ async fn list_runnable(
     request: &v1::ListRunnableProceduresRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListRunnableProceduresResponse, Refusal> {
-    let ids = (request.ticket_id.as_str(), request.conversation_id.as_str());
-    let (cell, subject) = find_subject(service, ids, call).await?;
+    let (cell, subject) =
+        find_subject(service, &request.ticket_id, &request.conversation_id, call).await?;
     let runs = service.runs_in(cell, &subject).await?;
     let customer_verified = subject.proof == Proof::Verified;
     let role = principal(call)?.role();
@@ -237,8 +238,8 @@ async fn run(
     call: &ForwardCall,
 ) -> Result<v1::RunProcedureResponse, Refusal> {
     validate::request_id(&request.request_id)?;
-    let ids = (request.ticket_id.as_str(), request.conversation_id.as_str());
-    let (cell, mut subject) = find_subject(service, ids, call).await?;
+    let (cell, mut subject) =
+        find_subject(service, &request.ticket_id, &request.conversation_id, call).await?;
     if request.vouched && subject.proof == Proof::Unspecified {
         subject.proof = Proof::Vouched;
     }

@@ -9,13 +9,13 @@ use proto_api::v1::Refusal;
 use service_kit::{BusinessTime, FeedEvent, Snapshot, TOPIC_FACT, Transaction, reply_target_ms};
 use types::routing_config::ServiceLevelDefinition;
 
-use super::targets::times;
+use super::targets::{Times, times};
 use super::{
     Data, RATING_INDEX, TICKET_RESTATED, agent_names, business_time, capped, is_interruptible,
     load_permille, periods,
 };
 use crate::Reporting;
-use crate::facts::{self, Series};
+use crate::facts::{self, FactKey, Series};
 use crate::measures::REPEAT_WINDOW_MS;
 use crate::stored::{BotOutcome, Fact, HandoffReason};
 use crate::v1::ReportGrouping::{Agent, Channel, Queue, Region, Site, Team, Topic};
@@ -93,7 +93,9 @@ impl Update<'_> {
         let started_ms = fact.opened_wall_ms;
         let wait_ms = data.number("waitMs");
         if let Some(ms) = wait_ms.filter(|_| !fact.is_left_message && !fact.is_answered) {
-            (fact.wait_ms, fact.business_wait_ms) = times(self.time, started_ms, ms);
+            let waited = times(self.time, started_ms, ms);
+            fact.wait_ms = waited.calendar_ms;
+            fact.business_wait_ms = waited.business_ms;
         }
         if data.flag("leftMessage") {
             fact.is_left_message = true;
@@ -104,8 +106,8 @@ impl Update<'_> {
             let reply = data.number("replyMs").map(|ms| times(self.time, accepted_ms, ms));
             fact.is_answered = true;
             if !fact.is_reply_undone {
-                fact.reply_ms = reply.map(|(calendar_ms, _)| calendar_ms);
-                fact.business_reply_ms = reply.unwrap_or_default().1;
+                fact.reply_ms = reply.map(|reply| reply.calendar_ms);
+                fact.business_reply_ms = reply.map_or(0, |reply| reply.business_ms);
             }
         }
         if let Some((since_start_ms, ms)) =
@@ -149,7 +151,7 @@ impl Update<'_> {
         let definition = definitions.find(|known| Some(known.number().into()) == number);
         let threshold_ms = u64::from(fact.threshold_ms);
         let is_short = self.data.flag("shortAbandon");
-        let meets = |fact: &Fact| fact.meets((threshold_ms, definition?), is_short);
+        let meets = |fact: &Fact| fact.meets(threshold_ms, definition?, is_short);
         // A customer whose whole wait was outside the opening hours could not be answered.
         let was_closed = !fact.is_answered && fact.business_wait_ms == 0 && fact.wait_ms != 0;
         fact.is_waiting = false;
@@ -165,11 +167,11 @@ fn is_undecided(fact: &Fact) -> bool {
 }
 
 /// Records the conversation's first response in a segment, unless there was one or none was due.
-fn note_first_response(fact: &mut Fact, earlier: &[Fact], (calendar_ms, business_ms): (u32, u32)) {
+fn note_first_response(fact: &mut Fact, earlier: &[Fact], response: Times) {
     let has_response = earlier.iter().chain([&*fact]).any(|one| one.response_ms.is_some());
     if fact.is_offered && !has_response {
-        fact.response_ms = Some(calendar_ms);
-        fact.business_response_ms = business_ms;
+        fact.response_ms = Some(response.calendar_ms);
+        fact.business_response_ms = response.business_ms;
     }
 }
 
@@ -192,13 +194,16 @@ fn end_with_bot(fact: &mut Fact, is_last: bool) {
 
 /// Handles `bot.resolved` and `bot.handed_off`, which commit together with the end of the segment.
 pub(super) fn record_bot_outcome(
-    target: (&Snapshot, &mut Transaction),
-    (number, outcome): (u64, BotOutcome),
+    records: &Snapshot,
+    writes: &mut Transaction,
+    number: u64,
+    outcome: BotOutcome,
     entry: &FeedEvent,
 ) -> Result<(), Refusal> {
     let reason = Data(&entry.event).text("reason").to_ascii_uppercase();
     let reason = HandoffReason::from_str_name(&format!("HANDOFF_REASON_{reason}"));
-    facts::update(target, (SERIES, number, 0), (&[], entry.wall_ms), |fact| {
+    let key = FactKey { series: SERIES, number, index: 0 };
+    facts::update(records, writes, key, &[], entry.wall_ms, |fact| {
         fact.set_bot_outcome(outcome);
         fact.set_handoff_reason(reason.unwrap_or_default());
         fact.opened_wall_ms != 0
@@ -209,8 +214,10 @@ impl Reporting {
     /// Handles `segment.updated`.
     pub(super) fn record_segment(
         &self,
-        (records, writes): (&Snapshot, &mut Transaction),
-        (cell, number): (u32, u64),
+        records: &Snapshot,
+        writes: &mut Transaction,
+        cell: u32,
+        number: u64,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
@@ -218,7 +225,7 @@ impl Reporting {
         let config = config.as_deref();
         let index = capped(data.number("segment").unwrap_or(1)).min(RATING_INDEX - 1);
         let [queue, agent, channel] = ["queue", "agent", "channel"].map(|name| data.text(name));
-        let mut earlier = periods((records, &*writes), (SERIES, number))?;
+        let mut earlier = periods(records, writes, SERIES, number)?;
         let is_new = earlier.iter().all(|fact| fact.index != index);
         earlier.retain(|fact| fact.index < index);
         let sla_ms = if is_new && data.flag("asynchronous") {
@@ -244,24 +251,17 @@ impl Reporting {
         }
         let topic = data.text(TOPIC_FACT);
         names.extend((!topic.is_empty()).then_some((Topic, topic)));
-        let target = (records, &mut *writes);
-        facts::update(
-            target,
-            (SERIES, number, index),
-            (names.as_slice(), entry.wall_ms),
-            |fact| {
-                update.apply(fact);
-                fact.is_interruptible =
-                    config.is_some_and(|config| is_interruptible(config, channel));
-                let load = config.and_then(|config| load_permille(config, agent, channel));
-                fact.load_permille = load.unwrap_or_default();
-                true
-            },
-        )?;
+        let key = FactKey { series: SERIES, number, index };
+        facts::update(records, writes, key, &names, entry.wall_ms, |fact| {
+            update.apply(fact);
+            fact.is_interruptible = config.is_some_and(|config| is_interruptible(config, channel));
+            let load = config.and_then(|config| load_permille(config, agent, channel));
+            fact.load_permille = load.unwrap_or_default();
+            true
+        })?;
         let is_classified = data.text("origin") == "classified";
         if is_classified || earlier.iter().any(|fact| fact.ended_wall_ms == 0) {
-            let target = (records, &mut *writes);
-            facts::update_all(target, (SERIES, number), (&[], entry.wall_ms), |fact| {
+            facts::update_all(records, writes, SERIES, number, &[], entry.wall_ms, |fact| {
                 if fact.index < index && fact.ended_wall_ms == 0 {
                     end_unreported(fact, entry.wall_ms);
                 }
@@ -282,7 +282,7 @@ impl Reporting {
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
-        let all = periods((records, &*writes), (SERIES, number))?;
+        let all = periods(records, writes, SERIES, number)?;
         let Some((open, earlier)) = all.split_last() else {
             return Ok(());
         };
@@ -306,8 +306,8 @@ impl Reporting {
         } else {
             agent_names(config.as_deref(), data.text("replier"))
         };
-        let key = (SERIES, number, open.index);
-        facts::update((records, writes), key, (names.as_slice(), entry.wall_ms), |fact| {
+        let key = FactKey { series: SERIES, number, index: open.index };
+        facts::update(records, writes, key, &names, entry.wall_ms, |fact| {
             note_first_response(fact, earlier, since(first.opened_wall_ms));
             if is_outlasted {
                 answer_after_end(fact, entry.wall_ms);
@@ -318,13 +318,13 @@ impl Reporting {
                 fact.answer_after(waited);
             }
             if is_replacement {
-                let (calendar_ms, business_ms) =
-                    since(fact.opened_wall_ms + u64::from(fact.wait_ms));
-                fact.reply_ms = Some(calendar_ms);
-                fact.business_reply_ms = business_ms;
+                let reply = since(fact.opened_wall_ms + u64::from(fact.wait_ms));
+                fact.reply_ms = Some(reply.calendar_ms);
+                fact.business_reply_ms = reply.business_ms;
             }
             if !fact.is_answered && !fact.is_left_message {
-                (fact.wait_ms, fact.business_wait_ms) = waited;
+                fact.wait_ms = waited.calendar_ms;
+                fact.business_wait_ms = waited.business_ms;
             }
             if !std::mem::replace(&mut fact.is_answered, true) {
                 fact.reply_ms = Some(0);
@@ -344,7 +344,7 @@ impl Reporting {
         let data = Data(&entry.event);
         let replied_ms = data.number("repliedWallMs").unwrap_or(entry.wall_ms);
         let previous_ms = data.number("previousReplyWallMs").unwrap_or_default();
-        let all = periods((records, &*writes), (SERIES, number))?;
+        let all = periods(records, writes, SERIES, number)?;
         let Some(own) = all.iter().rfind(|fact| fact.opened_wall_ms <= replied_ms) else {
             return Ok(());
         };
@@ -354,15 +354,11 @@ impl Reporting {
         }
         let config = self.context.cluster.routing_config();
         let time = business_time(config.as_deref(), data.text("queue"));
-        facts::update(
-            (records, writes),
-            (SERIES, number, own.index),
-            (&[], entry.wall_ms),
-            |fact| {
-                withdraw_reply(fact, &time);
-                true
-            },
-        )
+        let key = FactKey { series: SERIES, number, index: own.index };
+        facts::update(records, writes, key, &[], entry.wall_ms, |fact| {
+            withdraw_reply(fact, &time);
+            true
+        })
     }
 }
 
@@ -396,11 +392,12 @@ fn withdraw_reply(fact: &mut Fact, time: &BusinessTime) {
 
 /// Counts a mail or a message as waiting again after a gap in the feed, because its ticket says so.
 pub(super) fn record_waiting(
-    target: (&Snapshot, &mut Transaction),
+    records: &Snapshot,
+    writes: &mut Transaction,
     number: u64,
     wall_ms: u64,
 ) -> Result<(), Refusal> {
-    facts::update_all(target, (SERIES, number), (&[], wall_ms), |fact| {
+    facts::update_all(records, writes, SERIES, number, &[], wall_ms, |fact| {
         let is_waiting = fact.is_asynchronous && is_undecided(fact);
         is_waiting && !std::mem::replace(&mut fact.is_waiting, true)
     })
@@ -409,7 +406,8 @@ pub(super) fn record_waiting(
 /// Continues or ends the wait of each conversation that a ticket's event lists as unanswered. The last
 /// segment keeps its target, although it has ended, so that a snooze neither stops nor restarts it.
 pub(super) fn record_unanswered(
-    (records, writes): (&Snapshot, &mut Transaction),
+    records: &Snapshot,
+    writes: &mut Transaction,
     cell: u32,
     entry: &FeedEvent,
 ) -> Result<(), Refusal> {
@@ -417,12 +415,12 @@ pub(super) fn record_unanswered(
     let continues = data.text("wait") == "open" || entry.event.kind == TICKET_RESTATED;
     let listed = data.text("unanswered").split(',').filter_map(Series::locate);
     for (_, _, number) in listed.filter(|location| location.1 == cell) {
-        let all = periods((records, &*writes), (SERIES, number))?;
+        let all = periods(records, writes, SERIES, number)?;
         let Some(last) = all.last().filter(|last| has_ended_unanswered(last)) else {
             continue;
         };
-        let key = (SERIES, number, last.index);
-        facts::update((records, &mut *writes), key, (&[], entry.wall_ms), |fact| {
+        let key = FactKey { series: SERIES, number, index: last.index };
+        facts::update(records, writes, key, &[], entry.wall_ms, |fact| {
             if continues {
                 fact.resume_wait();
             } else if fact.is_waiting {
@@ -453,33 +451,35 @@ fn record_return(
     let Some((series, _, number)) = previous else {
         return Ok(());
     };
-    let segments = periods((records, &*writes), (series, number))?;
+    let segments = periods(records, writes, series, number)?;
     let ended_ms = segments.last().map_or(0, |last| last.ended_wall_ms);
     let opened_ms = data.number("startedWallMs").unwrap_or(entry.wall_ms);
     // A conversation that is still open is about something else.
     if ended_ms == 0 || opened_ms > ended_ms + REPEAT_WINDOW_MS {
         return Ok(());
     }
-    facts::update_all((records, writes), (series, number), (&[], entry.wall_ms), |fact| {
+    facts::update_all(records, writes, series, number, &[], entry.wall_ms, |fact| {
         fact.is_answered && !std::mem::replace(&mut fact.is_repeated, true)
     })
 }
 
 /// Handles `segment.wrapped_up`.
 pub(super) fn record_wrap_up(
-    (records, writes): (&Snapshot, &mut Transaction),
+    records: &Snapshot,
+    writes: &mut Transaction,
     number: u64,
     entry: &FeedEvent,
 ) -> Result<(), Refusal> {
     let wrap_up_ms = capped(Data(&entry.event).number("wrapUpMs").unwrap_or_default());
     // A wrap-up starts when its segment ends.
     let started_ms = entry.wall_ms.saturating_sub(wrap_up_ms.into());
-    let segments = periods((records, &*writes), (SERIES, number))?;
+    let segments = periods(records, writes, SERIES, number)?;
     let handled = segments.iter().filter(|fact| fact.is_answered && fact.ended_wall_ms != 0);
     let Some(own) = handled.min_by_key(|fact| fact.ended_wall_ms.abs_diff(started_ms)) else {
         return Ok(());
     };
-    facts::update((records, writes), (SERIES, number, own.index), (&[], entry.wall_ms), |fact| {
+    let key = FactKey { series: SERIES, number, index: own.index };
+    facts::update(records, writes, key, &[], entry.wall_ms, |fact| {
         fact.handle_ms = fact.handle_ms.saturating_sub(fact.wrap_up_ms).saturating_add(wrap_up_ms);
         fact.wrap_up_ms = wrap_up_ms;
         true

@@ -7,16 +7,27 @@ use types::service_level::{Totals, service_level_bp};
 use super::capped;
 use crate::stored::Fact;
 
+/// The length of a period in calendar time and in business time.
+#[derive(Clone, Copy)]
+pub(super) struct Times {
+    pub(super) calendar_ms: u32,
+    pub(super) business_ms: u32,
+}
+
 /// Returns the calendar time and the business time of a period, in milliseconds.
-pub(super) fn times(time: &BusinessTime, from_wall_ms: u64, ms: u64) -> (u32, u32) {
-    (capped(ms), capped(time.between(from_wall_ms, from_wall_ms.saturating_add(ms))))
+pub(super) fn times(time: &BusinessTime, from_wall_ms: u64, ms: u64) -> Times {
+    Times {
+        calendar_ms: capped(ms),
+        business_ms: capped(time.between(from_wall_ms, from_wall_ms.saturating_add(ms))),
+    }
 }
 
 impl Fact {
     /// Returns whether a live chat met a service level, or `None` if it does not count.
     pub(crate) fn meets(
         &self,
-        (threshold_ms, definition): (u64, ServiceLevelDefinition),
+        threshold_ms: u64,
+        definition: ServiceLevelDefinition,
         is_short_abandon: bool,
     ) -> Option<bool> {
         if self.is_left_message {
@@ -72,15 +83,15 @@ impl Fact {
     }
 
     /// Ends the wait with an answer after these calendar and business times.
-    pub(super) fn answer_after(&mut self, (calendar_ms, business_ms): (u32, u32)) {
+    pub(super) fn answer_after(&mut self, times: Times) {
         self.is_waiting = false;
-        self.met_service_level = Some(calendar_ms <= self.threshold_ms);
-        self.business_met_service_level = Some(business_ms <= self.threshold_ms);
+        self.met_service_level = Some(times.calendar_ms <= self.threshold_ms);
+        self.business_met_service_level = Some(times.business_ms <= self.threshold_ms);
     }
 
     /// Ends the wait without an answer. It counts only if it was already late, so that moving or
     /// closing a request never removes a miss.
-    pub(super) fn give_up_after(&mut self, times: (u32, u32)) {
+    pub(super) fn give_up_after(&mut self, times: Times) {
         self.answer_after(times);
         self.met_service_level.take_if(|is_met| *is_met);
         self.business_met_service_level.take_if(|is_met| *is_met);

@@ -8,11 +8,12 @@ use proto_api::v1::Refusal;
 use service_kit::{BusinessTime, FeedEvent, Snapshot, Transaction, named_hours, reply_target_ms};
 use types::routing_config::RoutingConfig;
 
+use super::targets::Times;
 use super::{
     Data, TICKET_RESTATED, account_names, agent_names, business_time, capped, periods, queue_of,
 };
 use crate::Reporting;
-use crate::facts::{self, FIRST_REPLY_INDEX, Series};
+use crate::facts::{self, FIRST_REPLY_INDEX, FactKey, Series};
 use crate::stored::Fact;
 use crate::v1::ReportGrouping::{self, Team};
 
@@ -105,9 +106,12 @@ impl Update<'_> {
     }
 
     /// Returns the calendar and business times for which the staff had had the ticket at an instant.
-    fn waited(&self, wall_ms: u64) -> (u32, u32) {
+    fn waited(&self, wall_ms: u64) -> Times {
         let calendar_ms = wall_ms.saturating_sub(self.queued_ms());
-        (capped(calendar_ms), capped(self.business_ms(&self.time, wall_ms)))
+        Times {
+            calendar_ms: capped(calendar_ms),
+            business_ms: capped(self.business_ms(&self.time, wall_ms)),
+        }
     }
 
     /// Returns the business time for which the staff had had the ticket at an instant, if `time` has
@@ -179,13 +183,13 @@ impl Update<'_> {
         // It stays empty if the reply was undone, or the ticket was merged.
         *fact = Fact { opened_wall_ms, ended_wall_ms: opened_wall_ms, ..Fact::default() };
         fact.is_spam = self.data.flag("spam");
-        if let Some((calendar_ms, business_ms)) = replied_ms.map(|wall_ms| self.waited(wall_ms)) {
+        if let Some(waited) = replied_ms.map(|wall_ms| self.waited(wall_ms)) {
             if missed.is_none() {
                 fact.await_answer(&self.time, self.queued_ms(), self.target_ms);
-                fact.answer_after((calendar_ms, business_ms));
+                fact.answer_after(waited);
             }
-            fact.response_ms = Some(calendar_ms);
-            fact.business_response_ms = business_ms;
+            fact.response_ms = Some(waited.calendar_ms);
+            fact.business_response_ms = waited.business_ms;
         }
         true
     }
@@ -270,7 +274,7 @@ impl Reporting {
             target_ms: reply_target_ms(config, queue, None, sla_ms),
             moved: Move::default(),
         };
-        let all = periods((records, &*writes), (SERIES, number))?;
+        let all = periods(records, writes, SERIES, number)?;
         if let Some(last) = all.last() {
             let previous_queue = queue_of(config, data, "previousQueue");
             let previous = hours_of(config, data.text("previousSlaHours"), previous_queue);
@@ -294,8 +298,8 @@ impl Reporting {
         let is_moved = changed.any(|field| ["assignee", "queue"].contains(&field));
         let has_new_names = !keeps_names && (is_moved || entry.event.kind == TICKET_RESTATED);
         let mut opened_ms = 0;
-        let target = (records, &mut *writes);
-        facts::update(target, (SERIES, number, index), (names, entry.wall_ms), |fact| {
+        let key = FactKey { series: SERIES, number, index };
+        facts::update(records, writes, key, names, entry.wall_ms, |fact| {
             let before = *fact;
             update.apply(fact, index, is_reply_counted);
             opened_ms = fact.opened_wall_ms;
@@ -304,15 +308,15 @@ impl Reporting {
         if !data.flag("imported") {
             let author = Some(data.text("firstReplier")).filter(|author| !author.is_empty());
             let names = names_of(config, data, author.unwrap_or(agent));
-            let key = (SERIES, number, FIRST_REPLY_INDEX);
+            let key = FactKey { series: SERIES, number, index: FIRST_REPLY_INDEX };
             let change = |fact: &mut Fact| update.note_first_reply(fact, opened_ms, missed);
-            facts::update((records, &mut *writes), key, (names.as_slice(), entry.wall_ms), change)?;
+            facts::update(records, writes, key, &names, entry.wall_ms, change)?;
         }
-        record_missed_reply(records, &mut *writes, number, index, entry.wall_ms)?;
+        record_missed_reply(records, writes, number, index, entry.wall_ms)?;
         if index == 0 {
             return Ok(());
         }
-        facts::update_all((records, writes), (SERIES, number), (&[], entry.wall_ms), |fact| {
+        facts::update_all(records, writes, SERIES, number, &[], entry.wall_ms, |fact| {
             fact.index < index && update.supersede(fact)
         })
     }
@@ -327,22 +331,24 @@ fn record_missed_reply(
     index: u32,
     wall_ms: u64,
 ) -> Result<(), Refusal> {
-    let all = facts::read((records, &*writes), (SERIES, number))?;
+    let all = facts::read(records, writes, SERIES, number)?;
     if all.iter().all(|fact| fact.business_met_service_level != Some(false)) {
         return Ok(());
     }
-    facts::update((records, writes), (SERIES, number, index), (&[], wall_ms), |fact| {
+    let key = FactKey { series: SERIES, number, index };
+    facts::update(records, writes, key, &[], wall_ms, |fact| {
         fact.met_sla.replace(false) != Some(false)
     })
 }
 
 /// Ends the open period of a ticket that was deleted. It still counts as created.
 pub(super) fn record_deletion(
-    target: (&Snapshot, &mut Transaction),
+    records: &Snapshot,
+    writes: &mut Transaction,
     number: u64,
     wall_ms: u64,
 ) -> Result<(), Refusal> {
-    facts::update_all(target, (SERIES, number), (&[], wall_ms), |fact| {
+    facts::update_all(records, writes, SERIES, number, &[], wall_ms, |fact| {
         let is_open = fact.ended_wall_ms == 0;
         if is_open {
             fact.is_waiting = false;
