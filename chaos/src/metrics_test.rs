@@ -30,7 +30,7 @@ fn call(client: &str, op: &'static str, from_ms: u64, to_ms: u64) -> Call {
 }
 
 fn failed(client: &str, op: &'static str, from_ms: u64) -> Call {
-    Call { return_ns: None, outcome: Outcome::Unknown, ..call(client, op, (from_ms, 0)) }
+    Call { return_ns: None, outcome: Outcome::Unknown, ..call(client, op, from_ms, 0) }
 }
 
 /// Returns a timeline with one round of faults from 1 s to 9 s. In-flight calls that return within
@@ -86,7 +86,7 @@ fn isolated_customers_are_measured_from_link_restoration() {
 fn position_read(client: &str, ms: u64, position: u64) -> Call {
     Call {
         value: json!({ "position": position, "queue": "desk" }),
-        ..call(client, "read", (ms, ms + 1))
+        ..call(client, "read", ms, ms + 1)
     }
 }
 
@@ -107,7 +107,7 @@ fn order_changed_counts_only_relative_position_changes() {
     assert_eq!(changed(&reads([5, 4, 6])), 2, "two customers swapped positions");
     let ended = Call {
         value: json!({ "position": 0, "ended": true }),
-        ..call("wait-fra-2", "read", (3_000, 3_001))
+        ..call("wait-fra-2", "read", 3_000, 3_001)
     };
     let calls = [reads([4, 5, 6]), vec![ended.clone()]].concat();
     assert_eq!(changed(&calls), 1, "one customer dropped out of the queue");
@@ -133,7 +133,7 @@ fn queued_customer_is_served_only_if_still_queued_or_assigned() {
     );
     let taken = Call {
         value: json!({ "position": 0, "queue": "desk", "epoch": 1 }),
-        ..call("wait-fra-0", "read", (2_000, 2_001))
+        ..call("wait-fra-0", "read", 2_000, 2_001)
     };
     assert_eq!(measure(taken), (0, 0));
 }
@@ -237,7 +237,7 @@ fn acknowledged(client: &str, id: &str) -> Call {
         args: json!({ "id": id }),
         value: json!({ "sequence": 1 }),
         conversation: "c".to_owned(),
-        ..call(client, "send", (1, 2))
+        ..call(client, "send", 1, 2)
     }
 }
 
@@ -245,7 +245,7 @@ fn last_read(messages: Value) -> Call {
     Call {
         value: json!({ "messages": messages }),
         conversation: "c".to_owned(),
-        ..call(READER, "read", (10, 11))
+        ..call(READER, "read", 10, 11)
     }
 }
 
@@ -267,7 +267,7 @@ fn detects_two_agents_in_one_owner_epoch() {
     let accept = |agent: &str, epoch: u64| Call {
         value: json!({ "epoch": epoch }),
         conversation: "c".to_owned(),
-        ..call(agent, "accept", (1, 2))
+        ..call(agent, "accept", 1, 2)
     };
     let one_after_the_other = [accept("fra-0", 1), accept("fra-1", 2)];
     assert_eq!(double_owners(&one_after_the_other), 0);
@@ -361,7 +361,7 @@ fn failure_rate_excludes_calls_from_isolated_sites() {
         failed("talk-iad-0", "send", 20_000),
         // Agent calls. One is refused because the customer has left, which is a valid response.
         failed("sha-0", "send", 3_000),
-        Call { outcome: Outcome::Refused, ..call("sha-1", "send", (3_000, 3_100)) },
+        Call { outcome: Outcome::Refused, ..call("sha-1", "send", 3_000, 3_100) },
         call("sha-1", "send", 3_200, 3_300),
     ];
     course.rounds[0].ended_us = 90_000 * MS_US;

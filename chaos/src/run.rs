@@ -704,9 +704,9 @@ impl<'r> ScenarioRun<'r> {
     /// Adds `result` to the report, as a passed check or as a violation.
     fn record_check(&mut self, has_passed: bool, result: String) {
         if has_passed {
-            self.report.checks_passed.push(result)
+            self.report.checks_passed.push(result);
         } else {
-            self.report.violation_details.push(result)
+            self.report.violation_details.push(result);
         }
     }
 

@@ -89,10 +89,13 @@ pub(super) fn messages(
         };
         exchange.check_inbound(&mut findings);
         exchange.check_outbound(outage, &mut findings);
-        let served_us = match outage.stopped == Some(customer.home) {
-            true if customer.has_fallback => exchange.continued_on_fallback(outage),
-            false if customer.is_active => exchange.answered_again(outage),
-            _ => continue,
+        let is_home_stopped = outage.stopped == Some(customer.home);
+        let served_us = if is_home_stopped && customer.has_fallback {
+            exchange.continued_on_fallback(outage)
+        } else if !is_home_stopped && customer.is_active {
+            exchange.answered_again(outage)
+        } else {
+            continue;
         };
         findings.served_again_ms.conversations += 1;
         match served_us.filter(|at_us| *at_us < outage.ended_us) {

@@ -108,7 +108,7 @@ impl AgentScript for ChaosAgent {
 impl ChaosAgent {
     async fn answer(&self, id: &str, epoch: u64, customer: &str) {
         let text = next_message(&self.ctx, &self.signals, Speaker::Agent, customer);
-        reply(&self.ctx, &self.handle, (id, epoch), &text).await;
+        reply(&self.ctx, &self.handle, id, epoch, &text).await;
         if epoch > 0 && self.ctx.random.below(LATE_ONE_IN) == 0 {
             stale_reply(&self.ctx, &self.handle, id, epoch - 1).await;
         }

@@ -234,11 +234,10 @@ impl<'a> StreamsBench<'a> {
     }
 
     async fn ensure_same_leader(&self) -> anyhow::Result<()> {
-        if self.cluster.leader(START_TIMEOUT).await? == self.leader {
-            Ok(())
-        } else {
-            bail!("the leader changed during the measurement")
+        if self.cluster.leader(START_TIMEOUT).await? != self.leader {
+            bail!("the leader changed during the measurement");
         }
+        Ok(())
     }
 
     /// Runs the background writers for one measurement window, alongside any load that is active.

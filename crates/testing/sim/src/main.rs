@@ -277,7 +277,7 @@ fn child_args(args: &Args, seed: u64, numbers: &[usize]) -> Vec<String> {
     }
     let only: Vec<String> = numbers.iter().map(ToString::to_string).collect();
     if only.is_empty() {
-        argv.extend(["--faults", "none"].map(str::to_owned))
+        argv.extend(["--faults", "none"].map(str::to_owned));
     } else {
         argv.extend(["--faults".to_owned(), args.faults.clone()]);
         argv.extend(["--only".to_owned(), only.join(",")]);

@@ -165,10 +165,9 @@ impl Provider {
         self.travel().await;
         let is_down = self.state.lock().is_down;
         if is_down {
-            Err(ProviderError::Unavailable("the provider is down".to_owned()))
-        } else {
-            Ok(())
+            return Err(ProviderError::Unavailable("the provider is down".to_owned()));
         }
+        Ok(())
     }
 
     /// Returns the mails from `position` on, and sometimes a few earlier ones again.

@@ -307,9 +307,9 @@ impl Simulation {
                     until_ms,
                 );
                 if injected {
-                    self.checker.record_event(|| fault.to_string())
+                    self.checker.record_event(|| fault.to_string());
                 } else {
-                    self.checker.trace(|| format!("{fault} (skipped)"))
+                    self.checker.trace(|| format!("{fault} (skipped)"));
                 }
             }
             self.heal_expired(now_ms);

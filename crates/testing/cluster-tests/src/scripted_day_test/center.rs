@@ -135,9 +135,9 @@ impl Center {
         self.sessions[agent].set_status(AgentStatus { ready, reason }).await.unwrap();
         let now_ms = self.now_ms();
         if ready {
-            self.log.ready.push((agent, now_ms..OPEN))
+            self.log.ready.push((agent, now_ms..OPEN));
         } else {
-            self.log.ready.last_mut().unwrap().1.end = now_ms
+            self.log.ready.last_mut().unwrap().1.end = now_ms;
         }
     }
 

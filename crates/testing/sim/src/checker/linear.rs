@@ -144,10 +144,11 @@ where
     };
     let until = |end: u64| -> Vec<Option<TimedOp<O::Op>>> {
         let by_then = |call: &TimedOp<O::Op>| call.returned.is_some_and(|index| index <= end);
-        let kept = |call: &TimedOp<O::Op>| match call.called <= end {
-            true if by_then(call) => Some(call.clone()),
-            true => weaken(call),
-            false => None,
+        let kept = |call: &TimedOp<O::Op>| {
+            if call.called > end {
+                return None;
+            }
+            if by_then(call) { Some(call.clone()) } else { weaken(call) }
         };
         calls.iter().map(kept).collect()
     };

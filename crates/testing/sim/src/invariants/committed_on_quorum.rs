@@ -100,10 +100,13 @@ mod tests {
 
     #[test]
     fn skips_entries_of_joint_consensus() {
-        let joint = |log| LeaderReport { is_joint: true, ..report(1, &[1, 2, 3, 4], log) };
+        let joint = |last_log, committed| LeaderReport {
+            is_joint: true,
+            ..report(1, &[1, 2, 3, 4], last_log, committed)
+        };
         let mut group = CommitTracker::default();
-        assert_eq!(group.observe(&joint((5, 4))), None);
-        assert_eq!(group.observe(&joint((7, 7))), None, "nodes 1 and 2 can be both majorities");
+        assert_eq!(group.observe(&joint(5, 4)), None);
+        assert_eq!(group.observe(&joint(7, 7)), None, "nodes 1 and 2 can be both majorities");
         assert_eq!(group.observe(&report(1, &[1, 2, 4], 8, 7)), None);
         assert_eq!(group.observe(&report(1, &[1, 2, 4], 9, 9)), Some(9));
     }

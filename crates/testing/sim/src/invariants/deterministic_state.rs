@@ -45,13 +45,12 @@ impl StateHashes {
 /// Fails if they differ.
 pub fn check_full_state<S: PartialEq>(index: u64, expected: &S, actual: &S) -> CheckResult {
     if expected == actual {
-        Ok(())
-    } else {
-        let detail = format!(
-            "the state at entry {index} differs from the replayed one, although the state hash matches"
-        );
-        Err((RULE, detail))
+        return Ok(());
     }
+    let detail = format!(
+        "the state at entry {index} differs from the replayed one, although the state hash matches"
+    );
+    Err((RULE, detail))
 }
 
 #[cfg(test)]

@@ -14,10 +14,9 @@ pub const RULE: &str = "only disk failures are fatal to a node";
 /// Fails if the node's disk is healthy.
 pub fn check(disk_has_failed: bool, error: impl fmt::Display) -> CheckResult {
     if disk_has_failed {
-        Ok(())
-    } else {
-        Err((RULE, format!("the disk is healthy, but the node failed with: {error}")))
+        return Ok(());
     }
+    Err((RULE, format!("the disk is healthy, but the node failed with: {error}")))
 }
 
 #[cfg(test)]

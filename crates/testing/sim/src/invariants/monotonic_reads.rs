@@ -17,10 +17,9 @@ pub fn check(facts: &ConversationFacts, called_us: u64, last: u64) -> CheckResul
     if last < highest {
         let detail =
             format!("a read ends at sequence {last}, but an earlier read reached {highest}");
-        Err((RULE, detail))
-    } else {
-        Ok(())
+        return Err((RULE, detail));
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -13,10 +13,9 @@ pub const RULE: &str = "a refusal is final";
 pub fn check_observed(facts: &ConversationFacts, sequence: u64, id: &str) -> CheckResult {
     if facts.refused.contains(id) {
         let detail = format!("message {id} appears at sequence {sequence}, but it was refused");
-        Err((RULE, detail))
-    } else {
-        Ok(())
+        return Err((RULE, detail));
     }
+    Ok(())
 }
 
 /// Checks a definitive refusal of message `id`.

@@ -22,10 +22,9 @@ pub enum ActionOutcome {
 /// Fails if the action succeeded with a stale token.
 pub fn check(agent: &str, (epoch, current): (u64, u64), outcome: ActionOutcome) -> CheckResult {
     if outcome == ActionOutcome::Done && epoch < current {
-        Err((RULE, format!("an action by {agent} succeeded with stale epoch {epoch}")))
-    } else {
-        Ok(())
+        return Err((RULE, format!("an action by {agent} succeeded with stale epoch {epoch}")));
     }
+    Ok(())
 }
 
 #[cfg(test)]

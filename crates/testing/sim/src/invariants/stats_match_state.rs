@@ -190,13 +190,12 @@ fn check_equal<N: PartialEq + std::fmt::Debug>(
     reported: &N,
 ) -> Result<(), CheckFailure> {
     if expected == Some(reported) {
-        Ok(())
-    } else {
-        let detail = format!(
-            "{kind} {name} was reported as {reported:?} at entry {index}, expected {expected:?}"
-        );
-        Err((RULE, detail))
+        return Ok(());
     }
+    let detail = format!(
+        "{kind} {name} was reported as {reported:?} at entry {index}, expected {expected:?}"
+    );
+    Err((RULE, detail))
 }
 
 #[cfg(test)]

@@ -11,10 +11,9 @@ pub const RULE: &str = "streams have no gaps or duplicates";
 /// Fails if it is not the next item.
 pub fn check(reader: &str, cursor: u64, sequence: u64) -> CheckResult {
     if sequence == cursor + 1 {
-        Ok(())
-    } else {
-        Err((RULE, format!("{reader} got item {sequence} after {cursor}")))
+        return Ok(());
     }
+    Err((RULE, format!("{reader} got item {sequence} after {cursor}")))
 }
 
 #[cfg(test)]

@@ -261,7 +261,7 @@ impl<'c> SimAgent<'c> {
                     if self.ctx.one_in(2) {
                         self.delayed_duplicate = Some((duplicate, done));
                     } else {
-                        self.maybe_duplicate(duplicate, &done).await
+                        self.maybe_duplicate(duplicate, &done).await;
                     }
                 }
             }

@@ -134,7 +134,7 @@ impl Pipe {
             self.arrived.push_front(first);
         }
         if can_ack {
-            self.credit(taken.len())
+            self.credit(taken.len());
         } else {
             self.unacked += taken.len();
         }
