@@ -100,14 +100,18 @@ impl ChannelLoad {
     /// # Errors
     /// Fails if a call fails, or if the conversations do not reach their agents and the queue.
     pub async fn start(
-        (scenario, settings): (&Scenario, &Channels),
-        (network, cluster): (&TestNetwork, &LocalCluster),
+        scenario: &Scenario,
+        settings: &Channels,
+        network: &TestNetwork,
+        cluster: &LocalCluster,
         load: &LoadGenerator,
     ) -> anyhow::Result<Self> {
         let (env, nodes) = (network.observer.env(), cluster.addresses());
         let admin = Admin::new(env, cluster).await?;
         let starting = Provider::start(
-            (env.clone(), load.shared().checker.clone(), admin.http.clone()),
+            env.clone(),
+            load.shared().checker.clone(),
+            admin.http.clone(),
             network.observer_ip(),
             nodes.clone(),
             Duration::from_millis(settings.answer_ms),
@@ -120,9 +124,8 @@ impl ChannelLoad {
             has_fallback: (number + 1) % settings.unverified_one_in != 0,
         };
         let count = scenario.load.active + scenario.load.waiting;
-        let who = ("auditor", ClientProfile::Standard);
         let mut this = Self {
-            reader: ClientCtx::new(env, &nodes, load.shared(), who),
+            reader: ClientCtx::new(env, &nodes, load.shared(), "auditor", ClientProfile::Standard),
             admin,
             provider,
             customers: (0..count).map(customer).collect(),
@@ -203,8 +206,12 @@ impl ChannelLoad {
     fn spawn_tasks(&mut self, pause_ms: u64) {
         let env = &self.admin.env;
         for customer in &self.customers {
-            let pace = (env.random.fork(), pause_ms);
-            let talk = customer.talk(self.provider.clone(), self.phase.subscribe(), pace);
+            let talk = customer.talk(
+                self.provider.clone(),
+                self.phase.subscribe(),
+                env.random.fork(),
+                pause_ms,
+            );
             let task = env.edge.spawn("customer", talk);
             self.tasks.push(task.abort_on_drop());
         }
@@ -432,7 +439,8 @@ impl Customer {
         self,
         provider: Arc<Provider>,
         mut phase: watch::Receiver<Phase>,
-        (random, pause_ms): (Random, u64),
+        random: Random,
+        pause_ms: u64,
     ) {
         for count in 1.. {
             let pause = Duration::from_millis(random.below(2 * pause_ms + 1));

@@ -86,7 +86,8 @@ impl<'g> FaultInjector<'g> {
     /// Wraps a cluster in which all nodes are running.
     pub fn new(
         cluster: LocalCluster,
-        (network, machines): (&'g TestNetwork, Vec<Machine>),
+        network: &'g TestNetwork,
+        machines: Vec<Machine>,
         scenario: &'g Scenario,
     ) -> Self {
         Self {

@@ -148,18 +148,17 @@ impl LoadGenerator {
         let sites = &scenario.sites;
         self.sign_in_agents(scenario, runtimes, addresses);
         let load = &scenario.load;
-        let everywhere = (sites.as_slice(), runtimes, addresses);
         let only_leader = vec![vec![leader.to_owned()]; sites.len()];
-        self.add(("talk", load.active, ClientProfile::NoRetry), everywhere);
-        self.add(("sticky", load.sticky, ClientProfile::Sticky), (sites, runtimes, &only_leader));
-        self.add(("pass", load.short_lived, ClientProfile::NoRetry), everywhere);
+        self.add("talk", load.active, ClientProfile::NoRetry, sites, runtimes, addresses);
+        self.add("sticky", load.sticky, ClientProfile::Sticky, sites, runtimes, &only_leader);
+        self.add("pass", load.short_lived, ClientProfile::NoRetry, sites, runtimes, addresses);
         let talking = load.active + load.sticky + load.short_lived;
         self.wait_for_calls("accept", talking).await?;
-        self.add(("wait", load.waiting, ClientProfile::NoRetry), everywhere);
+        self.add("wait", load.waiting, ClientProfile::NoRetry, sites, runtimes, addresses);
         self.wait_for_calls("open", talking + load.waiting).await?;
         // These queue behind the waiting customers, so no queue position changes when they
         // disconnect.
-        self.add(("leave", load.abandoning, ClientProfile::NoRetry), everywhere);
+        self.add("leave", load.abandoning, ClientProfile::NoRetry, sites, runtimes, addresses);
         self.wait_for_calls("open", talking + load.waiting + load.abandoning).await
     }
 
@@ -174,7 +173,7 @@ impl LoadGenerator {
         for index in 0..scenario.agents_signed_in() {
             let at = index % sites.len();
             let name = agent_name(&sites[at], index / sites.len());
-            let ctx = self.ctx(&runtimes[at], &addresses[at], (&name, ClientProfile::NoRetry));
+            let ctx = self.ctx(&runtimes[at], &addresses[at], &name, ClientProfile::NoRetry);
             let task = agents::run(ctx, self.signals.clone());
             self.agents.push(runtimes[at].executor().spawn("agent", task));
         }
@@ -188,8 +187,12 @@ impl LoadGenerator {
     /// Starts `count` customers of one kind, distributed round-robin over the sites.
     fn add(
         &mut self,
-        (kind, count, temper): (&str, usize, ClientProfile),
-        (sites, runtimes, addresses): (&[String], &[ClientRuntime], &[Vec<String>]),
+        kind: &str,
+        count: usize,
+        profile: ClientProfile,
+        sites: &[String],
+        runtimes: &[ClientRuntime],
+        addresses: &[Vec<String>],
     ) {
         for number in 0..count {
             let at = number % sites.len();
@@ -199,7 +202,7 @@ impl LoadGenerator {
             // target, wherever they are located.
             let home = if kind == "pass" { site } else { &sites[0] };
             let site = home.clone();
-            let ctx = self.ctx(&runtimes[at], &addresses[at], (&name, temper));
+            let ctx = self.ctx(&runtimes[at], &addresses[at], &name, profile);
             self.signals.scripts.assign(&name, number);
             let executor = runtimes[at].executor();
             self.customers.push(match kind {
@@ -215,9 +218,10 @@ impl LoadGenerator {
         &self,
         client_runtime: &ClientRuntime,
         addresses: &[String],
-        who: (&str, ClientProfile),
+        name: &str,
+        profile: ClientProfile,
     ) -> ClientCtx {
-        ClientCtx::new(client_runtime.env(), addresses, &self.shared, who)
+        ClientCtx::new(client_runtime.env(), addresses, &self.shared, name, profile)
     }
 
     /// Waits until `wanted` calls of the given operation have succeeded.

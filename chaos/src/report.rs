@@ -317,7 +317,9 @@ impl ScenarioReport {
             push_line(format!("  deviation from the scorecard: {deviation}"));
         }
         push_line("  client calls:".to_owned());
-        self.clients.iter().map(format_call_stats).for_each(&mut push_line);
+        for (op, calls) in &self.clients {
+            push_line(format_call_stats(op, calls));
+        }
         push_line(format!(
             "  {} conversations, {} messages acknowledged: {} lost, {} duplicates, {} double \
              owners, {} reordered in queue",
@@ -379,7 +381,7 @@ impl ScenarioReport {
     }
 }
 
-fn format_call_stats((op, calls): (&String, &CallStats)) -> String {
+fn format_call_stats(op: &str, calls: &CallStats) -> String {
     format!(
         "    {op:<9} ok {:<6} refused {:<5} unknown {:<5} p50 {:.1} ms, p99 {:.1} ms, max {:.1} ms {}",
         calls.ok,

@@ -137,7 +137,7 @@ pub async fn run(scenario: &Scenario, options: &Options) -> anyhow::Result<RunOu
     let dir = TempDir::with_prefix(format!("antiphon-chaos-{}-", std::process::id()))?;
     let machines = machine::create_all(scenario, dir.path())?;
     let mut scenario_run =
-        ScenarioRun::start(scenario, options, (&network, machines, dir.path())).await?;
+        ScenarioRun::start(scenario, options, &network, machines, dir.path()).await?;
     if scenario.actions().any(|it| *it == FaultAction::BackUp) {
         scenario_run.prepare_backup(dir.path()).await?;
     }
@@ -214,7 +214,9 @@ impl<'r> ScenarioRun<'r> {
     async fn start(
         scenario: &'r Scenario,
         options: &'r Options,
-        (network, machines, dir): (&'r TestNetwork, Vec<Machine>, &Path),
+        network: &'r TestNetwork,
+        machines: Vec<Machine>,
+        dir: &Path,
     ) -> anyhow::Result<Self> {
         let config_path = dir.join("routing.toml");
         std::fs::write(&config_path, routing_config(scenario))?;
@@ -250,7 +252,7 @@ impl<'r> ScenarioRun<'r> {
             scenario,
             options,
             network,
-            injector: FaultInjector::new(cluster, (network, machines), scenario),
+            injector: FaultInjector::new(cluster, network, machines, scenario),
             checker,
             load,
             channels: None,
@@ -284,8 +286,16 @@ impl<'r> ScenarioRun<'r> {
             return self.load.ramp_up(scenario, runtimes, addresses, leader).await;
         };
         self.load.sign_in_agents(scenario, runtimes, addresses);
-        let target = (self.network, &self.injector.cluster);
-        self.channels = Some(ChannelLoad::start((scenario, settings), target, &self.load).await?);
+        self.channels = Some(
+            ChannelLoad::start(
+                scenario,
+                settings,
+                self.network,
+                &self.injector.cluster,
+                &self.load,
+            )
+            .await?,
+        );
         Ok(())
     }
 

@@ -197,8 +197,7 @@ impl VoiceLoad {
         let api = admin.add_agent(&name).await?;
         let phone = json!({"phone": Party::Agent(agent).number()});
         api.change("voice.v1.CallService/SetSoftphone", phone).await?;
-        let ctx =
-            ClientCtx::new(&admin.env, &admin.nodes, shared, (&name, ClientProfile::Standard));
+        let ctx = ClientCtx::new(&admin.env, &admin.nodes, shared, &name, ClientProfile::Standard);
         let login = AgentLogin { agent: name, ready: true, ..AgentLogin::default() };
         let accepting = desk::accept_offers(ctx.client.agent().start_session(login));
         self.tasks.push(admin.env.edge.spawn("phone agent", accepting).abort_on_drop());

@@ -151,7 +151,9 @@ pub(super) struct Provider {
 impl Provider {
     /// Listens at `ip` until the returned task is dropped. Must be called on the runtime of `env`.
     pub(super) async fn start(
-        (env, checker, http): (Env, Checker, reqwest::Client),
+        env: Env,
+        checker: Checker,
+        http: reqwest::Client,
         ip: IpAddr,
         nodes: Vec<String>,
         answer_delay: Duration,

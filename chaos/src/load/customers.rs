@@ -120,7 +120,7 @@ pub async fn leave(ctx: ClientCtx, site: String, signals: LoadSignals) {
         tokio::select! {
             biased;
             () = signals.stopped() => return,
-            () = wait_until_abandoned(&ctx, &id) => gone.finish((Outcome::Ok, Value::Null)),
+            () = wait_until_abandoned(&ctx, &id) => gone.finish(Outcome::Ok, Value::Null),
         }
     }
 }

@@ -164,7 +164,7 @@ impl BenchCell {
     }
 
     /// Sends the remaining messages, alternating between agent and customer.
-    fn exchange_messages(&mut self, customer: u64, (id, agent_actor): (ConversationId, Actor)) {
+    fn exchange_messages(&mut self, customer: u64, id: ConversationId, agent_actor: Actor) {
         for n in 1..MESSAGES {
             let author = [Actor::Customer, agent_actor.clone()][(n % 2) as usize].clone();
             self.apply(Command::Send(Send {
@@ -216,8 +216,8 @@ fn main() {
     let before = live_bytes();
     opened.extend((0..CONVERSATIONS).map(|customer| log.open_and_accept(customer)));
     let after_open = live_bytes();
-    for (customer, conversation) in (0..).zip(opened.drain(..)) {
-        log.exchange_messages(customer, conversation);
+    for (customer, (id, agent_actor)) in (0..).zip(opened.drain(..)) {
+        log.exchange_messages(customer, id, agent_actor);
     }
     let now = live_bytes();
     let each = |bytes: usize, of: u64| bytes / (CONVERSATIONS * of) as usize;

@@ -126,9 +126,9 @@ async fn measure(
         memory,
         left_after_s,
         disk_bytes_each,
-        leader_node: look_up((&cluster.nodes[leader].api, &cluster.token), &load.account, &ids)
+        leader_node: look_up(&cluster.nodes[leader].api, &cluster.token, &load.account, &ids)
             .await?,
-        other_node: look_up((follower, &cluster.token), &load.account, &ids).await?,
+        other_node: look_up(follower, &cluster.token, &load.account, &ids).await?,
     })
 }
 
@@ -152,7 +152,7 @@ pub async fn run_conversations(
     count: u64,
     per_second: Option<u32>,
 ) -> anyhow::Result<(Vec<ClosedConversation>, Vec<MemorySample>)> {
-    let channels = load::connect((&cluster.nodes[leader].api, &cluster.token), CONNECTIONS).await?;
+    let channels = load::connect(&cluster.nodes[leader].api, &cluster.token, CONNECTIONS).await?;
     let began = Instant::now();
     let due = |number: u64| {
         let at_s = number as f64 / per_second.map_or(f64::INFINITY, f64::from);
@@ -322,11 +322,12 @@ pub fn is_message(item: &api::CustomerTranscriptItem) -> bool {
 
 /// Times sequential lookups of the sampled conversations, in a scattered order.
 async fn look_up(
-    at: (&str, &str),
+    address: &str,
+    token: &str,
     account: &str,
     ids: &[ClosedConversation],
 ) -> anyhow::Result<LookupLatencies> {
-    let channels = load::connect(at, 1).await?;
+    let channels = load::connect(address, token, 1).await?;
     let channel = channels.into_iter().next().context("no connection")?;
     let (mut stub, mut supervisor) =
         (ConversationStub::new(channel.clone()), SupervisorServiceClient::new(channel));

@@ -36,7 +36,7 @@ pub async fn measure(cluster: &mut LocalCluster, streams: u32) -> anyhow::Result
     let victim = (leader + 1) % cluster.nodes.len();
     let address = cluster.nodes[victim].api.clone();
     let opened =
-        load::open((&address, &cluster.token), &account, 0, usize::try_from(streams)?).await?;
+        load::open(&address, &cluster.token, &account, 0, usize::try_from(streams)?).await?;
     let mut addresses = cluster.addresses();
     addresses.rotate_left(victim);
     let client = Client::connect(addresses, Options::default())?;

@@ -62,12 +62,13 @@ pub type ReaderTasks = Vec<AbortOnDrop<()>>;
 
 /// Opens `count` conversations without an initial message, for customers numbered from `first`.
 pub async fn open(
-    (address, token): (&str, &str),
+    address: &str,
+    token: &str,
     account: &str,
     first: usize,
     count: usize,
 ) -> anyhow::Result<Vec<OpenedConversation>> {
-    let channels = Arc::new(connect((address, token), count.div_ceil(2_500)).await?);
+    let channels = Arc::new(connect(address, token, count.div_ceil(2_500)).await?);
     let opening = (first..first + count).map(|at| {
         let mut stub = ConversationStub::new(channels[at % channels.len()].clone());
         let request = open_request(account, at);
@@ -94,12 +95,13 @@ pub fn open_request(account: &str, number: usize) -> api::OpenRequest {
 
 /// Attaches one stream to each conversation.
 pub async fn attach(
-    (address, token): (&str, &str),
+    address: &str,
+    token: &str,
     conversations: Vec<OpenedConversation>,
     observe: bool,
 ) -> anyhow::Result<Vec<AttachedStream>> {
     let connections = conversations.len().div_ceil(STREAMS_PER_CONNECTION);
-    let channels = Arc::new(connect((address, token), connections).await?);
+    let channels = Arc::new(connect(address, token, connections).await?);
     let attaching = conversations.into_iter().enumerate().map(|(at, opened)| {
         let stub = ConversationStub::new(channels[at / STREAMS_PER_CONNECTION].clone());
         async move {
@@ -114,7 +116,8 @@ pub async fn attach(
 /// Opens `connections` connections (at least one) with the same TCP transport that the servers use,
 /// as a gateway in front of them would. Every request carries `token`.
 pub async fn connect(
-    (address, token): (&str, &str),
+    address: &str,
+    token: &str,
     connections: usize,
 ) -> anyhow::Result<Vec<AuthChannel>> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;

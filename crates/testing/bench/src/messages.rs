@@ -32,6 +32,12 @@ pub const WARM_UP: Duration = Duration::from_secs(2);
 /// latency.
 const OBSERVER_STRIDE: usize = 10;
 
+/// The CPU time used by the servers and by the load generator.
+struct CpuTime {
+    servers_s: f64,
+    generator_s: f64,
+}
+
 /// The measurements taken with all writers connected to one node.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct MessageStats {
@@ -95,8 +101,7 @@ async fn measure_both(
     let (other, third) = ((leader + 1) % nodes, (leader + 2) % nodes);
     let count = usize::try_from(args.conversations)?;
     eprintln!("opening {count} conversations");
-    let opened =
-        load::open((&cluster.nodes[leader].api, &cluster.token), &account, 0, count).await?;
+    let opened = load::open(&cluster.nodes[leader].api, &cluster.token, &account, 0, count).await?;
     let mut bench = MessagesBench {
         in_flight: args.in_flight,
         seconds: args.seconds,
@@ -150,12 +155,12 @@ impl MessagesBench<'_> {
             nodes[writers_at].name, nodes[observers_at].name
         );
         let writers =
-            load::attach((&nodes[writers_at].api, &self.cluster.token), self.opened.clone(), false)
+            load::attach(&nodes[writers_at].api, &self.cluster.token, self.opened.clone(), false)
                 .await?;
         let observed: Vec<OpenedConversation> =
             self.opened.iter().step_by(OBSERVER_STRIDE).cloned().collect();
         let observers =
-            load::attach((&nodes[observers_at].api, &self.cluster.token), observed, true).await?;
+            load::attach(&nodes[observers_at].api, &self.cluster.token, observed, true).await?;
         let cursors: Vec<u64> = self.opened.iter().map(|opened| opened.cursor).collect();
         let (closed_loop, readers) =
             load::spawn_writers(self.executor, writers, &cursors, self.next);
@@ -182,13 +187,8 @@ impl MessagesBench<'_> {
         Ok(self.stats(&measured, began.elapsed(), before))
     }
 
-    fn stats(
-        &self,
-        measured: &WindowLatencies,
-        took: Duration,
-        before: (f64, f64),
-    ) -> MessageStats {
-        let (servers, generator) = self.cpu();
+    fn stats(&self, measured: &WindowLatencies, took: Duration, before: CpuTime) -> MessageStats {
+        let after = self.cpu();
         let acked = (measured.ack.count() as f64).max(1.0);
         let round = |value: f64, digits: f64| (value * digits).round() / digits;
         let pids = self.pids();
@@ -197,9 +197,15 @@ impl MessagesBench<'_> {
             acked_per_s: round((measured.ack.count() as f64) / took.as_secs_f64(), 10.0),
             ack_ms: measured.ack.percentiles(),
             delivery_ms: measured.delivery.percentiles(),
-            server_cpu_s_per_1000: round((servers - before.0) / acked * 1_000.0, 100_000.0),
+            server_cpu_s_per_1000: round(
+                (after.servers_s - before.servers_s) / acked * 1_000.0,
+                100_000.0,
+            ),
             peak_rss_mib: round(rss, 10.0),
-            generator_cpus: round((generator - before.1) / took.as_secs_f64(), 100.0),
+            generator_cpus: round(
+                (after.generator_s - before.generator_s) / took.as_secs_f64(),
+                100.0,
+            ),
         }
     }
 
@@ -208,8 +214,11 @@ impl MessagesBench<'_> {
     }
 
     /// Returns the CPU seconds used so far by the servers and by this process.
-    fn cpu(&self) -> (f64, f64) {
-        (self.pids().map(usage::cpu_s).sum(), usage::cpu_s(std::process::id()))
+    fn cpu(&self) -> CpuTime {
+        CpuTime {
+            servers_s: self.pids().map(usage::cpu_s).sum(),
+            generator_s: usage::cpu_s(std::process::id()),
+        }
     }
 
     /// Waits for in-flight messages, saves the conversations' cursors and closes the streams.

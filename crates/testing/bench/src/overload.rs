@@ -139,16 +139,17 @@ async fn measure(
 ) -> anyhow::Result<OverloadReport> {
     let account = setup::apply_limits(cluster, BenchLimits::LiftedWithoutTimers).await?;
     let (leader, term) = leader_and_term(cluster).await?;
-    let target = (cluster.nodes[leader].api.as_str(), cluster.token.as_str());
+    let address = &cluster.nodes[leader].api;
+    let token = &cluster.token;
     let count = usize::try_from(args.conversations)?;
     let length = Duration::from_secs(args.seconds.into());
     eprintln!("opening {count} conversations");
-    let mut opened = load::open(target, &account, 0, count).await?;
-    let peak_per_s = measure_peak(executor, target, &mut opened, length).await?;
+    let mut opened = load::open(address, token, &account, 0, count).await?;
+    let peak_per_s = measure_peak(executor, address, token, &mut opened, length).await?;
     eprintln!("peak: {peak_per_s:.0} acknowledged messages/s");
 
-    let streams = load::attach(target, opened, false).await?;
-    let channels = load::connect(target, OPEN_CONNECTIONS).await?;
+    let streams = load::attach(address, token, opened, false).await?;
+    let channels = load::connect(address, token, OPEN_CONNECTIONS).await?;
     let rss_before_mib = usage::rss_mib_by_node(cluster);
     let open_loop = Arc::new(OpenLoop::starting_now(length));
     let (mut senders, mut readers) = (Vec::new(), Vec::new());
@@ -200,11 +201,12 @@ async fn leader_and_term(cluster: &LocalCluster) -> anyhow::Result<(usize, u64)>
 /// Returns the closed loop's acknowledged messages per second, and advances the cursors.
 async fn measure_peak(
     executor: &Executor,
-    target: (&str, &str),
+    address: &str,
+    token: &str,
     opened: &mut [OpenedConversation],
     length: Duration,
 ) -> anyhow::Result<f64> {
-    let streams = load::attach(target, opened.to_vec(), false).await?;
+    let streams = load::attach(address, token, opened.to_vec(), false).await?;
     let (closed_loop, _readers) = load::spawn_writers(executor, streams, &vec![0; opened.len()], 1);
     closed_loop.start(PEAK_IN_FLIGHT);
     sleep(WARM_UP).await;

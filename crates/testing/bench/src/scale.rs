@@ -200,7 +200,7 @@ async fn open(
     numbers: Range<usize>,
 ) -> anyhow::Result<Vec<OpenedConversation>> {
     let leader = &cluster.nodes[cluster.leader(START_TIMEOUT).await?];
-    let channels = load::connect((&leader.api, &cluster.token), OPEN_CONNECTIONS).await?;
+    let channels = load::connect(&leader.api, &cluster.token, OPEN_CONNECTIONS).await?;
     let opening = numbers.map(|number| {
         let stub = ConversationStub::new(channels[number % channels.len()].clone());
         open_one(stub, load::open_request(account, number))
@@ -261,7 +261,7 @@ async fn restart(cluster: &mut LocalCluster, conversation_id: &str) -> anyhow::R
     let mut at = 0;
     loop {
         let sending = async {
-            let channels = load::connect((&cluster.nodes[at].api, &cluster.token), 1).await?;
+            let channels = load::connect(&cluster.nodes[at].api, &cluster.token, 1).await?;
             let mut stub = ConversationStub::new(channels[0].clone());
             anyhow::Ok(stub.send(request.clone()).await?)
         };

@@ -157,7 +157,7 @@ pub async fn connect(cluster: &LocalCluster, count: usize) -> anyhow::Result<Vec
     let group = SITES.len() * STREAMS_PER_CONNECTION;
     let mut sites = Vec::new();
     for node in &cluster.nodes {
-        sites.push(load::connect((&node.api, &cluster.token), count.div_ceil(group)).await?);
+        sites.push(load::connect(&node.api, &cluster.token, count.div_ceil(group)).await?);
     }
     let channels = (0..count).map(|index| sites[index % SITES.len()][index / group].clone());
     Ok(channels.collect())

@@ -219,8 +219,8 @@ impl<'a> StreamsBench<'a> {
         let account = setup::apply_limits(cluster, BenchLimits::Lifted).await?;
         let leader = cluster.leader(START_TIMEOUT).await?;
         let address = &cluster.nodes[leader].api;
-        let writing = load::open((address, &cluster.token), &account, 0, WRITERS).await?;
-        let writers = load::attach((address, &cluster.token), writing, false).await?;
+        let writing = load::open(address, &cluster.token, &account, 0, WRITERS).await?;
+        let writers = load::attach(address, &cluster.token, writing, false).await?;
         let (closed_loop, readers) = load::spawn_writers(executor, writers, &[0; WRITERS], 1);
         Ok(Self {
             leader,
@@ -277,7 +277,7 @@ impl<'a> StreamsBench<'a> {
         count: usize,
     ) -> anyhow::Result<Vec<OpenedConversation>> {
         let first = group * 1_000_000;
-        load::open((address, &self.cluster.token), &self.account, first, count).await
+        load::open(address, &self.cluster.token, &self.account, first, count).await
     }
 
     async fn idle(&self, address: &str, streams: u32) -> anyhow::Result<IdleStreamStats> {
@@ -286,7 +286,7 @@ impl<'a> StreamsBench<'a> {
         sleep(STABILIZE_DELAY).await;
         let before = ServerMemory::now(self.cluster);
         eprintln!("attaching {streams} idle streams to {address}");
-        let attached = load::attach((address, &self.cluster.token), opened, false).await?;
+        let attached = load::attach(address, &self.cluster.token, opened, false).await?;
         sleep(STABILIZE_DELAY).await;
         let grown = ServerMemory::now(self.cluster).0 - before.0;
         let writers = self.measure_writers(&before, IN_FLIGHT).await?;
@@ -303,10 +303,9 @@ impl<'a> StreamsBench<'a> {
         let before = ServerMemory::now(self.cluster);
         let mut unread = Vec::new();
         for _ in 0..UNREAD_EACH {
-            unread
-                .extend(load::attach((address, &self.cluster.token), opened.clone(), true).await?);
+            unread.extend(load::attach(address, &self.cluster.token, opened.clone(), true).await?);
         }
-        let busy_streams = load::attach((address, &self.cluster.token), opened, false).await?;
+        let busy_streams = load::attach(address, &self.cluster.token, opened, false).await?;
         let (busy_load, readers) =
             load::spawn_writers(self.executor, busy_streams, &[0; BUSY_CONVERSATIONS], 1 << 32);
         busy_load.start(BUSY_CONVERSATIONS);
@@ -330,7 +329,7 @@ impl<'a> StreamsBench<'a> {
         eprintln!("flooding from {FLOODERS} streams");
         let opened = self.open(address, 3, FLOODERS).await?;
         let before = ServerMemory::now(self.cluster);
-        let attached = load::attach((address, &self.cluster.token), opened, false).await?;
+        let attached = load::attach(address, &self.cluster.token, opened, false).await?;
         let counts = Arc::new(FloodCounts::default());
         let flooding: Vec<_> = attached
             .into_iter()

@@ -208,8 +208,8 @@ impl Center {
         request: Bytes,
     ) -> Result<Vec<u8>, Status> {
         sleep(CALL_INTERVAL).await;
-        let target = (rpc.path, caller.token.as_deref());
-        let mut responses = start_call(&self.channel, target, request).await?;
+        let mut responses =
+            start_call(&self.channel, rpc.path, caller.token.as_deref(), request).await?;
         let mut received = Vec::new();
         let deadline = Instant::now() + Duration::from_secs(1);
         while let Ok(message) = timeout_at(deadline, responses.message()).await {

@@ -125,7 +125,7 @@ impl Center {
     }
 
     /// Waits until a customer has received `last`, and returns everything that they have received.
-    async fn received(&self, (account, address): (&str, &str), last: &str) -> Vec<String> {
+    async fn received(&self, account: &str, address: &str, last: &str) -> Vec<String> {
         let inbox = async || {
             let list = simulator::ListSimulatedMessagesRequest {
                 account: account.to_owned(),
@@ -185,7 +185,7 @@ async fn last_reply_is_delivered_after_closing_and_the_next_message_opens_a_conv
     let id = center.open("ann", "question").await;
     let (agent, epoch) = center.accept(&id).await;
     agent.reply(&id, epoch, "answer").await.unwrap();
-    center.received((MESSENGER, "ann"), "answer").await;
+    center.received(MESSENGER, "ann", "answer").await;
 
     center.set_down(true).await;
     agent.reply(&id, epoch, "goodbye").await.unwrap();
@@ -194,7 +194,7 @@ async fn last_reply_is_delivered_after_closing_and_the_next_message_opens_a_conv
     let epoch = closed.owner_epoch.max(epoch);
     agent.finish_wrap_up(&id, epoch).await.ok();
     center.set_down(false).await;
-    center.received((MESSENGER, "ann"), "goodbye").await;
+    center.received(MESSENGER, "ann", "goodbye").await;
 
     let pause = api::AgentStatus { ready: false, reason: "break".to_owned() };
     agent.set_status(pause).await.unwrap();
@@ -236,9 +236,8 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     center.wait_for_route(&stranger, MESSENGER).await;
     center.wait_for_incident(IncidentState::Open).await;
     assert_eq!(places().await, before);
-    let mailbox = (MAIL, "ann@example.com");
     agent.reply(&active, epoch, "by mail").await.unwrap();
-    center.received(mailbox, "by mail").await;
+    center.received(MAIL, "ann@example.com", "by mail").await;
     center.write(MESSENGER, "eve", "still there?").await;
 
     center.set_down(false).await;
@@ -250,7 +249,7 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     center.wait_for_route(&waiting, MESSENGER).await;
     assert_eq!(places().await, before);
     agent.reply(&active, epoch, "back").await.unwrap();
-    let received = center.received((MESSENGER, "ann"), "back").await;
+    let received = center.received(MESSENGER, "ann", "back").await;
     assert!(!received.iter().any(|it| it == "by mail"), "{received:?}");
     assert_eq!(take_next(&mut agent, 3).await, ["eve", "bob", "joe"]);
     center.dev.shutdown().await;
@@ -284,7 +283,7 @@ async fn leader_change_during_delivery_loses_and_reorders_nothing() {
             center.dev.nodes()[center.leader].shutdown().await;
         }
     }
-    let mut received = center.received((MESSENGER, "ann"), "out-7").await;
+    let mut received = center.received(MESSENGER, "ann", "out-7").await;
     received.retain(|text| text.starts_with("out-"));
     assert_eq!(received, answers);
     let mut transcript = center.transcript(&id, "in-7").await;

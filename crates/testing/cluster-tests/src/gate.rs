@@ -63,7 +63,8 @@ async fn sign_up(admin: &Client, name: &str, role: Role) -> String {
 /// Starts a call of any kind with one message.
 pub(crate) async fn start_call(
     channel: &Channel,
-    (path, token): (&str, Option<&str>),
+    path: &str,
+    token: Option<&str>,
     message: Bytes,
 ) -> Result<Streaming<Bytes>, Status> {
     let mut request = Request::new(message);
@@ -132,7 +133,7 @@ async fn every_rpc_admits_exactly_the_callers_in_its_access_rule() {
             pace.tick().await;
             // The message cannot be decoded, so an admitted call changes nothing.
             let message = Bytes::from_static(&[0xff]);
-            let call = start_call(&channel, (rpc.path, token.as_deref()), message).await;
+            let call = start_call(&channel, rpc.path, token.as_deref(), message).await;
             let status = final_error(call).await;
             let expected = match &principal {
                 None if !rpc.public => Code::Unauthenticated,
@@ -169,8 +170,7 @@ async fn disabling_a_user_ends_their_streams_on_every_node() {
         user.unwrap().call(GetIdentityRequest {}).await.unwrap();
         let channel = connect_anonymously(&env, node).await;
         for path in paths {
-            let mut stream =
-                start_call(&channel, (path, Some(&token)), Bytes::new()).await.unwrap();
+            let mut stream = start_call(&channel, path, Some(&token), Bytes::new()).await.unwrap();
             assert!(stream.message().await.unwrap().is_some());
             streams.push(final_error(Ok(stream)));
         }

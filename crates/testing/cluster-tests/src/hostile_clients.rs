@@ -249,7 +249,7 @@ fn check_stream_message(path: &str, message: &[u8]) -> Result<(), String> {
     }
 }
 
-async fn run_case(raw: &RawClient, (method, messages): Case) -> Result<(), String> {
+async fn run_case(raw: &RawClient, method: Method, messages: Vec<Vec<u8>>) -> Result<(), String> {
     if !method.streams {
         let message = messages.into_iter().next().unwrap_or_default();
         let answer = raw.call(&method.path, message).await;
@@ -300,7 +300,8 @@ async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
     for number in 0..CASES {
         let case = drawn.new_tree(&mut runner).unwrap().current();
         let raw = &raws[number % raws.len()];
-        if let Err(why) = run_case(raw, case.clone()).await {
+        let (method, messages) = case.clone();
+        if let Err(why) = run_case(raw, method, messages).await {
             let failure = format!("case {number}: {why}: {case:?}");
             found.entry(case.0.path).or_insert(failure);
         }

@@ -157,19 +157,19 @@ fn find(disk: &MemoryDisk, site: &str, text: &str) -> (PathBuf, usize) {
 }
 
 /// Flips one bit of a record and updates its checksum to match. Returns the record's log index.
-fn rewrite(disk: &MemoryDisk, (path, at): &(PathBuf, usize)) -> u64 {
+fn rewrite(disk: &MemoryDisk, path: &Path, at: usize) -> u64 {
     let content = disk.content(path).unwrap();
     let word = |at: usize| u32::from_le_bytes(content[at..at + 4].try_into().unwrap());
     let salt = word(12);
     // Find the record header before the text by its kind (3) and the frame magic bytes.
     let is_head = |start: &usize| content[start + 9..start + 12] == [3, 0x7f, 0xa4];
-    let start = (0..*at).step_by(8).rev().find(is_head).unwrap();
+    let start = (0..at).step_by(8).rev().find(is_head).unwrap();
     let length = word(start + 4) as usize;
     let mut frame = content[start..start + length].to_vec();
     frame[at - start] ^= 1;
     let crc = crc32c::crc32c_append(salt, &frame[4..]);
     let mask = (crc ^ word(start)).to_le_bytes();
-    disk.corrupt(path, *at as u64, &[1]);
+    disk.corrupt(path, at as u64, &[1]);
     disk.corrupt(path, start as u64, &mask);
     u64::from_le_bytes(content[start + 24..start + 32].try_into().unwrap())
 }
@@ -180,12 +180,12 @@ async fn altered_entry_with_a_valid_checksum_is_reported() {
     let env = env_on(&disk, 42);
     let (dev, _) = cluster_with_traffic(&env).await;
     dev.shutdown().await;
-    let location = find(&disk, "fra", MARKED);
-    let index = rewrite(&disk, &location);
+    let (path, at) = find(&disk, "fra", MARKED);
+    let index = rewrite(&disk, &path, at);
     let reports = verify_site(&disk, "fra").await;
     let violation = reports[1].violation.clone().expect("the altered entry should be detected");
     assert_eq!((violation.index, violation.rule.as_str()), (index, rules::LOG_CHAIN));
-    let file = format!("file {}", location.0.display());
+    let file = format!("file {}", path.display());
     assert!(violation.location.as_ref().unwrap().starts_with(&file), "{violation}");
     assert_eq!(reports[0].violation, None, "the control group should be unaffected");
     assert_eq!(verify_site(&disk, "sha").await[1].violation, None);

@@ -236,7 +236,7 @@ pub fn start(
         world.start(host, MemoryDisk::default(), move |env| async move {
             let spawn = |name: String, main_loop: ClientTask| {
                 let profile = ClientProfile::draw(&env.random);
-                let ctx = ClientCtx::new(&env, &addresses, &shared, (&name, profile));
+                let ctx = ClientCtx::new(&env, &addresses, &shared, &name, profile);
                 let task = main_loop(ctx, (*site_name).to_owned(), size);
                 env.edge.spawn("client", task).detach();
             };
@@ -257,13 +257,14 @@ pub fn start(
                 &env,
                 &own,
                 &shared,
-                (&format!("near-{site}"), ClientProfile::SiteLocal),
+                &format!("near-{site}"),
+                ClientProfile::SiteLocal,
             );
             let passing = customers::run_one_time(near, (*site_name).to_owned());
             env.edge.spawn("client", passing).detach();
             for (number, address) in own.into_iter().enumerate() {
                 let name = format!("sticky-{site}-{number}");
-                let ctx = ClientCtx::new(&env, &[address], &shared, (&name, ClientProfile::Sticky));
+                let ctx = ClientCtx::new(&env, &[address], &shared, &name, ClientProfile::Sticky);
                 env.edge.spawn("client", readers::run_sticky(ctx, site)).detach();
             }
             std::future::pending::<()>().await;
@@ -280,7 +281,8 @@ impl ClientCtx {
         env: &Env,
         addresses: &[String],
         shared: &WorkloadState,
-        (name, profile): (&str, ClientProfile),
+        name: &str,
+        profile: ClientProfile,
     ) -> Self {
         let random = env.random.fork();
         let ids = random.fork();
@@ -446,9 +448,10 @@ impl ClientCtx {
         conversation: &str,
         args: Value,
         called_us: u64,
-        end: (Outcome, Value),
+        outcome: Outcome,
+        value: Value,
     ) {
-        self.start_call_at(called_us, op, conversation, args).finish(end);
+        self.start_call_at(called_us, op, conversation, args).finish(outcome, value);
     }
 }
 

@@ -399,12 +399,14 @@ impl Simulation {
                 .groups(|groups| groups.cells().all(|(_, cell)| cell.state().meta().open == 0))
         };
         self.run_until_done(
-            (DRAIN_TIMEOUT_MS, "all open conversations are served after faults end"),
+            DRAIN_TIMEOUT_MS,
+            "all open conversations are served after faults end",
             drained,
             |run| run.any_open_conversation(|_| true),
         )?;
         self.run_until_done(
-            (RELEASE_TIMEOUT_MS, "every remote agent request is released"),
+            RELEASE_TIMEOUT_MS,
+            "every remote agent request is released",
             |run| run.any_remote_request().is_none(),
             Self::any_remote_request,
         )?;
@@ -431,8 +433,12 @@ impl Simulation {
         // An unserved chat also stops being live once its customer leaves, so check the waiting
         // customers too.
         let served = |run: &Self| run.shared.all_served() && live_chat(run).is_none();
-        let limit = (DRAIN_TIMEOUT_MS, "all live chats are served after faults end");
-        self.run_until_done(limit, served, live_chat)
+        self.run_until_done(
+            DRAIN_TIMEOUT_MS,
+            "all live chats are served after faults end",
+            served,
+            live_chat,
+        )
     }
 
     /// Checks the tickets and their replies, while some of them still wait for staff.
@@ -520,14 +526,15 @@ impl Simulation {
         what: &'static str,
         condition: impl Fn(&Self) -> bool,
     ) -> Result<(), Violated> {
-        self.run_until_done((within_ms, what), condition, |_| None)
+        self.run_until_done(within_ms, what, condition, |_| None)
     }
 
     /// Steps the simulation until `condition` is true. After `within_ms`, reports a liveness
     /// violation about the conversation that `remaining` returns, if any.
     fn run_until_done(
         &mut self,
-        (within_ms, what): (u64, &'static str),
+        within_ms: u64,
+        what: &'static str,
         condition: impl Fn(&Self) -> bool,
         remaining: impl Fn(&Self) -> Option<ConversationId>,
     ) -> Result<(), Violated> {

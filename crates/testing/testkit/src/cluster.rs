@@ -113,7 +113,7 @@ impl LocalCluster {
             nodes: Vec::new(),
         };
         let locations = if setup.locations.is_empty() {
-            SITES.map(NodeLocation::local).to_vec()
+            SITES.map(|(site, region)| NodeLocation::local(site, region)).to_vec()
         } else {
             setup.locations.clone()
         };
@@ -140,7 +140,7 @@ impl LocalCluster {
             binary: binary.to_owned(),
             overrides: Vec::new(),
             token: String::new(),
-            nodes: vec![LocalNode::prepare(dir, NodeLocation::local(SITES[0]))?],
+            nodes: vec![LocalNode::prepare(dir, NodeLocation::local(SITES[0].0, SITES[0].1))?],
         };
         if !cluster.nodes[0].data.exists() {
             let mut command = cluster.command(0, &["init", "--single-node"]);
@@ -169,7 +169,7 @@ impl LocalCluster {
     /// Joins every other node to the first one, without waiting for them to copy its data.
     pub async fn start_others(&mut self) -> anyhow::Result<()> {
         for at in 1..self.nodes.len() {
-            self.join((at, 0)).await?;
+            self.join(at, 0).await?;
         }
         Ok(())
     }
@@ -245,7 +245,7 @@ impl LocalCluster {
 
     /// Joins a node to the cluster through `seed` and waits until it responds. Starts `serve` if
     /// the `join` process exits successfully instead of continuing as the node.
-    async fn join(&mut self, (at, seed): (usize, usize)) -> anyhow::Result<()> {
+    async fn join(&mut self, at: usize, seed: usize) -> anyhow::Result<()> {
         let token = self.join_token(seed, &self.nodes[at].location.site).await?;
         let seed = self.nodes[seed].peer.clone();
         let mut command = self.command(at, &["join", &seed, "--token", &token]);
@@ -323,7 +323,7 @@ impl LocalCluster {
         let port_offset = self.nodes[sibling].location.port_offset + NODE_PORT_STRIDE;
         let added = self.prepare_sibling(sibling, port_offset, |_| Ok(()))?;
         self.nodes.push(added);
-        self.join((self.nodes.len() - 1, sibling)).await
+        self.join(self.nodes.len() - 1, sibling).await
     }
 
     /// Permanently removes a running node through the operator API, then kills its process. The
@@ -371,7 +371,7 @@ impl LocalCluster {
         let lost = self.nodes[at].name.clone();
         self.nodes[at] =
             self.prepare_sibling(at, self.nodes[at].location.port_offset, prepare_dir)?;
-        self.join((at, (at + 1) % self.nodes.len())).await?;
+        self.join(at, (at + 1) % self.nodes.len()).await?;
         Ok(lost)
     }
 
@@ -607,7 +607,7 @@ impl LocalNode {
 }
 
 impl NodeLocation {
-    fn local((site, region): (&str, &str)) -> Self {
+    fn local(site: &str, region: &str) -> Self {
         Self {
             site: site.to_owned(),
             region: region.to_owned(),

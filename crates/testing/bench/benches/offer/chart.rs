@@ -30,7 +30,8 @@ impl OfferTiming {
     /// Computes the median time per offer from the durations of batches of `batch` offers each.
     /// Returns `None` if there are no measurements.
     pub fn from_durations(
-        (agents, waiting): (u64, u64),
+        agents: u64,
+        waiting: u64,
         mut durations: Vec<Duration>,
         batch: usize,
     ) -> Option<Self> {
@@ -116,15 +117,15 @@ impl ChartPanel<'_> {
         let (from, to) = (self.left + MARGIN, self.left + SIZE.0 - MARGIN);
         let goal = self.y(goal_us);
         let mut elements = vec![
-            text((from, 24.0), &format!("time per offer in us, {}", self.title)),
+            text(from, 24.0, &format!("time per offer in us, {}", self.title)),
             format!(
                 "<line x1=\"{from:.1}\" x2=\"{to:.1}\" y1=\"{goal:.1}\" y2=\"{goal:.1}\" stroke=\"#d1242f\" stroke-dasharray=\"4,4\"/>"
             ),
-            text((from, goal - 4.0), &format!("goal {goal_us} us")),
+            text(from, goal - 4.0, &format!("goal {goal_us} us")),
         ];
         let most = self.max_us as usize;
         let steps = (0..=most).step_by((most / 5).max(1));
-        elements.extend(steps.map(|us| text((from - 30.0, self.y(us as f64)), &us.to_string())));
+        elements.extend(steps.map(|us| text(from - 30.0, self.y(us as f64), &us.to_string())));
         for ((of, points), color) in self.lines.iter().zip(COLORS.iter().cycle()) {
             let positions = points.iter().map(|(count, us)| (self.x(*count), self.y(*us)));
             let positions: Vec<(f64, f64)> = positions.collect();
@@ -134,17 +135,17 @@ impl ChartPanel<'_> {
                 "<polyline points=\"{path}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"2\"/>"
             ));
             let name = positions.last().map(|(x, y)| (x + 4.0, y + 4.0));
-            elements.extend(name.map(|at| text(at, &format!("{of} {}", self.series_unit))));
+            elements.extend(name.map(|(x, y)| text(x, y, &format!("{of} {}", self.series_unit))));
         }
         let counts = self.lines.values().next().into_iter().flatten();
-        elements.extend(counts.map(|(count, _)| {
-            let at = (self.x(*count), SIZE.1 - MARGIN + 18.0);
-            text(at, &count.to_string())
-        }));
+        elements
+            .extend(counts.map(|(count, _)| {
+                text(self.x(*count), SIZE.1 - MARGIN + 18.0, &count.to_string())
+            }));
         elements
     }
 }
 
-fn text((x, y): (f64, f64), label: &str) -> String {
+fn text(x: f64, y: f64, label: &str) -> String {
     format!("<text x=\"{x:.1}\" y=\"{y:.1}\">{label}</text>")
 }

@@ -254,9 +254,9 @@ fn bench_offers(criterion: &mut Criterion) {
                     BatchSize::PerIteration,
                 );
             });
-            let bench = (agents.into(), waiting);
             costs.extend(chart::OfferTiming::from_durations(
-                bench,
+                agents.into(),
+                waiting,
                 durations.into_inner(),
                 batch_size,
             ));

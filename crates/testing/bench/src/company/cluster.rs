@@ -44,7 +44,11 @@ pub async fn start(binary: &Path, dir: &BenchDir, tickets: u32) -> anyhow::Resul
         std::fs::remove_dir_all(&running)?;
     }
     let cluster_setup = ClusterSetup {
-        locations: SITES.into_iter().zip(1..).map(location).collect(),
+        locations: SITES
+            .into_iter()
+            .zip(1..)
+            .map(|((site, region), host)| location(site, region, host))
+            .collect(),
         routing_config: Some(routing),
         overrides: vec!["limits.connection_age_s=86400".to_owned()],
         ..ClusterSetup::default()
@@ -79,7 +83,7 @@ pub async fn start(binary: &Path, dir: &BenchDir, tickets: u32) -> anyhow::Resul
     Ok(cluster)
 }
 
-fn location(((site, region), host): ((&str, &str), u8)) -> NodeLocation {
+fn location(site: &str, region: &str, host: u8) -> NodeLocation {
     NodeLocation {
         site: site.to_owned(),
         region: region.to_owned(),

@@ -115,7 +115,7 @@ pub async fn set_up(
     method: &str,
     request: Value,
 ) -> anyhow::Result<Value> {
-    let channels = load::connect((&cluster.nodes[node].api, &cluster.token), 1).await?;
+    let channels = load::connect(&cluster.nodes[node].api, &cluster.token, 1).await?;
     let method = Method::try_from(method.to_owned()).map_err(anyhow::Error::msg)?;
     let response = unary(&channels[0], &method, &request).await;
     let response = response.map_err(|failure| anyhow!("{}: {}", method.name, failure.message))?;
@@ -167,7 +167,7 @@ impl Page {
         let credentials = json!({"name": name, "password": PASSWORD});
         let signed_in = set_up(cluster, node, "AuthService/SignIn", credentials).await?;
         let token = signed_in["token"].as_str().context("the sign-in returned no token")?;
-        let channel = load::connect((&cluster.nodes[node].api, token), 1).await?.remove(0);
+        let channel = load::connect(&cluster.nodes[node].api, token, 1).await?.remove(0);
         let variables = script::variables(
             json!({"agent": agent, "deviceId": name, "session": "0", "focus": {}}),
         );

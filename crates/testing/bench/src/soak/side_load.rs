@@ -67,7 +67,7 @@ pub async fn prepare<'a>(
     loops.push(write_tickets(soak, client).boxed_local());
     for site in (0..SITES.len()).cycle().take(WALLBOARDS / 2) {
         loops.push(poll_wallboard(soak, setup::admin_client(cluster, site)?).boxed_local());
-        for channel in load::connect((&cluster.nodes[site].api, &cluster.token), 1).await? {
+        for channel in load::connect(&cluster.nodes[site].api, &cluster.token, 1).await? {
             loops.push(watch_statistics(soak, channel).boxed_local());
         }
     }

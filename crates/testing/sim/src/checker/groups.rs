@@ -271,7 +271,8 @@ impl GroupChecker {
         &mut self,
         node: usize,
         group: u32,
-        (term, last_index): (u64, u64),
+        term: u64,
+        last_index: u64,
     ) -> Result<(), ViolationReport> {
         let complete = self.group_mut(group).last_applied.check_elected(node, term, last_index);
         complete.map_err(violation_of(|| format!("group {group} in term {term}")))
@@ -387,7 +388,8 @@ impl GroupChecker {
         &self,
         node: usize,
         group: u32,
-        (cell, index): (&Cell, u64),
+        cell: &Cell,
+        index: u64,
     ) -> Result<bool, ViolationReport> {
         let tracker = self.groups.get(&group).filter(|tracker| tracker.next == index + 1);
         let Some(ours) = tracker.and_then(|tracker| tracker.verifier.state()) else {
@@ -458,9 +460,10 @@ impl GroupChecker {
         &mut self,
         node: usize,
         group: u32,
-        progress: (u64, u64),
+        applied: u64,
+        last_log: u64,
     ) -> Result<(), ViolationReport> {
-        let held = self.watermarks.check(node, group, progress);
+        let held = self.watermarks.check(node, group, applied, last_log);
         held.map_err(violation_of(|| format!("node {node} of group {group}")))
     }
 

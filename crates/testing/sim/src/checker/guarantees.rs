@@ -49,7 +49,8 @@ impl ConversationRecord {
         self.events.push_back(format!("{:>10.3} s {}", now_us as f64 / 1e6, what()));
     }
 
-    fn violation(&self, subject: &str, (rule, seen): CheckFailure) -> ViolationReport {
+    fn violation(&self, subject: &str, failure: CheckFailure) -> ViolationReport {
+        let (rule, seen) = failure;
         ViolationReport {
             context: self.events.iter().cloned().collect(),
             ..ViolationReport::new(rule, format!("conversation {subject}"), seen)

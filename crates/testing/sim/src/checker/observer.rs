@@ -172,8 +172,9 @@ impl NodeObserver {
         }
         let is_written = inspector.is_written(group, status.applied);
         let written = if is_written { status.applied } else { 0 };
-        let holds = (written, status.last_log);
-        let held = self.checker.groups(|groups| groups.check_durability(node, group, holds));
+        let held = self
+            .checker
+            .groups(|groups| groups.check_durability(node, group, written, status.last_log));
         self.checker.check(held);
         self.report_entries(inspector, group, status.applied).await;
         if let Some((index, chain)) = progress.state {
@@ -199,9 +200,8 @@ impl NodeObserver {
             return;
         };
         self.elected.insert(group, term);
-        let complete = self
-            .checker
-            .groups(|groups| groups.check_elected(self.node, group, (term, last_index)));
+        let complete =
+            self.checker.groups(|groups| groups.check_elected(self.node, group, term, last_index));
         self.checker.check(complete);
     }
 
@@ -283,7 +283,7 @@ impl NodeObserver {
                 Some(checker.groups(|groups| groups.check_control_state(node, &control)))
             }
             cell => inspector.with_cell(CellId(cell), |cell, index| {
-                checker.groups(|groups| groups.check_full_state(node, group, (cell, index.0)))
+                checker.groups(|groups| groups.check_full_state(node, group, cell, index.0))
             }),
         };
         match compared {

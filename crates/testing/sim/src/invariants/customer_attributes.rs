@@ -39,7 +39,8 @@ impl AttributeTracker {
     /// Fails if an attribute was never sent, or if one of the initial attributes is missing.
     pub fn check(
         &self,
-        (conversation, customer): (&str, &str),
+        conversation: &str,
+        customer: &str,
         shown: &[(String, String)],
     ) -> CheckResult {
         let sent = self.sent.get(customer);
@@ -78,12 +79,19 @@ mod tests {
         let mut all = AttributeTracker::default();
         all.record_sent("ada", &vec![gold.clone()]);
         all.opened_with("c1-5", vec![gold.clone()]);
-        let at = ("c1-5", "ada");
-        assert_eq!(all.check(at, std::slice::from_ref(&gold)), Ok(()));
-        assert_eq!(all.check(at, &[]).unwrap_err().0, RULE, "an initial attribute is missing");
+        assert_eq!(all.check("c1-5", "ada", std::slice::from_ref(&gold)), Ok(()));
+        assert_eq!(
+            all.check("c1-5", "ada", &[]).unwrap_err().0,
+            RULE,
+            "an initial attribute is missing"
+        );
         let more = [gold, seven.clone()];
-        assert_eq!(all.check(at, &more).unwrap_err().0, RULE, "the attribute was never sent");
+        assert_eq!(
+            all.check("c1-5", "ada", &more).unwrap_err().0,
+            RULE,
+            "the attribute was never sent"
+        );
         all.record_sent("ada", &vec![seven]);
-        assert_eq!(all.check(at, &more), Ok(()), "the attribute was sent later");
+        assert_eq!(all.check("c1-5", "ada", &more), Ok(()), "the attribute was sent later");
     }
 }

@@ -20,16 +20,25 @@ pub fn check(facts: &ConversationFacts, sequence: u64, id: &str) -> CheckResult 
     }
 }
 
-/// Compares the responses to an action and to its retry, each given as (sequence number, owner
-/// epoch).
+/// The parts of an action's response that a retry must repeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Response {
+    /// The sequence number.
+    pub sequence: u64,
+    /// The owner epoch.
+    pub epoch: u64,
+}
+
+/// Compares the responses to an action and to its retry.
 ///
 /// # Errors
 /// Fails if the responses differ.
-pub fn check_retry(id: &str, first: (u64, u64), retry: (u64, u64)) -> CheckResult {
+pub fn check_retry(id: &str, first: Response, retry: Response) -> CheckResult {
     if first == retry {
         return Ok(());
     }
-    let ((sequence, epoch), (other, later)) = (first, retry);
+    let Response { sequence, epoch } = first;
+    let Response { sequence: other, epoch: later } = retry;
     let detail = format!(
         "action {id} returned sequence {sequence} in epoch {epoch}, but its retry returned sequence \
          {other} in epoch {later}"
@@ -52,8 +61,9 @@ mod tests {
 
     #[test]
     fn detects_retry_with_different_response() {
-        assert_eq!(check_retry("a", (0, 3), (0, 3)), Ok(()));
-        assert_eq!(check_retry("a", (0, 3), (0, 4)).unwrap_err().0, RULE);
-        assert_eq!(check_retry("a", (7, 0), (8, 0)).unwrap_err().0, RULE);
+        let response = |sequence, epoch| Response { sequence, epoch };
+        assert_eq!(check_retry("a", response(0, 3), response(0, 3)), Ok(()));
+        assert_eq!(check_retry("a", response(0, 3), response(0, 4)).unwrap_err().0, RULE);
+        assert_eq!(check_retry("a", response(7, 0), response(8, 0)).unwrap_err().0, RULE);
     }
 }

@@ -20,12 +20,7 @@ impl AppliedWatermarks {
     ///
     /// # Errors
     /// Fails if the log ends before an entry that the node applied earlier.
-    pub fn check(
-        &mut self,
-        node: usize,
-        group: u32,
-        (applied, last_log): (u64, u64),
-    ) -> CheckResult {
+    pub fn check(&mut self, node: usize, group: u32, applied: u64, last_log: u64) -> CheckResult {
         let highest = self.highest.entry((node, group)).or_default();
         if last_log < *highest {
             let detail = format!(
@@ -51,12 +46,12 @@ mod tests {
     #[test]
     fn detects_lost_entries_except_after_power_cut() {
         let mut watermarks = AppliedWatermarks::default();
-        assert_eq!(watermarks.check(0, 1, (7, 9)), Ok(()));
-        assert_eq!(watermarks.check(0, 2, (0, 3)), Ok(()), "another group");
-        assert_eq!(watermarks.check(0, 1, (2, 7)), Ok(()));
-        let (rule, _) = watermarks.check(0, 1, (2, 6)).unwrap_err();
+        assert_eq!(watermarks.check(0, 1, 7, 9), Ok(()));
+        assert_eq!(watermarks.check(0, 2, 0, 3), Ok(()), "another group");
+        assert_eq!(watermarks.check(0, 1, 2, 7), Ok(()));
+        let (rule, _) = watermarks.check(0, 1, 2, 6).unwrap_err();
         assert_eq!(rule, RULE);
         watermarks.record_power_loss(0);
-        assert_eq!(watermarks.check(0, 1, (2, 6)), Ok(()));
+        assert_eq!(watermarks.check(0, 1, 2, 6), Ok(()));
     }
 }

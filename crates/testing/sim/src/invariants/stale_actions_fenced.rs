@@ -20,7 +20,7 @@ pub enum ActionOutcome {
 ///
 /// # Errors
 /// Fails if the action succeeded with a stale token.
-pub fn check(agent: &str, (epoch, current): (u64, u64), outcome: ActionOutcome) -> CheckResult {
+pub fn check(agent: &str, epoch: u64, current: u64, outcome: ActionOutcome) -> CheckResult {
     if outcome == ActionOutcome::Done && epoch < current {
         return Err((RULE, format!("an action by {agent} succeeded with stale epoch {epoch}")));
     }
@@ -33,9 +33,9 @@ mod tests {
 
     #[test]
     fn detects_successful_stale_action() {
-        assert_eq!(check("ana", (3, 3), ActionOutcome::Done), Ok(()));
-        assert_eq!(check("ana", (2, 3), ActionOutcome::NotDone), Ok(()));
-        let (rule, _) = check("ana", (2, 3), ActionOutcome::Done).unwrap_err();
+        assert_eq!(check("ana", 3, 3, ActionOutcome::Done), Ok(()));
+        assert_eq!(check("ana", 2, 3, ActionOutcome::NotDone), Ok(()));
+        let (rule, _) = check("ana", 2, 3, ActionOutcome::Done).unwrap_err();
         assert_eq!(rule, RULE);
     }
 }

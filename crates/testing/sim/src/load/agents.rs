@@ -91,7 +91,7 @@ impl LoginCall {
             AgentSessionEvent::Resumed { session, .. } => {
                 self.session = *session;
                 if let Some(call) = self.call.take() {
-                    call.finish((Outcome::Ok, json!({ "session": session })));
+                    call.finish(Outcome::Ok, json!({ "session": session }));
                 }
             }
             AgentSessionEvent::Ended(error) => {
@@ -182,7 +182,7 @@ impl<'c> SimAgent<'c> {
             1 if !self.ctx.winding_down() => {
                 let called_us = self.ctx.now_us();
                 let done = self.handle.decline(&offer.offer_id, "busy").await;
-                self.record("decline", (&id, None), called_us, done);
+                self.record("decline", &id, None, called_us, done);
             }
             _ => {
                 if let Some(done) = accept(self.ctx, &self.handle, offer).await {
@@ -222,7 +222,7 @@ impl<'c> SimAgent<'c> {
         match draw {
             0..5 => {
                 let done = self.close(&id, epoch).await;
-                if self.record("close", (&id, Some(epoch)), called_us, done).is_some() {
+                if self.record("close", &id, Some(epoch), called_us, done).is_some() {
                     self.assigned.remove(&id);
                     self.ctx.record_closed(&id);
                 }
@@ -230,17 +230,17 @@ impl<'c> SimAgent<'c> {
             5 => {
                 let to = self.random_transfer();
                 let done = self.handle.transfer(&id, epoch, to, "please").await;
-                if self.record("transfer", (&id, Some(epoch)), called_us, done).is_some() {
+                if self.record("transfer", &id, Some(epoch), called_us, done).is_some() {
                     self.assigned.remove(&id);
                 }
             }
             6 => {
                 let done = self.handle.hold(&id, epoch).await;
-                self.record("hold", (&id, Some(epoch)), called_us, done);
+                self.record("hold", &id, Some(epoch), called_us, done);
             }
             7 => {
                 let done = self.handle.resume(&id, epoch).await;
-                if let Some(done) = self.record("resume", (&id, Some(epoch)), called_us, done) {
+                if let Some(done) = self.record("resume", &id, Some(epoch), called_us, done) {
                     self.assigned.insert(id, done.owner_epoch);
                 }
             }
@@ -300,16 +300,19 @@ impl<'c> SimAgent<'c> {
         let pending = self.ctx.start_call("again", id, json!({ "id": action }));
         match self.handle.perform(duplicate).await {
             Ok(duplicate) => {
-                let record = |done: &ActionDone| (done.sequence, done.owner_epoch);
+                let record = |done: &ActionDone| idempotent_requests::Response {
+                    sequence: done.sequence,
+                    epoch: done.owner_epoch,
+                };
                 let result =
                     idempotent_requests::check_retry(action, record(first), record(&duplicate));
                 let value =
                     json!({ "sequence": duplicate.sequence, "epoch": duplicate.owner_epoch });
-                pending.finish((Outcome::Ok, value));
+                pending.finish(Outcome::Ok, value);
                 self.ctx.check(id, result);
             }
             // A refused duplicate does not reveal the outcome of the original request.
-            Err(failed) => pending.finish((Outcome::Unknown, error_value(&failed.error))),
+            Err(failed) => pending.finish(Outcome::Unknown, error_value(&failed.error)),
         }
     }
 
@@ -347,11 +350,12 @@ impl<'c> SimAgent<'c> {
     fn record(
         &self,
         op: &'static str,
-        about: (&str, Option<u64>),
+        id: &str,
+        epoch: Option<u64>,
         called_us: u64,
         done: Result<ActionDone, ActionError>,
     ) -> Option<ActionDone> {
-        record(self.ctx, op, about, called_us, done)
+        record(self.ctx, op, id, epoch, called_us, done)
     }
 }
 
@@ -365,7 +369,7 @@ pub async fn accept(
     let id = offer.conversation.as_ref()?.conversation_id.clone();
     let called_us = ctx.now_us();
     let done = handle.accept(offer).await;
-    record(ctx, "accept", (&id, None), called_us, done)
+    record(ctx, "accept", &id, None, called_us, done)
 }
 
 /// Sends a reply with the given owner epoch (the conversation's fencing token) and reports the
@@ -384,7 +388,7 @@ pub async fn reply(
         Ok(done) => ctx.record_acknowledged(&done.conversation_id, done.sequence, &done.request_id),
         Err(failed) => ctx.record_if_refused(id, &failed.request_id, &failed.error),
     }
-    record(ctx, "send", (id, Some(epoch)), called_us, done)
+    record(ctx, "send", id, Some(epoch), called_us, done)
 }
 
 /// Sends a reply with a stale owner epoch (the conversation's fencing token) and checks that it is
@@ -395,9 +399,9 @@ pub async fn stale_reply(ctx: &ClientCtx, handle: &AgentSessionHandle, id: &str,
     let done = handle.reply(id, epoch, &text).await;
     let action = if done.is_ok() { ActionOutcome::Done } else { ActionOutcome::NotDone };
     // The agent's actual owner epoch is `epoch + 1`.
-    let result = stale_actions_fenced::check(&ctx.name, (epoch, epoch + 1), action);
+    let result = stale_actions_fenced::check(&ctx.name, epoch, epoch + 1, action);
     ctx.check(id, result);
-    record(ctx, "late", (id, None), called_us, done);
+    record(ctx, "late", id, None, called_us, done);
 }
 
 /// Adds a completed action and its owner epoch (the conversation's fencing token), if any, to the
@@ -405,7 +409,8 @@ pub async fn stale_reply(ctx: &ClientCtx, handle: &AgentSessionHandle, id: &str,
 fn record(
     ctx: &ClientCtx,
     op: &'static str,
-    (id, epoch): (&str, Option<u64>),
+    id: &str,
+    epoch: Option<u64>,
     called_us: u64,
     done: Result<ActionDone, ActionError>,
 ) -> Option<ActionDone> {
@@ -417,13 +422,19 @@ fn record(
                 "send" => &*done.conversation_id,
                 _ => id,
             };
-            ctx.record_call(op, about, args, called_us, (Outcome::Ok, value));
+            ctx.record_call(op, about, args, called_us, Outcome::Ok, value);
             Some(done)
         }
         Err(failed) => {
-            let end = (outcome_of(&failed.error), error_value(&failed.error));
             let args = json!({ "id": failed.request_id, "epoch": epoch });
-            ctx.record_call(op, id, args, called_us, end);
+            ctx.record_call(
+                op,
+                id,
+                args,
+                called_us,
+                outcome_of(&failed.error),
+                error_value(&failed.error),
+            );
             None
         }
     }

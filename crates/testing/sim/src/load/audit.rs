@@ -76,7 +76,8 @@ pub async fn audit_inbox(ctx: ClientCtx, are_disks_intact: bool) {
     }
 }
 
-fn report(checker: &Checker, (rule, detail): CheckFailure) {
+fn report(checker: &Checker, failure: CheckFailure) {
+    let (rule, detail) = failure;
     checker.report(ViolationReport::new(rule, "the inbox", detail));
 }
 

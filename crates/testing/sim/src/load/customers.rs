@@ -129,7 +129,7 @@ pub async fn open(ctx: &ClientCtx, request: OpenRequest) -> Option<OpenResponse>
                     ctx.record_acknowledged(id, opened.sequence, &request_id);
                 }
                 let value = json!({ "sequence": opened.sequence, "existing": opened.existing });
-                ctx.record_call("open", id, args, called_us, (Outcome::Ok, value));
+                ctx.record_call("open", id, args, called_us, Outcome::Ok, value);
                 return Some(opened);
             }
             Err(error) if is_retryable(&error) && attempt < ctx.attempts_max => ctx.pause().await,
@@ -139,7 +139,8 @@ pub async fn open(ctx: &ClientCtx, request: OpenRequest) -> Option<OpenResponse>
                     "",
                     args,
                     called_us,
-                    (outcome_of(&error), error_value(&error)),
+                    outcome_of(&error),
+                    error_value(&error),
                 );
                 return None;
             }
@@ -288,8 +289,7 @@ pub(super) fn record_acknowledged(ctx: &ClientCtx, id: &str, called_us: u64, sen
     ctx.record_acknowledged(id, sent.sequence, &sent.request_id);
     let args = json!({ "id": sent.request_id });
     let value = json!({ "sequence": sent.sequence });
-    let end = (Outcome::Ok, value);
-    ctx.record_call("send", id, args, called_us, end);
+    ctx.record_call("send", id, args, called_us, Outcome::Ok, value);
 }
 
 /// Records a failed send. If an isolated site stored the message earlier for later delivery, the
@@ -312,7 +312,7 @@ fn record_failure(
         Outcome::Ok | Outcome::Unknown => (Outcome::Unknown, SendOutcome::Unknown),
     };
     let args = json!({ "id": request_id });
-    ctx.record_call("send", id, args, called_us, (outcome, error_value(&unsent.error)));
+    ctx.record_call("send", id, args, called_us, outcome, error_value(&unsent.error));
     sent
 }
 
@@ -330,7 +330,7 @@ async fn resend(ctx: &ClientCtx, id: &str, sent: &SendResponse, text: &str) {
         Err(error) => {
             let args = json!({ "id": sent.request_id });
             // A refused duplicate does not reveal the outcome of the original request.
-            ctx.record_call("send", id, args, called_us, (Outcome::Unknown, error_value(&error)));
+            ctx.record_call("send", id, args, called_us, Outcome::Unknown, error_value(&error));
         }
     }
 }
@@ -347,7 +347,7 @@ pub async fn close(ctx: &ClientCtx, id: &str) {
         match ctx.client.customer().close(request.clone()).await {
             Ok(_) => {
                 ctx.record_closed(id);
-                closing.finish((Outcome::Ok, Value::Null));
+                closing.finish(Outcome::Ok, Value::Null);
                 if ctx.one_in(3) {
                     close_again(ctx, request).await;
                 }
@@ -371,8 +371,7 @@ async fn close_again(ctx: &ClientCtx, request: CloseRequest) {
         ctx.check(&id, Err((idempotent_requests::RULE, seen)));
     }
     // A refused duplicate does not reveal the outcome of the original request.
-    let end = (Outcome::Unknown, error_value(&error));
-    ctx.record_call("close", &id, Value::Null, called_us, end);
+    ctx.record_call("close", &id, Value::Null, called_us, Outcome::Unknown, error_value(&error));
 }
 
 fn is_retryable(error: &CallError) -> bool {

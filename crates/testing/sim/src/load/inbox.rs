@@ -54,7 +54,7 @@ pub(super) fn start(world: &mut World, cluster: &Cluster, shared: &WorkloadState
     world.start(host, MemoryDisk::default(), move |env| async move {
         let spawn = |task: BoxFuture<'static, ()>| env.edge.spawn("client", task).detach();
         let connect = |name: &str, profile: ClientProfile| {
-            ClientCtx::new(&env, &addresses[0], &shared, (name, profile))
+            ClientCtx::new(&env, &addresses[0], &shared, name, profile)
         };
         let patient = |name: &str| connect(name, ClientProfile::LongTimeouts);
         for account in [MAILBOX, MESSENGER] {
@@ -72,7 +72,7 @@ pub(super) fn start(world: &mut World, cluster: &Cluster, shared: &WorkloadState
         for (number, nearest) in addresses.iter().enumerate() {
             let name = clerk_name(number);
             let profile = ClientProfile::draw(&env.random);
-            let clerk = ClientCtx::new(&env, nearest, &shared, (&name, profile));
+            let clerk = ClientCtx::new(&env, nearest, &shared, &name, profile);
             spawn(Box::pin(staff::stay_logged_in(clerk.clone())));
             spawn(Box::pin(staff::run_clerk(clerk)));
         }

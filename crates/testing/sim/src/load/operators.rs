@@ -58,7 +58,7 @@ impl SimOperator {
         let (is_done, shared) = (done.clone(), self.shared.clone());
         let addresses = cluster.api_addresses(0);
         world.start(host, MemoryDisk::default(), move |env| async move {
-            task(ClientCtx::new(&env, &addresses, &shared, (name, ClientProfile::Standard))).await;
+            task(ClientCtx::new(&env, &addresses, &shared, name, ClientProfile::Standard)).await;
             is_done.store(true, Ordering::Relaxed);
         });
         done
@@ -144,7 +144,7 @@ async fn is_removed(ctx: &ClientCtx, name: &str) -> bool {
     match ctx.client.operator().get_status(GetStatusRequest {}).await {
         Ok(status) => {
             let nodes: Vec<&str> = status.nodes.iter().map(|node| &*node.node).collect();
-            reading.finish((Outcome::Ok, json!({ "nodes": nodes })));
+            reading.finish(Outcome::Ok, json!({ "nodes": nodes }));
             !nodes.contains(&name)
         }
         Err(error) => {

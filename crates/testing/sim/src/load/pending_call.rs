@@ -24,19 +24,19 @@ impl PendingCall {
     }
 
     /// Completes the call with the given outcome and response.
-    pub fn finish(mut self, end: (Outcome, Value)) {
-        self.record(end);
+    pub fn finish(mut self, outcome: Outcome, value: Value) {
+        self.record(outcome, value);
     }
 
     /// Completes the call from a result, recording only success or the error.
     pub fn finish_with<T>(self, done: Result<T, &CallError>) {
-        self.finish(match done {
-            Ok(_) => (Outcome::Ok, Value::Null),
-            Err(error) => (outcome_of(error), error_value(error)),
-        });
+        match done {
+            Ok(_) => self.finish(Outcome::Ok, Value::Null),
+            Err(error) => self.finish(outcome_of(error), error_value(error)),
+        }
     }
 
-    fn record(&mut self, (outcome, value): (Outcome, Value)) {
+    fn record(&mut self, outcome: Outcome, value: Value) {
         let Some(call) = self.call.take() else {
             return;
         };
@@ -52,7 +52,7 @@ impl PendingCall {
 
 impl Drop for PendingCall {
     fn drop(&mut self) {
-        self.record((Outcome::Unknown, Value::Null));
+        self.record(Outcome::Unknown, Value::Null);
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
         let checker = Checker::new(crate::trace::Trace::default());
         checker.set_now_us(5);
         drop(PendingCall::new(&checker, call("read")));
-        PendingCall::new(&checker, call("login")).finish((Outcome::Ok, Value::Null));
+        PendingCall::new(&checker, call("login")).finish(Outcome::Ok, Value::Null);
         let calls = checker.history(|history| history.calls().to_vec());
         let ends = calls.iter().map(|call| (&*call.op, call.outcome, call.return_ns));
         let ends: Vec<_> = ends.collect();

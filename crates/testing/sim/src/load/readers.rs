@@ -97,7 +97,7 @@ pub(super) async fn list(ctx: &ClientCtx) -> Vec<ConversationSummary> {
     let reading = ctx.start_call("list", "", Value::Null);
     match ctx.client.supervisor().list_conversations(request).await {
         Ok(listed) => {
-            reading.finish((Outcome::Ok, value_of_list(&listed)));
+            reading.finish(Outcome::Ok, value_of_list(&listed));
             let all = listed.conversations.iter();
             all.for_each(|summary| check_attributes(ctx, summary));
             listed.conversations
@@ -138,7 +138,7 @@ pub(super) fn check_attributes(ctx: &ClientCtx, summary: &ConversationSummary) {
     let shown: Attributes = shown.collect();
     let result = ctx
         .checker()
-        .guarantees(|guarantees| guarantees.attributes.check((id, &summary.customer), &shown));
+        .guarantees(|guarantees| guarantees.attributes.check(id, &summary.customer, &shown));
     ctx.check(id, result);
 }
 
@@ -157,7 +157,7 @@ pub async fn read(ctx: &ClientCtx, id: &str) -> bool {
             ctx.checker().check(result);
             check_no_duplicates(ctx, id, &transcript.items);
             let value = value_of_transcript(&transcript, last, &found);
-            reading.finish((Outcome::Ok, value));
+            reading.finish(Outcome::Ok, value);
             true
         }
         Err(error) => {
@@ -209,7 +209,7 @@ pub async fn read_everything(
     address: String,
     done: impl FnOnce(),
 ) {
-    let ctx = ClientCtx::new(&env, &[address], &shared, ("reader", ClientProfile::Standard));
+    let ctx = ClientCtx::new(&env, &[address], &shared, "reader", ClientProfile::Standard);
     for id in ctx.checker().guarantees(|guarantees| guarantees.conversations()) {
         let mut found = false;
         for _ in 0..ATTEMPTS_MAX {

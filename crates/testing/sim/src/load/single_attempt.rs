@@ -32,7 +32,7 @@ pub(super) async fn send(ctx: &ClientCtx, id: &str) {
                 ctx.record_refused(id, &request_id, &error);
             }
             let args = json!({ "id": request_id });
-            ctx.record_call("send", id, args, called_us, (outcome, error_value(&error)));
+            ctx.record_call("send", id, args, called_us, outcome, error_value(&error));
         }
     }
 }

@@ -65,7 +65,7 @@ async fn check_lists(ctx: &ClientCtx, supervisor: &Supervisor) {
     let reading = ctx.start_call("queues", "", Value::Null);
     match supervisor.list_queues(ListQueuesRequest {}).await {
         Ok(listed) => {
-            reading.finish((Outcome::Ok, value_of_queues(&listed)));
+            reading.finish(Outcome::Ok, value_of_queues(&listed));
             if listed.missing_cells.is_empty() {
                 check_stats(ctx, from, listed.applied_index, queues_of(&listed));
             }
@@ -76,7 +76,7 @@ async fn check_lists(ctx: &ClientCtx, supervisor: &Supervisor) {
     let reading = ctx.start_call("agents", "", Value::Null);
     match supervisor.list_agents(ListAgentsRequest::default()).await {
         Ok(listed) => {
-            reading.finish((Outcome::Ok, value_of_agents(ctx, &listed)));
+            reading.finish(Outcome::Ok, value_of_agents(ctx, &listed));
             if listed.missing_cells.is_empty() {
                 check_stats(ctx, from, listed.applied_index, agents_of(&listed));
             }

@@ -164,12 +164,7 @@ pub(super) struct SimConn {
 impl SimConn {
     /// Creates one end of a connection that reads from pipe `read` and writes to pipe `write`. It
     /// belongs to the given host incarnation, which a power cut ends.
-    pub(super) fn new(
-        net: &Net,
-        (host, incarnation): (HostId, u64),
-        read: u64,
-        write: u64,
-    ) -> Self {
+    pub(super) fn new(net: &Net, host: HostId, incarnation: u64, read: u64, write: u64) -> Self {
         Self { net: net.clone(), host, incarnation, read, write, shut: false }
     }
 }

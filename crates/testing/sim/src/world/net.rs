@@ -336,8 +336,8 @@ impl NetState {
         answers.traffic = TrafficKind::Other;
         self.pipes.insert(down, answers);
         let incarnations = (self.hosts[from].incarnation, self.hosts[host].incarnation);
-        let near = SimConn::new(net, (from, incarnations.0), down, up);
-        let far = SimConn::new(net, (host, incarnations.1), up, down);
+        let near = SimConn::new(net, from, incarnations.0, down, up);
+        let far = SimConn::new(net, host, incarnations.1, up, down);
         if let Some(port) = self.ports.get_mut(&key) {
             port.backlog.push_back((far, address(from, 0)));
             if let Some(waker) = port.waker.take() {

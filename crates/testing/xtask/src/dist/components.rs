@@ -60,7 +60,7 @@ pub fn read(root: &Path, metadata: &Value) -> Result<Inventory> {
     let apache = system::read(&root.join("LICENSE"))?;
     let purl = |&(name, version): &(&str, &str)| purl("cargo", name, version);
     // Only the crates of this workspace have no checksum.
-    let checksum = |id| find(&lock["package"], id)?["checksum"].as_str();
+    let checksum = |(name, version)| find(&lock["package"], name, version)?["checksum"].as_str();
 
     let mut inventory = Inventory::default();
     for (id, dependencies) in parse_tree(&tree)? {
@@ -70,7 +70,7 @@ pub fn read(root: &Path, metadata: &Value) -> Result<Inventory> {
             continue;
         };
         let context = || format!("cannot determine the license of {} {}", id.0, id.1);
-        let package = find(&metadata["packages"], id).with_context(context)?;
+        let package = find(&metadata["packages"], id.0, id.1).with_context(context)?;
         let license = spdx(text(package, "license").with_context(context)?);
         inventory.components.push(Component {
             name: id.0.to_owned(),
@@ -110,7 +110,7 @@ fn parse_tree(tree: &str) -> Result<Graph<'_>> {
     Ok(graph)
 }
 
-fn find<'a>(packages: &'a Value, (name, version): (&str, &str)) -> Option<&'a Value> {
+fn find<'a>(packages: &'a Value, name: &str, version: &str) -> Option<&'a Value> {
     let mut packages = packages.as_array()?.iter();
     packages.find(|package| package["name"] == name && package["version"] == version)
 }

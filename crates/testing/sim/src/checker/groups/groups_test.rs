@@ -90,21 +90,21 @@ fn detects_leader_with_incomplete_log() {
     for index in 0..3 {
         groups.record_applied(0, 1, &record(index, 1, b""), None).unwrap();
     }
-    assert_eq!(groups.check_elected(1, 1, (2, 2)), Ok(()));
-    let found = groups.check_elected(2, 1, (3, 1)).unwrap_err();
+    assert_eq!(groups.check_elected(1, 1, 2, 2), Ok(()));
+    let found = groups.check_elected(2, 1, 3, 1).unwrap_err();
     assert_eq!(found.rule, "leader completeness");
 }
 
 #[test]
 fn detects_lost_entries_except_after_power_cut() {
     let mut groups = GroupChecker::default();
-    assert_eq!(groups.check_durability(0, 1, (7, 9)), Ok(()));
-    assert_eq!(groups.check_durability(0, 2, (0, 3)), Ok(()), "another group");
-    assert_eq!(groups.check_durability(0, 1, (2, 7)), Ok(()));
-    let found = groups.check_durability(0, 1, (2, 6)).unwrap_err();
+    assert_eq!(groups.check_durability(0, 1, 7, 9), Ok(()));
+    assert_eq!(groups.check_durability(0, 2, 0, 3), Ok(()), "another group");
+    assert_eq!(groups.check_durability(0, 1, 2, 7), Ok(()));
+    let found = groups.check_durability(0, 1, 2, 6).unwrap_err();
     assert_eq!(found.rule, "applied entries survive a restart");
     groups.record_power_loss(0);
-    assert_eq!(groups.check_durability(0, 1, (2, 6)), Ok(()));
+    assert_eq!(groups.check_durability(0, 1, 2, 6), Ok(()));
 }
 
 #[test]
@@ -112,11 +112,11 @@ fn detects_different_state_with_same_hash() {
     let mut groups = GroupChecker::default();
     groups.record_applied(0, 1, &record(0, 1, b""), None).unwrap();
     let same = groups.cells().next().unwrap().1.clone();
-    assert_eq!(groups.check_full_state(0, 1, (&same, 0)), Ok(true));
-    assert_eq!(groups.check_full_state(0, 1, (&same, 5)), Ok(false), "not comparable");
+    assert_eq!(groups.check_full_state(0, 1, &same, 0), Ok(true));
+    assert_eq!(groups.check_full_state(0, 1, &same, 5), Ok(false), "not comparable");
     let mut other = same.clone();
     other.set_chain(acd::checkpoint::Digest([3; 16]));
-    let found = groups.check_full_state(0, 1, (&other, 0)).unwrap_err();
+    let found = groups.check_full_state(0, 1, &other, 0).unwrap_err();
     assert_eq!(found.rule, "replica state matches log replay");
 }
 
