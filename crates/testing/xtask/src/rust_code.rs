@@ -96,6 +96,9 @@ pub struct RustCode {
     pub test_modules: Vec<LineRange>,
     /// The declared types, traits and modules.
     pub names: Vec<DeclaredName>,
+    /// The lines of function parameters that are tuple patterns, except in trait implementations,
+    /// where the trait dictates the signature.
+    pub tuple_parameters: Vec<usize>,
 }
 
 impl RustCode {
@@ -158,6 +161,16 @@ impl RustCode {
         });
     }
 
+    fn add_tuple_parameters(&mut self, sig: &syn::Signature) {
+        for input in &sig.inputs {
+            if let syn::FnArg::Typed(parameter) = input
+                && is_tuple_pattern(&parameter.pat)
+            {
+                self.tuple_parameters.push(parameter.colon_token.spans[0].start().line);
+            }
+        }
+    }
+
     fn add_name(&mut self, ident: &syn::Ident) {
         self.names.push(DeclaredName { name: ident.to_string(), line: ident.span().start().line });
     }
@@ -166,7 +179,19 @@ impl RustCode {
 impl<'a> Visit<'a> for RustCode {
     fn visit_item_fn(&mut self, item: &'a syn::ItemFn) {
         self.add_function(&item.sig, &item.attrs, &item.block);
+        self.add_tuple_parameters(&item.sig);
         visit::visit_item_fn(self, item);
+    }
+
+    fn visit_item_impl(&mut self, item: &'a syn::ItemImpl) {
+        for member in &item.items {
+            if let syn::ImplItem::Fn(method) = member
+                && item.trait_.is_none()
+            {
+                self.add_tuple_parameters(&method.sig);
+            }
+        }
+        visit::visit_item_impl(self, item);
     }
 
     fn visit_impl_item_fn(&mut self, item: &'a syn::ImplItemFn) {
@@ -178,6 +203,7 @@ impl<'a> Visit<'a> for RustCode {
         if let Some(body) = &item.default {
             self.add_function(&item.sig, &item.attrs, body);
         }
+        self.add_tuple_parameters(&item.sig);
         visit::visit_trait_item_fn(self, item);
     }
 
@@ -263,6 +289,14 @@ fn starts_paused(attr: &syn::Attribute) -> bool {
         return false;
     };
     list.tokens.to_string().replace(' ', "").contains("start_paused=true")
+}
+
+fn is_tuple_pattern(pattern: &syn::Pat) -> bool {
+    match pattern {
+        syn::Pat::Tuple(tuple) => !tuple.elems.is_empty(),
+        syn::Pat::Reference(reference) => is_tuple_pattern(&reference.pat),
+        _ => false,
+    }
 }
 
 fn is_cfg_test(attr: &syn::Attribute) -> bool {

@@ -1,4 +1,4 @@
-//! Lints for module headers, module style, file and function length, and vague names.
+//! Lints for module headers, module style, file and function length, parameters and vague names.
 //!
 //! Reports one finding for each file, function, test module or name that breaks a rule. Forbidden
 //! identifiers and macros are checked by `calls`.
@@ -58,7 +58,7 @@ pub fn length_warning(file: &TextFile) -> Option<Finding> {
         .then(|| Finding::for_file(&file.path, "file-length", text))
 }
 
-/// Checks the module style, function lengths, test module lengths and declared names in a Rust file.
+/// Checks the module style, functions, test module lengths and declared names in a Rust file.
 pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     let path = &file.path;
     if file_name(path) == "mod.rs" {
@@ -79,6 +79,10 @@ pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>)
             );
             findings.push(Finding::at(path, function.lines.first, "function-length", text));
         }
+    }
+    for line in &code.tuple_parameters {
+        let text = "the parameter is a tuple pattern: use separate parameters or a named struct";
+        findings.push(Finding::at(path, *line, "tuple-parameter", text));
     }
     for module in &code.test_modules {
         let lines = module.count();
@@ -184,6 +188,24 @@ mod tests {
             found_in_code("a.rs", &method),
             [(4, "function-length"), (77, "function-length")]
         );
+    }
+
+    #[test]
+    fn tuple_parameters_are_reported_except_in_closures_and_trait_impls() {
+        for code in [
+            "fn a((b, c): (u8, u8)) {}\n",
+            "impl A { fn a(&self, &(b, c): &Pair) {} }\n",
+            "trait A { fn a((b, c): Pair) {} }\n",
+        ] {
+            assert_eq!(found_in_code("a.rs", code), [(2, "tuple-parameter")], "{code}");
+        }
+        for code in [
+            "fn a() { pairs().map(|(b, c)| b + c); }\n",
+            "impl From<Pair> for A { fn from((b, c): Pair) -> Self { Self(b, c) } }\n",
+            "fn a(State(b): State<B>) {}\n",
+        ] {
+            assert_eq!(found_in_code("a.rs", code), [], "{code}");
+        }
     }
 
     #[test]
