@@ -75,9 +75,9 @@ async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
         for entry in page.entries {
             request.page_size = request.page_size.saturating_sub(1);
             if is_table {
-                rows.push(entry)
+                rows.push(entry);
             } else {
-                json::print_line("antiphon.audit.v1.AuditEntry", &entry)?
+                json::print_line("antiphon.audit.v1.AuditEntry", &entry)?;
             }
         }
         if request.page_token.is_empty() || request.page_size == 0 {

@@ -44,12 +44,11 @@ async fn run_end_drill(args: DrillEndArgs) -> Result<Exit, CliError> {
     let connection = CliConnection::from_args(&args.conn)?;
     end_drill(&connection.client, &args.site).await?;
     let drill_nodes = DrillNodes::split(&status(&connection.client).await?, &args.site);
-    if recovered(&connection.client, &drill_nodes).await {
-        eprintln!("all nodes of site {} are reachable", args.site);
-        Ok(Exit::Ok)
-    } else {
-        Err(still_unreachable(&args.site))
+    if !recovered(&connection.client, &drill_nodes).await {
+        return Err(still_unreachable(&args.site));
     }
+    eprintln!("all nodes of site {} are reachable", args.site);
+    Ok(Exit::Ok)
 }
 
 async fn end_drill(client: &Client, site: &str) -> Result<(), CliError> {
@@ -188,14 +187,14 @@ fn print_and_save(record: &DrillRecord, history: &DrillHistory, output: OutputFo
 async fn start_failure(client: &Client, site: &str, error: CallError) -> CliError {
     let may_run = error.kind == CallErrorKind::OutcomeUnknown;
     let failure = CliError::from(error);
-    match may_run {
-        false => failure,
-        true if end_drill(client, site).await.is_ok() => {
-            eprintln!("ended the drill of site {site} in case it had started");
-            failure.with_hint("antiphon status")
-        }
-        true => failure.with_hint(format!("antiphon cluster drill end --site {site}")),
+    if !may_run {
+        return failure;
     }
+    if end_drill(client, site).await.is_err() {
+        return failure.with_hint(format!("antiphon cluster drill end --site {site}"));
+    }
+    eprintln!("ended the drill of site {site} in case it had started");
+    failure.with_hint("antiphon status")
 }
 
 /// Derives the command's exit status or error from the result of the drill.

@@ -234,13 +234,18 @@ pub fn format_service_level(level: &api::ServiceLevel) -> String {
 fn state(queue: &api::QueueView, level: &api::ServiceLevel, terminal: Terminal) -> String {
     let missed = level.basis_points.is_some_and(|points| points < level.target_basis_points);
     let late = level.threshold_ms > 0 && queue.longest_wait_ms > level.threshold_ms;
-    match queue.paused {
-        true => terminal.warn("|| paused"),
-        _ if queue.out_of_hours => "closed".to_owned(),
-        _ if has_no_ready_agents(queue) => terminal.bad("x no agents ready"),
-        _ if late => terminal.warn("! long wait"),
-        _ if missed => terminal.warn("! slow to accept"),
-        _ => terminal.good("ok"),
+    if queue.paused {
+        terminal.warn("|| paused")
+    } else if queue.out_of_hours {
+        "closed".to_owned()
+    } else if has_no_ready_agents(queue) {
+        terminal.bad("x no agents ready")
+    } else if late {
+        terminal.warn("! long wait")
+    } else if missed {
+        terminal.warn("! slow to accept")
+    } else {
+        terminal.good("ok")
     }
 }
 

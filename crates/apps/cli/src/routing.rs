@@ -210,13 +210,13 @@ fn not_adopted_error(version: u64, cells: &[String]) -> CliError {
 
 fn print_version(applied: &api::ApplyRoutingConfigResponse, dry_run: bool) {
     if dry_run {
-        eprintln!("dry run: nothing was changed; version {} is still active", applied.version)
+        eprintln!("dry run: nothing was changed; version {} is still active", applied.version);
     } else {
         eprintln!(
             "version {} is active; adopted by {}",
             applied.version,
             applied.adopted_cells.join(", ")
-        )
+        );
     }
 }
 

@@ -114,11 +114,10 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
 /// Returns the lines that warn of an inaccurate baseline, or nothing if it is accurate.
 fn warning(answer: &WhatIfReport) -> String {
     if answer.warnings.is_empty() {
-        String::new()
-    } else {
-        let measures = answer.warnings.join("\n  ");
-        format!("\nwarning: {UNRELIABLE}\n  {measures}\ntry: {UNRELIABLE_HINT}\n")
+        return String::new();
     }
+    let measures = answer.warnings.join("\n  ");
+    format!("\nwarning: {UNRELIABLE}\n  {measures}\ntry: {UNRELIABLE_HINT}\n")
 }
 
 /// Returns notes on how far the source of the history can be trusted.

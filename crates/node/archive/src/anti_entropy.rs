@@ -122,7 +122,7 @@ impl AntiEntropy {
             return;
         }
         if self.verify_and_repair(range).await {
-            drop(self.backoffs.remove(&after))
+            self.backoffs.remove(&after);
         } else {
             let backoff = RepairBackoff::next(self.backoffs.get(&after), self.now());
             self.backoffs.insert(after, backoff);

@@ -112,12 +112,12 @@ impl EvictionPoller {
         if record.upto != candidate.after {
             return None;
         }
-        let next = match candidate.hashes.is_empty() {
-            true => expiry_command(&record, candidate.upto, keep_from_day)?,
-            false if poll.allows_eviction(candidate.range_digest, self.rounds) => {
-                eviction_command(&record, &candidate, day, keep_from_day)
-            }
-            false => return None,
+        let next = if candidate.hashes.is_empty() {
+            expiry_command(&record, candidate.upto, keep_from_day)?
+        } else if poll.allows_eviction(candidate.range_digest, self.rounds) {
+            eviction_command(&record, &candidate, day, keep_from_day)
+        } else {
+            return None;
         };
         Some(EvictableRange { term, after: candidate.after, next })
     }

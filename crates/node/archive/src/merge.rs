@@ -207,7 +207,7 @@ impl RangeMerger {
         }
         if statuses.windows(2).any(|pair| pair[0] != pair[1]) {
             if self.positions.len() < DISPUTED_POSITIONS_MAX {
-                self.positions.push(DisputedPosition { at, statuses })
+                self.positions.push(DisputedPosition { at, statuses });
             } else {
                 self.more = true;
             }

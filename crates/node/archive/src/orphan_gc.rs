@@ -139,13 +139,12 @@ impl NodeArchive {
             _ => {}
         }
         if self.store.cells().contains(&cell) {
-            Err(format!(
+            return Err(format!(
                 "archive/{cell} in the data directory may be the only copy of conversations of \
                  {name}; stop the node, and delete that directory or move it elsewhere"
-            ))
-        } else {
-            Ok(())
+            ));
         }
+        Ok(())
     }
 
     /// Returns the archive retention rule for a cell that was given up after losing its quorum:

@@ -109,7 +109,7 @@ impl DiffBuilder {
 
     fn want(&mut self, at: SealPosition, hash: Hash16) {
         if self.diff.wanted.len() < DIFFERENCES_MAX {
-            drop(self.diff.wanted.insert(at, hash))
+            self.diff.wanted.insert(at, hash);
         } else {
             self.diff.more = true;
         }
@@ -146,11 +146,10 @@ impl CellArchive {
             let discarded = self.discard(from, to).await;
             discarded.map_err(|error| error.to_string())?;
         }
-        Ok(match self.fetch_records(range, peer, wanted).await? {
-            false => RepairOutcome::Dropped,
-            true if more => RepairOutcome::Partial,
-            true => RepairOutcome::Complete,
-        })
+        if !self.fetch_records(range, peer, wanted).await? {
+            return Ok(RepairOutcome::Dropped);
+        }
+        Ok(if more { RepairOutcome::Partial } else { RepairOutcome::Complete })
     }
 
     /// Fetches the `wanted` records from a peer, checks each against its hash and appends it.

@@ -89,10 +89,11 @@ impl Archive for CellArchive {
                 continue;
             };
             let remote = ArchiveCoverage { complete: got.complete, dropped_upto: got.dropped_upto };
-            match got.record.is_empty() {
-                false if got.complete => return Ok(Some(got.record)),
-                false => unverified = unverified.or(Some(got.record)),
-                true => {}
+            if !got.record.is_empty() {
+                if got.complete {
+                    return Ok(Some(got.record));
+                }
+                unverified = unverified.or(Some(got.record));
             }
             lost |= got.lost;
             if !lost && remote.is_authoritative_for(conversation) {

@@ -210,9 +210,9 @@ impl LeaderHandler {
             Ok(())
         };
         if mutant!(ListAtFollower) {
-            self.read_local(begin)?
+            self.read_local(begin)?;
         } else {
-            self.read_linearizable(begin).await??
+            self.read_linearizable(begin).await??;
         }
         let view = self.handle.view();
         while !scan.finished {

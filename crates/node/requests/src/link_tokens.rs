@@ -14,9 +14,9 @@ pub fn hide(text: &str) -> String {
     for piece in text.split_inclusive(ends_word) {
         let word = piece.trim_end_matches(ends_word);
         if word.len() < TOKEN_BYTES_MIN {
-            hidden.push_str(word)
+            hidden.push_str(word);
         } else {
-            hidden.push_str(&hide_in_word(word))
+            hidden.push_str(&hide_in_word(word));
         }
         hidden.push_str(&piece[word.len()..]);
     }

@@ -102,11 +102,10 @@ impl StaffScope {
     /// Returns `PERMISSION_DENIED`.
     pub fn require(is_covered: bool, what: &str) -> Result<(), Refusal> {
         if is_covered {
-            Ok(())
-        } else {
-            Err(permission_denied(format!(
-                "your account is limited to some sites or queues, which excludes {what}; ask an admin"
-            )))
+            return Ok(());
         }
+        Err(permission_denied(format!(
+            "your account is limited to some sites or queues, which excludes {what}; ask an admin"
+        )))
     }
 }

@@ -42,9 +42,9 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     let few_sites = site_count_note(&status.nodes);
     let expects_redundancy = formed && few_sites.is_none();
     if formed {
-        status.notes.extend(few_sites)
+        status.notes.extend(few_sites);
     } else {
-        problems.extend(few_sites)
+        problems.extend(few_sites);
     }
     let sites = status.stats.iter().flat_map(|stats| &stats.sites);
     problems.extend(sites.filter_map(|site| site_health_problem(site, &status.nodes)));

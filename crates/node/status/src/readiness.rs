@@ -171,9 +171,9 @@ impl ReadinessMonitor {
         if changed {
             let at_node = &self.identity.node_name;
             if reason == STARTING {
-                tracing::warn!(at_node, reason, "the node is not ready yet")
+                tracing::warn!(at_node, reason, "the node is not ready yet");
             } else {
-                tracing::info!(at_node, reason, "the node is waiting for more sites")
+                tracing::info!(at_node, reason, "the node is waiting for more sites");
             }
         }
     }
@@ -212,9 +212,9 @@ impl ReadinessMonitor {
                 at_node,
                 reason,
                 "the node is ready, but some Raft groups are unavailable"
-            )
+            );
         } else {
-            tracing::warn!(at_node, reason, "the node is not ready")
+            tracing::warn!(at_node, reason, "the node is not ready");
         }
     }
 

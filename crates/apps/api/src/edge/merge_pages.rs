@@ -94,9 +94,9 @@ pub(super) fn merge(
     for (cell, head, _, next) in heads {
         if head.is_none() {
             if next.is_empty() {
-                drop(cell_cursors.remove(&cell))
+                cell_cursors.remove(&cell);
             } else {
-                drop(cell_cursors.insert(cell, next))
+                cell_cursors.insert(cell, next);
             }
         }
     }

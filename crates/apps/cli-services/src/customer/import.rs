@@ -50,11 +50,10 @@ pub async fn run(conn: &CliConnection, args: ImportArgs) -> Result<Exit, CliErro
         }
     }
     if total.errors.is_empty() {
-        Ok(Exit::Ok)
-    } else {
-        Err(CliError::new(format!("some rows are invalid; {outcome}"))
-            .with_hint("the same command, after correcting the file"))
+        return Ok(Exit::Ok);
     }
+    Err(CliError::new(format!("some rows are invalid; {outcome}"))
+        .with_hint("the same command, after correcting the file"))
 }
 
 async fn send(
