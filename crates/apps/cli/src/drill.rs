@@ -164,7 +164,7 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
         duration_ms: args.duration.as_secs() * 1_000,
         ..api::DrillView::default()
     });
-    let record = DrillRecord::new((&status, site, drill), cells, probe_results, (&before, &during));
+    let record = DrillRecord::new(&status, site, drill, cells, probe_results, &before, &during);
     print_and_save(&record, &DrillHistory::new(args.record), connection.output, site);
     exit_status(&record, is_recovered, unread)
 }

@@ -230,7 +230,6 @@ fn read_history(
     let scratch_dir = tempfile::tempdir()?;
     let production = server::production(Threads::default())?;
     let env = production.env();
-    let scratch = (&env, scratch_dir.path());
     let mut opened = Vec::new();
     for (at, dir) in (0..).zip(dirs) {
         progress.update(at, || format!("reading {}", dir.display()));
@@ -245,14 +244,18 @@ fn read_history(
     {
         let mut recorder = Recorder::new(requested.clone()).include_synthetic(include_synthetic);
         let newest_ms = directory.newest_wall_ms();
-        let replayed =
-            production.block_on(directory.replay(&wanted, scratch, &mut |cell, entry, applied| {
+        let replayed = production.block_on(directory.replay(
+            &wanted,
+            &env,
+            scratch_dir.path(),
+            &mut |cell, entry, applied| {
                 progress.update(entry.wall_ms / HOUR_MS, || {
                     let at = date::format_timestamp(entry.wall_ms);
                     format!("replaying the log of {}: {at}", dir.display())
                 });
                 recorder.observe(cell, entry, applied);
-            }));
+            },
+        ));
         let replayed = replayed.map_err(|error| read_failure(&error))?;
         if let Some(violation) = verify::first_violation(&replayed.groups) {
             let message = format!("{}: {}", dir.display(), violation.message);

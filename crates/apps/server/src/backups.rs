@@ -141,7 +141,7 @@ pub async fn restore(
     let keyring = backup.cluster_key()?;
     let mut txns = RestoredErasures::to_txns(&backup_id, &backup.later_erasures().await?);
     txns.push(OutboundPause { backup_id }.to_txn());
-    let mut restore = plan.begin((config, env), (&keyring, finished_wall_ms), txns).await?;
+    let mut restore = plan.begin(config, env, &keyring, finished_wall_ms, txns).await?;
     for cell in cells {
         let rows = backup.rows(cell).await?.map_err(io::Error::other);
         restore.add_cell(cell, state(cell).await?, rows).await?;

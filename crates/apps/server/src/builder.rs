@@ -214,6 +214,16 @@ pub(crate) struct NodeDeps {
     pub(crate) mode: crate::start::RunMode,
 }
 
+/// What the components that start after the control group are built from.
+#[derive(Clone, Copy)]
+struct BuildContext<'a> {
+    env: &'a Env,
+    storage: &'a NodeStorage,
+    control: &'a ControlPlane,
+    deps: &'a NodeDeps,
+    stop: &'a CancellationToken,
+}
+
 fn is_current(control: GroupHandle<ControlMachine>) -> IsCurrent {
     Box::new(move || control.is_up_to_date(CELL_PROPAGATION_WAIT))
 }
@@ -238,12 +248,10 @@ fn forwarder(
 }
 
 fn services(
-    env: &Env,
-    storage: &NodeStorage,
-    control: &ControlPlane,
-    stop: &CancellationToken,
-    (deps, addresses): (&NodeDeps, ListenAddresses),
+    build: BuildContext<'_>,
+    addresses: ListenAddresses,
 ) -> Result<NodeServices, NodeError> {
+    let BuildContext { env, storage, control, deps, stop } = build;
     let identity = &storage.identity;
     let forwarder = forwarder(env, identity, control, stop);
     let connected_edges = ConnectedEdges::new(EdgeLocation {
@@ -251,18 +259,16 @@ fn services(
         site: SiteId::new(&identity.site).map_err(std::io::Error::other)?,
     });
     let control_sync = ControlSync::spawn(env, control.group.clone(), stop.clone());
-    let (synced, edges) = ((control, &control_sync), (&forwarder, &connected_edges));
-    let cells = build_cells(env, storage, synced, edges, (stop, deps));
+    let cells = build_cells(build, &control_sync, &forwarder, &connected_edges);
     let proposer =
         Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
     let handler = ControlHandler { proposer: proposer.clone(), cells: cells.clone() };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let connections = requests::limits::client_connections(0, env.usage.memory_max_bytes());
     let streams = StreamRegistry::new(requests::limits::client_streams(connections));
-    let spool = spool(env, storage, control, &forwarder, &cells, stop);
+    let spool = spool(build, &forwarder, &cells);
     let drills = DrillRegistry::default();
-    let node_info = (deps, identity, addresses);
-    let node_admin = node_admin((env, stop), node_info, (control, &forwarder, &drills), &spool);
+    let node_admin = node_admin(build, addresses, &forwarder, &drills, &spool);
     let registry = streams.clone();
     let node_status = Arc::new(NodeStatus {
         env: env.clone(),
@@ -298,14 +304,8 @@ fn services(
     })
 }
 
-fn spool(
-    env: &Env,
-    storage: &NodeStorage,
-    control: &ControlPlane,
-    forwarder: &Forwarder,
-    cells: &CellHost,
-    stop: &CancellationToken,
-) -> Spool {
+fn spool(build: BuildContext<'_>, forwarder: &Forwarder, cells: &CellHost) -> Spool {
+    let BuildContext { env, storage, control, stop, .. } = build;
     let deps = SpoolDeps {
         node: storage.identity.node_id,
         site: storage.identity.site.clone(),
@@ -321,15 +321,17 @@ fn spool(
 }
 
 fn node_admin(
-    (env, stop): (&Env, &CancellationToken),
-    (deps, identity, addresses): (&NodeDeps, &NodeIdentity, ListenAddresses),
-    (control, forwarder, drills): (&ControlPlane, &Forwarder, &DrillRegistry),
+    build: BuildContext<'_>,
+    addresses: ListenAddresses,
+    forwarder: &Forwarder,
+    drills: &DrillRegistry,
     spool: &Spool,
 ) -> LocalNodeAdmin {
+    let BuildContext { env, storage, control, deps, stop } = build;
     LocalNodeAdmin::new(NodeAdminDeps {
         env: env.clone(),
         clock: deps.clock.clone(),
-        identity: identity.clone(),
+        identity: storage.identity.clone(),
         addresses,
         started: deps.started,
         logs: deps.logs.clone(),
@@ -344,12 +346,12 @@ fn node_admin(
 }
 
 fn build_cells(
-    env: &Env,
-    storage: &NodeStorage,
-    (control, control_sync): (&ControlPlane, &ControlSync),
-    (forwarder, connected_edges): (&Forwarder, &ConnectedEdges),
-    (stop, deps): (&CancellationToken, &NodeDeps),
+    build: BuildContext<'_>,
+    control_sync: &ControlSync,
+    forwarder: &Forwarder,
+    connected_edges: &ConnectedEdges,
 ) -> CellHost {
+    let BuildContext { env, storage, control, deps, stop } = build;
     let identity = &storage.identity;
     CellHost::new(CellHostDeps {
         env: env.clone(),
@@ -384,9 +386,12 @@ fn build_cells(
 
 fn serve_peers(
     env: &Env,
-    (listener, advertised): (Box<dyn Listener>, &AdvertisedAddresses),
+    listener: Box<dyn Listener>,
+    advertised: &AdvertisedAddresses,
     control: &ControlPlane,
-    (services, keys, cluster): (&NodeServices, Arc<ConnectedKeys>, &LocalCluster),
+    services: &NodeServices,
+    keys: Arc<ConnectedKeys>,
+    cluster: &LocalCluster,
 ) -> Server {
     let forwards = ForwardHandler {
         keys,
@@ -418,17 +423,15 @@ fn serve_peers(
 /// Returns the facilities that the node provides to the service crates, and their view of the
 /// cluster.
 fn service_context(
-    env: &Env,
-    storage: &NodeStorage,
-    deps: &NodeDeps,
-    control: &ControlPlane,
+    build: BuildContext<'_>,
     inner: &NodeServices,
-    stop: &CancellationToken,
 ) -> (ServiceContext, Arc<LocalCluster>) {
+    let BuildContext { env, storage, control, deps, stop } = build;
     let (keyring, config) = (storage.keys.keyring().clone(), deps.live.subscribe());
     let records = cells::record_store::ClusterRecords::new(
         Arc::new(inner.forwarder.clone()),
-        (Arc::new(control.group.clone()), control.state.clone()),
+        Arc::new(control.group.clone()),
+        control.state.clone(),
         inner.cells.clone(),
     );
     let store =
@@ -496,10 +499,16 @@ async fn serve_clients(
 ) -> ClientServices {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
     cells.set_audit_log(&features.audit);
-    let known = (control.state.clone(), control.routing_config.clone());
     let quorum_probe = control.quorum_probe(&cells);
-    let local_site = (storage.identity.site.clone(), quorum_probe, services.control_sync.clone());
-    let stats_source = Arc::new(NodeRealtimeStats::new(cells, known, forwarder, local_site));
+    let stats_source = Arc::new(NodeRealtimeStats::new(
+        cells,
+        control.state.clone(),
+        control.routing_config.clone(),
+        forwarder,
+        storage.identity.site.clone(),
+        quorum_probe,
+        services.control_sync.clone(),
+    ));
     let state = control.state.clone();
     let cluster =
         Arc::new(ClusterView::new(storage.identity.clone(), state, services.forwarder.clone()));
@@ -569,22 +578,23 @@ fn client_routes(
     Routes::from(router).prepare()
 }
 
-/// Returns what the web console and the chat widget need to know about the node and the cluster.
-fn console_inputs(
-    (config, deps): (&Config, &NodeDeps),
-    (identity, control): (&NodeIdentity, &ControlPlane),
-    (addresses, advertised): (&ListenAddresses, &AdvertisedAddresses),
-) -> (web_console::LocalNode, RoutingConfigWatch) {
+/// Returns what the web console needs to know about the node and the cluster.
+fn console_node(
+    build: BuildContext<'_>,
+    config: &Config,
+    addresses: &ListenAddresses,
+    advertised: &AdvertisedAddresses,
+) -> web_console::LocalNode {
+    let BuildContext { storage, control, deps, .. } = build;
     let state = control.state.clone();
-    let node = web_console::LocalNode {
-        id: identity.node_id,
-        site: identity.site.clone(),
+    web_console::LocalNode {
+        id: storage.identity.node_id,
+        site: storage.identity.site.clone(),
         api_address: advertised.api.clone(),
         public_url: config.public_url(addresses.api),
         dev_credentials: deps.mode.dev_credentials,
         control: Box::new(move || state.latest()),
-    };
-    (node, control.routing_config.clone())
+    }
 }
 
 fn access_control(config: &Config, env: &Env, features: &Services) -> AccessControl {
@@ -600,13 +610,17 @@ fn access_control(config: &Config, env: &Env, features: &Services) -> AccessCont
 /// Starts the admin HTTP server (metrics and readiness), or returns `None` if no admin port is
 /// configured.
 fn serve_admin(
-    env: &Env,
+    build: BuildContext<'_>,
     listener: Option<Box<dyn Listener>>,
-    (storage, node_status, quorum_probe): (&NodeStorage, &Arc<NodeStatus>, QuorumProbe),
-    (rpc, telemetry, deps, features): (Arc<RpcMetrics>, Telemetry, &NodeDeps, &Services),
+    inner: &NodeServices,
+    rpc: Arc<RpcMetrics>,
+    telemetry: Telemetry,
+    features: &Services,
     state: http_admin::HealthState,
 ) -> Option<Server> {
+    let BuildContext { env, storage, control, deps, .. } = build;
     let identity = &storage.identity;
+    let node_status = &inner.node_status;
     let metrics = MetricsCollector {
         status: node_status.clone(),
         registry: status::metrics::registry(
@@ -615,7 +629,7 @@ fn serve_admin(
             &rpc,
             &telemetry,
         ),
-        quorum_probe,
+        quorum_probe: control.quorum_probe(&inner.cells),
         dir: storage.dir.clone(),
         log_output: deps.logs.as_ref().and_then(|logs| logs.output.clone()),
         labels: NodeLabels { site: identity.site.clone(), node: identity.node_name.clone() },
@@ -645,37 +659,46 @@ pub(crate) async fn build_node(
     stop: DropGuard,
 ) -> Result<Arc<RunningNode>, NodeError> {
     let control = start_control(env, &storage, &listeners.addresses).await?;
-    let node_info = (&deps, listeners.addresses);
-    let inner = services(env, &storage, &control, stop.token(), node_info)?;
-    let peer_port = (listeners.peer, &listeners.advertised);
-    let (context, cluster) = service_context(env, &storage, &deps, &control, &inner, stop.token());
+    let build =
+        BuildContext { env, storage: &storage, control: &control, deps: &deps, stop: stop.token() };
+    let inner = services(build, listeners.addresses)?;
+    let (context, cluster) = service_context(build, &inner);
     let keys = connect_keys(&storage, &control, &inner, &context);
-    let peer = serve_peers(env, peer_port, &control, (&inner, keys.clone(), &cluster));
-    let addresses = (&listeners.addresses, &listeners.advertised);
-    let console = console_inputs((config, &deps), (&storage.identity, &control), addresses);
-    let local_storage = control.local_storage(env, &storage, &inner.cells, &inner.spool);
-    let hosts = (keys.clone() as _, control.replicas(&inner.cells), local_storage);
-    let features = crate::services::start(&context, hosts, console, &deps.mode).await?;
+    let advertised = listeners.advertised;
+    let peer =
+        serve_peers(env, listeners.peer, &advertised, &control, &inner, keys.clone(), &cluster);
+    let features = crate::services::start(
+        &context,
+        keys.clone(),
+        control.replicas(&inner.cells),
+        control.local_storage(env, &storage, &inner.cells, &inner.spool),
+        console_node(build, config, &listeners.addresses, &advertised),
+        control.routing_config.clone(),
+        &deps.mode,
+    )
+    .await?;
     cluster.console.set(&features.console);
-    let client_services =
+    let clients =
         serve_clients(config, env, listeners.api, &storage, &control, &inner, &features).await;
     let readiness_state = ReadinessState::default();
-    let probe = control.quorum_probe(&inner.cells);
+    let health = readiness_state.subscribe();
     let admin = serve_admin(
-        env,
+        build,
         listeners.admin,
-        (&storage, &inner.node_status, probe),
-        (client_services.rpc, telemetry.clone(), &deps, &features),
-        readiness_state.subscribe(),
+        &inner,
+        clients.rpc,
+        telemetry.clone(),
+        &features,
+        health,
     );
     let running = Arc::new(RunningNode {
         addresses: listeners.addresses,
-        cluster: client_services.cluster,
-        _dispatcher: client_services.dispatcher,
+        cluster: clients.cluster,
+        _dispatcher: clients.dispatcher,
         readiness_state,
         failure: watch::Sender::new(None),
-        health: client_services.health,
-        api: client_services.api,
+        health: clients.health,
+        api: clients.api,
         peer,
         admin,
         streams: inner.streams,
@@ -695,21 +718,24 @@ pub(crate) async fn build_node(
         live: deps.live,
         certificate: deps.certificate,
     });
-    let parts = (inner.proposer, inner.node_status, inner.control_sync);
-    let local = (storage.dir, storage.guard, listeners.advertised);
-    let aggregator = client_services.aggregator;
-    spawn_tasks((config, env), &running, (control, aggregator), parts, local);
+    let NodeServices { proposer, control_sync, .. } = inner;
+    spawn_tasks(config, &running, control, clients.aggregator, proposer, control_sync, advertised);
     Ok(running)
 }
 
 /// Spawns the background tasks of a node whose components have all been built.
 fn spawn_tasks(
-    (config, env): (&Config, &Env),
+    config: &Config,
     running: &Arc<RunningNode>,
-    (control, aggregator): (ControlPlane, Arc<StatusAggregator>),
-    (proposer, node_status, control_sync): (Proposer, Arc<NodeStatus>, ControlSync),
-    (dir, guard, advertised): (PathBuf, RollbackGuard, AdvertisedAddresses),
+    control: ControlPlane,
+    aggregator: Arc<StatusAggregator>,
+    proposer: Proposer,
+    control_sync: ControlSync,
+    advertised: AdvertisedAddresses,
 ) {
+    let env = &running.services.env;
+    let dir = running.services.data_dir.clone();
+    let node_status = aggregator.node_status.clone();
     spawn_timekeeping(env, running, &node_status, dir.clone());
     let services = running.services.clone();
     let reconciler = Reconciler {
@@ -732,12 +758,11 @@ fn spawn_tasks(
     let observations = node_status.observations.clone();
     let watching = aggregator.watch_peers(observations.clone(), token.clone());
     env.edge.spawn("peer monitor", watching).detach();
-    spawn_conflict_watcher(config, env, running, guard);
+    spawn_conflict_watcher(config, env, running, node_status.guard.clone());
     crate::replica_repair::spawn(env, running);
     spawn_site_monitor(env, running, &reconciler.proposer, &node_status);
     env.raft.spawn("reconcile", reconciler.run(token)).detach();
-    let watcher_deps = (running.forwarder.clone(), (control_sync, observations));
-    spawn_control_watchers(env, running, control, advertised, watcher_deps);
+    spawn_control_watchers(env, running, control, advertised, control_sync, observations);
 }
 
 /// Spawns the tasks that save the time, detect stalls, and apply the cluster's timing profile.
@@ -836,8 +861,10 @@ fn spawn_control_watchers(
     running: &Arc<RunningNode>,
     control: ControlPlane,
     advertised: AdvertisedAddresses,
-    (forwarder, (control_sync, observations)): (Forwarder, (ControlSync, PeerObservations)),
+    control_sync: ControlSync,
+    observations: PeerObservations,
 ) {
+    let forwarder = running.forwarder.clone();
     let (local_id, stop) = (running.identity.node_id, running.stop.token());
     let quorum_probe = control.quorum_probe(&running.cells);
     let addresses = watcher::sync_peer_addresses(

@@ -158,8 +158,7 @@ async fn transfer_leadership_and_wait<M: StateMachine>(
         return;
     }
     let transfer =
-        match timeout_at(until, transfer_to_successor((forwarder, name), group, state, home)).await
-        {
+        match timeout_at(until, transfer_to_successor(forwarder, name, group, state, home)).await {
             Ok(transfer) => transfer,
             Err(_) => group.transfer_leadership().await,
         };

@@ -37,8 +37,11 @@ pub(crate) struct Services {
 /// Starts every service, with its workers and timers.
 pub(crate) async fn start(
     context: &ServiceContext,
-    (keys, replicas, storage): (Arc<dyn KeyHost>, Arc<LocalReplicas>, Arc<LocalStorage>),
-    (node, routing_config): (LocalNode, RoutingConfigWatch),
+    keys: Arc<dyn KeyHost>,
+    replicas: Arc<LocalReplicas>,
+    storage: Arc<LocalStorage>,
+    node: LocalNode,
+    routing_config: RoutingConfigWatch,
     mode: &RunMode,
 ) -> Result<Services, NodeError> {
     let mut registry = Registry::default();

@@ -355,8 +355,9 @@ async fn start(
         listeners.api = deps.isolation.reset_while_isolated(listeners.api);
     }
     let checked = check_directory(config, env, &listeners.advertised).await?;
-    let dates = (&deps.clock, &deps.certificate);
-    listeners.api = api_tls::secure((config, env), listeners.api, dates, stop.token()).await?;
+    listeners.api =
+        api_tls::secure(config, env, listeners.api, &deps.clock, &deps.certificate, stop.token())
+            .await?;
     let storage = open(config, env, checked, archive).await?;
     let dir = storage.dir.clone();
     let env = &Env { network: storage.keys.secure(&env.network), ..env.clone() };
@@ -472,9 +473,8 @@ async fn check_directory(
     };
     let log = match read_log().await {
         Err(damage) if config.node.replace_damaged && replace::is_corruption(&damage) => {
-            let context = (config, env);
             let joined =
-                replace::rejoin_with_new_id(context, &mut data, identity, advertised, damage)
+                replace::rejoin_with_new_id(config, env, &mut data, identity, advertised, damage)
                     .await?;
             (identity, seeds) = joined;
             read_log().await?

@@ -24,18 +24,20 @@ pub(super) fn spawn_supervised<B, F>(
     B: Fn() -> F + Clone + Send + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
-    let (next, restart) = (executor.clone(), (stop, make_task.clone()));
+    let (next, restart) = (executor.clone(), make_task.clone());
     let task = async move {
         let task = make_task();
         task.await;
     };
-    supervise(executor, name, task, move || restart_after_delay(next, name, restart)).detach();
+    supervise(executor, name, task, move || restart_after_delay(next, name, stop, restart))
+        .detach();
 }
 
 fn restart_after_delay<B, F>(
     executor: Executor,
     name: &'static str,
-    (stop, make_task): (CancellationToken, B),
+    stop: CancellationToken,
+    make_task: B,
 ) where
     B: Fn() -> F + Clone + Send + 'static,
     F: Future<Output = ()> + Send + 'static,

@@ -137,9 +137,11 @@ impl ports::ProblemSource for CertificateExpiry {
 /// # Errors
 /// Fails if the certificate cannot be loaded or issued.
 pub async fn secure(
-    (config, env): (&Config, &Env),
+    config: &Config,
+    env: &Env,
     listener: Box<dyn Listener>,
-    (clock, expiry): (&Arc<ClusterClock>, &Arc<CertificateExpiry>),
+    clock: &Arc<ClusterClock>,
+    expiry: &Arc<CertificateExpiry>,
     stop: &CancellationToken,
 ) -> Result<Box<dyn Listener>, NodeError> {
     let stop = stop.clone();
@@ -161,8 +163,8 @@ pub async fn secure(
                 key: PathBuf::from(&config.tls.key_file),
             };
             let loaded = files.read().await.map_err(NodeError::Certificate)?;
-            let tls = ApiTls::new(&loaded.0, &loaded.1).map_err(NodeError::Certificate)?;
-            expiry.serve_operators(&loaded.0);
+            let tls = ApiTls::new(&loaded.chain, &loaded.key).map_err(NodeError::Certificate)?;
+            expiry.serve_operators(&loaded.chain);
             let reload = stop.run_until_cancelled_owned(files.watch(tls.clone(), loaded));
             env.edge.spawn("API certificate", reload).detach();
             tls
@@ -199,6 +201,13 @@ pub(crate) async fn check_files(config: &Config, env: &Env) -> io::Result<()> {
     ApiTls::new(&chain, &key).map(drop)
 }
 
+/// The contents of the [`OperatorFiles`].
+#[derive(PartialEq)]
+struct PemFiles {
+    chain: Bytes,
+    key: Bytes,
+}
+
 struct OperatorFiles {
     env: Env,
     expiry: Arc<CertificateExpiry>,
@@ -207,9 +216,9 @@ struct OperatorFiles {
 }
 
 impl OperatorFiles {
-    async fn read(&self) -> io::Result<(Bytes, Bytes)> {
+    async fn read(&self) -> io::Result<PemFiles> {
         let chain = self.read_file(&self.chain).await?;
-        Ok((chain, self.read_file(&self.key).await?))
+        Ok(PemFiles { chain, key: self.read_file(&self.key).await? })
     }
 
     async fn read_file(&self, path: &Path) -> io::Result<Bytes> {
@@ -217,18 +226,18 @@ impl OperatorFiles {
     }
 
     /// Replaces the certificate whenever the files differ from `loaded`.
-    async fn watch(self, tls: ApiTls, mut loaded: (Bytes, Bytes)) {
+    async fn watch(self, tls: ApiTls, mut loaded: PemFiles) {
         let warnings = Throttle::default();
         loop {
             sleep(RELOAD_INTERVAL).await;
             let replaced = match self.read().await {
                 Ok(files) if files == loaded => continue,
-                Ok(files) => tls.replace(&files.0, &files.1).map(|()| loaded = files),
+                Ok(files) => tls.replace(&files.chain, &files.key).map(|()| loaded = files),
                 Err(error) => Err(error),
             };
             match replaced {
                 Ok(()) => {
-                    self.expiry.serve_operators(&loaded.0);
+                    self.expiry.serve_operators(&loaded.chain);
                     tracing::info!("reloaded the API certificate");
                 }
                 Err(error) if warnings.is_due(WARNING_INTERVAL) => tracing::warn!(
@@ -254,8 +263,14 @@ impl ClusterIssuer {
     async fn issue(&self) -> io::Result<(String, String)> {
         let (from_ms, to_ms) = self.possible_times_ms();
         let extra_days = u32::try_from((to_ms - from_ms).div_ceil(DAY_MS)).unwrap_or(u32::MAX);
-        let validity = (from_ms, self.days.saturating_add(extra_days));
-        certificates::api_certificate(&self.env, &self.dir, &self.hosts, validity).await
+        certificates::api_certificate(
+            &self.env,
+            &self.dir,
+            &self.hosts,
+            from_ms,
+            self.days.saturating_add(extra_days),
+        )
+        .await
     }
 
     /// Returns the earliest and the latest time that clients may have. While a single node doubts

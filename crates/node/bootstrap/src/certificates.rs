@@ -32,7 +32,8 @@ pub(crate) async fn api_certificate(
     env: &Env,
     dir: &Path,
     hosts: &[String],
-    (from_ms, days): (u64, u32),
+    from_ms: u64,
+    days: u32,
 ) -> io::Result<(String, String)> {
     let (_, authority) = load_authority(env, dir).await?;
     authority.issue_server(hosts, from_ms, days)
@@ -57,8 +58,10 @@ pub(crate) fn generate_keys(env: &Env, name: &str) -> io::Result<(Keyring, Autho
 pub(crate) async fn found_cluster(
     env: &Env,
     dir: &Path,
-    (authority, keyring): (&Authority, &Keyring),
-    (node_id, next_id): (u64, u64),
+    authority: &Authority,
+    keyring: &Keyring,
+    node_id: u64,
+    next_id: u64,
 ) -> io::Result<()> {
     save_authority(env, dir, keyring, authority).await?;
     let members = [(node_id, load_node_key(env, dir).await?.public())].into();

@@ -121,8 +121,15 @@ pub async fn init(
         None => certificates::generate_keys(env, &identity.cluster_id)?,
     };
     cluster_key::save(env, data.path(), &keyring).await?;
-    let ids = (FIRST_NODE.0, FIRST_NODE.0 + 1);
-    certificates::found_cluster(env, data.path(), (&authority, &keyring), ids).await?;
+    certificates::found_cluster(
+        env,
+        data.path(),
+        &authority,
+        &keyring,
+        FIRST_NODE.0,
+        FIRST_NODE.0 + 1,
+    )
+    .await?;
     data.claim(identity.clone()).await?;
     Ok(identity)
 }

@@ -231,9 +231,16 @@ async fn rewrite_groups(
     // after this, the node has no quorum and can do no harm.
     let identity = data.replace_cluster_id(&env.random.uuid()).await?;
     // The old nodes hold the old CA's key.
-    let ids = (verified.node.0, verified.state.next_node.0);
     let authority = certificates::generate_authority(env, &identity.cluster_id)?;
-    certificates::found_cluster(env, &dir, (&authority, &keyring), ids).await?;
+    certificates::found_cluster(
+        env,
+        &dir,
+        &authority,
+        &keyring,
+        verified.node.0,
+        verified.state.next_node.0,
+    )
+    .await?;
     let force = ForceNewCluster {
         cluster: ClusterId::new(&identity.cluster_id).map_err(std::io::Error::other)?,
         node: verified.node,
@@ -245,7 +252,7 @@ async fn rewrite_groups(
         command: ControlCommand::ForceNewCluster(force),
     };
     let entry = codec::control::encode_entry(&entry);
-    write_membership(wal, (verified.node.0, local_member), entry).await?;
+    write_membership(wal, verified.node.0, local_member, entry).await?;
     Ok(identity.cluster_id)
 }
 
@@ -337,7 +344,8 @@ impl<'a> VerifiedDirectory<'a> {
 
 async fn write_membership(
     wal: &Wal,
-    local_member: (u64, Member),
+    node_id: u64,
+    member: Member,
     entry: Vec<u8>,
 ) -> std::io::Result<()> {
     for group in wal.groups() {
@@ -345,7 +353,7 @@ async fn write_membership(
             GroupId(CONTROL_GROUP) => vec![entry.clone().into()],
             _ => Vec::new(),
         };
-        force_new_cluster(&wal.group(group), local_member.clone(), commands).await?;
+        force_new_cluster(&wal.group(group), (node_id, member.clone()), commands).await?;
     }
     Ok(())
 }

@@ -101,7 +101,8 @@ pub(crate) fn is_replacement_name(configured: &str, stored: &str) -> bool {
 /// Fails on a disk error, or if the cluster does not accept the node. In the latter case the node's
 /// data is left unchanged.
 pub async fn rejoin_with_new_id(
-    (config, env): (&Config, &Env),
+    config: &Config,
+    env: &Env,
     data: &mut DataDir,
     former: NodeIdentity,
     advertised: &AdvertisedAddresses,
@@ -202,11 +203,15 @@ pub fn spawn_tasks(
     forwarder: Forwarder,
     stop: CancellationToken,
 ) {
-    let here = (env.clone(), dir);
-    let save_peers = save_peer_addresses(here.clone(), local.node_id, control.clone());
-    let remove_unused =
-        remove_unused_replacement(here.clone(), local.node_id, control.clone(), forwarder.clone());
-    let remove_former = remove_former_identity(here, local, control, forwarder);
+    let save_peers = save_peer_addresses(env.clone(), dir.clone(), local.node_id, control.clone());
+    let remove_unused = remove_unused_replacement(
+        env.clone(),
+        dir.clone(),
+        local.node_id,
+        control.clone(),
+        forwarder.clone(),
+    );
+    let remove_former = remove_former_identity(env.clone(), dir, local, control, forwarder);
     let following = async move {
         let all = futures::future::join3(save_peers, remove_unused, remove_former);
         stop.run_until_cancelled(all).await;
@@ -215,11 +220,7 @@ pub fn spawn_tasks(
 }
 
 /// Keeps the file of peer addresses in sync with the control state.
-async fn save_peer_addresses(
-    (env, dir): (Env, PathBuf),
-    local: u64,
-    mut control: ControlStateWatch,
-) {
+async fn save_peer_addresses(env: Env, dir: PathBuf, local: u64, mut control: ControlStateWatch) {
     let mut stored = String::new();
     loop {
         let peers = {
@@ -245,7 +246,8 @@ async fn save_peer_addresses(
 /// Asks the cluster to remove this node's former identity and to transfer its votes to the current
 /// one.
 async fn remove_former_identity(
-    (env, dir): (Env, PathBuf),
+    env: Env,
+    dir: PathBuf,
     local: NodeIdentity,
     mut control: ControlStateWatch,
     forwarder: Forwarder,
@@ -290,7 +292,8 @@ async fn remove_former_identity(
 /// This happens when the replacement's join succeeded but the response was lost, and this node's
 /// data has since become readable again.
 async fn remove_unused_replacement(
-    (env, dir): (Env, PathBuf),
+    env: Env,
+    dir: PathBuf,
     local: u64,
     mut control: ControlStateWatch,
     forwarder: Forwarder,

@@ -121,8 +121,10 @@ impl RestorePlan {
     /// Fails if the directory is in use, holds a node's data or cannot be written.
     pub async fn begin(
         mut self,
-        (config, env): (&Config, &Env),
-        (keyring, backup_wall_ms): (&Keyring, u64),
+        config: &Config,
+        env: &Env,
+        keyring: &Keyring,
+        backup_wall_ms: u64,
         txns: Vec<records::Txn>,
     ) -> io::Result<Restore> {
         let dir = Path::new(&config.node.data_dir);
@@ -150,8 +152,8 @@ impl RestorePlan {
             }
         }
         let authority = certificates::generate_authority(env, &cluster_id)?;
-        let ids = (node_id, state.next_node.0);
-        certificates::found_cluster(env, dir, (&authority, keyring), ids).await?;
+        certificates::found_cluster(env, dir, &authority, keyring, node_id, state.next_node.0)
+            .await?;
         let snapshots = SnapshotStore::open(env, &data.snapshot_dir()).await;
         let wal = Wal::open(env, &data.log_dir(), wal_options(config)).await;
         let writer = EraWriter {

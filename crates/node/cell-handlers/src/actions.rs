@@ -22,7 +22,10 @@ use tokio::time::{Sleep, sleep};
 use super::direct_transfer::ActionFailure;
 
 /// A finished action: the tag that identifies it to the client, and its result.
-pub(crate) type CompletedAction<A> = (A, Result<CommandResult, ActionFailure>);
+pub(crate) type CompletedAction<A> = (A, ActionResult);
+
+/// The result of an action.
+pub(crate) type ActionResult = Result<CommandResult, ActionFailure>;
 
 /// The in-flight actions of a stream. Each has a tag of type `A` that identifies it to the client.
 pub(crate) struct InFlightActions<A> {

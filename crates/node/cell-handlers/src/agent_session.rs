@@ -32,7 +32,7 @@ use requests::validate;
 use types::ids::{AgentId, CellId, ConversationId, NodeId, Sequence, Session};
 
 use super::LeaderHandler;
-use super::actions::{CompletedAction, InFlightActions};
+use super::actions::{ActionResult, InFlightActions};
 use super::customer::end_refusal;
 use super::direct_transfer::ActionFailure;
 use super::session_view::{AgentResponses, AgentSessionView, SessionEnded, SnapshotSection};
@@ -75,7 +75,8 @@ pub(super) async fn log_in(
 pub async fn open(
     leader: &LeaderHandler,
     hello: &LogInRequest,
-    (site, edge): (&str, NodeId),
+    site: &str,
+    edge: NodeId,
     acts_as_self: bool,
 ) -> Result<OpenedStream, Refusal> {
     let agent = convert::agent_name(&hello.agent)?;
@@ -90,7 +91,7 @@ pub async fn open(
     let view = leader.handle.view();
     let remote_cells = view.with(|cell, _| cell.state().cells_reserving(&identity.agent));
     let handler =
-        AgentSessionStream::new(leader, (identity, edge, acts_as_self), session_view, subscription);
+        AgentSessionStream::new(leader, identity, edge, acts_as_self, session_view, subscription);
     let welcome = work_message(Response::Welcome(AgentSessionWelcome {
         session: logged_in.session,
         resumed: logged_in.resumed,
@@ -119,7 +120,7 @@ pub(super) fn open_remote(
     let session_view = AgentSessionView::for_remote_agent(agent.clone());
     let identity = AgentIdentity { agent, session: Session(asked.session) };
     let handler =
-        AgentSessionStream::new(leader, (identity, edge, acts_as_self), session_view, subscription);
+        AgentSessionStream::new(leader, identity, edge, acts_as_self, session_view, subscription);
     if handler.snapshot.is_empty() && !asked.expected {
         let all = [
             work_message(Response::SnapshotComplete(SnapshotComplete::default())),
@@ -263,7 +264,7 @@ impl StreamHandler for AgentSessionStream {
         }
     }
 
-    fn on_completed(&mut self, (request, outcome): CompletedAction<Request>, out: &mut Outbox) {
+    fn on_completed(&mut self, request: Request, outcome: ActionResult, out: &mut Outbox) {
         match outcome {
             // The client expects no response to an offer acknowledgment. If the offer ended in the
             // meantime, the stream reports that separately.
@@ -294,7 +295,9 @@ impl AgentSessionStream {
     /// listing the agent's current work ensures that no event is missed.
     fn new(
         leader: &LeaderHandler,
-        (identity, edge, acts_as_self): (AgentIdentity, NodeId, bool),
+        identity: AgentIdentity,
+        edge: NodeId,
+        acts_as_self: bool,
         session_view: AgentSessionView,
         subscription: AgentSubscription,
     ) -> Self {
@@ -358,8 +361,8 @@ impl AgentSessionStream {
                 } else if ends_session(&request) && !actions.is_empty() {
                     // The agent's earlier replies would be refused if the logout overtook them.
                     actions.start_when_idle(request, command);
-                } else if let Some(answered) = actions.start(request, command) {
-                    self.on_completed(answered, out);
+                } else if let Some((request, outcome)) = actions.start(request, command) {
+                    self.on_completed(request, outcome, out);
                 }
             }
             Ok(None) => {}

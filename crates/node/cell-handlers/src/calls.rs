@@ -292,7 +292,7 @@ impl LeaderHandler {
         }
         let account = open.account.clone();
         let opened = self.execute(Command::Open(open)).await;
-        let localize = |refusal| self.with_opening_time(refusal, (&account, time_zone));
+        let localize = |refusal| self.with_opening_time(refusal, &account, time_zone);
         match opened.map_err(localize)? {
             CommandResult::Opened(opened) => {
                 if opened.existing {

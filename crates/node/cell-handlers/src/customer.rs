@@ -33,7 +33,7 @@ use requests::errors::{
 use types::ids::{AgentId, ConversationId, NodeId, Sequence};
 
 use super::LeaderHandler;
-use super::actions::{CompletedAction, InFlightActions};
+use super::actions::{ActionResult, InFlightActions};
 use super::queue_position::PositionUpdate;
 use super::reclassify::QueueConfirmed;
 use super::stream_driver::{Outbox, StreamDriver, StreamHandler, Timer, timer};
@@ -205,7 +205,7 @@ impl StreamHandler for CustomerStream {
         }
     }
 
-    fn on_completed(&mut self, (request_id, outcome): CompletedAction<String>, out: &mut Outbox) {
+    fn on_completed(&mut self, request_id: String, outcome: ActionResult, out: &mut Outbox) {
         out.push_back(match outcome {
             Ok(CommandResult::Sent(sent)) => customer_message(Response::Sent(
                 self.leader.acknowledge_send(request_id, sent, Some(&self.queue_confirmed)),
@@ -305,8 +305,8 @@ impl CustomerStream {
     fn send(&mut self, send: SendRequest, actions: &mut InFlightActions<String>, out: &mut Outbox) {
         match convert::send(&send, self.id) {
             Ok(command) => {
-                if let Some(answered) = actions.start(send.request_id, command) {
-                    self.on_completed(answered, out);
+                if let Some((request_id, outcome)) = actions.start(send.request_id, command) {
+                    self.on_completed(request_id, outcome, out);
                 }
             }
             Err(refusal) => out.push_back(self.refused(send.request_id, refusal)),

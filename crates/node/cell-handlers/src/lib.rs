@@ -228,7 +228,7 @@ impl LeaderClient for LeaderHandler {
             },
             Some(forward_stream_request::Request::AgentSession(work)) => match work.request {
                 Some(agent_session_request::Request::Hello(hello)) => {
-                    agent_session::open(self, &hello, (&first.site, edge), is_self).await
+                    agent_session::open(self, &hello, &first.site, edge, is_self).await
                 }
                 _ => Err(stream_protocol("the first message on this stream must be `hello`")),
             },

@@ -37,7 +37,7 @@ impl LeaderHandler {
         self.handle.view().with(|cell, _| {
             let queue = cell.state().queue_for(open)?;
             let config = cell.state().routing_config().map(|config| &**config);
-            let local = |ms| local_time(config, (&open.account, time_zone), ms);
+            let local = |ms| local_time(config, &open.account, time_zone, ms);
             match self.opening(cell.state(), &queue)? {
                 OpeningState::Open { .. } => None,
                 OpeningState::Closed { opens_ms } => Some(Box::new(OutOfHours {
@@ -76,7 +76,7 @@ impl LeaderHandler {
         });
         closed.map_or(Ok(()), |(closed, account)| {
             // The recipient is an agent or supervisor, and the customer's time zone is unknown.
-            Err(self.with_opening_time(refused_by_domain(&closed), (&account, "")))
+            Err(self.with_opening_time(refused_by_domain(&closed), &account, ""))
         })
     }
 
@@ -85,14 +85,16 @@ impl LeaderHandler {
     pub(super) fn with_opening_time(
         &self,
         refusal: Refusal,
-        locale: (&AccountId, &str),
+        account: &AccountId,
+        time_zone: &str,
     ) -> Refusal {
         let view = self.handle.view();
         view.with(|cell, _| {
             insert_opening_time(
                 refusal,
                 cell.state().routing_config().map(|config| &**config),
-                locale,
+                account,
+                time_zone,
             )
         })
     }
@@ -121,7 +123,8 @@ impl LeaderHandler {
 pub fn refusal_if_closed(
     config: &RoutingConfig,
     queue: &QueueId,
-    locale: (&AccountId, &str),
+    account: &AccountId,
+    time_zone: &str,
     now_ms: u64,
 ) -> Option<Refusal> {
     let rules = config.queues.get(queue)?;
@@ -134,21 +137,22 @@ pub fn refusal_if_closed(
         opens_wall_ms: opens_ms.unwrap_or(0),
         text: rules.texts.closed.to_string(),
     };
-    Some(insert_opening_time(refused_by_domain(&closed), Some(config), locale))
+    Some(insert_opening_time(refused_by_domain(&closed), Some(config), account, time_zone))
 }
 
 /// Inserts the next opening time into the customer message of a `QUEUE_CLOSED` refusal.
 fn insert_opening_time(
     mut refusal: Refusal,
     config: Option<&RoutingConfig>,
-    locale: (&AccountId, &str),
+    account: &AccountId,
+    time_zone: &str,
 ) -> Refusal {
     if refusal.reason() != ErrorReason::QueueClosed {
         return refusal;
     }
     let opens = refusal.metadata.get("opensWallMs");
     let opens = opens.and_then(|ms| ms.parse().ok()).filter(|ms| *ms > 0);
-    let shown = opens.and_then(|ms| local_time(config, locale, ms));
+    let shown = opens.and_then(|ms| local_time(config, account, time_zone, ms));
     if let Some(text) = refusal.metadata.get_mut(CUSTOMER_TEXT_KEY) {
         *text = OutOfHours::insert_opening_time(text, shown.as_deref());
     }
@@ -159,7 +163,8 @@ fn insert_opening_time(
 /// site whose channel account (such as a chat widget) the customer contacted.
 fn local_time(
     config: Option<&RoutingConfig>,
-    (account, time_zone): (&AccountId, &str),
+    account: &AccountId,
+    time_zone: &str,
     wall_ms: u64,
 ) -> Option<String> {
     let named = Some(time_zone).filter(|name| !name.is_empty());

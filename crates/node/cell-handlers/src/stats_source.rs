@@ -54,10 +54,14 @@ impl LocalStats {
                 StatsDetail::Totals => Vec::new(),
                 StatsDetail::Agents => crate::convert::agent_stats_rows(moment),
             };
-            let name = (&*self.cell_name, applied);
             RealtimeStats {
                 agents,
-                ..crate::convert::realtime_stats(moment, &*self.positions, name)
+                ..crate::convert::realtime_stats(
+                    moment,
+                    &*self.positions,
+                    &*self.cell_name,
+                    applied,
+                )
             }
         };
         self.view.with(read)

@@ -20,7 +20,7 @@ use requests::errors::outcome_unknown;
 use requests::limits;
 use tokio::time::{Sleep, sleep};
 
-use super::actions::{CompletedAction, InFlightActions};
+use super::actions::{ActionResult, CompletedAction, InFlightActions};
 use super::direct_transfer::ActionFailure;
 
 /// Maximum number of poll iterations without output, as in a flood of typing indicators, before the
@@ -56,7 +56,7 @@ pub(super) trait StreamHandler: Send + Unpin + 'static {
         out: &mut Outbox,
     );
     /// Emits the response to a completed action.
-    fn on_completed(&mut self, answered: CompletedAction<Self::Tag>, out: &mut Outbox);
+    fn on_completed(&mut self, tag: Self::Tag, outcome: ActionResult, out: &mut Outbox);
     /// Records whether the server is at fault for the client's disconnection.
     fn set_server_fault(&mut self, our_fault: bool);
     /// Returns the reason why the leader ended the stream.
@@ -119,7 +119,7 @@ impl<S: StreamHandler> StreamDriver<S> {
     fn poll_wake(&mut self, context: &mut Context<'_>) -> Poll<DriverEvent<S>> {
         if let DriverPhase::Ending(why, deadline) = &mut self.phase {
             while let Poll::Ready(answered) = self.actions.poll_next(context) {
-                if is_definite(&answered) {
+                if is_definite(&answered.1) {
                     return Poll::Ready(DriverEvent::Completed(answered));
                 }
             }
@@ -169,7 +169,9 @@ impl<S: StreamHandler> StreamDriver<S> {
                     timer(limits::FINAL_RESPONSES_WAIT),
                 );
             }
-            DriverEvent::Completed(answered) => self.handler.on_completed(answered, &mut self.out),
+            DriverEvent::Completed((tag, outcome)) => {
+                self.handler.on_completed(tag, outcome, &mut self.out)
+            }
             DriverEvent::Request(Some(StreamRequest::Message(message))) => {
                 self.handler.on_request(*message, &mut self.actions, &mut self.out);
             }
@@ -242,7 +244,7 @@ impl<S: StreamHandler> Drop for StreamDriver<S> {
 
 /// Returns true if an action definitely succeeded or was definitely refused. The client retries
 /// other actions on a new stream with the same request ID.
-fn is_definite<A>((_, outcome): &CompletedAction<A>) -> bool {
+fn is_definite(outcome: &ActionResult) -> bool {
     outcome.as_ref().map_or_else(ActionFailure::is_definite, |_| true)
 }
 

@@ -57,17 +57,12 @@ impl LeaderBalancer {
             control.latest_and_mark_seen();
             let now_ms = clock.since_ms(started);
             // The control group has no home site, because all sites use it equally.
-            self.balance_group(
-                (CONTROL_GROUP, CONTROL_NAME, None),
-                &self.group,
-                &mut damper,
-                now_ms,
-            )
-            .await;
+            self.balance_group(CONTROL_GROUP, CONTROL_NAME, None, &self.group, &mut damper, now_ms)
+                .await;
             for cell in self.cells.all() {
                 let home = self.home_of(cell.id);
-                let group = (cell.id.0, &*cell.name, home);
-                self.balance_group(group, &cell.group, &mut damper, now_ms).await;
+                self.balance_group(cell.id.0, &*cell.name, home, &cell.group, &mut damper, now_ms)
+                    .await;
             }
             tokio::select! {
                 biased;
@@ -84,7 +79,9 @@ impl LeaderBalancer {
 
     async fn balance_group(
         &self,
-        (id, name, home): (u32, &str, Option<SiteId>),
+        id: u32,
+        name: &str,
+        home: Option<SiteId>,
         group: &RunningGroup,
         damper: &mut FailbackDamper,
         now_ms: u64,
@@ -121,7 +118,8 @@ impl LeaderBalancer {
 /// Transfers leadership of a group to its preferred successor, or to the most up-to-date voter if
 /// there is none.
 pub async fn transfer_to_successor(
-    (forwarder, name): (&Forwarder, &str),
+    forwarder: &Forwarder,
+    name: &str,
     group: &RunningGroup,
     state: &ControlState,
     home: Option<&SiteId>,

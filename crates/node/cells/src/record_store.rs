@@ -31,7 +31,8 @@ impl ClusterRecords {
     /// Creates the stores from the node's forwarder and its replicas.
     pub fn new(
         leaders: Arc<dyn LeaderClient>,
-        (group, state): (Arc<dyn Group<ControlReply>>, ControlStateWatch),
+        group: Arc<dyn Group<ControlReply>>,
+        state: ControlStateWatch,
         cells: CellHost,
     ) -> Self {
         let control = Arc::new(ControlReplica { group, state, inherited: Mutex::default() });

@@ -21,8 +21,10 @@ impl CellHost {
         }
         // Raft alone does not know which replicas are intact, so two damaged ones could keep handing
         // the leadership to each other.
-        let group = (&deps.forwarder, cell.name.as_str());
-        if let Err(error) = transfer_to_successor(group, &cell.group, &control, None).await {
+        if let Err(error) =
+            transfer_to_successor(&deps.forwarder, cell.name.as_str(), &cell.group, &control, None)
+                .await
+        {
             tracing::debug!(cell = cell.name, %error, "a damaged leader has no successor yet");
         }
         None

@@ -89,16 +89,16 @@ impl SiteMonitor {
                 self.fail_back(&control, site).await;
             }
             if let Some(own) = control.nodes.get(&self.node)
-                && let Some(rtts) =
+                && let Some((site, rtts_ms)) =
                     rtt_tracker.due(&control, &self.observations.rtts_by_site(&own.site), now_ms)
             {
-                self.record_rtts(rtts).await;
+                self.record_rtts(site, rtts_ms).await;
             }
             sleep(CHECK_INTERVAL).await;
         }
     }
 
-    async fn record_rtts(&self, (site, rtts_ms): (SiteId, SiteRtts)) {
+    async fn record_rtts(&self, site: SiteId, rtts_ms: SiteRtts) {
         let measured = ControlCommand::RecordSiteRtts { site, rtt_ms: rtts_ms };
         if let Err(error) = self.proposer.propose(measured).await {
             tracing::debug!(%error, "failed to record a site's round-trip times");

@@ -23,13 +23,14 @@ use super::{ListenerLimits, ListenerRole, Port, RuntimeLimits, Server, ServiceSe
 
 async fn server(env: &Env, bounds: ListenerLimits) -> (Server, SocketAddr) {
     let (_, health) = tonic_health::server::health_reporter();
-    server_of(env, bounds, (Routes::new(health), None)).await
+    server_of(env, bounds, Routes::new(health), None).await
 }
 
 async fn server_of(
     env: &Env,
     bounds: ListenerLimits,
-    (routes, metrics): (Routes, Option<Arc<RpcMetrics>>),
+    routes: Routes,
+    metrics: Option<Arc<RpcMetrics>>,
 ) -> (Server, SocketAddr) {
     let listener = env.network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -225,8 +226,7 @@ const SEND: &[u8] = b"POST /antiphon.api.v1.ConversationService/Send HTTP/1.1\r\
 async fn timed_out_call_is_counted_with_the_status_sent_to_the_client() {
     let env = memory::env(1);
     let (routes, metrics) = silent();
-    let served = (routes, Some(metrics.clone()));
-    let (_server, address) = server_of(&env, bounds(), served).await;
+    let (_server, address) = server_of(&env, bounds(), routes, Some(metrics.clone())).await;
     let mut caller = env.network.dial(&address.to_string()).await.unwrap();
     caller.write_all(SEND).await.unwrap();
     let start = Instant::now();
@@ -251,8 +251,7 @@ async fn call_over_the_connection_limit_is_counted_as_refused() {
     let env = memory::env(1);
     let (routes, metrics) = silent();
     let none = ListenerLimits { calls: 0, ..bounds() };
-    let served = (routes, Some(metrics.clone()));
-    let (_server, address) = server_of(&env, none, served).await;
+    let (_server, address) = server_of(&env, none, routes, Some(metrics.clone())).await;
     let mut caller = env.network.dial(&address.to_string()).await.unwrap();
     caller.write_all(SEND).await.unwrap();
     let mut answer = Vec::new();
@@ -267,7 +266,7 @@ async fn webhook_that_is_refused_or_times_out_is_not_acknowledged() {
     for (calls, reason) in [(0, "RESOURCE_EXHAUSTED"), (1, "OUTCOME_UNKNOWN")] {
         let env = memory::env(1);
         let limits = ListenerLimits { calls, ..bounds() };
-        let (_server, address) = server_of(&env, limits, (silent().0, None)).await;
+        let (_server, address) = server_of(&env, limits, silent().0, None).await;
         let mut caller = env.network.dial(&address.to_string()).await.unwrap();
         let request = "POST /channels/sms HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
                        content-type: application/json\r\ncontent-length: 0\r\n\r\n";

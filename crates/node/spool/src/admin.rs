@@ -43,8 +43,7 @@ impl Spool {
         request: &DropSpooledMessageRequest,
     ) -> Result<DropSpooledMessageResponse, Refusal> {
         let customer = requests::normalize::customer(&request.customer);
-        let customer = (request.account.as_str(), customer.as_str());
-        let found = self.0.store.find_by_id(customer, &request.message_id);
+        let found = self.0.store.find_by_id(&request.account, &customer, &request.message_id);
         for number in &found {
             let removed = self.0.store.remove(*number).await;
             removed.map_err(|error| {

@@ -230,11 +230,11 @@ impl Spool {
         let stored = control.routing_configs.last()?;
         cell_handlers::convert::normalize_attributes(&mut open, &stored.config);
         let queue = acd::queue_for(&stored.config, stored.version, &open)?;
-        let account_and_zone = (&open.account, opening.time_zone.as_str());
         cell_handlers::refusal_if_closed(
             &stored.config,
             &queue,
-            account_and_zone,
+            &open.account,
+            &opening.time_zone,
             self.0.clock.now_ms(),
         )
     }
@@ -350,7 +350,8 @@ impl Spool {
     /// The customer's earlier messages are copied first. The other node may have missed them, and
     /// would otherwise deliver the later message out of order.
     async fn replicate(&self, spooled: &SpoolRecord) {
-        let messages = self.0.store.customer_messages(store::customer_of(spooled));
+        let (account, customer) = store::customer_of(spooled);
+        let messages = self.0.store.customer_messages(account, customer);
         let control = self.0.control.latest();
         let site_nodes = control.member_nodes().filter(|(id, node)| {
             node.site.as_str() == self.0.site

@@ -43,7 +43,7 @@ impl Spool {
         let sender = sender.filter(|(account, customer)| {
             access.is_some_and(|access| access.allows(account, customer))
         });
-        let Some(sender) = sender else {
+        let Some((account, customer)) = sender else {
             return true;
         };
         let within = if self.has_path_to(CellId(call.group)) {
@@ -51,7 +51,7 @@ impl Spool {
         } else {
             LEADER_ATTEMPT_TIMEOUT.min(call_timeout(call) / 2)
         };
-        self.flush_customer(&sender, within).await
+        self.flush_customer(&account, &customer, within).await
     }
 
     /// Delivers the spooled messages of a conversation's customer before their newly opened stream
@@ -60,8 +60,8 @@ impl Spool {
         if self.pending_count() == 0 {
             return;
         }
-        if let Some(sender) = self.conversation_customer(conversation)
-            && !self.flush_customer(&sender, STREAM_FLUSH_TIMEOUT).await
+        if let Some((account, customer)) = self.conversation_customer(conversation)
+            && !self.flush_customer(&account, &customer, STREAM_FLUSH_TIMEOUT).await
         {
             tracing::debug!(
                 conversation,
@@ -72,8 +72,8 @@ impl Spool {
 
     /// Delivers a customer's spooled messages, with `within` as the timeout. Returns true if none
     /// remain, or if the rest are blocked by a refusal and will not be delivered soon.
-    async fn flush_customer(&self, (account, customer): &CustomerRef, within: Duration) -> bool {
-        let earlier = self.0.store.customer_messages((account, customer));
+    async fn flush_customer(&self, account: &str, customer: &str, within: Duration) -> bool {
+        let earlier = self.0.store.customer_messages(account, customer);
         if earlier.is_empty() {
             return true;
         }

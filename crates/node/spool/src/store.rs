@@ -233,8 +233,8 @@ impl SpoolStore {
     }
 
     /// Returns the file numbers of a customer's messages that have request ID `id`.
-    pub(super) fn find_by_id(&self, customer: (&str, &str), id: &str) -> Vec<u64> {
-        let messages = self.customer_messages(customer);
+    pub(super) fn find_by_id(&self, account: &str, customer: &str, id: &str) -> Vec<u64> {
+        let messages = self.customer_messages(account, customer);
         let found = messages.iter().filter(|(_, record)| id_of(record) == id);
         found.map(|(number, _)| *number).collect()
     }
@@ -246,12 +246,16 @@ impl SpoolStore {
 
     /// Returns true if the customer has any spooled messages.
     pub(super) fn has_customer(&self, account: &str, customer: &str) -> bool {
-        !self.customer_messages((account, customer)).is_empty()
+        !self.customer_messages(account, customer).is_empty()
     }
 
     /// Returns one customer's messages in the order they were spooled.
-    pub(super) fn customer_messages(&self, customer: (&str, &str)) -> Vec<(u64, Arc<SpoolRecord>)> {
-        self.index.lock().customer_messages(customer)
+    pub(super) fn customer_messages(
+        &self,
+        account: &str,
+        customer: &str,
+    ) -> Vec<(u64, Arc<SpoolRecord>)> {
+        self.index.lock().customer_messages(account, customer)
     }
 
     /// Returns the channel account and customer key of a conversation that has a spooled message.
@@ -278,7 +282,7 @@ impl SpoolStore {
 
 impl SpoolIndex {
     /// Returns one customer's messages in the order they were spooled.
-    fn customer_messages(&self, (account, customer): (&str, &str)) -> Vec<(u64, Arc<SpoolRecord>)> {
+    fn customer_messages(&self, account: &str, customer: &str) -> Vec<(u64, Arc<SpoolRecord>)> {
         let key = |number| (account.to_owned(), customer.to_owned(), number);
         let numbers = self.by_customer.range(key(0)..=key(u64::MAX));
         let found = numbers.filter_map(|(_, _, number)| self.messages.get_key_value(number));
@@ -288,7 +292,8 @@ impl SpoolIndex {
     /// Checks the limits and returns the file number for a new message, or `None` if it is already
     /// stored.
     fn next_number_for(&self, message: &SpoolRecord) -> Result<Option<u64>, SpoolError> {
-        let of_customer = self.customer_messages(customer_of(message));
+        let (account, customer) = customer_of(message);
+        let of_customer = self.customer_messages(account, customer);
         let known = of_customer.iter().map(|(_, known)| known);
         let mut known = known.filter(|known| thread_of(known) == thread_of(message));
         match known.find(|known| dedup_key(known) == dedup_key(message)) {

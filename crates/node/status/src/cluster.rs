@@ -142,9 +142,12 @@ impl NodeRealtimeStats {
     /// Creates a source that reads local replicas directly and queries other nodes for the rest.
     pub fn new(
         cells: CellHost,
-        (control, routing_config): (ControlStateWatch, RoutingConfigWatch),
+        control: ControlStateWatch,
+        routing_config: RoutingConfigWatch,
         forwarder: Forwarder,
-        (site, quorum_probe, control_sync): (String, QuorumProbe, ControlSync),
+        site: String,
+        quorum_probe: QuorumProbe,
+        control_sync: ControlSync,
     ) -> Self {
         Self {
             cells,

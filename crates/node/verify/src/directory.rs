@@ -204,7 +204,8 @@ impl DataDirectory {
     pub async fn replay(
         mut self,
         cells: &BTreeSet<CellId>,
-        (env, scratch): (&Env, &Path),
+        env: &Env,
+        scratch: &Path,
         observer: ReplayObserver<'_>,
     ) -> Result<ReplayResult, VerifyError> {
         let scratch = SnapshotStore::open(env, scratch).await;

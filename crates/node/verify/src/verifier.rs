@@ -184,8 +184,7 @@ impl Verifier {
         }
         match &mut self.machine {
             ReplayMachine::Cell(verifier) => {
-                let at = (index, record.term);
-                verifier.replay(at, command, chain, (&mut self.stats, observer))
+                verifier.replay(index, record.term, command, chain, &mut self.stats, observer)
             }
             ReplayMachine::Control(control) => replay_control(control, index, command),
         }
@@ -247,10 +246,12 @@ impl CellVerifier {
 
     fn replay(
         &mut self,
-        (index, term): (u64, u64),
+        index: u64,
+        term: u64,
         command: &[u8],
         chain: ChainHash,
-        (stats, observer): (&mut ReplayStats, ReplayObserver<'_>),
+        stats: &mut ReplayStats,
+        observer: ReplayObserver<'_>,
     ) -> Result<(), RuleViolation> {
         let entry = codec::cell::decode_entry(command)
             .map_err(|error| RuleViolation::new(index, rules::READABLE, error.to_string()))?;
@@ -265,7 +266,7 @@ impl CellVerifier {
         if let Command::Checkpoint(mark) = &entry.command {
             stats.checkpoints += u64::from(self.compare(index, mark)?);
         }
-        self.apply(index, &entry, (stats, observer))?;
+        self.apply(index, &entry, stats, observer)?;
         self.record_hashes(index, chain);
         self.since_full_check += 1;
         let conversations = self.cell.state().meta().conversations;
@@ -292,7 +293,8 @@ impl CellVerifier {
         &mut self,
         index: u64,
         entry: &Entry,
-        (stats, observer): (&mut ReplayStats, ReplayObserver<'_>),
+        stats: &mut ReplayStats,
+        observer: ReplayObserver<'_>,
     ) -> Result<(), RuleViolation> {
         self.is_fully_checked = false;
         let (applier, cell) = (&mut self.applier, &mut self.cell);
@@ -336,12 +338,12 @@ impl CellVerifier {
             return Ok(false);
         };
         if ours.log != remote.log {
-            let detail = mismatch_message("log chain", remote.index, (ours.log, remote.log));
+            let detail = mismatch_message("log chain", remote.index, ours.log, remote.log);
             return Err(RuleViolation::new(at, rules::LOG_CHAIN, detail));
         }
         if ours.machine != remote.machine {
-            let both = (ours.machine, remote.machine);
-            let detail = mismatch_message("state machine chain", remote.index, both);
+            let detail =
+                mismatch_message("state machine chain", remote.index, ours.machine, remote.machine);
             return Err(RuleViolation::new(at, rules::MACHINE_CHAIN, detail));
         }
         Ok(true)
@@ -368,6 +370,6 @@ impl CellVerifier {
     }
 }
 
-fn mismatch_message(what: &str, at: LogIndex, (ours, remote): (Digest, Digest)) -> String {
+fn mismatch_message(what: &str, at: LogIndex, ours: Digest, remote: Digest) -> String {
     format!("the {what} at entry {at} is {ours} in this replay, but the checkpoint has {remote}")
 }

@@ -315,8 +315,8 @@ async fn replay_of_the_journal_moves_records_out_of_memory() {
     let directory = verify::DataDirectory::open(env.disk.clone(), Path::new("/cluster/sha"));
     let directory = directory.await.unwrap();
     let cells = directory.cells().into_keys().collect();
-    let scratch = (&env, Path::new("/scratch"));
-    let replayed = directory.replay(&cells, scratch, &mut |_, _, _| {}).await.unwrap();
+    let replayed =
+        directory.replay(&cells, &env, Path::new("/scratch"), &mut |_, _, _| {}).await.unwrap();
     for report in &replayed.groups {
         assert!(report.from_snapshot.is_none() && report.violation.is_none(), "{report:?}");
     }

@@ -82,8 +82,9 @@ async fn observed_messages(disk: &Arc<MemoryDisk>, site: &str) -> usize {
     };
     let directory = DataDirectory::open(disk, &dir).await.unwrap();
     let cells = directory.cells().into_keys().collect();
-    let scratch = (&memory::env(1), Path::new("/scratch"));
-    let replayed = directory.replay(&cells, scratch, &mut observer).await.unwrap();
+    let env = memory::env(1);
+    let replayed =
+        directory.replay(&cells, &env, Path::new("/scratch"), &mut observer).await.unwrap();
     let control = replayed.control.expect("every node should have the control state");
     let node = replayed.node.expect("the directory should have a node identity");
     assert_eq!(control.state().nodes[&node].site.as_str(), site);
@@ -134,8 +135,8 @@ async fn entry_ranges_are_known_before_replay_and_only_selected_cells_are_replay
     assert!(directory.newest_wall_ms() >= main.last_wall_ms);
     let mut observed_messages = 0;
     let mut observer = |_: &Cell, _: &Entry, _: &Applied| observed_messages += 1;
-    let scratch = (&env, Path::new("/scratch"));
-    let replayed = directory.replay(&BTreeSet::new(), scratch, &mut observer).await;
+    let replayed =
+        directory.replay(&BTreeSet::new(), &env, Path::new("/scratch"), &mut observer).await;
     let replayed = replayed.unwrap();
     assert_eq!(observed_messages, 0);
     assert!(replayed.control.is_some());

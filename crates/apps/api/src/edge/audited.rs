@@ -405,7 +405,7 @@ mod tests {
         let caller = ports::Caller { principal: Some(principal), address: None };
         let table = edge.full_method_table();
         let method = table.get(R::PATH).unwrap();
-        edge.call(method, encode(&request), (&MetadataMap::new(), caller)).await
+        edge.call(method, encode(&request), &MetadataMap::new(), caller).await
     }
 
     #[tokio::test]

@@ -38,7 +38,8 @@ impl Edge {
         &self,
         method: &Method,
         payload: Bytes,
-        (metadata, caller): (&MetadataMap, Caller),
+        metadata: &MetadataMap,
+        caller: Caller,
     ) -> CallResult {
         let trace = metadata.get(TRACEPARENT);
         let trace = trace.and_then(|text| TraceContext::parse_sampled(text.to_str().ok()?));

@@ -200,7 +200,8 @@ impl Edge {
         let result = self.call(
             method,
             encode(request.get_ref()),
-            (request.metadata(), ports::Caller::default()),
+            request.metadata(),
+            ports::Caller::default(),
         );
         decode_response(result.await).map_err(requests::errors::status)
     }

@@ -22,7 +22,8 @@ use super::stream::Responses;
 /// Returns the handler's refusal, or fails if the node is draining or has reached its stream limit.
 pub(crate) fn start(
     edge: &Edge,
-    (path, handler): (&str, &StreamHandler),
+    path: &str,
+    handler: &StreamHandler,
     payload: Bytes,
     caller: Caller,
 ) -> Result<Responses<Bytes>, Status> {
@@ -78,7 +79,7 @@ mod tests {
         let handler: StreamHandler = Arc::new(|call: &ForwardCall| {
             Ok(stream::iter([Ok(call.payload.clone())]).chain(stream::pending()).boxed())
         });
-        start(edge, ("/test.Service/Watch", &handler), Bytes::from("hello"), Caller::default())
+        start(edge, "/test.Service/Watch", &handler, Bytes::from("hello"), Caller::default())
     }
 
     fn reason(status: &Status) -> String {

@@ -125,7 +125,7 @@ impl UnaryService<Bytes> for Unary {
             if is_charged && let Some(budget) = write_budget {
                 budget.charge(payload.len(), REPLIES.contains(&method.path)).map_err(status)?;
             }
-            let result = edge.call(&method, payload, (&metadata, caller)).await;
+            let result = edge.call(&method, payload, &metadata, caller).await;
             result.map(Response::new).map_err(status)
         })
     }
@@ -147,8 +147,10 @@ impl ServerStreamingService<Bytes> for ServiceStream {
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let (_, mut extensions, payload) = request.into_parts();
         let caller = extensions.remove::<Caller>().unwrap_or_default();
-        let method = (self.path, &self.handler);
-        ready(service_stream::start(&self.edge, method, payload, caller).map(Response::new))
+        ready(
+            service_stream::start(&self.edge, self.path, &self.handler, payload, caller)
+                .map(Response::new),
+        )
     }
 }
 

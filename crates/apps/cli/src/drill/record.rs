@@ -166,10 +166,13 @@ pub struct DrillRecord {
 impl DrillRecord {
     /// Builds a record from the probe results and the snapshots taken before and during the outage.
     pub fn new(
-        (status, site, drill): (&GetStatusResponse, &str, DrillView),
+        status: &GetStatusResponse,
+        site: &str,
+        drill: DrillView,
         moved: Vec<String>,
         probe_results: ProbeResults,
-        (before, during): (&DrillSnapshot, &DrillSnapshot),
+        before: &DrillSnapshot,
+        during: &DrillSnapshot,
     ) -> Self {
         let answered = during.answered.zip(before.answered);
         let answered = answered.map(|(now, then)| now.since(then));
@@ -329,7 +332,7 @@ mod tests {
             early_end_reason: "mia ended it".to_owned(),
             ..DrillView::default()
         };
-        DrillRecord::new((&status, "fra", drill), moved, probe_results, (&before, &during))
+        DrillRecord::new(&status, "fra", drill, moved, probe_results, &before, &during)
     }
 
     #[test]
@@ -386,12 +389,14 @@ mod tests {
             ..snapshot(Vec::new(), 0, 0)
         };
         let drill = DrillView::default();
-        let snapshots = (&before, &during);
         let found = DrillRecord::new(
-            (&status, "fra", drill),
+            &status,
+            "fra",
+            drill,
             Vec::new(),
             ProbeResults::default(),
-            snapshots,
+            &before,
+            &during,
         );
         assert_eq!(found.answered_in_time, [Some(9_000), None]);
         let text = found.render(None);

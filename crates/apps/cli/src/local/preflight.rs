@@ -154,7 +154,9 @@ async fn check_peers(env: &Env, config: &Config) -> Vec<PreflightFinding> {
             finding.verdict = CheckOutcome::Warning;
         }
     }
-    findings.extend(farthest.map(|farthest| check_profile(&config.cluster.profile, farthest)));
+    findings.extend(
+        farthest.map(|(took, member)| check_profile(&config.cluster.profile, took, member)),
+    );
     findings
 }
 
@@ -194,7 +196,7 @@ async fn check_peer(env: &Env, member: &str) -> (PreflightFinding, Option<Durati
 
 /// Finds the timing profile (set of Raft timeouts) that suits the round-trip time to the farthest
 /// member. Warns if there is none, or if the `expected` profile does not allow that much latency.
-fn check_profile(expected: &str, (took, member): (Duration, &str)) -> PreflightFinding {
+fn check_profile(expected: &str, took: Duration, member: &str) -> PreflightFinding {
     let profiles = server::timing_profiles();
     let rtt_text = format!("round-trip time to {member}: {} ms", took.as_millis());
     let fits = profiles.iter().find(|(_, max_rtt)| took <= *max_rtt);
@@ -343,7 +345,7 @@ mod tests {
     #[test]
     fn checks_profile_against_farthest_member_rtt() {
         let evaluate = |expected, ms| {
-            let finding = check_profile(expected, (Duration::from_millis(ms), "fra:7402"));
+            let finding = check_profile(expected, Duration::from_millis(ms), "fra:7402");
             (finding.verdict, finding.details)
         };
         let (verdict, details) = evaluate("", 84);

@@ -9,12 +9,7 @@ use cli_core::terminal::Terminal;
 use client::api;
 
 /// Formats the SIZE, OLDEST and RETENTION columns.
-fn retention_columns(
-    bytes: u64,
-    oldest_day: u32,
-    (days, gib): (u32, u32),
-    now_ms: u64,
-) -> [String; 3] {
+fn retention_columns(bytes: u64, oldest_day: u32, days: u32, gib: u32, now_ms: u64) -> [String; 3] {
     let period = if days == 0 { "forever".to_owned() } else { format!("{days} d") };
     [
         format!("{} MiB", format_number(bytes >> 20)),
@@ -40,9 +35,13 @@ pub fn archive_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
             (true, false, 0) => terminal.good("o complete"),
             (true, false, lost) => terminal.warn(&format!("! {} lost", format_number(lost))),
         };
-        let retention = (archive.retention_days, archive.max_gib);
-        let [size, oldest, retention] =
-            retention_columns(archive.bytes, archive.oldest_day, retention, status.wall_ms);
+        let [size, oldest, retention] = retention_columns(
+            archive.bytes,
+            archive.oldest_day,
+            archive.retention_days,
+            archive.max_gib,
+            status.wall_ms,
+        );
         table.add_row([
             node.node.clone(),
             format_number(archive.conversations),
@@ -77,9 +76,13 @@ pub fn journal_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
     let mut any = false;
     for (node, journal) in with_journal {
         any = true;
-        let retention = (journal.retention_days, journal.max_gib);
-        let [size, oldest, retention] =
-            retention_columns(journal.bytes, journal.oldest_day, retention, status.wall_ms);
+        let [size, oldest, retention] = retention_columns(
+            journal.bytes,
+            journal.oldest_day,
+            journal.retention_days,
+            journal.max_gib,
+            status.wall_ms,
+        );
         let segments = format_number(journal.segments);
         let node_columns = [node.node.clone(), segments, size, oldest, retention];
         let ranges = journal.ranges.iter().map(|range| {

@@ -64,7 +64,8 @@ pub(super) fn render(report: &WhatIfReport, notes: &[String]) -> String {
     for measure in &MEASURES {
         let slices = runs.iter().flat_map(|run| &run.timeline);
         let max = slices.map(measure.value).max().unwrap_or(0);
-        let charts = runs.iter().zip(RUNS).map(|(run, style)| chart(run, style, measure, max));
+        let charts =
+            runs.iter().zip(RUNS).map(|(run, (name, color))| chart(run, name, color, measure, max));
         let (title, charts) = (measure.title, charts.collect::<String>());
         body +=
             &format!("<h2>{title}, by arrival time (UTC)</h2><div class=\"charts\">{charts}</div>");
@@ -105,7 +106,7 @@ fn table<'a>(title: &str, rows: impl IntoIterator<Item = (&'a str, [String; 3])>
 }
 
 /// Draws one run's bars. The charts of a row share `max`, so their heights are comparable.
-fn chart(run: &RunSummary, (name, color): (&str, &str), measure: &Measure, max: u64) -> String {
+fn chart(run: &RunSummary, name: &str, color: &str, measure: &Measure, max: u64) -> String {
     let step = WIDTH / run.timeline.len().max(1) as f64;
     let bars = run.timeline.iter().enumerate().map(|(at, slice)| {
         let value = (measure.value)(slice);

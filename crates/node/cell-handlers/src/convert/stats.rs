@@ -300,7 +300,8 @@ fn sort_worst_first(views: &mut [QueueView]) {
 pub(crate) fn realtime_stats(
     state: StateAt<'_>,
     waits: &dyn EwtSource,
-    (cell_name, applied): (&str, LogIndex),
+    cell_name: &str,
+    applied: LogIndex,
 ) -> RealtimeStats {
     let queues = queue_views_worst_first(state, waits);
     let sites = site_totals(state, &queues);

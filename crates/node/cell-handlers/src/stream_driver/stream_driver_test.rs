@@ -54,7 +54,7 @@ impl StreamHandler for CountingHandler {
         self.asked += 1;
     }
 
-    fn on_completed(&mut self, _answered: CompletedAction<()>, _out: &mut Outbox) {}
+    fn on_completed(&mut self, _tag: (), _outcome: ActionResult, _out: &mut Outbox) {}
 
     fn set_server_fault(&mut self, our_fault: bool) {
         *self.server_fault.lock().expect("lock is not poisoned") = Some(our_fault);

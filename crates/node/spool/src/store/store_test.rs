@@ -91,7 +91,7 @@ async fn message_resent_with_another_device_id_is_deduplicated() {
     }
     assert_eq!(spool_store.pending_count(), 1);
     let writer = spool_store.conversation_customer("c1-7").unwrap();
-    assert_eq!(spool_store.customer_messages((&writer.0, &writer.1)).len(), 1);
+    assert_eq!(spool_store.customer_messages(&writer.0, &writer.1).len(), 1);
     assert_eq!(spool_store.conversation_customer("c1-8"), None);
     assert_eq!(spool_store.conversation_customer("c1-"), None);
     spool_store.remove(1).await.unwrap();

@@ -6,15 +6,52 @@ use coaching::v1::{
 };
 use futures::future::try_join_all;
 
-/// The agent, the title, the minutes, the skill level that it earns, and whether it is completed.
-type Sample = (&'static str, &'static str, u32, Option<(&'static str, u32)>, bool);
+/// A training that the demo assigns.
+struct Sample {
+    agent: &'static str,
+    title: &'static str,
+    minutes: u32,
+    /// The skill and the level that the training earns.
+    raises: Option<(&'static str, u32)>,
+    is_done: bool,
+}
 
 const TRAINING: [Sample; 5] = [
-    ("mia", "Rebooking after a canceled flight", 60, Some(("travel", 3)), false),
-    ("noah", "Calming an angry customer", 30, None, false),
-    ("lucas-price", "Refunds and vouchers", 60, Some(("account", 4)), false),
-    ("liu-yang", "Getting around Shanghai", 90, Some(("city", 3)), true),
-    ("jonas-weber", "Data protection refresher", 30, None, true),
+    Sample {
+        agent: "mia",
+        title: "Rebooking after a canceled flight",
+        minutes: 60,
+        raises: Some(("travel", 3)),
+        is_done: false,
+    },
+    Sample {
+        agent: "noah",
+        title: "Calming an angry customer",
+        minutes: 30,
+        raises: None,
+        is_done: false,
+    },
+    Sample {
+        agent: "lucas-price",
+        title: "Refunds and vouchers",
+        minutes: 60,
+        raises: Some(("account", 4)),
+        is_done: false,
+    },
+    Sample {
+        agent: "liu-yang",
+        title: "Getting around Shanghai",
+        minutes: 90,
+        raises: Some(("city", 3)),
+        is_done: true,
+    },
+    Sample {
+        agent: "jonas-weber",
+        title: "Data protection refresher",
+        minutes: 30,
+        raises: None,
+        is_done: true,
+    },
 ];
 
 /// Stores the sample data.
@@ -30,10 +67,8 @@ pub(super) async fn store(admin: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn assign(
-    admin: &Client,
-    (agent, title, minutes, raises, is_done): Sample,
-) -> anyhow::Result<()> {
+async fn assign(admin: &Client, sample: Sample) -> anyhow::Result<()> {
+    let Sample { agent, title, minutes, raises, is_done } = sample;
     let request = AssignTrainingRequest {
         agent: agent.to_owned(),
         title: title.to_owned(),

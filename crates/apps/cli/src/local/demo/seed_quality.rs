@@ -16,48 +16,53 @@ use super::seed::sign_in;
 /// How long an agent may take to handle their chats.
 const WORK_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The customer's name, and the messages. The customer and the agent take turns.
-type Chat = (&'static str, [&'static str; 4]);
+#[derive(Clone, Copy)]
+struct Chat {
+    /// The customer's name.
+    name: &'static str,
+    /// The customer and the agent take turns.
+    messages: [&'static str; 4],
+}
 
 const MIA: [Chat; 2] = [
-    (
-        "Hannah Weiss",
-        [
+    Chat {
+        name: "Hannah Weiss",
+        messages: [
             "My flight to Lisbon was canceled. Can I still get there today?",
             "I am sorry about that, Hannah. There is a seat at 18:40, at no charge. Shall I book it?",
             "Yes, please. What about my suitcase?",
             "You are booked, and your suitcase moves with you.",
         ],
-    ),
-    (
-        "Marco Bellini",
-        [
+    },
+    Chat {
+        name: "Marco Bellini",
+        messages: [
             "Can I take my cello on board?",
             "Hello Marco! Yes, if you book an extra seat for it. That costs the base fare without taxes.",
             "Good. How do I book that?",
             "Open your booking, choose Extras and then Extra seat, at least 48 hours before departure.",
         ],
-    ),
+    },
 ];
 const NOAH: [Chat; 2] = [
-    (
-        "Grace Liu",
-        [
+    Chat {
+        name: "Grace Liu",
+        messages: [
             "I was promised a refund two weeks ago, and nothing has arrived.",
             "Good morning, Grace. The refund was approved yesterday.",
             "So when do I get my money?",
             "That depends on your bank.",
         ],
-    ),
-    (
-        "Daniel Okoye",
-        [
+    },
+    Chat {
+        name: "Daniel Okoye",
+        messages: [
             "My last name is misspelled on my ticket. It says Okoy.",
             "Thanks for checking, Daniel. I can correct up to three letters for free.",
             "That would be great.",
             "Done. The new ticket is on its way to your inbox.",
         ],
-    ),
+    },
 ];
 
 /// Stores the sample data, and returns the IDs of Mia's chats and then Noah's.
@@ -141,8 +146,9 @@ async fn handle(
     admin: &Client,
     session: &mut AgentSession,
     agent: &str,
-    (name, [question, answer, follow_up, last]): Chat,
+    chat: Chat,
 ) -> anyhow::Result<String> {
+    let Chat { name, messages: [question, answer, follow_up, last] } = chat;
     let open = api::OpenRequest {
         account: UNITED_STATES.concierge_account.to_owned(),
         customer: name.to_lowercase().replace(' ', "-"),
