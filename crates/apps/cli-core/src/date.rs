@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jiff::civil::Time;
 use platform::day;
-pub use time_units::DAY_MS;
+use time_units::DAY_MS;
 
 /// Formats Unix milliseconds as a timestamp, such as `2026-12-19 08:30:05`. Returns `-` if the
 /// value is 0 (unset) or out of range.

@@ -5,9 +5,10 @@ use clap::builder::PossibleValuesParser;
 use clap::{Args, value_parser};
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
-use cli_core::date::{DAY_MS, format_timestamp};
+use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
+use time_units::DAY_MS;
 
 use crate::command::{Command, command, group, printed, standalone, with_args};
 

@@ -12,6 +12,7 @@ use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
 use proto_api::v1::GetUpgradeRequest;
+use time_units::{HOUR_MS, MINUTE_MS};
 
 use crate::command::{Command, command, with_args};
 
@@ -267,8 +268,8 @@ pub(crate) fn destination_rows(
 pub(crate) fn describe_schedule(interval_ms: u64) -> String {
     match interval_ms {
         0 => "off".to_owned(),
-        ms if ms % 3_600_000 == 0 => format!("every {} h", ms / 3_600_000),
-        ms => format!("every {} min", ms / 60_000),
+        ms if ms % HOUR_MS == 0 => format!("every {} h", ms / HOUR_MS),
+        ms => format!("every {} min", ms / MINUTE_MS),
     }
 }
 

@@ -7,6 +7,7 @@ use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::{OutputFormat, json};
+use time_units::HOUR_MS;
 
 use crate::backup::{
     DestinationArgs, POLL_INTERVAL, describe_schedule, destination_rows, parse_schedule_ms,
@@ -14,7 +15,7 @@ use crate::backup::{
 use crate::command::{Command, command, group, with_args};
 
 /// The schedule that the first destination gets.
-const DEFAULT_INTERVAL_MS: u64 = 3_600_000;
+const DEFAULT_INTERVAL_MS: u64 = HOUR_MS;
 
 pub(crate) const COMMAND: Command = group("data-export")
     .about("Keep the raw data behind the reports up to date as CSV files, for BI tools.")

@@ -5,10 +5,9 @@ use clap::Args;
 use cli_core::args::{ConnectionArgs, parse_pair};
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
+use time_units::HOUR_MS;
 
 use crate::user;
-
-const HOUR_MS: u64 = 3_600_000;
 
 /// Connect an account to an adapter, or change its settings.
 ///
