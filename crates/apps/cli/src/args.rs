@@ -51,11 +51,18 @@ pub use tools::{
     WhatifArgs,
 };
 
+/// The version of the program, with a note if it is a debug build.
+pub const VERSION: &str = if cfg!(debug_assertions) {
+    concat!(env!("CARGO_PKG_VERSION"), " (debug build)")
+} else {
+    env!("CARGO_PKG_VERSION")
+};
+
 /// An open-source, multi-region contact center server.
 #[derive(Debug, Parser)]
 #[command(
     name = "antiphon",
-    version,
+    version = VERSION,
     about,
     subcommand_required = true,
     arg_required_else_help = true

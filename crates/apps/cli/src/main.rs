@@ -207,11 +207,15 @@ fn not_a_client() -> CliError {
 }
 
 fn version(args: &args::VersionArgs) -> Result<Exit, CliError> {
-    let version = env!("CARGO_PKG_VERSION");
     match args.output {
-        OutputFormat::Table => outln!("antiphon {version}   api antiphon.api.v1"),
+        OutputFormat::Table => outln!("antiphon {}   api antiphon.api.v1", args::VERSION),
         OutputFormat::Json => {
-            outln!("{}", serde_json::json!({"version": version, "api": "antiphon.api.v1"}));
+            let version = serde_json::json!({
+                "version": env!("CARGO_PKG_VERSION"),
+                "build": if cfg!(debug_assertions) { "debug" } else { "release" },
+                "api": "antiphon.api.v1",
+            });
+            outln!("{version}");
         }
     }
     Ok(Exit::Ok)
