@@ -682,15 +682,9 @@ pub(crate) async fn build_node(
         serve_clients(config, env, listeners.api, &storage, &control, &inner, &features).await;
     let readiness_state = ReadinessState::default();
     let health = readiness_state.subscribe();
-    let admin = serve_admin(
-        build,
-        listeners.admin,
-        &inner,
-        clients.rpc,
-        telemetry.clone(),
-        &features,
-        health,
-    );
+    let rpc = clients.rpc;
+    let admin =
+        serve_admin(build, listeners.admin, &inner, rpc, telemetry.clone(), &features, health);
     let running = Arc::new(RunningNode {
         addresses: listeners.addresses,
         cluster: clients.cluster,

@@ -34,6 +34,11 @@ pub(crate) struct Services {
     pub(crate) metrics: telemetry::metrics::Registry,
 }
 
+/// Returns true if the node `name` is a member that is not leaving the cluster.
+fn is_staying(host: &dyn KeyHost, name: &str) -> bool {
+    host.members().into_iter().any(|member| member.name == name && !member.is_leaving)
+}
+
 /// Starts every service, with its workers and timers.
 pub(crate) async fn start(
     context: &ServiceContext,
@@ -47,14 +52,10 @@ pub(crate) async fn start(
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
     let (host, name) = (keys.clone(), context.node_name.clone());
-    let is_staying = move || {
-        let mut members = host.members().into_iter();
-        members.any(|member| member.name == name && !member.is_leaving)
-    };
     let deps = auth::AuthDeps {
         audit: audit.clone(),
         dev_credentials: node.dev_credentials,
-        is_staying: Arc::new(is_staying),
+        is_staying: Arc::new(move || is_staying(host.as_ref(), &name)),
     };
     let authenticator = auth::register(context, &mut registry, deps).await?;
     cluster_keys::register(context, &mut registry, keys);

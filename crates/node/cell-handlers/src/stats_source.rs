@@ -56,12 +56,7 @@ impl LocalStats {
             };
             RealtimeStats {
                 agents,
-                ..crate::convert::realtime_stats(
-                    moment,
-                    &*self.positions,
-                    &*self.cell_name,
-                    applied,
-                )
+                ..crate::convert::realtime_stats(moment, &*self.positions, &self.cell_name, applied)
             }
         };
         self.view.with(read)

@@ -61,7 +61,7 @@ impl LeaderBalancer {
                 .await;
             for cell in self.cells.all() {
                 let home = self.home_of(cell.id);
-                self.balance_group(cell.id.0, &*cell.name, home, &cell.group, &mut damper, now_ms)
+                self.balance_group(cell.id.0, &cell.name, home, &cell.group, &mut damper, now_ms)
                     .await;
             }
             tokio::select! {
