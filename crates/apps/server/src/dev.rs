@@ -4,7 +4,6 @@
 //! to loopback, because the nodes accept the well-known credential `dev`.
 //! Console output and sample dialogues are in `cli`.
 
-mod disk;
 mod wan;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,7 +28,7 @@ use crate::TimingProfile;
 use crate::start::{Node, RunMode, archive_options, run_with_archive_options};
 
 pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING_CONFIG;
-pub use disk::MEMORY_ROOT;
+pub use platform::memory::MEMORY_ROOT;
 pub use wan::{WanLinks, one_way};
 
 /// The name and region of each site, in the order of node IDs and ports.
@@ -252,7 +251,7 @@ fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) 
     let mut node = env.clone().with_span(&context.span());
     node.random = env.random.fork();
     if options.data.is_none() {
-        node.disk = Arc::new(disk::OverlayDisk::new(env.disk.clone()));
+        node.disk = Arc::new(platform::memory::OverlayDisk::new(env.disk.clone()));
         node.indexes = Arc::new(MemoryIndexes);
     }
     node.network = links.wrap(env, &context.site);
@@ -266,7 +265,7 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     config.cluster.name = "dev".to_owned();
     config.site.name = site.to_owned();
     config.site.region = region.to_owned();
-    let memory = Path::new(disk::MEMORY_ROOT);
+    let memory = Path::new(MEMORY_ROOT);
     config.node.data_dir =
         options.data.as_deref().unwrap_or(memory).join(site).display().to_string();
     config.limits.log_segment_mib =

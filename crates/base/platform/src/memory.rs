@@ -11,6 +11,7 @@ mod disk;
 mod faults;
 mod index;
 mod network;
+mod overlay;
 mod usage;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ pub use disk::MemoryDisk;
 pub use faults::{Faults, SyncFault, Unsynced};
 pub use index::MemoryIndexes;
 pub use network::MemoryNetwork;
+pub use overlay::{MEMORY_ROOT, OverlayDisk};
 pub use usage::ConstantUsage;
 
 use crate::{Compute, Env, Executor, Random, TimerClock, Tracer};

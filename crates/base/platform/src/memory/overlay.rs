@@ -4,21 +4,22 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use platform::memory::MemoryDisk;
-use platform::{Disk, DiskFile, DiskLock, OpenFileOptions};
+use super::MemoryDisk;
+use crate::{Disk, DiskFile, DiskLock, OpenFileOptions};
 
 /// The directory under which files are kept in memory.
 pub const MEMORY_ROOT: &str = "/memory";
 
 /// Keeps the files under [`MEMORY_ROOT`] in memory. All other paths refer to the host's disk, so
 /// that the node can read the operator's files, such as CA certificates.
-pub(super) struct OverlayDisk {
+pub struct OverlayDisk {
     memory: MemoryDisk,
     host: Arc<dyn Disk>,
 }
 
 impl OverlayDisk {
-    pub(super) fn new(host: Arc<dyn Disk>) -> Self {
+    /// Creates an empty overlay on `host`.
+    pub fn new(host: Arc<dyn Disk>) -> Self {
         let memory = MemoryDisk::default();
         Self { memory, host }
     }
@@ -62,7 +63,7 @@ impl Disk for OverlayDisk {
         self.disk_of(dir).sync_dir(dir).await
     }
 
-    async fn space(&self, dir: &Path) -> io::Result<platform::DiskSpace> {
+    async fn space(&self, dir: &Path) -> io::Result<crate::DiskSpace> {
         self.disk_of(dir).space(dir).await
     }
 
@@ -80,7 +81,7 @@ mod tests {
         let host = Arc::new(MemoryDisk::default());
         let disk = OverlayDisk::new(host.clone());
         let options =
-            OpenFileOptions { create: platform::CreateMode::New, queue: platform::DiskQueue::Bulk };
+            OpenFileOptions { create: crate::CreateMode::New, queue: crate::DiskQueue::Bulk };
         let (state, ca) = (Path::new("/memory/identity"), Path::new("/etc/ca.pem"));
         disk.open(state, options).await.unwrap();
         host.open(ca, options).await.unwrap();
