@@ -51,10 +51,11 @@ impl ServiceContext {
         call: &ForwardCall,
     ) -> Result<ConversationSummary, Refusal> {
         let found = self.api.conversation_as_caller(id, call).await?;
-        if self.manages(principal(call)?, &found) {
-            Ok(found)
-        } else {
-            Err(permission_denied("only the conversation's agent and its supervisors can do this"))
+        if !self.manages(principal(call)?, &found) {
+            return Err(permission_denied(
+                "only the conversation's agent and its supervisors can do this",
+            ));
         }
+        Ok(found)
     }
 }

@@ -119,9 +119,9 @@ pub fn visitor_network(customer: &str) -> Option<&str> {
 pub fn names_of(sender: &Address) -> Vec<Blocked<'_>> {
     let mut names = vec![Blocked::Customer(sender)];
     if sender.customer.contains('@') {
-        names.push(Blocked::Email(&sender.customer))
+        names.push(Blocked::Email(&sender.customer));
     } else {
-        names.extend(phone_digits(&sender.customer).map(Blocked::Phone))
+        names.extend(phone_digits(&sender.customer).map(Blocked::Phone));
     }
     names
 }
@@ -218,10 +218,9 @@ impl ServiceContext {
         let is_blocked = block_ids.iter().any(|id| self.has_block(id))
             || address.is_some_and(|address| self.is_network_blocked(address));
         if is_blocked {
-            Err(permission_denied("the chat is not available to this visitor"))
-        } else {
-            Ok(())
+            return Err(permission_denied("the chat is not available to this visitor"));
         }
+        Ok(())
     }
 }
 

@@ -42,10 +42,10 @@ async fn one_probe_changes_nothing_in_either_direction() {
     let mut breaker = CircuitBreaker::for_probes(2);
     let states = [false, true, false, false, true, false, true, true].map(|works| {
         if works {
-            breaker.record_success()
+            breaker.record_success();
         } else {
-            breaker.record_failure()
-        };
+            breaker.record_failure();
+        }
         breaker.is_open()
     });
     assert_eq!(states, [false, false, false, true, true, true, true, false]);

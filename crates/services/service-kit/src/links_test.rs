@@ -84,10 +84,10 @@ fn wiring(service: &str, code: &str) -> Wiring {
         let link = rest.strip_suffix(after).unwrap().to_owned();
         if field_trait(&link, "Link").is_some() || field_trait(&link, "Hook").is_some() {
             if after.trim_start_matches(')').starts_with(".set(") {
-                wiring.provided.insert(link)
+                wiring.provided.insert(link);
             } else {
-                wiring.used.insert(link)
-            };
+                wiring.used.insert(link);
+            }
         }
     }
     for rest in code.split("use_links!(").skip(1) {

@@ -461,9 +461,9 @@ impl Runner {
                 // With work left over, the next batch starts as soon as this one has finished.
                 let left = self.due_timers(replica.records(), timer, &running, &failed).await;
                 if left.is_ok_and(|left| left.has_due) {
-                    sleep(POLL_INTERVAL / 20).await
+                    sleep(POLL_INTERVAL / 20).await;
                 } else {
-                    tokio::time::sleep_until(next_poll).await
+                    tokio::time::sleep_until(next_poll).await;
                 }
             }
         }

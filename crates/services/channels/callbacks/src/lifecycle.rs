@@ -126,7 +126,7 @@ impl Timer for Lifecycle {
         };
         let now_ms = self.0.env.clock.now_ms();
         if is_over {
-            self.end(&mut callback, now_ms)
+            self.end(&mut callback, now_ms);
         } else {
             callback.check_wall_ms = now_ms + DAY_MS;
         }

@@ -108,9 +108,9 @@ async fn request_callback(
 fn normalized(request: &v1::RequestCallbackRequest) -> Result<v1::RequestCallbackRequest, Refusal> {
     validate::request_id(&request.request_id)?;
     if request.conversation_id.is_empty() {
-        validate::text(&request.text)?
+        validate::text(&request.text)?;
     } else {
-        validate::text_or_empty(&request.text)?
+        validate::text_or_empty(&request.text)?;
     }
     let display_name = normalize::metadata(&request.display_name);
     validate::max_bytes("display_name", &display_name, limits::SHORT_BYTES_MAX)?;

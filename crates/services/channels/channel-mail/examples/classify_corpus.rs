@@ -68,9 +68,9 @@ fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            found.extend(files(&entry.path())?)
+            found.extend(files(&entry.path())?);
         } else {
-            found.push(entry.path())
+            found.push(entry.path());
         }
     }
     found.sort();

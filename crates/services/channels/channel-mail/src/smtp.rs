@@ -67,11 +67,10 @@ async fn submit(
         return Err(unavailable("SMTP", "did not ask for the mail"));
     }
     let accepted = connection.message(&mail.bytes).await.map_err(mail_failure)?;
-    if accepted.has_code(250) {
-        refusal.map_or(Ok(()), Err)
-    } else {
-        Err(unavailable("SMTP", "did not confirm the mail"))
+    if !accepted.has_code(250) {
+        return Err(unavailable("SMTP", "did not confirm the mail"));
     }
+    refusal.map_or(Ok(()), Err)
 }
 
 /// Names the recipients. Returns the error to report after sending, if a copy is refused. That

@@ -276,9 +276,11 @@ fn parse_system(mut message: InboundMessage, system: &Value) -> InboundMessage {
     }
     let previous_user_id = text(&system["previous_user_id"]);
     let has_previous_number = !message.sender.is_empty() && message.sender != current;
-    let previous = match is_user_id(&current) && !previous_user_id.is_empty() {
-        false if has_previous_number => message.sender.clone(),
-        _ => previous_user_id,
+    let is_new_user_id = is_user_id(&current) && !previous_user_id.is_empty();
+    let previous = if has_previous_number && !is_new_user_id {
+        message.sender.clone()
+    } else {
+        previous_user_id
     };
     with_changed_address(message, previous, current)
 }

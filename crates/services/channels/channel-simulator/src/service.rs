@@ -116,10 +116,10 @@ impl Simulator {
                 writes.put(&Outage {
                     account: request.account.clone(),
                     expires_wall_ms: self.context.now_ms() + DAY_MS,
-                })
+                });
             } else {
-                writes.delete::<Outage>(&request.account)
-            };
+                writes.delete::<Outage>(&request.account);
+            }
             Ok((writes, v1::SetSimulatedOutageResponse {}))
         };
         let target = (CONTROL_GROUP, request.request_id.as_str());

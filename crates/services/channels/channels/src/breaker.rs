@@ -221,9 +221,9 @@ mod tests {
         {
             let now = start + Duration::from_secs(second as u64);
             if works {
-                breaker.succeed(now, now)
+                breaker.succeed(now, now);
             } else {
-                breaker.fail(now, now)
+                breaker.fail(now, now);
             }
             states.push(breaker.health);
         }

@@ -65,11 +65,10 @@ fn scoped_id(call: &ForwardCall, request_id: &str) -> Result<String, Refusal> {
 }
 
 fn require_open(thread: &Thread) -> Result<(), Refusal> {
-    if thread.is_conversation_open {
-        Ok(())
-    } else {
-        Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended"))
+    if !thread.is_conversation_open {
+        return Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended"));
     }
+    Ok(())
 }
 
 impl Service {

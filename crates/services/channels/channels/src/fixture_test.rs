@@ -155,10 +155,9 @@ impl service_kit::Files for World {
             wait(1).await;
         }
         if name.ends_with(".exe") {
-            Err(refusal(ErrorReason::NotAllowed, "the type is not allowed"))
-        } else {
-            Ok(api::Attachment { id: name.to_owned(), ..Default::default() })
+            return Err(refusal(ErrorReason::NotAllowed, "the type is not allowed"));
         }
+        Ok(api::Attachment { id: name.to_owned(), ..Default::default() })
     }
 
     async fn put_mail(
@@ -301,10 +300,9 @@ impl Adapter for Site {
             std::future::pending::<()>().await;
         }
         if self.world.provider(&self.account, |provider| provider.cut.contains(SITES[self.index])) {
-            Err(ProviderError::Unavailable("connection refused".to_owned()))
-        } else {
-            Ok(())
+            return Err(ProviderError::Unavailable("connection refused".to_owned()));
         }
+        Ok(())
     }
 }
 

@@ -144,10 +144,10 @@ impl Service {
             }
             let mut writes = Transaction::default();
             if backlog.error.is_empty() {
-                writes.delete::<InboundBacklog>(&backlog.id())
+                writes.delete::<InboundBacklog>(&backlog.id());
             } else {
-                writes.put(&backlog).use_reserve()
-            };
+                writes.put(&backlog).use_reserve();
+            }
             // The next round repeats a write that failed.
             self.commit(CONTROL_GROUP, writes).await.ok();
         }

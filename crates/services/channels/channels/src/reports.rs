@@ -166,10 +166,10 @@ impl Timer for ReportTimer {
         report.due_wall_ms = retry.due_ms(report.attempts, service.context.now_ms());
         let mut writes = Transaction::default();
         if results.contains(&Ok(true)) || retry.is_exhausted(report.attempts) {
-            writes.require_unchanged(&due).delete::<Report>(&report.id())
+            writes.require_unchanged(&due).delete::<Report>(&report.id());
         } else {
-            writes.update(&due, &report)
-        };
+            writes.update(&due, &report);
+        }
         writes.use_reserve();
         service.context.store.commit(cell, writes).await.map(drop)
     }

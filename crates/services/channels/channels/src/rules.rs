@@ -131,10 +131,9 @@ impl Allowance {
             return Err(SendRestriction::WindowClosed);
         }
         if self.replies_left().is_some_and(|left| (left as usize) < needed) {
-            Err(restriction)
-        } else {
-            Ok(())
+            return Err(restriction);
         }
+        Ok(())
     }
 
     /// Counts a message against the daily limit of automatic mail. Returns false if that limit does

@@ -82,11 +82,10 @@ impl Chat {
         if owner(&self.conversation).is_empty() || self.conversation.asynchronous {
             return Err(refusal(ErrorReason::WrongState, "no agent is in the chat"));
         }
-        if self.calls.len() < CALLS_PER_CHAT_MAX {
-            Ok(())
-        } else {
-            Err(not_allowed("the chat has had too many calls"))
+        if self.calls.len() >= CALLS_PER_CHAT_MAX {
+            return Err(not_allowed("the chat has had too many calls"));
         }
+        Ok(())
     }
 }
 

@@ -92,10 +92,10 @@ impl Widgets {
             self.require_account(account).await?;
             let mut writes = store.replace(&widget, request.revision).await?;
             if settings.enabled {
-                writes.delete::<DisabledWidget>(account)
+                writes.delete::<DisabledWidget>(account);
             } else {
-                writes.put(&DisabledWidget { account: account.clone() })
-            };
+                writes.put(&DisabledWidget { account: account.clone() });
+            }
             Ok((writes, v1::SetWidgetSettingsResponse {}))
         };
         let target = (CONTROL_GROUP, request.request_id.as_str());

@@ -63,11 +63,10 @@ impl Quota {
 
 /// Returns the ID of the record of an owner's attachment.
 pub(crate) fn record_id(owner: &Owner, attachment_id: &str) -> Result<String, Refusal> {
-    if model::is_content_hash(attachment_id) {
-        Ok(model::file_id(&owner.hash, attachment_id))
-    } else {
-        Err(field_invalid("attachment_id", "must have 64 hexadecimal digits"))
+    if !model::is_content_hash(attachment_id) {
+        return Err(field_invalid("attachment_id", "must have 64 hexadecimal digits"));
     }
+    Ok(model::file_id(&owner.hash, attachment_id))
 }
 
 impl Attachments {
@@ -207,11 +206,14 @@ impl Attachments {
         if is_anonymous {
             store.check_room_for_anonymous(cell)?;
         }
-        let (quota, owner) = match is_anonymous {
-            true => (Quota::ANONYMOUS_OWNER, "the customer"),
-            false if new.owner == IMAGES_OWNER => (Quota::IMAGES, "the knowledge base"),
-            false if new.owner == SOUNDS_OWNER => (Quota::SOUNDS, "the phone menu"),
-            false => (Quota::OWNER, "the customer"),
+        let (quota, owner) = if is_anonymous {
+            (Quota::ANONYMOUS_OWNER, "the customer")
+        } else if new.owner == IMAGES_OWNER {
+            (Quota::IMAGES, "the knowledge base")
+        } else if new.owner == SOUNDS_OWNER {
+            (Quota::SOUNDS, "the phone menu")
+        } else {
+            (Quota::OWNER, "the customer")
         };
         let scan = Scan::prefix(File::KIND, Order::IndexKey, &model::counted_key(&new.owner));
         let owned: Vec<Stored<File>> = store.scan_all(cell, scan).await?;
@@ -287,10 +289,12 @@ impl Attachments {
     /// Returns when `file` expires if its period starts now.
     pub(crate) fn expiry(&self, file: &File) -> u64 {
         let now_ms = self.context.now_ms();
-        match file.is_unclaimed {
-            true if file.is_early() => now_ms + UNCLAIMED_MS,
-            true => now_ms + UNSENT_MS,
-            false => DataClass::Files.expiry(now_ms),
+        if !file.is_unclaimed {
+            DataClass::Files.expiry(now_ms)
+        } else if file.is_early() {
+            now_ms + UNCLAIMED_MS
+        } else {
+            now_ms + UNSENT_MS
         }
     }
 

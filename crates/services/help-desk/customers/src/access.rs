@@ -55,13 +55,12 @@ impl Service {
         for identity in added {
             residencies.push(self.context.channel_account(&identity.account)?.residency);
         }
-        if residencies.windows(2).all(|pair| pair[0] == pair[1]) {
-            Ok(())
-        } else {
-            Err(not_allowed(
+        if !residencies.windows(2).all(|pair| pair[0] == pair[1]) {
+            return Err(not_allowed(
                 "one profile cannot have identities on accounts of different residency",
-            ))
+            ));
         }
+        Ok(())
     }
 
     /// Returns true if the caller sees a ticket of one of these identities. Identities without any

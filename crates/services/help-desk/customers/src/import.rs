@@ -122,11 +122,10 @@ fn check_header(header: &StringRecord) -> Result<(), String> {
             ));
         }
     }
-    if header.iter().any(|column| column.starts_with("identity.")) {
-        Ok(())
-    } else {
-        Err("the header needs a column named identity.ACCOUNT".to_owned())
+    if !header.iter().any(|column| column.starts_with("identity.")) {
+        return Err("the header needs a column named identity.ACCOUNT".to_owned());
     }
+    Ok(())
 }
 
 fn parse_row(header: &StringRecord, record: StringRecord, line: u32) -> Result<Row, Refusal> {

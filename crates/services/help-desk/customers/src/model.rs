@@ -141,11 +141,12 @@ impl Profile {
     }
 
     pub(crate) fn check_size(&self) -> Result<(), Refusal> {
-        if self.members.len() <= IDENTITIES_MAX {
-            Ok(())
-        } else {
-            Err(not_allowed(format!("a profile can have at most {IDENTITIES_MAX} identities")))
+        if self.members.len() > IDENTITIES_MAX {
+            return Err(not_allowed(format!(
+                "a profile can have at most {IDENTITIES_MAX} identities"
+            )));
         }
+        Ok(())
     }
 
     /// Records that a member is the person whose profile this is.

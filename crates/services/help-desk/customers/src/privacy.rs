@@ -264,10 +264,12 @@ async fn export(
     let number: usize = number.parse().map_err(|_| invalid_page_token())?;
     let identity = profile.members.get(number).ok_or_else(invalid_page_token)?.identity();
     let (conversations, next) = service.list_page(&identity, token).await?;
-    let next_page_token = match next.is_empty() {
-        false => format!("{number}:{next}"),
-        true if number + 1 < profile.members.len() => format!("{}:", number + 1),
-        true => String::new(),
+    let next_page_token = if !next.is_empty() {
+        format!("{number}:{next}")
+    } else if number + 1 < profile.members.len() {
+        format!("{}:", number + 1)
+    } else {
+        String::new()
     };
     let records_json = if request.page_token.is_empty() {
         service.other_records(&profile).await?

@@ -197,10 +197,10 @@ async fn end_consultation(
     let store = &desk.context.store;
     let rule = || async {
         if principal(call)?.name == request.user {
-            desk.context.api.conversation_as_caller(&id, call).await?
+            desk.context.api.conversation_as_caller(&id, call).await?;
         } else {
-            desk.context.managed_conversation(&id, call).await?
-        };
+            desk.context.managed_conversation(&id, call).await?;
+        }
         let grant_id = conversation_grant_id(&id, &request.user);
         let mut writes = Transaction::default();
         if let Some(found) = store.get::<Grant>(cell, &grant_id).await? {

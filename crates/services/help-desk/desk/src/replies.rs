@@ -139,13 +139,15 @@ pub(crate) async fn change(
 }
 
 fn check_limits(usage: &ReplyUsage) -> Result<(), Refusal> {
-    let (what, limit) = match usage.owner.is_empty() {
-        true if usage.count > SHARED_MAX => ("shared replies", SHARED_MAX),
-        false if usage.count > PERSONAL_MAX => ("personal replies", PERSONAL_MAX),
-        false if usage.bytes > PERSONAL_BYTES_MAX => {
-            ("bytes of personal replies", PERSONAL_BYTES_MAX)
-        }
-        _ => return Ok(()),
+    let is_shared = usage.owner.is_empty();
+    let (what, limit) = if is_shared && usage.count > SHARED_MAX {
+        ("shared replies", SHARED_MAX)
+    } else if !is_shared && usage.count > PERSONAL_MAX {
+        ("personal replies", PERSONAL_MAX)
+    } else if !is_shared && usage.bytes > PERSONAL_BYTES_MAX {
+        ("bytes of personal replies", PERSONAL_BYTES_MAX)
+    } else {
+        return Ok(());
     };
     let message = format!("too many {what} (limit {limit}); delete a reply first");
     Err(refusal(ErrorReason::ResourceExhausted, message).with("what", what).with("limit", limit))

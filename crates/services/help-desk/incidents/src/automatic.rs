@@ -170,10 +170,10 @@ impl Timer for OutageTimer {
         let mut writes = edit.map(Edit::finish).unwrap_or_default();
         outage.is_handled = true;
         if outage.is_down {
-            writes.update(&due, &outage)
+            writes.update(&due, &outage);
         } else {
-            (writes.require_unchanged(&due)).delete::<Outage>(&outage.id())
-        };
+            (writes.require_unchanged(&due)).delete::<Outage>(&outage.id());
+        }
         writes.use_reserve();
         self.0.context.store.commit(group, writes).await.map(drop)
     }

@@ -206,11 +206,10 @@ impl Edit {
 
     /// Refuses a change that leaves more overrides to undo than the record may hold.
     pub(crate) fn check_steps(&self) -> Result<(), Refusal> {
-        if self.record.steps.len() <= STEPS_MAX {
-            Ok(())
-        } else {
-            Err(requests::errors::exhausted("playbook steps", STEPS_MAX))
+        if self.record.steps.len() > STEPS_MAX {
+            return Err(requests::errors::exhausted("playbook steps", STEPS_MAX));
         }
+        Ok(())
     }
 
     /// Fails with `WRONG_STATE` if the incident is resolved.

@@ -87,11 +87,11 @@ async fn check_room(service: &Service, is_report: bool) -> Result<(), Refusal> {
     let active = model::active(&service.context.store).await?;
     let is_alike =
         |other: &&IncidentRecord| (other.state() == IncidentState::Reported) == is_report;
-    match active.iter().filter(is_alike).count() < ACTIVE_MAX {
-        true => Ok(()),
-        false if is_report => Err(too_many("unconfirmed reports", ACTIVE_MAX)),
-        false => Err(too_many("open and scheduled incidents", ACTIVE_MAX)),
+    if active.iter().filter(is_alike).count() < ACTIVE_MAX {
+        return Ok(());
     }
+    let what = if is_report { "unconfirmed reports" } else { "open and scheduled incidents" };
+    Err(too_many(what, ACTIVE_MAX))
 }
 
 /// Opens an incident that is not open yet, or schedules it if it starts later.

@@ -65,10 +65,10 @@ async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(S
         let record =
             ReinforcementRecord { queue: step.queue.clone(), pool: step.pool.clone(), incident };
         if step.is_wanted {
-            writes.put(&record)
+            writes.put(&record);
         } else {
-            writes.delete::<ReinforcementRecord>(&record.id())
-        };
+            writes.delete::<ReinforcementRecord>(&record.id());
+        }
     }
     if !commit_in_all_cells(service, &writes).await {
         return Vec::new();

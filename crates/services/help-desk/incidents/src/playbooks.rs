@@ -58,13 +58,12 @@ service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
 
 fn require_control(caller: &Principal, playbook: Option<&Playbook>) -> Result<(), Refusal> {
     let steps = playbook.map(Playbook::steps).unwrap_or_default();
-    if steps.iter().all(|step| controls_queue(caller, &step.queue)) {
-        Ok(())
-    } else {
-        Err(permission_denied(
+    if !steps.iter().all(|step| controls_queue(caller, &step.queue)) {
+        return Err(permission_denied(
             "the playbook affects a queue that you do not supervise at every site",
-        ))
+        ));
     }
+    Ok(())
 }
 
 async fn read(

@@ -348,9 +348,9 @@ async fn run<I: Indexer>(
     views.send_replace((u64::MAX, None));
     let close = move || {
         if is_damaged {
-            indexer.discard()
+            indexer.discard();
         } else {
-            drop(indexer)
+            drop(indexer);
         }
         Ok(())
     };

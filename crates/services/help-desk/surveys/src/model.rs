@@ -57,10 +57,9 @@ pub(crate) fn checked(given: Option<&SurveyAnswers>) -> Result<SurveyAnswers, Re
         return Err(refusal(ErrorReason::ScoreOutOfRange, message).with("score", score));
     }
     if given == SurveyAnswers::default() {
-        Err(field_invalid("answers", "must have a score or a comment"))
-    } else {
-        Ok(given)
+        return Err(field_invalid("answers", "must have a score or a comment"));
     }
+    Ok(given)
 }
 
 /// Returns a comment without the surrounding whitespace, or nothing if it is blank.

@@ -221,10 +221,9 @@ impl CustomerRequests for Service {
     }
 
     async fn check_contact(&self, caller: &Principal, identity: &Address) -> Result<(), Refusal> {
-        if self.may_contact(caller, identity).await? {
-            Ok(())
-        } else {
-            Err(permission_denied(OUTSIDE))
+        if !self.may_contact(caller, identity).await? {
+            return Err(permission_denied(OUTSIDE));
         }
+        Ok(())
     }
 }

@@ -47,22 +47,20 @@ fn escalate(edit: &mut Edit, request: &v1::EscalateTicketRequest) -> Result<(), 
     if !edit.ticket.is_active() {
         return Err(not_allowed("a resolved or merged ticket cannot be escalated"));
     }
-    match request.to_supervisor {
-        true if edit.ticket.with_supervisor => {
+    if request.to_supervisor {
+        if edit.ticket.with_supervisor {
             return Err(not_allowed("the ticket is already with the supervisors"));
         }
-        true => {
-            let before = edit.ticket.clone();
-            edit.ticket.with_supervisor = true;
-            edit.notify_supervisors(NotificationKind::Escalated);
-            edit.log_escalation(&before, &request.reason);
-        }
-        false if edit.ticket.tier >= TIER_MAX => {
-            return Err(not_allowed(
-                "the ticket is at the highest tier; escalate it to the supervisors",
-            ));
-        }
-        false => edit.raise_tier(&request.reason),
+        let before = edit.ticket.clone();
+        edit.ticket.with_supervisor = true;
+        edit.notify_supervisors(NotificationKind::Escalated);
+        edit.log_escalation(&before, &request.reason);
+    } else if edit.ticket.tier >= TIER_MAX {
+        return Err(not_allowed(
+            "the ticket is at the highest tier; escalate it to the supervisors",
+        ));
+    } else {
+        edit.raise_tier(&request.reason);
     }
     Ok(())
 }
@@ -84,11 +82,10 @@ fn next_number(edit: &Edit, what: &str, numbers: &[u32]) -> Result<u32, Refusal>
     if edit.ticket.customer.is_empty() {
         return Err(not_allowed(format!("a ticket without a customer cannot have {what}")));
     }
-    if numbers.len() < ITEMS_MAX {
-        Ok(edit.next_number(numbers.last().copied().unwrap_or(0)))
-    } else {
-        Err(not_allowed(format!("a ticket can have at most {ITEMS_MAX} {what}")))
+    if numbers.len() >= ITEMS_MAX {
+        return Err(not_allowed(format!("a ticket can have at most {ITEMS_MAX} {what}")));
     }
+    Ok(edit.next_number(numbers.last().copied().unwrap_or(0)))
 }
 
 /// Records that a compensation or a follow-up has reached a state.

@@ -112,11 +112,10 @@ impl Service {
         caller: &Principal,
     ) -> Result<Located, Refusal> {
         let (cell, found) = self.read(id).await?;
-        if self.is_own(&found.value, caller).await? {
-            Ok((cell, found))
-        } else {
-            Err(not_found(TicketRecord::KIND, &found.value.id()))
+        if !self.is_own(&found.value, caller).await? {
+            return Err(not_found(TicketRecord::KIND, &found.value.id()));
         }
+        Ok((cell, found))
     }
 
     /// Brings a conversation's ticket up to date, and returns it if the customer may see it.

@@ -46,10 +46,9 @@ pub(crate) fn router(service: Shared) -> Router {
 
 fn owner(ticket: &Ticket) -> Result<Address, Refusal> {
     if ticket.customer.is_empty() {
-        Err(not_allowed("a ticket without a customer cannot have files"))
-    } else {
-        Ok(ticket.identity())
+        return Err(not_allowed("a ticket without a customer cannot have files"));
     }
+    Ok(ticket.identity())
 }
 
 impl EntryRecord {

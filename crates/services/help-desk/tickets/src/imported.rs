@@ -34,10 +34,12 @@ pub(crate) fn first_record(policy: &Policy, thread: &Thread) -> TicketRecord {
     ticket.internal = thread.internal || thread.for_supervisors || ticket.problem;
     ticket.tier = 1;
     ticket.created_wall_ms = thread.created_ms;
-    ticket.set_source(match thread.for_supervisors {
-        true => TicketSource::Survey,
-        false if ticket.problem => TicketSource::Manual,
-        false => TicketSource::Conversation,
+    ticket.set_source(if thread.for_supervisors {
+        TicketSource::Survey
+    } else if ticket.problem {
+        TicketSource::Manual
+    } else {
+        TicketSource::Conversation
     });
     // Like a ticket that was assigned by hand, it gets a conversation when its customer writes, and
     // sends no notices about its status.

@@ -218,12 +218,12 @@ async fn get(
 ) -> Result<v1::GetTicketResponse, Refusal> {
     let caller = principal(call)?;
     let policy = service.policy()?;
-    let (cell, found) = match request.conversation_id.is_empty() {
-        true if request.before_sequence == 0 => {
-            service.visible_with_chat(&request.ticket_id, caller).await?
-        }
-        true => service.visible(&request.ticket_id, caller).await?,
-        false => service.visible_by_conversation(request, caller).await?,
+    let (cell, found) = if !request.conversation_id.is_empty() {
+        service.visible_by_conversation(request, caller).await?
+    } else if request.before_sequence == 0 {
+        service.visible_with_chat(&request.ticket_id, caller).await?
+    } else {
+        service.visible(&request.ticket_id, caller).await?
     };
     let id = found.value.id();
     let end = match request.before_sequence {

@@ -67,10 +67,12 @@ impl MailParts {
 impl MailThread {
     /// Returns the subject of the next public mail.
     pub(crate) fn reply_subject(&self, ticket_subject: &str) -> String {
-        match self.subject.is_empty() {
-            true if self.references.is_empty() => ticket_subject.to_owned(),
-            true => prefixed("Re", ticket_subject),
-            false => prefixed("Re", &self.subject),
+        if !self.subject.is_empty() {
+            prefixed("Re", &self.subject)
+        } else if self.references.is_empty() {
+            ticket_subject.to_owned()
+        } else {
+            prefixed("Re", ticket_subject)
         }
     }
 

@@ -56,11 +56,10 @@ impl Rescanner {
                 ..SearchArchiveRequest::default()
             };
             let page = api.call_as_system(&request).await?;
-            return if page.damaged > 0 || page.missing_cells.contains(&name) {
-                Err(read_timed_out())
-            } else {
-                Ok((page.conversations, page.next_page_token))
-            };
+            if page.damaged > 0 || page.missing_cells.contains(&name) {
+                return Err(read_timed_out());
+            }
+            return Ok((page.conversations, page.next_page_token));
         }
         let request = ListConversationsRequest {
             page_size: PAGE_SIZE,
@@ -69,10 +68,9 @@ impl Rescanner {
         };
         let page = api.call_as_system(&request).await?;
         if page.missing_cells.contains(&name) {
-            Err(read_timed_out())
-        } else {
-            Ok((page.conversations, page.next_page_token))
+            return Err(read_timed_out());
         }
+        Ok((page.conversations, page.next_page_token))
     }
 }
 
@@ -100,10 +98,10 @@ impl Timer for Rescanner {
         writes.require_unchanged(&due);
         let lists_ended = due.value.lists_ended || page_token.is_empty();
         if due.value.lists_ended && page_token.is_empty() {
-            writes.delete::<Rescan>(SINGLETON_ID)
+            writes.delete::<Rescan>(SINGLETON_ID);
         } else {
-            writes.put(&Rescan { lists_ended, page_token, ..due.value.clone() })
-        };
+            writes.put(&Rescan { lists_ended, page_token, ..due.value.clone() });
+        }
         self.0.context.store.commit(cell, writes).await.map(drop)
     }
 }

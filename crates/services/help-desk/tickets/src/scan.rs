@@ -210,7 +210,7 @@ impl Merge<'_> {
             }
             let audience = &segment.audience;
             if self.audiences.admits_uninvolved(criteria.policy, criteria.caller, audience) {
-                self.add_range(&segment.prefix)?
+                self.add_range(&segment.prefix)?;
             } else {
                 has_hidden = true;
             }

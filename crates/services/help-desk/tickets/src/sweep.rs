@@ -148,9 +148,9 @@ impl Sweeper {
                 return Ok(false);
             }
             if sweep.restores {
-                edit.restore_from_spam()
+                edit.restore_from_spam();
             } else {
-                edit.mark_as_spam(&sweep.block_id)
+                edit.mark_as_spam(&sweep.block_id);
             }
             Ok(true)
         };

@@ -598,13 +598,13 @@ impl Service {
                 .require_unchanged(sync_task)
                 .delete::<SyncTask>(&sync_task.value.conversation_id);
         }
-        Ok(match self.commit_copy(cell, writes, home, &envelope_ids).await? {
-            false => Step::Conflict,
-            true if !batch.is_complete => Step::More,
-            true => {
-                Step::Done { ticket_id: Some(ticket_id), has_deleted_task: sync_task.is_some() }
-            }
-        })
+        if !self.commit_copy(cell, writes, home, &envelope_ids).await? {
+            return Ok(Step::Conflict);
+        }
+        if !batch.is_complete {
+            return Ok(Step::More);
+        }
+        Ok(Step::Done { ticket_id: Some(ticket_id), has_deleted_task: sync_task.is_some() })
     }
 
     /// Commits a copy and deletes its envelopes. Returns false after a conflict.

@@ -135,9 +135,9 @@ pub(super) fn advance(call: &mut Call, facts: &Facts) {
         call.due_wall_ms = facts.now_ms + KEY_WAIT_MS;
     } else if facts.now_ms >= call.due_wall_ms {
         if call.input.is_empty() {
-            ask_again(call, menu, line)
+            ask_again(call, menu, line);
         } else {
-            finish_input(call, menu, line)
+            finish_input(call, menu, line);
         }
     }
 }

@@ -193,9 +193,9 @@ async fn preview(
     let rule = request.rule.clone().unwrap_or_default();
     let policy = service.policy()?;
     if rule.actions.as_ref().is_some_and(|given| *given != v1::RuleActions::default()) {
-        check_rule(&policy, &mut rule.clone())?
+        check_rule(&policy, &mut rule.clone())?;
     } else {
-        check_trigger(&policy, &rule)?
+        check_trigger(&policy, &rule)?;
     }
     let mut filter = TicketFilter::default();
     if rule.trigger().is_timed() {
