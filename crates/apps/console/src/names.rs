@@ -144,7 +144,7 @@ pub(crate) async fn set(
         }
         Ok((writes, SetNameResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 #[cfg(test)]

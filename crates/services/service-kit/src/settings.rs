@@ -77,7 +77,7 @@ impl Store {
         revision: u64,
     ) -> Result<R, Refusal> {
         let rule = || async { Ok((self.replace(settings, revision).await?, R::default())) };
-        self.write(call, (CONTROL_GROUP, request_id), rule).await
+        self.write(call, CONTROL_GROUP, request_id, rule).await
     }
 
     /// Returns a transaction that replaces the control group's record that has `revision` with

@@ -232,7 +232,8 @@ impl Store {
     pub async fn write<R, F>(
         &self,
         call: &ForwardCall,
-        (group, request_id): (u32, &str),
+        group: u32,
+        request_id: &str,
         rule: impl Fn() -> F,
     ) -> Result<R, Refusal>
     where

@@ -45,7 +45,7 @@ async fn increment(store: &Store, call: &ForwardCall, request_id: &str) -> Resul
         };
         Ok((writes, next))
     };
-    Ok(store.write(call, (1, request_id), rule).await?.count)
+    Ok(store.write(call, 1, request_id, rule).await?.count)
 }
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn write_that_always_conflicts_is_refused_with_a_retry_hint() {
         writes.create(&item("n"));
         Ok((writes, item("n")))
     };
-    let refused = store.write(&call, (1, "b"), create_again).await;
+    let refused = store.write(&call, 1, "b", create_again).await;
     let refused = refused.err().unwrap();
     assert_eq!(refused.reason(), ErrorReason::Conflict);
     assert!(refused.retry_after_ms > 0);

@@ -56,7 +56,7 @@ async fn change_password(
         transaction.update(&read, &user).use_reserve();
         Ok((transaction, v1::ChangePasswordResponse {}))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn enroll_totp(
@@ -74,7 +74,7 @@ async fn enroll_totp(
         Ok(auth.begin_enrollment(&user))
     };
     let pending: SealedValue =
-        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+        auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     auth.show_enrollment(name, &pending)
 }
 
@@ -95,5 +95,5 @@ async fn confirm_totp(
         transaction.update(&read, &User { totp: true, ..read.value.clone() });
         Ok((transaction, v1::ConfirmTotpResponse {}))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -143,7 +143,7 @@ async fn create(
         Ok((transaction, key.id.clone()))
     };
     let id: String =
-        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+        auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     // The key exists now, so a retryable failure must not claim that nothing was applied.
     let revision = match add_secret(auth, &key.name, &id, &hash).await {
         Err(refused) if is_transient(&refused) => Err(requests::errors::outcome_unknown()),
@@ -203,5 +203,5 @@ async fn revoke(
         transaction.require_unchanged(&read).delete::<ApiKey>(name);
         Ok((transaction, v1::RevokeApiKeyResponse {}))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -62,7 +62,7 @@ async fn create(
     }
     let rule = || Box::pin(decide(auth, request, call));
     let user: v1::User =
-        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+        auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     auth.audit(call, "UserService.CreateFirstAdmin", &user.name, None).await;
     Ok(v1::CreateFirstAdminResponse { user: Some(user) })
 }

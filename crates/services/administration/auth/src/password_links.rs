@@ -227,7 +227,7 @@ async fn use_link(
     let _turn = auth.throttle.turn(call).await;
     let rule = || Box::pin(decide_password(auth, request, call));
     let response: v1::UsePasswordLinkResponse =
-        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+        auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     auth.audit(call, "UserService.UsePasswordLink", &response.name, None).await;
     Ok(response)
 }

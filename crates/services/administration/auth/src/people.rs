@@ -26,7 +26,7 @@ service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
     v1::InviteUsersRequest => invite(auth, request, call).await,
     v1::UpdateUserRequest => {
         let rule = || Box::pin(decide_update(auth, request, call));
-        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+        auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     },
     v1::DisableUserRequest => disable(auth, request, call).await,
     v1::EnableUserRequest => enable(auth, request, call).await,
@@ -137,7 +137,7 @@ async fn invite(
     let rule = || Box::pin(decide_invitations(auth, request, call));
     // The log stores the rule's response, so the links are added afterward.
     let mut response: v1::InviteUsersResponse =
-        store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     for invitation in &mut response.invitations {
         let name = invitation.user.as_ref().map_or("", |user| user.name.as_str());
         let user = store.existing::<User>(CONTROL_GROUP, name).await?.value;

@@ -77,7 +77,7 @@ async fn set(
         }
         Ok((transaction, v1::SetSecretResponse {}))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn list(
@@ -110,5 +110,5 @@ async fn delete(
         transaction.require_unchanged(&read).delete::<SealedValue>(&name);
         Ok((transaction, v1::DeleteSecretResponse {}))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -196,8 +196,7 @@ async fn start_enrollment(
     audit_attempt(auth, call, action, known_name, checked.as_ref().err()).await;
     let user = checked?;
     let rule = || std::future::ready(Ok(auth.begin_enrollment(&user)));
-    let pending: SealedValue =
-        store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+    let pending: SealedValue = store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     let v1::EnrollTotpResponse { secret, uri } = auth.show_enrollment(&request.name, &pending)?;
     Ok(v1::StartEnrollmentResponse { secret, uri })
 }
@@ -225,7 +224,7 @@ async fn sign_out(
         transaction.update(&read, &user).use_reserve();
         Ok((transaction, v1::SignOutResponse {}))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 impl Auth {

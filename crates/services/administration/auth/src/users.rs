@@ -264,7 +264,7 @@ async fn add(
         let response = v1::AddUserResponse { user: Some(user.clone().into()) };
         Ok((insert(auth, &user).await?, response))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    auth.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn list(
@@ -318,7 +318,7 @@ pub(crate) async fn update(
         replace(auth, &read, &user, &mut transaction).await?;
         Ok((transaction, v1::User::from(user)))
     };
-    auth.context.store.write(call, (CONTROL_GROUP, request_id), rule).await.map(Some)
+    auth.context.store.write(call, CONTROL_GROUP, request_id, rule).await.map(Some)
 }
 
 async fn reset_password(

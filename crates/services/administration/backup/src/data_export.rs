@@ -111,7 +111,7 @@ async fn set_settings(
         }
         Ok((writes, v1::SetDataExportSettingsResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn run(
@@ -136,7 +136,7 @@ async fn run(
         writes.put(&ExportSchedule { due_wall_ms: AT_ONCE_MS, adopt_url });
         Ok((writes, v1::RunDataExportResponse {}))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 /// Describes the failure of the latest export, if it has failed and is scheduled to run again.

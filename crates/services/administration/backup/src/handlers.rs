@@ -113,7 +113,7 @@ async fn set_settings(
         }
         Ok((writes, v1::SetBackupSettingsResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn create(
@@ -126,7 +126,7 @@ async fn create(
         let (writes, backup_id) = service.start(requested_by, request).await?;
         Ok((writes, v1::CreateBackupResponse { backup_id }))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn list(service: &Service) -> Result<v1::ListBackupsResponse, Refusal> {
@@ -155,7 +155,7 @@ async fn verify(
         writes.update(&found, &entry);
         Ok((writes, v1::VerifyBackupResponse { backup_id: entry.id() }))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn rotate_key(
@@ -174,7 +174,7 @@ async fn rotate_key(
         writes.put(&current).use_reserve();
         Ok((writes, current))
     };
-    let current = context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+    let current = context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
     Ok(v1::RotateRecoveryKeyResponse {
         recovery_key: service.key(&current.key_id).await?.to_string(),
         recovery_key_id: current.key_id,
@@ -192,5 +192,5 @@ async fn resume(
         writes.delete::<OutboundPause>(OutboundPause::ID);
         Ok((writes, v1::ResumeOutboundResponse {}))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -55,8 +55,11 @@ impl KeyService {
         request: &RotateKeyRequest,
         call: &ForwardCall,
     ) -> Result<RotateKeyResponse, Refusal> {
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        let response = self.context.store.write(call, target, || self.distribute()).await?;
+        let response = self
+            .context
+            .store
+            .write(call, CONTROL_GROUP, &request.request_id, || self.distribute())
+            .await?;
         let activated = self.host.activate(response.key_id).await;
         activated.map_err(|error| internal(format!("cannot activate the new key: {error}")))?;
         self.reseal().await?;

@@ -56,7 +56,7 @@ async fn start(
         writes.audit_detail("site", context.site.clone()).use_reserve();
         Ok((writes, response.clone()))
     };
-    context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn read(

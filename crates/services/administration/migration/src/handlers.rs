@@ -116,7 +116,7 @@ async fn start(
         writes.audit_detail("source", source.kind().as_str_name().to_owned());
         Ok((writes, v1::StartImportResponse { import: Some(import) }))
     };
-    let started = store.write(call, (cell, &request.request_id), rule).await?;
+    let started = store.write(call, cell, &request.request_id, rule).await?;
     // The token comes second, so that it always has a job that deletes it. A retry adds it.
     if has_token && service.job(&import_id).await?.value.import().is_reading() {
         let sealed = context.vault.seal(&sealed_name(&import_id), request.token.as_bytes());
@@ -148,7 +148,7 @@ async fn resume(
         writes.update(&read, &job);
         Ok((writes, v1::ContinueImportResponse { import: job.progress }))
     };
-    store.write(call, (cell, &request.request_id), rule).await
+    store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn cancel(
@@ -169,7 +169,7 @@ async fn cancel(
         writes.put(&job).use_reserve();
         Ok((writes, v1::CancelImportResponse { import: job.progress }))
     };
-    let response = service.context.store.write(call, (cell, &request.request_id), rule).await?;
+    let response = service.context.store.write(call, cell, &request.request_id, rule).await?;
     service.uploads.remove(&request.import_id);
     Ok(response)
 }

@@ -93,7 +93,7 @@ async fn set(
         }
         Ok((writes, v1::SetRetentionSettingsResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 fn class_name(class: DataClass) -> &'static str {

@@ -134,7 +134,7 @@ impl Service {
             writes.create_or_update(read.as_ref(), &purges).use_reserve();
             Ok((writes, v1::StartPurgeResponse { purge: purges.started }))
         };
-        store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     pub(crate) async fn status(&self) -> Result<v1::GetPurgeStatusResponse, Refusal> {

@@ -77,8 +77,9 @@ impl Service {
         authorize_private_host(call, request.allow_private_host, false)?;
         event::validate_filters(&request.event_types)?;
         let store = &self.context.store;
-        let key = (CONTROL_GROUP, &*request.request_id);
-        let mut response = store.write(call, key, || self.decide_add(request)).await?;
+        let mut response = store
+            .write(call, CONTROL_GROUP, &request.request_id, || self.decide_add(request))
+            .await?;
         // The stored response has no secret, so a retry reads it from the vault like the first call.
         let id = response.webhook.clone().unwrap_or_default().webhook_id;
         response.secret = self.target(&id).await?.secret();
@@ -213,7 +214,7 @@ impl Service {
             .filter(|group| store.groups().contains(group))
             .ok_or_else(|| field_invalid("event_id", "is not the ID of an event"))?;
         let rule = || self.decide_replay_one(group, request);
-        store.write(call, (group, &*request.request_id), rule).await
+        store.write(call, group, &request.request_id, rule).await
     }
 
     async fn decide_replay_one(
@@ -248,9 +249,12 @@ impl Service {
             }
         }
         // A call that replays nothing still commits its audit entry.
-        let key = (chosen.unwrap_or(CONTROL_GROUP), &*request.request_id);
         let rule = || self.decide_replay_batch(chosen, &request.webhook_id);
-        let mut response = self.context.store.write(call, key, rule).await?;
+        let mut response = self
+            .context
+            .store
+            .write(call, chosen.unwrap_or(CONTROL_GROUP), &request.request_id, rule)
+            .await?;
         response.more |= others_remain;
         response.missing_cells = backlogs.missing_cells;
         Ok(response)
@@ -293,9 +297,8 @@ impl Service {
         call: &ForwardCall,
     ) -> Result<RemoveWebhookResponse, Refusal> {
         let store = &self.context.store;
-        let key = (CONTROL_GROUP, &*request.request_id);
         let rule = || self.decide_remove(&request.webhook_id);
-        store.write(call, key, rule).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     async fn decide_remove(

@@ -100,8 +100,7 @@ async fn request_callback(
             v1::RequestCallbackResponse { conversation_id: found.conversation_id.clone() };
         Ok((attempt.writes(cell, &found).await?, response))
     };
-    let target = (cell, request.request_id.as_str());
-    context.store.write(call, target, rule).await
+    context.store.write(call, cell, &request.request_id, rule).await
 }
 
 /// Validates a request, and brings its number into the form in which it is compared.

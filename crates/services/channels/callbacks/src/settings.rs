@@ -78,6 +78,5 @@ async fn set(
         let writes = store.replace(&settings, request.revision).await?;
         Ok((writes, v1::SetCallbackSettingsResponse {}))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

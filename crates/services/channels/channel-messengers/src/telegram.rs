@@ -87,7 +87,8 @@ impl Telegram {
         &self,
         message: &OutboundMessage,
         file: &OutboundFile,
-        (method, field): (&str, &'static str),
+        method: &str,
+        field: &'static str,
     ) -> Result<Value, ProviderError> {
         let form = Form::new()
             .text("chat_id", message.recipient.clone())
@@ -102,14 +103,13 @@ impl Telegram {
     ) -> Result<Value, ProviderError> {
         let is_photo = matches!(file.content_type.as_str(), "image/jpeg" | "image/png");
         if is_photo && file.bytes.len() <= PHOTO_BYTES_MAX {
-            match self.upload(message, file, ("sendPhoto", "photo")).await {
+            match self.upload(message, file, "sendPhoto", "photo").await {
                 // Telegram also limits a photo's dimensions, but not a document's.
                 Err(ProviderError::Refused(_)) => {}
                 result => return result,
             }
         }
-        let document = ("sendDocument", "document");
-        self.upload(message, file, document).await
+        self.upload(message, file, "sendDocument", "document").await
     }
 }
 

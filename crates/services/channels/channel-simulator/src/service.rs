@@ -75,8 +75,7 @@ impl Simulator {
             };
             Ok((writes, v1::SendSimulatedMessageResponse {}))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        store.write(call, target, rule).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     async fn list(
@@ -122,7 +121,6 @@ impl Simulator {
             }
             Ok((writes, v1::SetSimulatedOutageResponse {}))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        self.context.store.write(call, target, rule).await
+        self.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 }

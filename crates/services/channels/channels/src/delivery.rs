@@ -296,7 +296,7 @@ async fn move_conversation(
         Ok((writes, v1::MoveConversationResponse {}))
     };
     let response =
-        service.context.store.write(call, (thread.cell, &request.request_id), rule).await?;
+        service.context.store.write(call, thread.cell, &request.request_id, rule).await?;
     // The caller's next reply must take the new route. After a failure, the outbox repeats this.
     if let Ok(routing) = service.routing(&thread).await {
         service.report_changes(&routing).await.ok();
@@ -479,7 +479,7 @@ async fn send_link(
         };
         Ok((writes, response))
     };
-    service.context.store.write(call, (thread.cell, &request.request_id), rule).await
+    service.context.store.write(call, thread.cell, &request.request_id, rule).await
 }
 
 async fn find_moved(

@@ -131,7 +131,7 @@ async fn set_app(
         writes.audit_detail("provider", app.provider().as_str_name().to_owned());
         Ok((writes, v1::SetMailAppResponse {}))
     };
-    context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn consent_for(

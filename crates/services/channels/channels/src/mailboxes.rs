@@ -268,5 +268,5 @@ async fn connect(
         writes.create_or_update(stored.as_ref(), &account);
         Ok((writes, v1::ConnectMailboxResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -154,7 +154,8 @@ async fn secrets_are_required_again_when_the_server_changes() {
 async fn point_at(
     node: &Fixture,
     role: proto_api::v1::Role,
-    (url, token): (&str, &str),
+    url: &str,
+    token: &str,
     allow_private_host: bool,
 ) -> Option<ErrorReason> {
     let revision = node.call(GetChannelRequest { account: CHAT.into() }).await.unwrap().revision;
@@ -175,7 +176,7 @@ async fn only_an_admin_chooses_a_private_server() {
 
     let node = Fixture::start().await;
     let bridge = ("http://10.0.0.1/bridge", "hunter2");
-    for (role, server, allow_private_host, expected) in [
+    for (role, (url, token), allow_private_host, expected) in [
         (Integration, ("http://127.0.0.1:7402/", "hunter2"), false, Some(FieldInvalid)),
         (Integration, bridge, true, Some(PermissionDenied)),
         (Admin, bridge, false, Some(FieldInvalid)),
@@ -185,8 +186,8 @@ async fn only_an_admin_chooses_a_private_server() {
         (Integration, ("http://10.0.0.1/bridge", "own"), true, Some(PermissionDenied)),
         (Integration, ("http://10.0.0.1/bridge", ""), true, None),
     ] {
-        let refused = point_at(&node, role, server, allow_private_host).await;
-        assert_eq!(refused, expected, "{role:?}, {server:?}");
+        let refused = point_at(&node, role, url, token, allow_private_host).await;
+        assert_eq!(refused, expected, "{role:?}, {url}, {token:?}");
     }
 }
 

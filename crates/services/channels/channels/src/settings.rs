@@ -111,7 +111,7 @@ async fn add_form_sender(
         }
         Ok((writes, v1::AddFormSenderResponse {}))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 fn adapter_info(spec: &AdapterSpec) -> v1::AdapterInfo {
@@ -328,7 +328,7 @@ async fn set(
         writes.create_or_update(stored.as_ref(), &account);
         Ok((writes, v1::SetChannelResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 fn spec_of(service: &Service, settings: &ChannelSettings) -> Result<&'static AdapterSpec, Refusal> {
@@ -436,7 +436,7 @@ async fn delete(
         };
         Ok((writes, v1::DeleteChannelResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn set_enabled(
@@ -451,7 +451,7 @@ async fn set_enabled(
         writes.update(&stored, &account).use_reserve();
         Ok((writes, v1::SetChannelEnabledResponse {}))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn test(

@@ -108,7 +108,7 @@ impl Service {
             writes.use_reserve();
             Ok((writes, SetStaffMailboxResponse {}))
         };
-        self.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+        self.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     fn check_choice(&self, accounts: &[Stored<Account>], name: &str) -> Result<(), Refusal> {

@@ -500,7 +500,7 @@ async fn release(
         writes.update(&body, &released).delete::<SuspendedMessage>(&entry.id).use_reserve();
         Ok((writes, v1::ReleaseSuspendedMessageResponse {}))
     };
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    service.context.store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn delete(
@@ -515,5 +515,5 @@ async fn delete(
         remove(writes.require_unchanged(&body), &request.id);
         Ok((writes, v1::DeleteSuspendedMessageResponse {}))
     };
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    service.context.store.write(call, cell, &request.request_id, rule).await
 }

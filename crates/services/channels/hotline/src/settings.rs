@@ -109,8 +109,7 @@ async fn set(
         writes.create_or_update(own.first(), &hotline);
         Ok((writes, v1::SetHotlineResponse {}))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn delete(
@@ -125,8 +124,7 @@ async fn delete(
         writes.require_unchanged(&found).delete::<Hotline>(account);
         Ok((writes, v1::DeleteHotlineResponse {}))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 fn check(settings: &v1::HotlineSettings) -> Result<(), Refusal> {

@@ -31,8 +31,8 @@ async fn control(
         let call = attempt.act(&loaded).await?;
         Ok((loaded.update(&call), v1::ControlCallResponse {}))
     };
-    let target = (cell_of(&request.call_id)?, request.request_id.as_str());
-    let result = context.store.write(rpc, target, rule).await;
+    let result =
+        context.store.write(rpc, cell_of(&request.call_id)?, &request.request_id, rule).await;
     let offered = attempt.party.get().filter(|party| !party.conversation_id.is_empty());
     if let Some(party) = offered.filter(|_| result.as_ref().is_err_and(|e| !is_transient(e))) {
         engine::end(context, &party.conversation_id).await.ok();

@@ -26,7 +26,7 @@ pub(crate) struct Layout {
     pub(crate) audio: BTreeMap<u32, Audio>,
     /// The taps that record. Asterisk refuses to record a tap that is not up yet, and both start
     /// together so that their audio is aligned.
-    pub(crate) recorded: Option<(u32, u32)>,
+    pub(crate) recorded: Option<[u32; 2]>,
 }
 
 impl Layout {
@@ -55,8 +55,8 @@ impl Layout {
             };
             audio.insert(leg.serial, heard);
         }
-        let recorded = call.connected(Role::CustomerTap).zip(call.connected(Role::AgentTap));
-        Self { bridges, audio, recorded }
+        let taps = call.connected(Role::CustomerTap).zip(call.connected(Role::AgentTap));
+        Self { bridges, audio, recorded: taps.map(Into::into) }
     }
 }
 

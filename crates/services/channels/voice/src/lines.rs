@@ -241,5 +241,5 @@ pub(crate) async fn set(
     call: &ForwardCall,
 ) -> Result<v1::SetLineResponse, Refusal> {
     let rule = || async { Ok((replace(context, request).await?, v1::SetLineResponse {})) };
-    context.store.write(call, (CONTROL_GROUP, request.request_id.as_str()), rule).await
+    context.store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await
 }

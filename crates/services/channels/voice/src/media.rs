@@ -82,7 +82,7 @@ pub(crate) struct Media {
     /// What each leg is hearing, where that is known.
     audio: BTreeMap<u32, Audio>,
     /// The latest taps whose recordings were started.
-    recorded: Option<(u32, u32)>,
+    recorded: Option<[u32; 2]>,
     /// When the uploaded music last began.
     music_began: Option<Instant>,
     has_music_failed: bool,
@@ -341,9 +341,9 @@ impl Media {
         &mut self,
         connection: &Connection,
         call: &Call,
-        taps: (u32, u32),
+        taps: [u32; 2],
     ) -> Result<(), Refusal> {
-        for serial in <[u32; 2]>::from(taps) {
+        for serial in taps {
             let id = call.name(serial);
             if !is_accepted(self.fenced(connection).await?.record(&id, &id, false).await)? {
                 tracing::warn!(site = self.site.name, "Asterisk cannot record a call");

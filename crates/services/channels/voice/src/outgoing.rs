@@ -82,7 +82,7 @@ async fn start(
             v1::StartCallResponse { call_id: call.id, conversation_id: call.conversation_id };
         Ok((writes, response))
     };
-    context.store.write(rpc, (cell, &request.request_id), rule).await
+    context.store.write(rpc, cell, &request.request_id, rule).await
 }
 
 fn choose_line(context: &ServiceContext, user: &Principal, asked: &str) -> Result<String, Refusal> {

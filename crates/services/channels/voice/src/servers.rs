@@ -239,7 +239,7 @@ pub(crate) async fn set(
         }
         Ok((writes, v1::SetVoiceServerResponse {}))
     };
-    context.store.write(call, (CONTROL_GROUP, request.request_id.as_str()), rule).await
+    context.store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await
 }
 
 pub(crate) async fn delete(
@@ -255,7 +255,7 @@ pub(crate) async fn delete(
         writes.delete::<SealedValue>(&password_name(site));
         Ok((writes, v1::DeleteVoiceServerResponse {}))
     };
-    context.store.write(call, (CONTROL_GROUP, request.request_id.as_str()), rule).await
+    context.store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await
 }
 
 /// Completes a request with the addresses at which the nodes expect the Asterisk.

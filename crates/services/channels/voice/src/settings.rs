@@ -127,5 +127,5 @@ pub(crate) async fn set(
         }
         Ok((writes, v1::SetVoiceSettingsResponse {}))
     };
-    context.store.write(call, (CONTROL_GROUP, request.request_id.as_str()), rule).await
+    context.store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await
 }

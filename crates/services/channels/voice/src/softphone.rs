@@ -108,7 +108,7 @@ async fn set_softphone(
         }
         Ok((writes, v1::SetSoftphoneResponse {}))
     };
-    context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn start_test_call(
@@ -238,8 +238,7 @@ async fn connect<'a>(
         actions::join(&mut call, Leg { role: role.into(), queue, ..leg.clone() })?;
         Ok((loaded.update(&call), ()))
     };
-    let () =
-        context.store.write(rpc, (cell_of(call_id)?, &context.env.random.uuid()), rule).await?;
+    let () = context.store.write(rpc, cell_of(call_id)?, &context.env.random.uuid(), rule).await?;
     Ok((answer, leg.serial))
 }
 

@@ -186,5 +186,5 @@ async fn end(
         }
         Ok((writes, v1::EndWebCallResponse {}))
     };
-    context.store.write(rpc, (chat.cell, &request.request_id), rule).await
+    context.store.write(rpc, chat.cell, &request.request_id, rule).await
 }

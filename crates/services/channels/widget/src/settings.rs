@@ -98,8 +98,7 @@ impl Widgets {
             }
             Ok((writes, v1::SetWidgetSettingsResponse {}))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        store.write(call, target, rule).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     async fn require_account(&self, account: &str) -> Result<(), Refusal> {

@@ -122,8 +122,7 @@ pub(crate) async fn set(
         writes.put(&next);
         Ok((writes, v1::SetVisitorDetailsResponse {}))
     };
-    let target = (id.cell.0, request.request_id.as_str());
-    context.store.write(call, target, rule).await
+    context.store.write(call, id.cell.0, &request.request_id, rule).await
 }
 
 pub(crate) async fn get(

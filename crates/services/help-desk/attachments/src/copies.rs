@@ -126,12 +126,13 @@ impl Attachments {
     }
 
     /// Copies a file until enough sites have it, and returns all holders. `kept` have it already.
-    /// `content` has the bytes, and whether an anonymous visitor is uploading them.
+    /// `is_anonymous` is true if an anonymous visitor is uploading it.
     pub(crate) async fn replicate(
         &self,
         file: &File,
         residency: &Residency,
-        content: (&Bytes, bool),
+        bytes: &Bytes,
+        is_anonymous: bool,
         kept: &[ClusterNode],
     ) -> Result<Vec<String>, Refusal> {
         let mut candidates = self.nodes_within(residency);
@@ -155,7 +156,9 @@ impl Attachments {
                 let next = candidates.iter().position(is_elsewhere);
                 let node = candidates.remove(next.ok_or_else(|| failure.clone())?);
                 places.insert(spread.place(&node));
-                sending.push(async move { (self.send(&node.name, file, content).await, node) });
+                sending.push(async move {
+                    (self.send(&node.name, file, bytes, is_anonymous).await, node)
+                });
             }
             match sending.next().await {
                 Some((Ok(()), node)) => holders.push(node.name),
@@ -180,7 +183,8 @@ impl Attachments {
         &self,
         node: &str,
         file: &File,
-        (bytes, is_anonymous): (&Bytes, bool),
+        bytes: &Bytes,
+        is_anonymous: bool,
     ) -> Result<(), Refusal> {
         let transfer = self.context.env.random.next_u64();
         for offset in (0..bytes.len()).step_by(CHUNK_BYTES) {

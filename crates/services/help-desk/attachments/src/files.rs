@@ -165,8 +165,8 @@ impl Attachments {
         let spread = || Spread::over(&self.nodes_within(&residency));
         retry_on_conflict!({
             let before = spread();
-            let content = (&bytes, grant.is_anonymous);
-            file.holders = self.replicate(&file, &residency, content, &[]).await?;
+            file.holders =
+                self.replicate(&file, &residency, &bytes, grant.is_anonymous, &[]).await?;
             self.complete(cell, &reserved, &file).await?;
             // The sweep after a join does not see a file that was still incomplete.
             if spread() == before {

@@ -23,9 +23,9 @@ use requests::errors::{not_leader, refusal};
 use requests::methods::Handlers;
 use service_kit::testing::{self, reachable_node};
 use service_kit::{
-    Address, AssetKind, CONTROL_GROUP, DAY_MS, DataSubject, Event, Files, KeptFiles, OutboundPause,
-    PeerHandler, Peers, PersonalData, Registry, Retention, Runner, FileKeepers,
-    Transaction, principal,
+    Address, AssetKind, CONTROL_GROUP, DAY_MS, DataSubject, Event, FileKeepers, Files, KeptFiles,
+    OutboundPause, PeerHandler, Peers, PersonalData, Registry, Retention, Runner, Transaction,
+    principal,
 };
 use service_testkit::{
     SAMPLE_ROUTING, TestNode, conversation_response, customer_principal, deref_to_node,
@@ -119,7 +119,7 @@ fn owner(customer: &str) -> Address {
     Address { account: ACCOUNT.to_owned(), customer: customer.to_owned() }
 }
 
-fn caller((role, name): (Role, &str)) -> Principal {
+fn caller(role: Role, name: &str) -> Principal {
     Principal { role: role.into(), ..customer_principal(ACCOUNT, name) }
 }
 
@@ -206,8 +206,13 @@ impl Cluster {
         self.nodes[node].put(&owner("ann"), "a.png", picture()).await
     }
 
-    async fn call<R: Rpc>(&self, who: (Role, &str), request: R) -> Result<R::Response, Refusal> {
-        self.call_as(caller(who), request).await
+    async fn call<R: Rpc>(
+        &self,
+        role: Role,
+        name: &str,
+        request: R,
+    ) -> Result<R::Response, Refusal> {
+        self.call_as(caller(role, name), request).await
     }
 
     /// Returns the path for an upload by a visitor who names no conversation.
@@ -217,7 +222,7 @@ impl Cluster {
             name: name.to_owned(),
             size_bytes: size as u64,
         };
-        let created = self.call((Role::Customer, visitor), request).await;
+        let created = self.call(Role::Customer, visitor, request).await;
         created.unwrap().path
     }
 
@@ -246,12 +251,12 @@ async fn markup_is_served_as_inert_text_and_only_to_its_owner() {
         conversation_id: CONVERSATION.to_owned(),
         attachment_id: id.to_owned(),
     };
-    let refused = cluster.call((Role::Customer, "eve"), request.clone()).await;
+    let refused = cluster.call(Role::Customer, "eve", request.clone()).await;
     assert_eq!(refused.unwrap_err().reason(), ErrorReason::ConversationNotFound);
     let refused = cluster.nodes[0].get(&owner("eve"), id).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotFound);
 
-    let found = cluster.call((Role::Customer, "ann"), request).await.unwrap();
+    let found = cluster.call(Role::Customer, "ann", request).await.unwrap();
     let response = cluster.http("GET", &found.path, b"").await;
     assert_eq!(response.body(), "<script>");
     let headers = response.headers();
@@ -279,17 +284,17 @@ async fn bad_uploads_are_refused_and_store_nothing() {
     assert_eq!(reason(&path, b"abcd").await, "TOKEN_EXPIRED");
     assert_eq!(cluster.copies().await, [0, 0, 0]);
 
-    for (who, size_bytes, reason) in [
-        ((Role::Customer, "ann"), 26 << 20, ErrorReason::MessageTooLarge),
-        ((Role::Customer, "eve"), 1, ErrorReason::ConversationNotFound),
-        ((Role::Agent, "max"), 1, ErrorReason::PermissionDenied),
+    for (role, name, size_bytes, reason) in [
+        (Role::Customer, "ann", 26 << 20, ErrorReason::MessageTooLarge),
+        (Role::Customer, "eve", 1, ErrorReason::ConversationNotFound),
+        (Role::Agent, "max", 1, ErrorReason::PermissionDenied),
     ] {
         let request = v1::CreateUploadRequest {
             conversation_id: CONVERSATION.to_owned(),
             name: String::new(),
             size_bytes,
         };
-        assert_eq!(cluster.call(who, request).await.unwrap_err().reason(), reason);
+        assert_eq!(cluster.call(role, name, request).await.unwrap_err().reason(), reason);
     }
 }
 
@@ -304,10 +309,9 @@ async fn settings_limit_the_types_and_never_allow_html() {
         }),
         revision: 0,
     };
-    let admin = (Role::Admin, "root");
-    let refused = cluster.call(admin, set("text/html")).await.unwrap_err();
+    let refused = cluster.call(Role::Admin, "root", set("text/html")).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
-    cluster.call(admin, set("application/pdf")).await.unwrap();
+    cluster.call(Role::Admin, "root", set("application/pdf")).await.unwrap();
     assert_eq!(cluster.put(0).await.unwrap_err().reason(), ErrorReason::NotAllowed);
 
     let mail = Bytes::from(vec![b'a'; 2 << 20]);
@@ -535,10 +539,8 @@ async fn token_from_a_resume_link_uploads_only_to_its_conversation() {
     let request = v1::CreateUploadRequest { size_bytes: 1, ..Default::default() };
     // The engine refuses the conversation to `eve`.
     for (name, is_allowed) in [("ann", true), ("eve", false)] {
-        let resumed = Principal {
-            conversation_id: CONVERSATION.to_owned(),
-            ..caller((Role::Customer, name))
-        };
+        let resumed =
+            Principal { conversation_id: CONVERSATION.to_owned(), ..caller(Role::Customer, name) };
         let created = cluster.call_as(resumed, request.clone()).await;
         assert_eq!(created.is_ok(), is_allowed);
     }
@@ -581,7 +583,7 @@ async fn anonymous_flood_does_not_stop_a_verified_customer() {
     let slow = fra.verify(&cluster.upload_path("eve", "", 1).await).unwrap();
     let _all = cluster.nodes[1].transfers.admit(&slow, None, u64::MAX).await;
 
-    let verified = Principal { verified: true, ..caller((Role::Customer, "ann")) };
+    let verified = Principal { verified: true, ..caller(Role::Customer, "ann") };
     let request = v1::CreateUploadRequest { size_bytes: 1, ..Default::default() };
     let path = cluster.call_as(verified, request).await.unwrap().path;
     assert_eq!(cluster.http("PUT", &path, b"a").await.status(), 200);

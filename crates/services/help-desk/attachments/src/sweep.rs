@@ -393,8 +393,7 @@ impl Attachments {
                 }
                 fetched => fetched?,
             };
-            let copying = self.replicate(&file, &repair.residency, (&bytes, false), kept);
-            copying.await?
+            self.replicate(&file, &repair.residency, &bytes, false, kept).await?
         } else {
             kept.iter().map(|node| node.name.clone()).collect()
         };

@@ -228,8 +228,7 @@ async fn confirm(
         writes.delete::<Code>(&id);
         Ok((writes, v1::ConfirmVerificationCodeResponse {}))
     };
-    let target = (request.customer_id.as_str(), request.request_id.as_str());
-    service.change(call, target, rule).await
+    service.change(call, &request.customer_id, &request.request_id, rule).await
 }
 
 #[cfg(test)]

@@ -167,7 +167,7 @@ async fn set_settings(
         }
         Ok((store.replace(&settings, request.revision).await?, v1::SetCrmSettingsResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn get_records(

@@ -205,7 +205,8 @@ impl Service {
     pub(crate) async fn change<R, F>(
         &self,
         call: &ForwardCall,
-        (id, request_id): (&str, &str),
+        id: &str,
+        request_id: &str,
         rule: impl Fn(Stored<Profile>) -> F,
     ) -> Result<R, Refusal>
     where
@@ -223,7 +224,7 @@ impl Service {
             let found = self.visible(id, call).await?;
             if found.value.id == target { rule(found).await } else { Err(busy()) }
         };
-        let write = self.context.store.write(call, (cell, request_id), checked);
+        let write = self.context.store.write(call, cell, request_id, checked);
         let response = within_lease(write).await?;
         self.settle(&target).await;
         Ok(response)

@@ -86,8 +86,7 @@ async fn merge(
         service.lock(&other, &found.value.id).await?;
         Ok((writes, v1::MergeCustomersResponse {}))
     };
-    let target = (request.customer_id.as_str(), request.request_id.as_str());
-    service.change(call, target, rule).await
+    service.change(call, &request.customer_id, &request.request_id, rule).await
 }
 
 async fn unmerge(
@@ -122,6 +121,5 @@ async fn unmerge(
         service.commit(cell_of(id)?, unlock).await?;
         Ok((writes, v1::UnmergeCustomerResponse {}))
     };
-    let target = (other.value.merged_into.as_str(), request.request_id.as_str());
-    service.change(call, target, rule).await
+    service.change(call, &other.value.merged_into, &request.request_id, rule).await
 }

@@ -318,7 +318,7 @@ async fn erase_without_profile(
         let identities = u32::from(service.has_data(identity.clone()).await?);
         Ok((writes, v1::EraseCustomerResponse { identities }))
     };
-    let response = within_lease(store.write(call, (cell, request_id), rule)).await?;
+    let response = within_lease(store.write(call, cell, request_id, rule)).await?;
     service.await_erasure(cell, &job.id).await?;
     Ok(response)
 }
@@ -352,7 +352,7 @@ async fn erase_profile(
         let identities = profile.members.len() as u32;
         Ok((writes, v1::EraseCustomerResponse { identities }))
     };
-    let response = service.change(call, (id, request_id), rule).await?;
+    let response = service.change(call, id, request_id, rule).await?;
     service.await_erasure(cell_of(&target)?, &target).await?;
     Ok(response)
 }

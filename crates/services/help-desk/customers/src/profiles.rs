@@ -120,8 +120,8 @@ async fn create(
         let writes = service.save(None, profile.clone())?;
         Ok((writes, v1::CreateCustomerResponse { customer_id }))
     };
-    let target = (cell, request.request_id.as_str());
-    let response = within_lease(service.context.store.write(call, target, rule)).await?;
+    let response =
+        within_lease(service.context.store.write(call, cell, &request.request_id, rule)).await?;
     service.settle(&id).await;
     Ok(response)
 }
@@ -139,8 +139,7 @@ async fn update(
         let writes = service.save(Some(&found), profile)?;
         Ok((writes, v1::UpdateCustomerResponse {}))
     };
-    let target = (request.customer_id.as_str(), request.request_id.as_str());
-    service.change(call, target, rule).await
+    service.change(call, &request.customer_id, &request.request_id, rule).await
 }
 
 async fn add(
@@ -162,8 +161,7 @@ async fn add(
         service.claim(added, &found.value.id).await?;
         Ok((writes, v1::AddIdentityResponse {}))
     };
-    let target = (request.customer_id.as_str(), request.request_id.as_str());
-    service.change(call, target, rule).await
+    service.change(call, &request.customer_id, &request.request_id, rule).await
 }
 
 async fn remove(
@@ -187,8 +185,7 @@ async fn remove(
         let writes = service.save(Some(&found), profile)?;
         Ok((writes, v1::RemoveIdentityResponse {}))
     };
-    let target = (request.customer_id.as_str(), request.request_id.as_str());
-    service.change(call, target, rule).await
+    service.change(call, &request.customer_id, &request.request_id, rule).await
 }
 
 pub(crate) fn require_member<'a>(

@@ -99,7 +99,7 @@ async fn tag(
         let tags = tickets.change(&id, &add, &remove, principal(call)?).await?;
         Ok((Transaction::default(), v1::TagConversationResponse { tags }))
     };
-    store.write(call, (cell, &request.request_id), rule).await
+    store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn add_late_note(
@@ -138,7 +138,7 @@ async fn add_late_note(
         writes.create_or_update(found.as_ref(), &annotations);
         Ok((writes, v1::AddLateNoteResponse {}))
     };
-    store.write(call, (cell, &request.request_id), rule).await
+    store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn set_disposition(
@@ -168,7 +168,7 @@ async fn set_disposition(
         writes.create_or_update(found.as_ref(), &annotations).event(event).use_reserve();
         Ok((writes, v1::SetDispositionResponse {}))
     };
-    store.write(call, (cell, &request.request_id), rule).await
+    store.write(call, cell, &request.request_id, rule).await
 }
 
 /// Returns the stored annotations, or empty ones, with the expiry for a write at this time.

@@ -97,10 +97,10 @@ async fn mention(
     validate::text_or_empty(&request.text)?;
     let text = truncate(&request.text, TEXT_BYTES_MAX);
     let rule = || async {
-        let writes = invite(desk, call, (cell, &id), &users, (InboxKind::Mention, text)).await?;
+        let writes = invite(desk, call, cell, &id, &users, InboxKind::Mention, text).await?;
         Ok((writes, v1::MentionColleaguesResponse {}))
     };
-    desk.context.store.write(call, (cell, &request.request_id), rule).await
+    desk.context.store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn start_consultation(
@@ -111,11 +111,11 @@ async fn start_consultation(
     let (cell, id) = locate_conversation(&request.conversation_id)?;
     let users = colleagues("user", std::slice::from_ref(&request.user), call)?;
     let rule = || async {
-        let question = (InboxKind::Consultation, request.text.as_str());
-        let writes = invite(desk, call, (cell, &id), &users, question).await?;
+        let writes =
+            invite(desk, call, cell, &id, &users, InboxKind::Consultation, &request.text).await?;
         Ok((writes, v1::StartConsultationResponse {}))
     };
-    desk.context.store.write(call, (cell, &request.request_id), rule).await
+    desk.context.store.write(call, cell, &request.request_id, rule).await
 }
 
 /// Drops repeated user names. Callers cannot name themselves, because that would extend
@@ -135,9 +135,11 @@ fn colleagues(
 async fn invite(
     desk: &Desk,
     call: &ForwardCall,
-    (cell, id): (u32, &str),
+    cell: u32,
+    id: &str,
     users: &BTreeSet<String>,
-    (kind, text): (InboxKind, &str),
+    kind: InboxKind,
+    text: &str,
 ) -> Result<Transaction, Refusal> {
     let conversation = desk.context.managed_conversation(id, call).await?;
     let caller = &principal(call)?.name;
@@ -214,7 +216,7 @@ async fn end_consultation(
         }
         Ok((writes, v1::EndConsultationResponse {}))
     };
-    store.write(call, (cell, &request.request_id), rule).await
+    store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, Refusal> {
@@ -262,5 +264,5 @@ async fn mark_read(
         }
         Ok((writes, v1::MarkMentionReadResponse {}))
     };
-    store.write(call, (cell, &request.request_id), rule).await
+    store.write(call, cell, &request.request_id, rule).await
 }

@@ -84,7 +84,7 @@ async fn set(
         let writes = change(store, owner, &reply.shortcut, Some(&reply.text)).await?;
         Ok((writes, v1::SetCannedReplyResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn delete(
@@ -99,7 +99,7 @@ async fn delete(
         let writes = change(store, owner, &request.shortcut, None).await?;
         Ok((writes, v1::DeleteCannedReplyResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 /// Returns the writes that set a reply to `text`, or delete it if there is none.

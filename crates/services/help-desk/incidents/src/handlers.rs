@@ -128,8 +128,7 @@ async fn open(
         let incident_id = model::public_id(edit.record.number);
         Ok((edit.finish(), v1::OpenIncidentResponse { incident_id }))
     };
-    let target = (CONTROL_GROUP, &*request.request_id);
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 /// Returns the names of the fields that differ, for the timeline.
@@ -191,8 +190,7 @@ async fn update(
         edit.emit("updated");
         Ok((edit.finish(), v1::UpdateIncidentResponse {}))
     };
-    let target = (CONTROL_GROUP, &*request.request_id);
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn resolve(
@@ -206,8 +204,7 @@ async fn resolve(
         edit.resolve(&request.resolution);
         Ok((edit.finish(), v1::ResolveIncidentResponse {}))
     };
-    let target = (CONTROL_GROUP, &*request.request_id);
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn add_note(
@@ -223,8 +220,7 @@ async fn add_note(
         edit.log("note", &request.text);
         Ok((edit.finish(), v1::AddIncidentNoteResponse {}))
     };
-    let target = (CONTROL_GROUP, &*request.request_id);
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn propose(
@@ -252,8 +248,7 @@ async fn propose(
         edit.log("script_proposed", format!("Version {version}"));
         Ok((edit.finish(), v1::ProposeScriptResponse { version }))
     };
-    let target = (CONTROL_GROUP, &*request.request_id);
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn approve(
@@ -277,7 +272,7 @@ async fn approve(
         edit.emit("updated");
         Ok((edit.finish(), v1::ApproveScriptResponse {}))
     };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn list(

@@ -170,7 +170,7 @@ async fn set(
         writes.create_or_update(found.as_ref(), &PlaybookRecord { playbook });
         Ok((writes, v1::SetPlaybookResponse {}))
     };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn delete(
@@ -194,7 +194,7 @@ async fn delete(
         (writes.require_unchanged(&found)).delete::<PlaybookRecord>(name);
         Ok((writes, v1::DeletePlaybookResponse {}))
     };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn apply(
@@ -213,6 +213,5 @@ async fn apply(
         edit.emit("updated");
         Ok((edit.finish(), v1::ApplyPlaybookResponse {}))
     };
-    let target = (CONTROL_GROUP, &*request.request_id);
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -87,8 +87,7 @@ async fn send(
         edit.log("follow_up", &follow_up.compensation);
         Ok((edit.finish(), v1::SendFollowUpResponse {}))
     };
-    let target = (CONTROL_GROUP, &*request.request_id);
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 /// Counts the affected customers of one cell, a page at a time, because there can be very many.

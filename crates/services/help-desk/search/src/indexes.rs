@@ -173,14 +173,16 @@ impl Indexes {
 
     fn records(&self, cell: u32, source: &Arc<dyn SearchSource>) -> Arc<Running> {
         let create = || RecordIndex::new(&self.context, source.clone(), cell);
-        self.get_or_start((cell, source.index()), create)
+        self.get_or_start(cell, source.index(), create)
     }
 
     fn get_or_start<I: Indexer>(
         &self,
-        key: (u32, &'static str),
+        cell: u32,
+        index: &'static str,
         create: impl FnOnce() -> I,
     ) -> Arc<Running> {
+        let key = (cell, index);
         let mut all = self.running.lock();
         if let Some(running) = all.get(&key).filter(|running| running.view.has_changed().is_ok()) {
             return running.clone();
@@ -194,7 +196,7 @@ impl Indexes {
             purge: Mutex::default(),
         });
         all.insert(key, running.clone());
-        let task = run(self.context.clone(), key, create(), running.clone(), views);
+        let task = run(self.context.clone(), cell, index, create(), running.clone(), views);
         let task = self.context.stop.clone().run_until_cancelled_owned(task);
         self.context.env.edge.spawn("search index", task).detach();
         running
@@ -295,7 +297,8 @@ async fn update<I: Indexer>(
 /// Updates an index until it is damaged, or until the node no longer has the replica.
 async fn run<I: Indexer>(
     context: ServiceContext,
-    (cell, index): (u32, &'static str),
+    cell: u32,
+    index: &'static str,
     mut indexer: I,
     running: Arc<Running>,
     views: watch::Sender<(u64, Option<View>)>,
@@ -384,7 +387,7 @@ mod tests {
         let (context, _memory) = service_kit::testing::context(env, config::Config::default());
         let indexes = Indexes::start(&context);
         let view = View::of(fulltext::Index::in_memory().unwrap());
-        let running = indexes.get_or_start((1, "notes"), || Overloaded(Some(view)));
+        let running = indexes.get_or_start(1, "notes", || Overloaded(Some(view)));
         sleep(Duration::from_secs(86_400)).await;
         assert!(running.view().await.is_some());
     }

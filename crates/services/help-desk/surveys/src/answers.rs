@@ -26,14 +26,14 @@ service_kit::declare_handlers!(|service: &Arc<Surveys>, request, call| {
     },
     v1::AnswerSurveyRequest => {
         let claim = Claim::of_caller(&request.survey_id, call)?;
-        let given = (request.request_id.as_str(), request.answers.as_ref());
-        let survey = Some(service.answer(&claim, given, call).await?);
+        let given = request.answers.as_ref();
+        let survey = Some(service.answer(&claim, &request.request_id, given, call).await?);
         Ok(v1::AnswerSurveyResponse { survey })
     },
     v1::AnswerLinkedSurveyRequest => {
         let claim = Claim::of_link(&request.token)?;
-        let given = (request.request_id.as_str(), request.answers.as_ref());
-        let survey = Some(service.answer(&claim, given, call).await?);
+        let given = request.answers.as_ref();
+        let survey = Some(service.answer(&claim, &request.request_id, given, call).await?);
         Ok(v1::AnswerLinkedSurveyResponse { survey })
     },
 });
@@ -221,7 +221,8 @@ impl Surveys {
     async fn answer(
         &self,
         claim: &Claim<'_>,
-        (request_id, given): (&str, Option<&SurveyAnswers>),
+        request_id: &str,
+        given: Option<&SurveyAnswers>,
         call: &ForwardCall,
     ) -> Result<CustomerSurvey, Refusal> {
         let given = model::checked(given)?;
@@ -241,7 +242,7 @@ impl Surveys {
             Ok((writes, current.survey.for_customer(self.context.now_ms())))
         };
         let store = &self.context.store;
-        store.write(call, (claim.cell, request_id), rule).await
+        store.write(call, claim.cell, request_id, rule).await
     }
 
     /// Gives the overall score to the engine, unless it has archived the conversation.

@@ -147,7 +147,7 @@ impl TeamChat {
         let cell = self.cell()?;
         let write = || {
             let rule = move || self.append(cell, caller, request);
-            self.context.store.write(call, (cell, request.request_id.as_str()), rule)
+            self.context.store.write(call, cell, request.request_id.as_str(), rule)
         };
         for _ in 1..POST_ROUNDS_MAX {
             match write().await {
@@ -224,6 +224,6 @@ impl TeamChat {
             }
             Ok((writes, v1::MarkRoomReadResponse {}))
         };
-        store.write(call, (cell, &request.request_id), rule).await
+        store.write(call, cell, &request.request_id, rule).await
     }
 }

@@ -179,7 +179,7 @@ async fn add(
         }
         Ok((writes, v1::AddBlockResponse { id: id.clone() }))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn list(
@@ -225,5 +225,5 @@ async fn remove(
         }
         Ok((writes, v1::RemoveBlockResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -24,8 +24,8 @@ const ITEMS_MAX: usize = 20;
 /// Applies a pure rule to the request's ticket, and responds with the ticket.
 macro_rules! change {
     ($service:ident, $request:ident, $call:ident, $rule:ident, $response:ident) => {{
-        let target = ($request.request_id.as_str(), $request.ticket_id.as_str());
-        let ticket = $service.change($call, target, |edit| $rule(edit, $request));
+        let rule = |edit: &mut Edit| $rule(edit, $request);
+        let ticket = $service.change($call, &$request.request_id, &$request.ticket_id, rule);
         Ok(v1::$response { ticket: Some(ticket.await?) })
     }};
 }
@@ -148,7 +148,7 @@ async fn request_compensation(
         compensate(&mut edit, request, number, is_paid);
         service.finish(edit)
     };
-    let ticket = Some(store.write(call, (cell, &request.request_id), rule).await?);
+    let ticket = Some(store.write(call, cell, &request.request_id, rule).await?);
     Ok(v1::RequestCompensationResponse { ticket })
 }
 

@@ -327,7 +327,7 @@ async fn send_new(
         Ok((writes, v1::SendNewMailResponse { ticket: Some(ticket), entry }))
     };
     let mut response: v1::SendNewMailResponse =
-        service.context.store.write(call, (cell, &request.request_id), rule).await?;
+        service.context.store.write(call, cell, &request.request_id, rule).await?;
     response.entry = service.whole_entry(response.ticket.as_ref(), response.entry.as_ref()).await?;
     Ok(response)
 }
@@ -377,5 +377,5 @@ async fn set_signature(
         writes.put(&signature);
         Ok((writes, v1::SetSignatureResponse {}))
     };
-    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -176,8 +176,7 @@ async fn create(
         let (writes, ticket) = service.finish(edit)?;
         Ok((writes, v1::CreateTicketResponse { ticket: Some(ticket) }))
     };
-    let target = (cell, request.request_id.as_str());
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, cell, &request.request_id, rule).await
 }
 
 /// Returns a service's description of a ticket as a note, unless it is blank.

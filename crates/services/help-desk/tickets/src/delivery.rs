@@ -321,5 +321,5 @@ async fn cancel(
         writes.use_reserve();
         Ok((writes, v1::CancelReplyResponse { ticket: Some(ticket) }))
     };
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    service.context.store.write(call, cell, &request.request_id, rule).await
 }

@@ -201,7 +201,8 @@ impl Service {
     async fn imported_timeline(
         &self,
         batch: &Batch<'_>,
-        (cell, ticket): (u32, &Ticket),
+        cell: u32,
+        ticket: &Ticket,
         thread: &Thread,
         outcome: &mut Outcome,
     ) -> Result<Timeline, Refusal> {
@@ -342,9 +343,11 @@ impl Service {
     async fn append_imported(
         &self,
         policy: &Policy,
-        (cell, mut read): (u32, Option<Stored<TicketRecord>>),
+        cell: u32,
+        mut read: Option<Stored<TicketRecord>>,
         mut record: TicketRecord,
-        (entries, latest_ms): (Vec<EntryRecord>, u64),
+        entries: Vec<EntryRecord>,
+        latest_ms: u64,
     ) -> Result<Transaction, Refusal> {
         let ticket = record.ticket.get_or_insert_default();
         ticket.revision = if read.is_some() { policy.era.next(ticket.revision) } else { 1 };
@@ -381,8 +384,9 @@ impl Service {
         let mut outcome = Outcome::default();
         let (cell, read, mut timeline) = match found {
             Some((cell, found)) => {
-                let ticket = (cell, found.value.ticket());
-                let timeline = self.imported_timeline(batch, ticket, thread, &mut outcome).await?;
+                let ticket = found.value.ticket();
+                let timeline =
+                    self.imported_timeline(batch, cell, ticket, thread, &mut outcome).await?;
                 (cell, Some(found), timeline)
             }
             None if batch.has_expired(thread) => return Ok((Outcome::of(Verdict::Expired), None)),
@@ -421,11 +425,11 @@ impl Service {
             new.push(self.import_message(batch, record.ticket(), message, &mut outcome).await?);
         }
         let entries = timeline.arrange(&mut record, new);
-        let appended = (entries, timeline.latest_ms);
         let was_active = read.as_ref().is_some_and(|read| read.value.ticket().is_active());
         let is_reported = was_active || record.ticket().is_active();
         let restatement = Restatement::of(&record.id());
-        let mut writes = self.append_imported(policy, (cell, read), record, appended).await?;
+        let mut writes =
+            self.append_imported(policy, cell, read, record, entries, timeline.latest_ms).await?;
         if is_reported {
             writes.put(&restatement);
         }

@@ -46,7 +46,7 @@ impl Worker for Jobs {
             return Ok(());
         }
         let gap = FeedGap::before(entry, self.name(), records)?;
-        restate::schedule(records, (entry, gap), writes)?;
+        restate::schedule(records, entry, gap, writes)?;
         if let Some(gap) = gap {
             rescan::schedule(records, gap.from_wall_ms..gap.to_wall_ms, writes)?;
         }

@@ -281,7 +281,8 @@ impl Service {
     async fn change(
         &self,
         call: &ForwardCall,
-        (request_id, id): (&str, &str),
+        request_id: &str,
+        id: &str,
         change: impl Fn(&mut Edit) -> Result<(), Refusal>,
     ) -> Result<v1::Ticket, Refusal> {
         let caller = principal(call)?;
@@ -293,6 +294,6 @@ impl Service {
             change(&mut edit)?;
             self.finish(edit)
         };
-        (self.context.store).write(call, (cell, request_id), rule).await
+        (self.context.store).write(call, cell, request_id, rule).await
     }
 }

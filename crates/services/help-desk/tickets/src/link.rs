@@ -258,7 +258,7 @@ impl Service {
         Ok(Vec::from_iter(others))
     }
 
-    fn to_thread(&self, (cell, found): Located) -> Result<Thread, Refusal> {
+    fn to_thread(&self, cell: u32, found: Stored<TicketRecord>) -> Result<Thread, Refusal> {
         let record = &found.value;
         let ticket = record.ticket();
         let is_open = !ticket.conversation_id.is_empty();
@@ -425,7 +425,10 @@ impl Tickets for Service {
 
     async fn thread(&self, id: &str) -> Result<Option<Thread>, Refusal> {
         match self.find(id).await? {
-            Some(found) => self.to_thread(self.destination(found).await?).map(Some),
+            Some(found) => {
+                let (cell, found) = self.destination(found).await?;
+                self.to_thread(cell, found).map(Some)
+            }
             None => Ok(None),
         }
     }
@@ -439,7 +442,7 @@ impl Tickets for Service {
 
     async fn latest_thread(&self, customer: &Address) -> Result<Option<Thread>, Refusal> {
         let found = self.latest_ticket(customer, self.context.now_ms()).await?;
-        found.map(|found| self.to_thread(found)).transpose()
+        found.map(|(cell, found)| self.to_thread(cell, found)).transpose()
     }
 
     async fn thread_of_mail(
@@ -476,7 +479,8 @@ impl Tickets for Service {
             }
         }
         if let Some(found) = chosen {
-            return self.to_thread(self.destination(found).await?).map(Some);
+            let (cell, found) = self.destination(found).await?;
+            return self.to_thread(cell, found).map(Some);
         }
         answers.require_all()?;
         if awaits_copy { Err(quorum_lost()) } else { Ok(None) }

@@ -291,7 +291,7 @@ async fn merge(
         Ok((writes, v1::MergeTicketsResponse { ticket: target.value.ticket }))
     };
     let merged: v1::MergeTicketsResponse =
-        service.context.store.write(call, (cell, &request.request_id), rule).await?;
+        service.context.store.write(call, cell, &request.request_id, rule).await?;
     // The job repeats a copy that fails here.
     if service.copy_merged(&id).await.is_ok()
         && let Ok((_, target)) = service.read(&request.into_ticket_id).await
@@ -377,5 +377,5 @@ async fn split(
         let (writes, ticket) = service.finish(edit)?;
         Ok((writes, v1::SplitTicketResponse { ticket: Some(ticket) }))
     };
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    service.context.store.write(call, cell, &request.request_id, rule).await
 }

@@ -314,7 +314,7 @@ async fn set(
         store.check_room_for_anonymous(cell)?;
     }
     let rule = || Box::pin(service.decide_address(&address, &request.language, call));
-    store.write(call, (cell, &request.request_id), rule).await
+    store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn confirm(
@@ -359,5 +359,5 @@ async fn request_transcript(
     let ticket_id = found.value.id();
     let (cell, _) = service.address_record(&identity_of(caller)).await?;
     let rule = || Box::pin(service.decide_transcript(&ticket_id, call));
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    service.context.store.write(call, cell, &request.request_id, rule).await
 }

@@ -36,7 +36,8 @@ impl Restatement {
 /// that may have had such an event.
 pub(crate) fn schedule(
     records: &Snapshot,
-    (entry, own_gap): (&FeedEvent, Option<FeedGap>),
+    entry: &FeedEvent,
+    own_gap: Option<FeedGap>,
     writes: &mut Transaction,
 ) -> Result<(), Refusal> {
     let announced = (entry.event.kind == "report.events_lost")

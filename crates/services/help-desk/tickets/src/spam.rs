@@ -157,7 +157,7 @@ impl Service {
             Ok((writes, v1::MarkAsSpamResponse::default()))
         };
         let request_id = model::hash(&[&request.request_id, &block.id]);
-        store.write(call, (CONTROL_GROUP, &request_id), rule).await.map(drop)
+        store.write(call, CONTROL_GROUP, &request_id, rule).await.map(drop)
     }
 
     /// Marks one ticket, and returns true if its sender is blocked.
@@ -192,7 +192,7 @@ impl Service {
             Ok((writes, v1::MarkAsSpamResponse::default()))
         };
         let request_id = model::hash(&[&request.request_id, id]);
-        self.context.store.write(call, (cell, &request_id), rule).await?;
+        self.context.store.write(call, cell, &request_id, rule).await?;
         Ok(block.is_some())
     }
 
@@ -212,7 +212,7 @@ impl Service {
             Ok((writes, v1::RestoreFromSpamResponse::default()))
         };
         let request_id = model::hash(&[&request.request_id, block_id]);
-        self.context.store.write(call, (CONTROL_GROUP, &request_id), rule).await.map(drop)
+        self.context.store.write(call, CONTROL_GROUP, &request_id, rule).await.map(drop)
     }
 
     /// Restores one ticket, and returns true if its sender is still blocked.
@@ -246,7 +246,7 @@ impl Service {
             Ok((writes, v1::RestoreFromSpamResponse::default()))
         };
         let request_id = model::hash(&[&request.request_id, id]);
-        store.write(call, (cell, &request_id), rule).await?;
+        store.write(call, cell, &request_id, rule).await?;
         Ok(is_still_blocked)
     }
 }

@@ -382,7 +382,7 @@ pub(crate) async fn execute(
         let prepared = prepared.get_or_try_init(prepare).await?;
         service.decide_update(&update, prepared, caller).await
     };
-    service.context.store.write(call, (cell, &update.request_id), rule).await
+    service.context.store.write(call, cell, &update.request_id, rule).await
 }
 
 /// Returns the validated changes of an update, which must change or add something.
@@ -494,7 +494,7 @@ async fn pick(
         let (writes, ticket) = service.finish(edit)?;
         Ok((writes, v1::PickTicketResponse { ticket: Some(ticket) }))
     };
-    service.context.store.write(call, (cell, &request.request_id), rule).await
+    service.context.store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn bulk_update(

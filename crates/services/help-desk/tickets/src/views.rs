@@ -144,7 +144,7 @@ async fn change<R: prost::Message + Default>(
         writes.create_or_update(read.as_ref(), &saved);
         Ok((writes, response))
     };
-    store.write(call, (CONTROL_GROUP, request_id), rule).await
+    store.write(call, CONTROL_GROUP, request_id, rule).await
 }
 
 async fn save(

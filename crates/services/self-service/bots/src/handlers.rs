@@ -89,8 +89,7 @@ impl Service {
             }
             Ok((writes, v1::SetBotResponse {}))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        store.write(call, target, rule).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     async fn delete(
@@ -106,8 +105,7 @@ impl Service {
             writes.require_unchanged(&read).delete::<Settings>(account);
             Ok((writes, v1::DeleteBotResponse {}))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        store.write(call, target, rule).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     async fn choices(

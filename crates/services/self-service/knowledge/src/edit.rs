@@ -72,8 +72,7 @@ impl Service {
             let article = Some(self.summary_of(&after)?);
             Ok((writes, v1::SaveArticleResponse { article }))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        let response = store.write(call, target, rule).await?;
+        let response = store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
         self.catch_up().await;
         Ok(response)
     }
@@ -104,8 +103,8 @@ impl Service {
             let article = Some(self.summary_of(&after)?);
             Ok((writes, v1::ChangeArticleResponse { article }))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        let response = self.context.store.write(call, target, rule).await?;
+        let response =
+            self.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
         self.catch_up().await;
         Ok(response)
     }
@@ -130,8 +129,8 @@ impl Service {
             }
             Ok((writes, v1::DeleteArticleResponse {}))
         };
-        let target = (CONTROL_GROUP, request.request_id.as_str());
-        let response = self.context.store.write(call, target, rule).await?;
+        let response =
+            self.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
         self.catch_up().await;
         Ok(response)
     }

@@ -115,6 +115,5 @@ async fn update(
         let plan = Some(to_api(agent, profile, plan));
         Ok((writes, v1::UpdateDevelopmentPlanResponse { plan }))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

@@ -178,7 +178,7 @@ async fn assign(
         let assignment = Some(assignment);
         Ok((writes, v1::AssignTrainingResponse { assignment }))
     };
-    context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn complete(
@@ -207,7 +207,7 @@ async fn complete(
         let assignment = Some(assignment);
         Ok((writes, v1::CompleteTrainingResponse { assignment }))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn cancel(
@@ -223,7 +223,7 @@ async fn cancel(
         let (writes, _) = service.advance(&read, caller, TrainingState::Canceled);
         Ok((writes, v1::CancelTrainingResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 #[async_trait::async_trait]

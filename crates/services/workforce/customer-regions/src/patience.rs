@@ -73,7 +73,7 @@ async fn estimate_now(
         let estimated_wall_ms = estimates.estimated_wall_ms;
         Ok((writes, v1::EstimatePatienceResponse { estimated_wall_ms }))
     };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 /// The timer that repeats the estimate while a profile exists. Creating a profile restarts it.

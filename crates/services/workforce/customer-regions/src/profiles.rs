@@ -119,7 +119,7 @@ async fn set(
         }
         Ok((writes, v1::SetRegionProfileResponse {}))
     };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn delete(
@@ -135,7 +135,7 @@ async fn delete(
         writes.require_unchanged(&read).delete::<Profile>(region);
         Ok((writes, v1::DeleteRegionProfileResponse {}))
     };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 fn card(

@@ -419,7 +419,7 @@ impl Forecaster {
             writes.event(changed(queue, "settings"));
             Ok((writes, v1::SetForecastSettingsResponse {}))
         };
-        (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     async fn import(
@@ -471,7 +471,7 @@ impl Forecaster {
             };
             Ok((writes, response))
         };
-        (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+        store.write(call, CONTROL_GROUP, &request.request_id, rule).await
     }
 
     async fn need(&self, queue: String, wall_ms: Range<u64>) -> Result<QueueNeed, Refusal> {

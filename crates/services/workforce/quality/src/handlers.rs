@@ -101,7 +101,7 @@ impl Reviews {
             writes.update(&read, &record);
             Ok((writes, response))
         };
-        (self.context.store.write(call, (cell, request_id), attempt)).await
+        self.context.store.write(call, cell, request_id, attempt).await
     }
 
     async fn transcript_page(
@@ -206,8 +206,7 @@ async fn create(
         }
         Ok((writes, v1::CreateReviewResponse { review_id }))
     };
-    let target = (id.cell.0, request.request_id.as_str());
-    context.store.write(call, target, rule).await
+    context.store.write(call, id.cell.0, &request.request_id, rule).await
 }
 
 async fn get(

@@ -29,7 +29,7 @@ service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
     v1::DeleteSampleHistoryRequest => {
         let cell = clear(service, &request.request_id).await?;
         let done = || async { Ok((Transaction::default(), v1::DeleteSampleHistoryResponse {})) };
-        (service.context.store.write(call, (cell, &request.request_id), done)).await
+        service.context.store.write(call, cell, &request.request_id, done).await
     },
 });
 
@@ -101,7 +101,7 @@ async fn create(
         let response = v1::CreateSampleHistoryResponse { conversations };
         Ok((Transaction::default(), response))
     };
-    (context.store.write(call, (cell, &request.request_id), rule)).await
+    context.store.write(call, cell, &request.request_id, rule).await
 }
 
 /// Returns an agent's status on each day of a period. The last change signs the agent out.

@@ -261,8 +261,7 @@ async fn set(
         let subscription = Some(record.view()?);
         Ok((writes, v1::SetReportSubscriptionResponse { subscription }))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn delete(
@@ -281,8 +280,7 @@ async fn delete(
         writes.require_unchanged(&read).delete::<Subscription>(name);
         Ok((writes, v1::DeleteReportSubscriptionResponse {}))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 /// The timer of the subscriptions.

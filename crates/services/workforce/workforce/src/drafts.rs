@@ -113,8 +113,7 @@ async fn set_shift(
         board.set_draft(agent, shifts, &mut writes);
         Ok((writes, v1::SetShiftResponse { violations }))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 /// Returns a shift at the same local time `days` later, without training and overtime. Returns
@@ -197,6 +196,5 @@ async fn copy(
             _ => Ok((writes, v1::CopyScheduleResponse { agents })),
         }
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    service.context.store.write(call, target, rule).await
+    service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

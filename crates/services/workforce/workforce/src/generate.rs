@@ -87,8 +87,7 @@ async fn start(
         writes.create_or_update(read.as_ref(), &job);
         Ok((writes, v1::GenerateScheduleResponse {}))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 fn generated_agents(board: &Board) -> Vec<(&str, &AgentProfile)> {

@@ -84,8 +84,8 @@ async fn publish(
         let decide = move || publication(&board, &caller, &request);
         service.context.env.compute.run(decide).await
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    let published = service.context.store.write(call, target, rule).await;
+    let published =
+        service.context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await;
     published.map_err(|mut refused| {
         if refused.reason() == ErrorReason::MessageTooLarge {
             refused.message += "; publish one site at a time";

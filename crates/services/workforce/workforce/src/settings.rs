@@ -157,6 +157,5 @@ async fn set(
         service.update_enforcement(&old, &new, &mut writes).await?;
         Ok((writes, v1::SetScheduleSettingsResponse {}))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

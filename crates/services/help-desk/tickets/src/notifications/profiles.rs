@@ -59,7 +59,7 @@ async fn change_profile(
         writes.create_or_update(read.as_ref(), &profile);
         Ok((writes, ()))
     };
-    store.write(call, (CONTROL_GROUP, request_id), rule).await
+    store.write(call, CONTROL_GROUP, request_id, rule).await
 }
 
 async fn get(

@@ -130,7 +130,7 @@ async fn set_rules(
         }
         Ok((writes, v1::SetRulesResponse {}))
     };
-    let response = store.write(call, (CONTROL_GROUP, &request.request_id), write).await?;
+    let response = store.write(call, CONTROL_GROUP, &request.request_id, write).await?;
     await_local::<RulesRecord>(store, LIST_ID, request.revision).await;
     Ok(response)
 }

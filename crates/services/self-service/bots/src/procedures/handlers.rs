@@ -73,7 +73,7 @@ async fn set(
         writes.audit_detail("procedure", procedure.name.clone());
         Ok((writes, v1::SetProcedureResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, request.request_id.as_str()), rule).await
+    store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await
 }
 
 async fn delete(
@@ -88,7 +88,7 @@ async fn delete(
         writes.require_unchanged(&read).delete::<Definition>(&request.name);
         Ok((writes, v1::DeleteProcedureResponse {}))
     };
-    store.write(call, (CONTROL_GROUP, request.request_id.as_str()), rule).await
+    store.write(call, CONTROL_GROUP, request.request_id.as_str(), rule).await
 }
 
 fn proof(is_verified: bool) -> Proof {

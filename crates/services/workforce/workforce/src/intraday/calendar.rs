@@ -298,6 +298,5 @@ async fn set_feed(
         }
         Ok((writes, v1::SetCalendarFeedResponse {}))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    context.store.write(call, target, rule).await
+    context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }

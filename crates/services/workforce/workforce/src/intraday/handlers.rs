@@ -244,8 +244,7 @@ async fn create(
         let request = Some(record.view(&setup, caller, now_ms));
         Ok((writes, v1::CreateShiftRequestResponse { request }))
     };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    context.store.write(call, target, rule).await
+    context.store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn answer(
@@ -292,7 +291,7 @@ async fn answer(
         let request = Some(record.view(&setup, caller, now_ms));
         Ok((writes, v1::AnswerShiftRequestResponse { request }))
     };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    store.write(call, CONTROL_GROUP, &request.request_id, rule).await
 }
 
 async fn list(
