@@ -7,12 +7,13 @@ use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{not_found, permission_denied, quorum_lost};
 use service_kit::{
     Address, AgentVisibility, CELL_WAIT, CustomerAccess, CustomerRequests, Entity as _, Order,
-    RequestFacts, RequestVisibility, Scan, Stored, sees_everything,
+    RequestFacts, RequestVisibility, Scan, sees_everything,
 };
 use tokio::time::timeout;
 
 use crate::Service;
 use crate::entities::{Dimension, alias_key, base_of, customer_key};
+use crate::link::Located;
 use crate::stored::TicketRecord;
 use crate::v1::{NewMail, TicketChannel};
 
@@ -40,11 +41,7 @@ impl TicketRecord {
 
 impl Service {
     /// Returns a ticket that the caller may see, and its cell.
-    pub(crate) async fn visible(
-        &self,
-        id: &str,
-        caller: &Principal,
-    ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
+    pub(crate) async fn visible(&self, id: &str, caller: &Principal) -> Result<Located, Refusal> {
         let (cell, found) = self.read(id).await?;
         let is_shown = self.policy()?.shows(caller, &found.value);
         if is_shown || Box::pin(self.has_overflowed_to(caller, &found.value)).await? {

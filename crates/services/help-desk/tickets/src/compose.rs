@@ -7,19 +7,20 @@ use requests::errors::{field_invalid, not_found};
 use requests::{limits, validate};
 use service_kit::mail_fields::{Recipients, is_own};
 use service_kit::{
-    Address, CONTROL_GROUP, CustomerRequests as _, Entity as _, Order, OutboxMail, Scan,
-    Transaction, not_allowed, principal, require, truncate,
+    Address, CONTROL_GROUP, CustomerRequests as _, Entity as _, OutboxMail, Transaction,
+    not_allowed, principal, require, truncate,
 };
 use text::is_blank;
 
 use crate::create::from_identity;
 use crate::edit::{Actor, Edit};
-use crate::entities::parts_prefix;
+use crate::entities::newest_entries;
 use crate::files::PATH_MS;
 use crate::mail::{ComposedMail, company_zone, mailboxes, prefixed, quote_heading, quoted_mail};
 use crate::messages::{Comment, UNDO_MS};
 use crate::model::{Policy, user_of};
 use crate::stored::{EntryRecord, MailParts, RoutingState, Signature, TicketRecord};
+use crate::update::public_comment;
 use crate::v1::{
     self, EntryKind, MailHeaders, Mailbox, NewComment, NewMail, Ticket, TicketChanges,
     TicketChannel, TicketSource, TicketStatus,
@@ -234,8 +235,7 @@ impl Service {
             return Ok(None);
         }
         let (cell, id) = self.locate(&record.id())?;
-        let all = Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&id));
-        let scan = Scan { reverse: true, limit: QUOTABLE_ENTRIES, ..all };
+        let scan = newest_entries(&id, QUOTABLE_ENTRIES);
         let page = self.context.store.scan::<EntryRecord>(cell, scan).await?;
         let customer = &record.ticket().customer;
         Ok(quoted_mail(page.items.into_iter().map(|stored| stored.value), customer, recipients))
@@ -305,11 +305,7 @@ async fn send_new(
     let home = context.cluster.cell_for_customer(&recipient.account, &recipient.customer)?;
     let cell =
         context.cell_for_request(call, &request.request_id, &recipient.account, home).await?;
-    let given = NewComment {
-        text: request.text.clone(),
-        public: true,
-        attachment_ids: request.attachment_ids.clone(),
-    };
+    let given = public_comment(request.text.clone(), request.attachment_ids.clone());
     let changes = TicketChanges {
         status: TicketStatus::Pending.into(),
         assignee: Some(user_of(caller)),

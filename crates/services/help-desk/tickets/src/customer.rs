@@ -17,6 +17,7 @@ use crate::edit::{Actor, Edit};
 use crate::link::Located;
 use crate::list::{ENTRIES_PER_PAGE, Selection, merge};
 use crate::stored::{EntryRecord, TicketRecord};
+use crate::update::public_comment;
 use crate::v1::{self, TicketChannel, TicketStatus};
 use crate::{Service, Shared};
 
@@ -282,11 +283,8 @@ async fn reply(
     let ticket = found.value.ticket();
     let uploader = identity_of(caller);
     let owner = ticket.identity();
-    let given = v1::NewComment {
-        text: requests::link_tokens::hide(&request.text),
-        public: true,
-        attachment_ids: service.hand_over(&request.attachment_ids, &uploader, &owner).await?,
-    };
+    let file_ids = service.hand_over(&request.attachment_ids, &uploader, &owner).await?;
+    let given = public_comment(requests::link_tokens::hide(&request.text), file_ids);
     let mut message = service.checked_comment(ticket, &given, false).await?;
     message.message_id.clone_from(&request.request_id);
     let changed =

@@ -12,10 +12,10 @@ use service_kit::{
     retry_on_conflict,
 };
 
+use crate::bulk::CONCURRENT_UPDATES;
 use crate::edit::{Actor, Edit};
 use crate::model::one_line;
 use crate::stored::{EntryRecord, TicketRecord, Undo};
-use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{
     self, ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, TicketChannel,
     TicketEntry,

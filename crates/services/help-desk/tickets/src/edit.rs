@@ -556,14 +556,8 @@ impl<'a> Edit<'a> {
     /// Returns a job about this ticket that is due now.
     pub(crate) fn job(&self, kind: JobKind) -> Job {
         let id = &self.ticket.ticket_id;
-        Job {
-            id: format!("{}/{}", part_id(id, self.record.last_sequence), kind as i32),
-            kind: kind.into(),
-            subject: id.clone(),
-            due_wall_ms: self.policy.now_ms,
-            created_wall_ms: self.policy.now_ms,
-            ..Job::default()
-        }
+        let job_id = format!("{}/{}", part_id(id, self.record.last_sequence), kind as i32);
+        Job::new(job_id, kind, id.clone(), self.policy.now_ms)
     }
 
     /// Completes the edit.

@@ -11,7 +11,7 @@
 use std::sync::LazyLock;
 
 use service_kit::block_list::without_alias;
-use service_kit::{Address, DAY_MS, DataClass};
+use service_kit::{Address, DAY_MS, DataClass, Entity, Order, Scan};
 
 use crate::model;
 use crate::stored::{
@@ -176,6 +176,21 @@ pub(crate) fn customer_key(identity: &Address) -> String {
 
 pub(crate) fn parts_prefix(ticket_id: &str) -> String {
     format!("{ticket_id}/")
+}
+
+/// Selects a ticket's parts of one kind.
+pub(crate) fn parts<E: Entity>(ticket_id: &str) -> Scan {
+    Scan::prefix(E::KIND, Order::Id, &parts_prefix(ticket_id))
+}
+
+/// Selects a ticket's entries, starting at `sequence`.
+pub(crate) fn entries_from(ticket_id: &str, sequence: u32) -> Scan {
+    Scan { start: part_id(ticket_id, sequence), ..parts::<EntryRecord>(ticket_id) }
+}
+
+/// Selects a ticket's entries, newest first.
+pub(crate) fn newest_entries(ticket_id: &str, limit: u32) -> Scan {
+    Scan { reverse: true, limit, ..parts::<EntryRecord>(ticket_id) }
 }
 
 pub(crate) fn part_id(ticket_id: &str, sequence: u32) -> String {
@@ -485,6 +500,14 @@ service_kit::entity!(|record| ReplyAddress {
         link_expires_wall_ms => link_expires_wall_ms,
     },
 });
+
+impl Job {
+    /// Returns a job that is due at once.
+    pub(crate) fn new(id: String, kind: JobKind, subject: String, now_ms: u64) -> Self {
+        let kind = kind.into();
+        Self { id, kind, subject, due_wall_ms: now_ms, created_wall_ms: now_ms, ..Self::default() }
+    }
+}
 
 service_kit::entity!(|job| Job {
     kind: "ticket_job",

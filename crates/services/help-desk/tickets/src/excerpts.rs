@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::{Author, Message, Principal, Refusal};
 use requests::validate;
-use service_kit::{ConversationTags, Dialogue, Dialogues, Entity as _, Order, Scan, not_allowed};
+use service_kit::{ConversationTags, Dialogue, Dialogues, Entity as _, not_allowed};
 
 use crate::edit::{Actor, Edit};
-use crate::entities::parts_prefix;
+use crate::entities::newest_entries;
 use crate::list::ENTRIES_PER_PAGE;
 use crate::stored::EntryRecord;
 use crate::v1::{ActorKind, EntryKind, GetTicketRequest, TicketChanges};
@@ -102,11 +102,7 @@ impl Dialogues for Service {
         if ticket.live && !is_conversation {
             self.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
         }
-        let scan = Scan {
-            reverse: true,
-            limit: ENTRIES_PER_PAGE,
-            ..Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&ticket.ticket_id))
-        };
+        let scan = newest_entries(&ticket.ticket_id, ENTRIES_PER_PAGE);
         let mut messages = BTreeMap::new();
         for stored in self.context.store.scan::<EntryRecord>(cell, scan).await?.items {
             if let Some(message) = public_message(&stored.value) {

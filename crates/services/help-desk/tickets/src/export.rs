@@ -14,7 +14,7 @@ use service_kit::portable::{
 use service_kit::{Address, Entity as _, Order, Page, Scan, invalid_page_token};
 
 use crate::Service;
-use crate::entities::{part_id, parts_prefix};
+use crate::entities::entries_from;
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{self, ActorKind, EntryKind, TicketPriority, TicketSource, TicketStatus};
 
@@ -52,11 +52,6 @@ impl Position {
 
 fn cursor_at(cell: u32, ticket_id: &str, sequence: u32) -> String {
     format!("{cell} {ticket_id} {sequence}")
-}
-
-fn entries_from(ticket_id: &str, sequence: u32) -> Scan {
-    let all = Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(ticket_id));
-    Scan { start: part_id(ticket_id, sequence), ..all }
 }
 
 fn staff(user: &str, name: &str) -> Option<Staff> {

@@ -15,8 +15,8 @@ use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
-    REASON_HEADER, exhausted, field_invalid, is_permanent, is_transient, not_found,
-    permission_denied, reason_text, refusal,
+    REASON_HEADER, exhausted, field_invalid, is_transient, not_found, permission_denied,
+    reason_text, refusal,
 };
 use serde_json::json;
 use service_kit::{Address, Entity as _, FileKeepers, MINUTE_MS, not_allowed, principal, require};
@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use crate::stored::{EntryRecord, Owner, UploadGrant};
 use crate::v1::{self, Ticket, TicketAttachment};
-use crate::{Service, Shared};
+use crate::{Service, Shared, bulk};
 
 const PREFIX: &str = "/ticket-files/";
 const PURPOSE: &str = "ticket upload";
@@ -106,9 +106,7 @@ impl Service {
         for id in ids {
             keeps.push(files.keep(owner, id, ticket_id));
         }
-        let results = join_all(keeps).await;
-        let mut failures = results.into_iter().filter_map(Result::err);
-        failures.find(|refused| !is_permanent(refused)).map_or(Ok(()), Err)
+        bulk::ignore_permanent(join_all(keeps).await)
     }
 
     /// Returns the grant in an upload path, unless it is forged or has expired.

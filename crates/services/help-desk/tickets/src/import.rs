@@ -19,13 +19,13 @@ use service_kit::portable::{
     commit_together, permanent_problem,
 };
 use service_kit::{
-    Address, ChannelInfo, DAY_MS, DataClass, Entity as _, Order, Retention, Scan, Stored,
-    Transaction, contended, truncate,
+    Address, ChannelInfo, DAY_MS, DataClass, Entity as _, Retention, Scan, Stored, Transaction,
+    contended, truncate,
 };
 use tokio::sync::Semaphore;
 
 use crate::Service;
-use crate::entities::{mail_key, parts_prefix};
+use crate::entities::{mail_key, parts};
 use crate::imported::{comment, creation, first_record, import_key};
 use crate::link::{FILES_MAX, Located, MAIL_ID_BYTES_MAX, NAMESAKES_MAX};
 use crate::model::Policy;
@@ -207,7 +207,7 @@ impl Service {
         outcome: &mut Outcome,
     ) -> Result<Timeline, Refusal> {
         let store = &self.context.store;
-        let scan = Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&ticket.ticket_id));
+        let scan = parts::<EntryRecord>(&ticket.ticket_id);
         let mut pages = store.pages(cell, scan);
         let mut timeline = Timeline::default();
         while let Some(page) = pages.next_page::<EntryRecord>().await? {

@@ -3,7 +3,6 @@
 //! The worker turns conversation events into tasks for Sync and into jobs, and edits create other
 //! jobs. A job's timer runs it until it succeeds, possibly more than once, so every job is idempotent.
 
-use futures::stream::{self, StreamExt as _};
 use proto_api::v1::Refusal;
 use records::Record;
 use requests::errors::is_permanent;
@@ -19,12 +18,11 @@ use crate::messages::Comment;
 use crate::model::ACTIVE;
 use crate::stored::{Job, JobKind, TicketRecord};
 use crate::sync::sync_task_for;
-use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{
     EntryKind, NotificationKind, RuleTrigger, TicketChanges, TicketFollowUp, TicketFollowUpState,
     TicketStatus,
 };
-use crate::{Shared, rescan, restate};
+use crate::{Shared, bulk, rescan, restate};
 
 pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
 
@@ -57,13 +55,9 @@ impl Worker for Jobs {
         if let Some(sync_task) = sync_task_for(entry) {
             writes.overwrite(&sync_task).use_reserve();
         }
-        let job = |kind: JobKind| Job {
-            id: format!("event/{}/{}", entry.wall_ms, entry.sequence),
-            kind: kind.into(),
-            subject: entry.event.subject.clone(),
-            due_wall_ms: entry.wall_ms,
-            created_wall_ms: entry.wall_ms,
-            ..Job::default()
+        let job = |kind: JobKind| {
+            let id = format!("event/{}/{}", entry.wall_ms, entry.sequence);
+            Job::new(id, kind, entry.event.subject.clone(), entry.wall_ms)
         };
         let trigger = match entry.event.kind.as_str() {
             "callback.requested" => {
@@ -204,10 +198,7 @@ impl Jobs {
             for found in &page {
                 updates.push(self.resolve_one(job, found.value.id()));
             }
-            let results: Vec<_> =
-                stream::iter(updates).buffered(CONCURRENT_UPDATES).collect().await;
-            let mut failures = results.into_iter().filter_map(Result::err);
-            failures.find(|refused| !is_permanent(refused)).map_or(Ok(()), Err)?;
+            bulk::ignore_permanent(bulk::run(updates).await)?;
         }
         Ok(())
     }
@@ -222,11 +213,7 @@ impl Jobs {
                 }
                 edit.record.resolved_by_job.clone_from(&job.id);
                 if !job.text.is_empty() {
-                    let comment = Comment {
-                        text: job.text.clone(),
-                        is_public: !edit.ticket.internal,
-                        ..Comment::default()
-                    };
+                    let comment = Comment::new(job.text.clone(), !edit.ticket.internal);
                     // A full timeline does not prevent the resolution.
                     edit.comment(&comment).ok();
                 }

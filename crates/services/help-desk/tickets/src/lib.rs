@@ -9,6 +9,7 @@
 //! - Pure rules: `model`, `edit`, `messages`, `mail`, `copy`, `sla`, `check` and `search_index`.
 //! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
 //!   `notifications`, `files` and `settings`. Other services use `link` and `excerpts`.
+//! - Many tickets at once: `bulk`.
 //! - Automation: `rules` has the rules and the macros.
 //! - Access: `access` finds the tickets and the customers that staff may see.
 //! - Customers: `customer` is their history. `reply_address` says where they receive mail, and
@@ -28,6 +29,7 @@ mod access;
 mod access_test;
 mod agent_payouts;
 mod blocks;
+mod bulk;
 mod check;
 mod complaints;
 mod compose;

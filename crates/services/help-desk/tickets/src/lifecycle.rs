@@ -16,7 +16,7 @@ use service_kit::{
 
 use crate::edit::{Actor, Edit};
 use crate::entities::{
-    Dimension, customer_key, envelope_id, owner_key, parts_prefix, recipient_key, sender_key,
+    Dimension, customer_key, envelope_id, owner_key, parts, recipient_key, sender_key,
 };
 use crate::model::label;
 use crate::stored::{
@@ -69,10 +69,6 @@ impl Timer for Lifecycle {
         writes.use_reserve();
         self.0.context.store.commit(cell, writes).await.map(drop)
     }
-}
-
-fn parts<E: Entity>(ticket_id: &str) -> Scan {
-    Scan::prefix(E::KIND, Order::Id, &parts_prefix(ticket_id))
 }
 
 fn tickets_of(subject: &DataSubject) -> Scan {

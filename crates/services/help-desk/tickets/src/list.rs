@@ -11,10 +11,10 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::limits::PageLimits;
 use requests::{normalize, validate};
-use service_kit::{Entity, Order, Run, Scan, SearchHit, check_time_token, merge_runs, principal};
+use service_kit::{Entity, Run, Scan, SearchHit, check_time_token, merge_runs, principal};
 
 use crate::criteria::Criteria;
-use crate::entities::{part_id, parts_prefix};
+use crate::entities::{newest_entries, part_id};
 use crate::model::{self, Policy};
 use crate::stored::replica_query::Kind;
 use crate::stored::{EntryRecord, Notification, PageQuery, TicketRecord};
@@ -231,12 +231,7 @@ async fn get(
         0 => found.value.last_sequence + 1,
         before => before,
     };
-    let scan = Scan {
-        end: part_id(&id, end),
-        reverse: true,
-        limit: ENTRIES_PER_PAGE,
-        ..Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&id))
-    };
+    let scan = Scan { end: part_id(&id, end), ..newest_entries(&id, ENTRIES_PER_PAGE) };
     let subtasks = Selection::subtasks_of(service, &policy, caller, id);
     let entries = service.context.store.scan::<EntryRecord>(cell, scan);
     let (page, subtasks) = try_join(entries, subtasks.scan(cell, "", PAGE.default)).await?;

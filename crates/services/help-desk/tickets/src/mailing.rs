@@ -10,14 +10,14 @@ use jiff::tz::TimeZone;
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{
-    Address, Entity as _, MINUTE_MS, Order, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored,
-    Transaction, contended, locales,
+    Address, MINUTE_MS, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored, Transaction,
+    contended, locales,
 };
 
 use crate::Service;
 use crate::customer::public_entries;
 use crate::edit::{Actor, Edit};
-use crate::entities::{part_id, parts_prefix};
+use crate::entities::{entries_from, parts_prefix};
 use crate::list::ENTRIES_PER_PAGE;
 use crate::mail::prefixed;
 use crate::mail::{company_zone, local_time};
@@ -187,8 +187,7 @@ impl Service {
         };
         let mut unread = None;
         if let Some(recipient) = self.recipient(&identity, &email)? {
-            let all = Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(id));
-            let scan = Scan { start: part_id(id, first), limit: ENTRIES_PER_PAGE, ..all };
+            let scan = Scan { limit: ENTRIES_PER_PAGE, ..entries_from(id, first) };
             unread = Some((store.scan::<EntryRecord>(cell, scan).await?, recipient));
         }
         let policy = self.policy()?;

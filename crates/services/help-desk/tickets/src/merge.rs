@@ -11,13 +11,12 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use service_kit::{
-    CustomerAccess, Entity as _, Order, Scan, Stored, not_allowed, principal, require,
-    retry_on_conflict,
+    CustomerAccess, Entity as _, Scan, Stored, not_allowed, principal, require, retry_on_conflict,
 };
 
 use crate::copy::{DEFAULT_SUBJECT, subject_of};
 use crate::edit::{Actor, Edit};
-use crate::entities::{part_id, parts_prefix};
+use crate::entities::{entries_from, parts_prefix};
 use crate::link::REDIRECTS_MAX;
 use crate::model::{Policy, label};
 use crate::stored::{EntryRecord, MergeCursor, Owner, RoutingState, TicketRecord};
@@ -237,11 +236,8 @@ impl Service {
         let cursor_id = format!("{}{source_id}", parts_prefix(&target_id));
         let read = store.get::<MergeCursor>(cell, &cursor_id).await?;
         let mut sequence = read.as_ref().map_or(0, |read| read.value.sequence);
-        let scan = Scan {
-            start: part_id(&source_id, sequence.saturating_add(1)),
-            limit: BATCH_ENTRIES_MAX,
-            ..Scan::prefix(EntryRecord::KIND, Order::Id, &parts_prefix(&source_id))
-        };
+        let uncopied = entries_from(&source_id, sequence.saturating_add(1));
+        let scan = Scan { limit: BATCH_ENTRIES_MAX, ..uncopied };
         let mut batch = Vec::new();
         let mut bytes = 0;
         for Stored { value, .. } in store.scan::<EntryRecord>(source_cell, scan).await?.items {

@@ -34,6 +34,10 @@ pub(crate) struct Comment {
 }
 
 impl Comment {
+    pub(crate) fn new(text: String, is_public: bool) -> Self {
+        Self { text, is_public, ..Self::default() }
+    }
+
     pub(crate) fn to_entry(&self) -> EntryRecord {
         let mut content = EntryRecord::comment(&self.text, self.is_public);
         let entry = content.entry_mut();

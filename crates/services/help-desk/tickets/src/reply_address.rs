@@ -175,14 +175,9 @@ impl Service {
         let now_ms = self.context.now_ms();
         let mut writes = Transaction::default();
         writes.create_or_update(read, &ReplyAddress { used_wall_ms: now_ms, ..record.clone() });
-        writes.put(&Job {
-            id: format!("address/{}", record.id()),
-            kind: JobKind::ApplyAddress.into(),
-            subject: record.id(),
-            due_wall_ms: now_ms.max(1),
-            created_wall_ms: now_ms,
-            ..Job::default()
-        });
+        let id = format!("address/{}", record.id());
+        let job = Job::new(id, JobKind::ApplyAddress, record.id(), now_ms);
+        writes.put(&Job { due_wall_ms: now_ms.max(1), ..job });
         writes
     }
 

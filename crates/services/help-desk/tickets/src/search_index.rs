@@ -13,13 +13,13 @@ use std::fmt::Display;
 use proto_api::v1::{Principal, Refusal, Role};
 use records::Record;
 use service_kit::{
-    AgentVisibility, Entity as _, Order, RequestFacts, Scan, SearchDocument, SearchHit,
-    SearchQuery, SearchSource, Snapshot, Stored, allows, sees_everything, truncate,
+    AgentVisibility, Entity as _, RequestFacts, SearchDocument, SearchHit, SearchQuery,
+    SearchSource, Snapshot, Stored, allows, sees_everything, truncate,
 };
 
 use crate::Service;
 use crate::criteria::Criteria;
-use crate::entities::{customer_key, parts_prefix};
+use crate::entities::{customer_key, parts};
 use crate::model::Policy;
 use crate::scan::mentioned_in;
 use crate::stored::{EntryRecord, TicketRecord};
@@ -231,8 +231,7 @@ fn text(records: &Snapshot, record: &TicketRecord) -> Option<String> {
         (names.into_iter().chain(&ticket.tags)).chain(BTreeSet::from_iter(ticket.fields.values()));
     let mut text = Vec::from_iter(words.map(String::as_str)).join("\n");
     text.extend(record.source_number().into_iter().flat_map(|number| ["\n", number]));
-    let prefix = parts_prefix(&ticket.ticket_id);
-    let mut scan = Scan::prefix(EntryRecord::KIND, Order::Id, &prefix);
+    let mut scan = parts::<EntryRecord>(&ticket.ticket_id);
     while text.len() < TEXT_BYTES_MAX {
         let page = records.scan::<EntryRecord>(scan.clone()).ok()?;
         let entries = page.items.into_iter().filter_map(|stored| stored.value.entry);

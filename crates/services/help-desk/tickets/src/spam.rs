@@ -7,10 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use futures::stream::{self, StreamExt as _};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{permission_denied, reason_text};
+use requests::errors::permission_denied;
 use requests::validate;
 use service_kit::block_list::{Blocked, phone_digits, visitor_network};
 use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal, require};
@@ -18,9 +17,8 @@ use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal, re
 use crate::edit::{Actor, Edit, require_editable};
 use crate::model::{self, is_supervisor};
 use crate::stored::{BlockRecord, BlockSweep, SpamMark, TicketRecord};
-use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{self, Block, BlockKind, SpamBlock, TicketChannel, TicketStatus};
-use crate::{Service, Shared};
+use crate::{Service, Shared, bulk};
 
 const SENDER_BLOCK_MS: u64 = 30 * DAY_MS;
 /// Short, because a network can have many users, and they change.
@@ -262,35 +260,6 @@ fn checked_ids(request_id: &str, given: &[String]) -> Result<Vec<String>, Refusa
     Ok(ids)
 }
 
-/// What a request has done with its tickets.
-#[derive(Default)]
-struct Outcome {
-    done: u32,
-    /// The number of the done tickets whose sender is blocked afterward.
-    blocked: u32,
-    failures: Vec<v1::BulkFailure>,
-}
-
-impl Outcome {
-    fn of(ids: &[String], results: Vec<Result<bool, Refusal>>) -> Self {
-        let mut outcome = Self::default();
-        for (id, result) in ids.iter().zip(results) {
-            match result {
-                Ok(is_blocked) => {
-                    outcome.done += 1;
-                    outcome.blocked += u32::from(is_blocked);
-                }
-                Err(refused) => outcome.failures.push(v1::BulkFailure {
-                    ticket_id: id.clone(),
-                    reason: reason_text(refused.reason()).to_owned(),
-                    message: refused.message,
-                }),
-            }
-        }
-        outcome
-    }
-}
-
 async fn mark_all(
     service: &Service,
     request: &v1::MarkAsSpamRequest,
@@ -304,9 +273,9 @@ async fn mark_all(
     for id in &ids {
         steps.push(service.mark_one(id, request, call));
     }
-    let results: Vec<_> = stream::iter(steps).buffered(CONCURRENT_UPDATES).collect().await;
-    let Outcome { done, blocked, failures } = Outcome::of(&ids, results);
-    Ok(v1::MarkAsSpamResponse { marked: done, blocked, failures })
+    let (done, failures) = bulk::partition(&ids, bulk::run(steps).await);
+    let blocked = done.iter().filter(|is_blocked| **is_blocked).count() as u32;
+    Ok(v1::MarkAsSpamResponse { marked: done.len() as u32, blocked, failures })
 }
 
 async fn restore_all(
@@ -319,7 +288,7 @@ async fn restore_all(
     for id in &ids {
         steps.push(service.restore_one(id, request, call));
     }
-    let results: Vec<_> = stream::iter(steps).buffered(CONCURRENT_UPDATES).collect().await;
-    let Outcome { done, blocked, failures } = Outcome::of(&ids, results);
-    Ok(v1::RestoreFromSpamResponse { restored: done, still_blocked: blocked, failures })
+    let (done, failures) = bulk::partition(&ids, bulk::run(steps).await);
+    let still_blocked = done.iter().filter(|is_blocked| **is_blocked).count() as u32;
+    Ok(v1::RestoreFromSpamResponse { restored: done.len() as u32, still_blocked, failures })
 }

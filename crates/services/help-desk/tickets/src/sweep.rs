@@ -6,20 +6,17 @@
 //! Invariant: a sweep changes only the tickets that its caller may see.
 
 use futures::future::join_all;
-use futures::stream::{self, StreamExt as _};
 use proto_api::v1::{Principal, Refusal};
 use records::Record;
-use requests::errors::is_permanent;
 use service_kit::{Entity as _, Order, Scan, Stored, Timer, Transaction};
 
-use crate::Shared;
 use crate::edit::{Actor, Edit};
 use crate::entities::{Dimension, spam_key};
 use crate::jobs::RETRY;
 use crate::model::ACTIVE;
 use crate::spam::can_be_spam;
 use crate::stored::{BlockRecord, BlockSweep, TicketRecord};
-use crate::update::CONCURRENT_UPDATES;
+use crate::{Shared, bulk};
 
 /// The time between the two passes, in which Sync creates the tickets of the last conversations.
 const REPEAT_MS: u64 = 15_000;
@@ -128,10 +125,7 @@ impl Sweeper {
                     changes.push(self.change_one(sweep, actor.clone(), found.value.id()));
                 }
             }
-            let results: Vec<_> =
-                stream::iter(changes).buffered(CONCURRENT_UPDATES).collect().await;
-            let mut failures = results.into_iter().filter_map(Result::err);
-            failures.find(|refused| !is_permanent(refused)).map_or(Ok(()), Err)?;
+            bulk::ignore_permanent(bulk::run(changes).await)?;
         }
         Ok(())
     }

@@ -21,16 +21,17 @@ use service_kit::{
     Transaction, event_fact, has_ended, locate_conversation, require, retry_on_conflict,
 };
 
+use crate::bulk::CONCURRENT_UPDATES;
 use crate::copy::{Batch, DEFAULT_SUBJECT, Piece, copy};
 use crate::create::{ProfileRead, from_conversation};
 use crate::edit::{Actor, Edit};
 use crate::entities::{cause_key, customer_key, envelope_id};
 use crate::jobs::RETRY;
+use crate::link::Located;
 use crate::model::TICKET_THREAD;
 use crate::stored::{
     CopyCursor, EnvelopeRecord, LatestTicket, RoutingState, SyncTask, TicketRecord,
 };
-use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{GetTicketRequest, TicketChanges, TicketChannel, TicketSource};
 use crate::{Service, Shared};
 
@@ -192,7 +193,7 @@ impl Service {
         &self,
         request: &GetTicketRequest,
         caller: &Principal,
-    ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
+    ) -> Result<Located, Refusal> {
         require(request.ticket_id.is_empty(), "ticket_id", "must be empty with conversation_id")?;
         let missing = || not_found(TicketRecord::KIND, &request.conversation_id);
         let id = match self.requested_ticket(request).await {
@@ -211,7 +212,7 @@ impl Service {
         &self,
         id: &str,
         caller: &Principal,
-    ) -> Result<(u32, Stored<TicketRecord>), Refusal> {
+    ) -> Result<Located, Refusal> {
         let (cell, found) = self.visible(id, caller).await?;
         let ticket = found.value.ticket();
         if !ticket.live {
@@ -318,7 +319,7 @@ impl Service {
         conversation: &ConversationSummary,
         home: u32,
         channel: Option<&ChannelInfo>,
-    ) -> Result<Option<(u32, Stored<TicketRecord>)>, Refusal> {
+    ) -> Result<Option<Located>, Refusal> {
         let store = &self.context.store;
         let customer = Address::of(conversation);
         if conversation.thread.is_empty() {

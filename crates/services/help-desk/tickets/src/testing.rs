@@ -85,11 +85,7 @@ impl TicketBuilder {
         self.policy.now_ms = step.wall_ms;
         let policy = &self.policy;
         let actor = step.author.map_or_else(Actor::system, |author| Actor::of(&author, policy));
-        let comment = step.comment.map(|comment| Comment {
-            text: comment.text,
-            is_public: comment.public,
-            ..Comment::default()
-        });
+        let comment = step.comment.map(|comment| Comment::new(comment.text, comment.public));
         if record.last_sequence == 0 {
             let mut edit = Edit::create(policy, record, &step.changes, actor);
             comment.iter().for_each(|comment| edit.describe(comment));

@@ -8,11 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use futures::stream::{self, StreamExt as _};
 use mutants::mutant;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{permission_denied, reason_text};
+use requests::errors::permission_denied;
 use requests::validate;
 use service_kit::{
     Entity as _, Transaction, check_revision, not_allowed, principal, require, retry_on_conflict,
@@ -30,10 +29,8 @@ use crate::v1::{
     self, ActorKind, NewComment, NewMail, ReplyState, Ticket, TicketChanges, TicketChannel,
     TicketEntry, TicketStatus,
 };
-use crate::{Service, Shared};
+use crate::{Service, Shared, bulk};
 
-/// The number of tickets that a bulk update or a problem changes at the same time.
-pub(crate) const CONCURRENT_UPDATES: usize = 16;
 /// The number of mails that can wait to be repeated in a transcript.
 const ECHOES_MAX: usize = 8;
 
@@ -104,6 +101,10 @@ pub(crate) struct ReadPosition {
     pub(crate) conversation_id: String,
     /// The last item of that stream.
     pub(crate) item: u64,
+}
+
+pub(crate) fn public_comment(text: String, attachment_ids: Vec<String>) -> NewComment {
+    NewComment { text, public: true, attachment_ids }
 }
 
 /// A client's change of one ticket.
@@ -178,12 +179,8 @@ impl Service {
         if comment.public && ticket.internal && !(ticket.problem && resolves) {
             return Err(not_allowed("an internal ticket cannot have a public comment"));
         }
-        Ok(Comment {
-            text: comment.text.clone(),
-            is_public: comment.public,
-            attachments: self.keep_files(ticket, &comment.attachment_ids).await?,
-            ..Comment::default()
-        })
+        let attachments = self.keep_files(ticket, &comment.attachment_ids).await?;
+        Ok(Comment { attachments, ..Comment::new(comment.text.clone(), comment.public) })
     }
 
     /// Executes a change that no client requested, on the ticket's latest version. Nothing is
@@ -433,11 +430,7 @@ async fn reply(
         ticket_id: request.ticket_id.clone(),
         revision: None,
         changes: checked(service, changes, call).await?,
-        comment: Some(NewComment {
-            text: request.text.clone(),
-            public: true,
-            attachment_ids: request.attachment_ids.clone(),
-        }),
+        comment: Some(public_comment(request.text.clone(), request.attachment_ids.clone())),
         mail: request.mail.clone().unwrap_or_default(),
         assigns: true,
         seen: ReadPosition {
@@ -520,17 +513,8 @@ async fn bulk_update(
         };
         updates.push(execute(service, update, call));
     }
-    let results: Vec<_> = stream::iter(updates).buffered(CONCURRENT_UPDATES).collect().await;
-    let mut response = v1::BulkUpdateTicketsResponse::default();
-    for (target, result) in request.tickets.iter().zip(results) {
-        match result {
-            Ok(_) => response.updated += 1,
-            Err(refused) => response.failures.push(v1::BulkFailure {
-                ticket_id: target.ticket_id.clone(),
-                reason: reason_text(refused.reason()).to_owned(),
-                message: refused.message,
-            }),
-        }
-    }
-    Ok(response)
+    let results = bulk::run(updates).await;
+    let ids = request.tickets.iter().map(|target| &target.ticket_id);
+    let (done, failures) = bulk::partition(ids, results);
+    Ok(v1::BulkUpdateTicketsResponse { updated: done.len() as u32, failures })
 }

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use futures::stream::{self, StreamExt as _};
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found, reason_text};
+use requests::errors::{field_invalid, not_found};
 use requests::validate;
 use service_kit::{CONTROL_GROUP, Scan, Stored, principal, require};
 use text::is_blank;
@@ -19,12 +18,12 @@ use crate::list::{self, Selection};
 use crate::model::{self, ACTIVE, Policy, user_of};
 use crate::settings::await_local;
 use crate::stored::{EntryRecord, Job, JobKind, MacrosRecord, RulesRecord, TicketRecord};
-use crate::update::{self, CONCURRENT_UPDATES, ReadPosition, Update};
+use crate::update::{self, ReadPosition, Update};
 use crate::v1::{
-    self, ActorKind, ConditionField, Macro, NewComment, Rule, RuleMatch, RuleTrigger, Ticket,
-    TicketFilter, TicketStatus,
+    self, ActorKind, ConditionField, Macro, Rule, RuleMatch, RuleTrigger, Ticket, TicketFilter,
+    TicketStatus,
 };
-use crate::{Service, Shared};
+use crate::{Service, Shared, bulk};
 
 /// The size of all rules, and of all macros. A record takes 256 KiB.
 const LIST_BYTES_MAX: usize = 200 * 1024;
@@ -120,13 +119,9 @@ async fn set_rules(
         let mut writes = store.replace(&record, request.revision).await?;
         let mut changed = record.rules.iter().filter(|rule| !stored.contains(rule));
         if changed.any(|rule| rule.trigger().is_timed() && !rule.disabled) {
-            writes.put(&Job {
-                id: "rules".to_owned(),
-                kind: JobKind::PlanRules.into(),
-                due_wall_ms: policy.now_ms,
-                created_wall_ms: policy.now_ms,
-                ..Job::default()
-            });
+            let job =
+                Job::new("rules".to_owned(), JobKind::PlanRules, String::new(), policy.now_ms);
+            writes.put(&job);
         }
         Ok((writes, v1::SetRulesResponse {}))
     };
@@ -210,7 +205,7 @@ async fn preview(
     for record in records {
         trials.push(try_rule(service, &rule, record));
     }
-    let results: Vec<_> = stream::iter(trials).buffered(CONCURRENT_UPDATES).collect().await;
+    let results = bulk::run(trials).await;
     let mut matches = Vec::new();
     for result in results {
         matches.extend(result?);
@@ -303,7 +298,7 @@ async fn apply_to(
         request_id: model::hash(&[&request.request_id, &ticket.ticket_id]),
         ticket_id: ticket.ticket_id.clone(),
         changes: update::checked(service, changes, call).await?,
-        comment: has_reply.then(|| NewComment { text, public: true, attachment_ids: Vec::new() }),
+        comment: has_reply.then(|| update::public_comment(text, Vec::new())),
         assigns: has_reply && !hands_over && request.tickets.len() == 1,
         seen: ReadPosition {
             sequence: target.seen_sequence,
@@ -332,17 +327,8 @@ async fn apply_macro(
         require(ids.insert(model::parse_id(&target.ticket_id)?), "tickets", "has a ticket twice")?;
         updates.push(apply_to(service, applied, request, target, call));
     }
-    let results: Vec<_> = stream::iter(updates).buffered(CONCURRENT_UPDATES).collect().await;
-    let mut response = v1::ApplyMacroResponse::default();
-    for (target, result) in request.tickets.iter().zip(results) {
-        match result {
-            Ok(ticket) => response.tickets.extend(ticket),
-            Err(refused) => response.failures.push(v1::BulkFailure {
-                ticket_id: target.ticket_id.clone(),
-                reason: reason_text(refused.reason()).to_owned(),
-                message: refused.message,
-            }),
-        }
-    }
-    Ok(response)
+    let results = bulk::run(updates).await;
+    let ids = request.tickets.iter().map(|target| &target.ticket_id);
+    let (done, failures) = bulk::partition(ids, results);
+    Ok(v1::ApplyMacroResponse { tickets: done.into_iter().flatten().collect(), failures })
 }

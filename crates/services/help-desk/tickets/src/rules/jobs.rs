@@ -1,18 +1,16 @@
 //! The work of rules that needs a conversation, or all active tickets.
 
 use futures::future::join_all;
-use futures::stream::{self, StreamExt as _};
 use proto_api::v1::{PostNoticeRequest, Refusal};
 use requests::errors::is_transient;
 use service_kit::{Entity as _, Order, Purpose, Scan, Transaction};
 
-use crate::Service;
 use crate::edit::{APPLIED_MAX, Actor, Edit, push_recent};
 use crate::entities::Dimension;
 use crate::model::{self, ACTIVE};
 use crate::stored::{EntryRecord, Job, TicketRecord};
-use crate::update::CONCURRENT_UPDATES;
 use crate::v1::TicketStatus;
+use crate::{Service, bulk};
 
 impl Edit<'_> {
     /// Notes that a job has changed the ticket, and returns false if it had before.
@@ -94,8 +92,7 @@ impl Service {
                     commits.push(store.commit(cell, writes));
                 }
             }
-            let results: Vec<_> =
-                stream::iter(commits).buffered(CONCURRENT_UPDATES).collect().await;
+            let results = bulk::run(commits).await;
             results.into_iter().try_for_each(|result| result.map(drop))?;
         }
         Ok(())
