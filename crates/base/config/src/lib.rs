@@ -98,12 +98,11 @@ impl TryFrom<f64> for SampleRatio {
     type Error = InvalidSampleRatio;
 
     fn try_from(ratio: f64) -> Result<Self, InvalidSampleRatio> {
-        if (0.0..=1.0).contains(&ratio) {
-            // The cast is safe because the ratio is between 0 and 1.
-            Ok(Self { millionths: (ratio * MILLION).round() as u32 })
-        } else {
-            Err(InvalidSampleRatio(ratio))
+        if !(0.0..=1.0).contains(&ratio) {
+            return Err(InvalidSampleRatio(ratio));
         }
+        // The cast is safe because the ratio is between 0 and 1.
+        Ok(Self { millionths: (ratio * MILLION).round() as u32 })
     }
 }
 

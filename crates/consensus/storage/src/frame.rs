@@ -147,11 +147,13 @@ impl FileFormat {
         let version = header.get_u8();
         header.advance(3);
         let (salt, stored_number) = (header.get_u32_le(), header.get_u64_le());
-        match magic_matches && crc == header.get_u32_le() {
-            true if version > self.version => FileHeader::Newer(version),
-            true if stored_number == number => FileHeader::Valid { salt },
-            _ => FileHeader::Invalid,
+        if !magic_matches || crc != header.get_u32_le() {
+            return FileHeader::Invalid;
         }
+        if version > self.version {
+            return FileHeader::Newer(version);
+        }
+        if stored_number == number { FileHeader::Valid { salt } } else { FileHeader::Invalid }
     }
 }
 

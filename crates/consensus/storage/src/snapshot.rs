@@ -686,11 +686,10 @@ impl Snapshot {
     /// Fails if a newer snapshot has replaced this one, or if the directory cannot be listed.
     pub async fn check_current(&self) -> io::Result<()> {
         let SnapshotFile { store, name, .. } = &*self.contents;
-        if store.current_name(name.group).await? == Some(*name) {
-            Ok(())
-        } else {
-            Err(io::Error::other("the snapshot has been replaced by a newer one"))
+        if store.current_name(name.group).await? != Some(*name) {
+            return Err(io::Error::other("the snapshot has been replaced by a newer one"));
         }
+        Ok(())
     }
 
     /// Returns a reader positioned at the first chunk.

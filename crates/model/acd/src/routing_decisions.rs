@@ -114,7 +114,7 @@ impl RoutingAlternatives {
     /// Lists an excluded agent, or only counts them if the list is full.
     pub(crate) fn exclude(&mut self, agent: &AgentId, reason: Exclusion) {
         if self.excluded.len() < EXCLUSIONS_MAX {
-            self.excluded.push((agent.clone(), reason))
+            self.excluded.push((agent.clone(), reason));
         } else {
             self.excluded_more += 1;
         }

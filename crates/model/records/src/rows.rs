@@ -88,9 +88,9 @@ impl Rows {
     /// Writes or deletes a row. `existed` says whether the map had it.
     pub(crate) fn set(&mut self, key: &[u8], value: Option<Value>, existed: bool) {
         if layout::is_resident(key) {
-            self.resident.set(key, value, false)
+            self.resident.set(key, value, false);
         } else {
-            self.recent.set(key, value, existed)
+            self.recent.set(key, value, existed);
         }
     }
 
@@ -207,7 +207,7 @@ fn read_range(table: &dyn Table, mut keys: Range<Vec<u8>>, reverse: bool) -> Cha
         limit = if rows.len() < limit { 0 } else { BATCH_ROWS_MAX.min(limit * 4) };
         let (last, _) = rows.last()?;
         if reverse {
-            keys.end.clone_from(last)
+            keys.end.clone_from(last);
         } else {
             keys.start = successor(last);
         }

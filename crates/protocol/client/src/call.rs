@@ -300,9 +300,9 @@ impl ClientCore {
         let (address, reason) = (&lease.address, error.reason_name());
         tracing::debug!(address, reason, "attempt failed");
         if error.is_endpoint_failure() {
-            self.pool.mark_failed(lease)
+            self.pool.mark_failed(lease);
         } else {
-            self.pool.mark_healthy(lease)
+            self.pool.mark_healthy(lease);
         }
     }
 }

@@ -63,15 +63,15 @@ impl HealthProbe {
     ) -> ProbeStatus {
         let (now, last_received) = (Instant::now(), lease.last_received());
         if let Some(sent_probe) = self.sent_probe {
+            if sent_probe.last_received != last_received {
+                self.sent_probe = None;
+                return ProbeStatus::Alive;
+            }
             let deadline = sent_probe.at + PROBE_TIMEOUT;
-            return match sent_probe.last_received == last_received {
-                true if deadline <= now => ProbeStatus::Unresponsive,
-                true => ProbeStatus::Pending(deadline),
-                false => {
-                    self.sent_probe = None;
-                    ProbeStatus::Alive
-                }
-            };
+            if deadline <= now {
+                return ProbeStatus::Unresponsive;
+            }
+            return ProbeStatus::Pending(deadline);
         }
         let quiet_at = last_received.max(since) + self.quiet;
         if quiet_at > now {

@@ -211,9 +211,9 @@ impl OverflowController {
         let queues: Vec<_> =
             queues.filter(|(queue, rules)| needs_overflow_check(state, queue, rules)).collect();
         if queues.is_empty() {
-            self.reset()
+            self.reset();
         } else {
-            self.track_unresponsive(inputs, reports)
+            self.track_unresponsive(inputs, reports);
         }
         let mut changed = Vec::new();
         for (queue, rules) in queues {
@@ -242,10 +242,8 @@ impl OverflowController {
             };
             let wanted = steps(rules, current, observed).max(reinforced_steps(state, queue, rules));
             let since_ms = self.since_ms.entry(queue.clone()).or_insert(now_ms);
-            let steps = match wanted < current {
-                true if now_ms < since_ms.saturating_add(DWELL_MS) => current,
-                _ => wanted,
-            };
+            let is_dwelling = now_ms < since_ms.saturating_add(DWELL_MS);
+            let steps = if is_dwelling { wanted.max(current) } else { wanted };
             if steps > current {
                 *since_ms = now_ms;
             }

@@ -68,7 +68,7 @@ impl RouterDeps {
             }
             let mut unreachable_ms = BTreeMap::new();
             if self.handle.is_serving() {
-                self.reconcile_all(&mut detector, &mut unreachable_ms).await
+                self.reconcile_all(&mut detector, &mut unreachable_ms).await;
             } else {
                 detector = CellFailureDetector::default();
             }

@@ -112,9 +112,9 @@ impl ReferenceModel<'_> {
                 let is_ready = duty.status == DutyStatus::Ready;
                 self.on_duty[duty.agent] = is_ready;
                 if is_ready {
-                    self.free(duty.agent)
+                    self.free(duty.agent);
                 } else {
-                    drop(self.free.remove(&self.rank(duty.agent)))
+                    self.free.remove(&self.rank(duty.agent));
                 }
             }
             ReferenceEvent::Arrival(customer) => {

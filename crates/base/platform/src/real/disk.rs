@@ -180,9 +180,9 @@ impl Disk for RealDisk {
         // and all synced files in it.
         for parent in dir.ancestors().skip(1).take(created) {
             if parent.as_os_str().is_empty() {
-                self.sync_dir(Path::new(".")).await?
+                self.sync_dir(Path::new(".")).await?;
             } else {
-                self.sync_dir(parent).await?
+                self.sync_dir(parent).await?;
             }
         }
         Ok(())

@@ -199,9 +199,9 @@ async fn unreadable_ca_file_fails_startup() {
             let output = refused.to_string();
             assert!(output.contains("telemetry.otlp_ca_file"), "{output}");
             if ca_file.is_empty() {
-                assert!(output.contains("ca-certificates.crt"), "{output}")
+                assert!(output.contains("ca-certificates.crt"), "{output}");
             } else {
-                assert!(output.contains(CA_FILE) && output.contains(expected), "{output}")
+                assert!(output.contains(CA_FILE) && output.contains(expected), "{output}");
             }
         }
     }

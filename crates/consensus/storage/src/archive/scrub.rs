@@ -197,12 +197,11 @@ fn verify_entry(
         found |= decode_entry(table, file, entry).is_some_and(|hit| hit.location == location);
         true
     })?;
-    if found {
-        Ok(())
-    } else {
-        Err(IndexError::Page {
+    if !found {
+        return Err(IndexError::Page {
             file: file.packed(),
             what: format!("the index has no entry for conversation {}", at.conversation),
-        })
+        });
     }
+    Ok(())
 }

@@ -122,13 +122,12 @@ fn check_may_transfer(
 /// Refuses to give another agent a call that is for one agent only.
 pub(super) fn check_not_bound(conversation: &Conversation) -> Result<(), Refusal> {
     if conversation.is_bound_to_agent() {
-        Err(Refusal::NotAllowed {
+        return Err(Refusal::NotAllowed {
             actor: "staff member",
             action: "give a consultation or an unstarted outgoing call to another agent",
-        })
-    } else {
-        Ok(())
+        });
     }
+    Ok(())
 }
 
 /// Ends the conversation's current offers or handling. The caller must set the next phase.
@@ -288,16 +287,16 @@ pub(super) fn initial_wait_for_agent(
         agent.session.is_some() && agent.shift == Shift::On && agent.has_time_for(queue);
     // An agent who places a call picks it, which they may do until their shift is over.
     let is_placing = conversation.outgoing_call && !conversation.synthetic && !agent.is_off_shift();
-    let exclusivity = match is_working || to.is_remote(state.meta.cell) {
-        true => Exclusivity::PersonalQueue,
-        false if conversation.outgoing_call => {
-            check_signed_in(agent, state.work_of(conversation))?;
-            if !is_placing {
-                return Err(Refusal::AgentNotReady { agent: agent.name.clone() });
-            }
-            Exclusivity::PersonalQueue
+    let exclusivity = if is_working || to.is_remote(state.meta.cell) {
+        Exclusivity::PersonalQueue
+    } else if conversation.outgoing_call {
+        check_signed_in(agent, state.work_of(conversation))?;
+        if !is_placing {
+            return Err(Refusal::AgentNotReady { agent: agent.name.clone() });
         }
-        false => Exclusivity::No,
+        Exclusivity::PersonalQueue
+    } else {
+        Exclusivity::No
     };
     Ok(Waiting { prefer: Some(agent.name.clone()), exclusivity })
 }
@@ -401,10 +400,12 @@ pub(super) fn check_may_serve(
     }
     let work = state.work_of(conversation);
     // A remote agent's own cell has checked the rest. A supervisor may have reassigned them there.
-    match to.is_remote(state.meta.cell) {
-        true => check_residency(agent, work),
-        false if to.take_over => check_signed_in(agent, work),
-        false => state.check_qualified(agent, work),
+    if to.is_remote(state.meta.cell) {
+        check_residency(agent, work)
+    } else if to.take_over {
+        check_signed_in(agent, work)
+    } else {
+        state.check_qualified(agent, work)
     }
 }
 

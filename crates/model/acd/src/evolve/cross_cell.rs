@@ -261,9 +261,9 @@ impl State {
             && !mutant!(GrantForWhoIsServed)
         {
             if mutant!(GrantForgotten) {
-                self.remove_remote_request(offer)
+                self.remove_remote_request(offer);
             } else {
-                self.end_remote_request(offer, ReservationOutcome::Released)
+                self.end_remote_request(offer, ReservationOutcome::Released);
             }
         }
         let Some(guest) = self.remote_agent(index) else {

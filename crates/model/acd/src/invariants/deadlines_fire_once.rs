@@ -78,9 +78,9 @@ impl DeadlinesFireOnce {
         let running = pauses.filter(|pause| pause.until > CellTime(0));
         let running: Vec<_> = running.map(|pause| (pause.channel.clone(), pause.until)).collect();
         if running.is_empty() {
-            drop(self.pauses.remove(name))
+            self.pauses.remove(name);
         } else {
-            drop(self.pauses.insert(name.clone(), running))
+            self.pauses.insert(name.clone(), running);
         }
     }
 
@@ -234,7 +234,7 @@ impl DeadlinesFireOnce {
                 }
             }
             Event::DeadlineDropped { subject: DeadlineSubject::Agent(name) } => {
-                drop(self.pauses.remove(name))
+                self.pauses.remove(name);
             }
             Event::ReplyRecorded { object, .. } => {
                 let of = match object {

@@ -85,14 +85,13 @@ fn check_outsourced(whole: &FullState<'_>) -> CheckResult {
             *taken.entry(agent.profile.site.clone()).or_default() += work.len() as u32;
         }
     }
-    if taken == whole.state.indexes.outsourced {
-        Ok(())
-    } else {
-        fail(
+    if taken != whole.state.indexes.outsourced {
+        return fail(
             ViolationSubject::Cell,
             "the indexed conversation count of outsourced agents does not match the records",
-        )
+        );
     }
+    Ok(())
 }
 
 /// Checks the indexed overflow step at which each queue first has an eligible agent, by scanning

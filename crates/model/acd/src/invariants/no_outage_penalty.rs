@@ -71,9 +71,9 @@ impl NoOutagePenalty {
             .map(|pause| (pause.channel.clone(), pause.misses, pause.not_responding))
             .collect();
         if misses.is_empty() {
-            drop(self.misses.remove(&agent.name))
+            self.misses.remove(&agent.name);
         } else {
-            drop(self.misses.insert(agent.name.clone(), misses))
+            self.misses.insert(agent.name.clone(), misses);
         }
     }
 }

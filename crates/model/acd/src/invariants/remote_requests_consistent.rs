@@ -125,11 +125,13 @@ fn check_wrap_ups(state: &State) -> CheckResult {
         let all = agent.wrap_ups.iter();
         all.filter_map(move |one| Some((one.request()?, &agent.name)))
     });
-    if requested.collect::<BTreeSet<_>>() == stored.collect() {
-        Ok(())
-    } else {
-        fail(ViolationSubject::Cell, "the wrap-ups of remote agents do not match their requests")
+    if requested.collect::<BTreeSet<_>>() != stored.collect() {
+        return fail(
+            ViolationSubject::Cell,
+            "the wrap-ups of remote agents do not match their requests",
+        );
     }
+    Ok(())
 }
 
 fn check_reservations(state: &State) -> CheckResult {
