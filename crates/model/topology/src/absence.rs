@@ -97,7 +97,7 @@ impl AbsenceTracker {
         self.since = started;
         let mut due = changes;
         due.retain(|(id, should_be_absent)| {
-            let after_ms = if should_be_absent { ABSENT_AFTER_MS } else { PRESENT_AFTER_MS };
+            let after_ms = if *should_be_absent { ABSENT_AFTER_MS } else { PRESENT_AFTER_MS };
             let started = self.since.get(id);
             started.is_some_and(|started| now_ms.saturating_sub(*started) >= after_ms)
         });
