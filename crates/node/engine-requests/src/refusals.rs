@@ -155,7 +155,7 @@ fn queue(refused: &Domain) -> Refusal {
             refusal(R::QueuePaused, message).with("queue", queue).with("by", by).with("why", why)
         }
         Domain::QueueNotPaused { queue, by_config } => {
-            let message = if by_config {
+            let message = if *by_config {
                 format!(
                     "{refused}; it is paused in the routing configuration, so change it there and \
                  run `antiphon routing apply`"
