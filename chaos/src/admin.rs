@@ -32,7 +32,7 @@ impl Admin {
     pub(crate) async fn new(env: &Env, cluster: &LocalCluster) -> anyhow::Result<Self> {
         Ok(Self {
             env: env.clone(),
-            http: outbound::http::client(env, ("", ""), AddressPolicy::Any).await?.build()?,
+            http: outbound::http::client(env, "", "", AddressPolicy::Any).await?.build()?,
             nodes: cluster.addresses(),
             token: cluster.token.clone(),
         })

@@ -261,8 +261,12 @@ fn read_history(
             let message = format!("{}: {}", dir.display(), violation.message);
             return Err(CliError { message, ..violation });
         }
-        let logs = (cells_present.into_keys(), newest_ms);
-        recorder.finish_directory((replayed.node, replayed.control), logs);
+        recorder.finish_directory(
+            replayed.node,
+            replayed.control,
+            cells_present.into_keys(),
+            newest_ms,
+        );
         let joined = all.merge(recorder);
         joined.map_err(|error| {
             CliError::usage(format!("{}: {error}", dir.display()))

@@ -28,7 +28,8 @@ const ERROR_CHARS_MAX: usize = 160;
 /// Fails if `ca_file` is set and cannot be read.
 pub async fn client(
     env: &Env,
-    (key, ca_file): (&str, &str),
+    key: &str,
+    ca_file: &str,
     policy: AddressPolicy,
 ) -> io::Result<reqwest::ClientBuilder> {
     let builder = reqwest::Client::builder()
@@ -64,7 +65,7 @@ impl Clients {
         let cell = if allow_private_host { &self.private } else { &self.public };
         let policy = AddressPolicy::of(allow_private_host);
         let create = || async {
-            let builder = client(env, ("webhooks.ca_file", ca_file), policy).await?;
+            let builder = client(env, "webhooks.ca_file", ca_file, policy).await?;
             builder.build().map_err(io::Error::other)
         };
         cell.get_or_try_init(create).await

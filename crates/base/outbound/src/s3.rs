@@ -66,7 +66,8 @@ pub async fn client(env: &Env, options: BucketOptions<'_>) -> io::Result<AmazonS
         let message = "the bucket, its region, its endpoint or the access key ID is malformed";
         return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
-    let http = crate::http::client(env, options.ca_file, options.policy).await?;
+    let (key, ca_file) = options.ca_file;
+    let http = crate::http::client(env, key, ca_file, options.policy).await?;
     let http = http.timeout(options.request_timeout).build();
     let mut builder = AmazonS3Builder::new()
         .with_http_connector(Connector(http.map_err(io::Error::other)?))

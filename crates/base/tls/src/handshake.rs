@@ -57,11 +57,13 @@ impl MemberTls {
     /// Fails if the CA's key or certificate is malformed.
     pub fn new(
         authority: Authority,
-        (name, key): (NodeName, NodeKey),
+        name: NodeName,
+        key: NodeKey,
         pins: Pins,
-        (clock, days): (Arc<dyn WallClock>, u32),
+        clock: Arc<dyn WallClock>,
+        days: u32,
     ) -> io::Result<Self> {
-        let configs = member_configs(&authority, (&name, &key), clock.now_ms(), days)?;
+        let configs = member_configs(&authority, &name, &key, clock.now_ms(), days)?;
         Ok(Self {
             authority,
             name,
@@ -77,8 +79,8 @@ impl MemberTls {
     /// # Errors
     /// See [`Self::new`].
     pub fn renew(&self, days: u32) -> io::Result<()> {
-        let node = (&self.name, &self.key);
-        let configs = member_configs(&self.authority, node, self.clock.now_ms(), days)?;
+        let configs =
+            member_configs(&self.authority, &self.name, &self.key, self.clock.now_ms(), days)?;
         *self.configs.write() = configs;
         Ok(())
     }
@@ -251,7 +253,8 @@ async fn connect(config: Arc<ClientConfig>, conn: BoxConn) -> io::Result<TlsStre
 
 fn member_configs(
     authority: &Authority,
-    (name, key): (&NodeName, &NodeKey),
+    name: &NodeName,
+    key: &NodeKey,
     now_ms: u64,
     days: u32,
 ) -> io::Result<(Arc<ClientConfig>, Arc<ServerConfig>)> {

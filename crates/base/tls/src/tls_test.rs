@@ -31,7 +31,7 @@ fn pins(next_id: u64, members: &[u64]) -> Pins {
 /// Returns the admission of the last node, where each node admitted the next.
 fn admission(nodes: &[u64]) -> Admission {
     nodes.windows(2).fold(Admission::default(), |chain, pair| {
-        chain.extend((pair[0], &key(pair[0])), (pair[1], &key(pair[1]).public()))
+        chain.extend(pair[0], &key(pair[0]), pair[1], &key(pair[1]).public())
     })
 }
 
@@ -52,7 +52,7 @@ impl Cluster {
         let name =
             NodeName { cluster_id: "c".to_owned(), site: "fra".to_owned(), node_id, admission };
         let clock: Arc<dyn WallClock> = self.1.clone();
-        MemberTls::new(self.0.clone(), (name, key), pins(4, &[1, 2]), (clock, 1)).unwrap()
+        MemberTls::new(self.0.clone(), name, key, pins(4, &[1, 2]), clock, 1).unwrap()
     }
 }
 
@@ -90,7 +90,7 @@ async fn open_connection_of_a_member_fails_once_it_is_removed() {
 async fn removed_node_is_refused_in_both_directions_under_any_id() {
     let cluster = Cluster::new();
     let one = cluster.node(1);
-    let own_admission = admission(&[1, 3]).extend((3, &key(3)), (9, &key(3).public()));
+    let own_admission = admission(&[1, 3]).extend(3, &key(3), 9, &key(3).public());
     for id in [2, 3, 9] {
         let removed = cluster.claiming(id, key(3), own_admission.clone());
         assert_eq!(member_seen(&removed, &one).await, None, "{id}");

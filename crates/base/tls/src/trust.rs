@@ -107,7 +107,7 @@ impl Admission {
 
     /// Returns the admission of a new node, signed by the member whose admission this is.
     #[must_use]
-    pub fn extend(&self, (signer, by): (u64, &NodeKey), (id, key): (u64, &PublicKey)) -> Self {
+    pub fn extend(&self, signer: u64, by: &NodeKey, id: u64, key: &PublicKey) -> Self {
         let dropped = self.0.len().saturating_sub((LINKS_MAX - 1) * LINK_BYTES);
         let mut chain = self.0[dropped..].to_vec();
         chain.extend(signer.to_be_bytes());

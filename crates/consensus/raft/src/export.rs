@@ -44,8 +44,10 @@ impl Replica {
 /// # Errors
 /// Fails if a file cannot be written.
 pub async fn import_state(
-    (snapshots, log): (&SnapshotStore, &GroupLog),
-    (node, member): (u64, Member),
+    snapshots: &SnapshotStore,
+    log: &GroupLog,
+    node: u64,
+    member: Member,
     index: u64,
     chunks: impl Iterator<Item = Vec<u8>>,
     table: Option<Table>,
@@ -67,5 +69,5 @@ pub async fn import_state(
     }
     writer.finish().await.map_err(io::Error::other)?;
     log.purge(last, Some(chain)).await.map_err(io::Error::other)?;
-    force_new_cluster(log, (node, member), Vec::new()).await
+    force_new_cluster(log, node, member, Vec::new()).await
 }

@@ -27,7 +27,8 @@ use crate::wire;
 /// Fails if the stored vote cannot be decoded or the log cannot be written.
 pub async fn force_new_cluster(
     log: &GroupLog,
-    (node, member): (u64, Member),
+    node: u64,
+    member: Member,
     commands: Vec<Bytes>,
 ) -> io::Result<()> {
     let voted = match log.vote() {

@@ -44,7 +44,8 @@ impl State {
     pub(crate) fn cheapest_agent<'s>(
         &'s self,
         class: &'s RoutingClass,
-        (queue, skipped_agents): (&QueueId, &[AgentId]),
+        queue: &QueueId,
+        skipped_agents: &[AgentId],
         budget: CostBudget,
     ) -> Option<&'s AgentId> {
         let classes = &self.indexes.classes;
@@ -74,7 +75,7 @@ impl State {
     /// idle agent, in milliseconds of waiting. Returns `None` if no agent is idle or all cost the
     /// same.
     pub(crate) fn least_cost_ms(&self, kind: KindOfWork<'_>) -> Option<u64> {
-        let (queue, ..) = kind;
+        let queue = kind.queue;
         let config = self.routing_config()?;
         let cost_index = config.cost_index(queue)?;
         if let Some((_, class)) = self.existing_class(kind) {

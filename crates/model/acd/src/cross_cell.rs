@@ -269,7 +269,12 @@ pub struct RemoteAgentCriteria {
 impl RemoteAgentCriteria {
     /// Returns the kind of work that is requested.
     pub(crate) fn kind(&self) -> KindOfWork<'_> {
-        (&self.queue, &self.channel, self.overflow_steps, &self.residency)
+        KindOfWork {
+            queue: &self.queue,
+            channel: &self.channel,
+            overflow_steps: self.overflow_steps,
+            residency: &self.residency,
+        }
     }
 
     /// Returns the highest penalty for using an agent (routing cost) that this request accepts.
@@ -639,8 +644,13 @@ impl State {
             let agent = self.agents.get(name);
             return agent.is_some_and(|agent| self.may_wait_for(agent, criteria.work()));
         }
-        let work = (&criteria.queue, criteria.overflow_steps, &criteria.residency);
-        self.has_agent_on_duty(work, DutyLevel::Ready, &criteria.skipped_agents)
+        self.has_agent_on_duty(
+            &criteria.queue,
+            criteria.overflow_steps,
+            &criteria.residency,
+            DutyLevel::Ready,
+            &criteria.skipped_agents,
+        )
     }
 
     /// Returns the detached wrap-up of `agent` that the request belongs to.

@@ -29,7 +29,7 @@ pub(crate) fn business_event(
     event: &Event,
     cause: Option<&Command>,
 ) -> Option<records::Event> {
-    let (found, described) = match event {
+    let (found, (kind, facts)) = match event {
         Event::Opened { conversation } => (conversation, ("conversation.opened", Facts::new())),
         Event::ItemAdded { conversation, item } => {
             let found = state.conversation(*conversation)?;
@@ -57,17 +57,17 @@ pub(crate) fn business_event(
         Event::AgentChanged { agent } => return status_event(state, agent, cause),
         _ => return inbox_event(state, event, cause),
     };
-    Some(conversation_event(found, described, cause))
+    Some(conversation_event(found, kind, facts, cause))
 }
 
 /// Reports a bot's handoff, a conversion to asynchronous work, or a note in such work.
 fn inbox_event(state: &State, event: &Event, cause: Option<&Command>) -> Option<records::Event> {
-    let report = |id: &ConversationId, described: (&'static str, Facts)| {
-        Some(conversation_event(state.conversation(*id)?, described, cause))
+    let report = |id: &ConversationId, kind: &'static str, facts: Facts| {
+        Some(conversation_event(state.conversation(*id)?, kind, facts, cause))
     };
     match event {
         Event::QueueEntered { conversation, first: true, .. } => {
-            report(conversation, ("conversation.queued", Facts::new()))
+            report(conversation, "conversation.queued", Facts::new())
         }
         Event::MadeAsynchronous { conversation, left_message } => {
             let mut facts = vec![("asynchronous", "true".to_owned())];
@@ -77,12 +77,12 @@ fn inbox_event(state: &State, event: &Event, cause: Option<&Command>) -> Option<
                 facts.push(("leftMessage", "true".to_owned()));
                 facts.push(("waitMs", wait_ms.to_string()));
             }
-            report(conversation, ("conversation.made_asynchronous", facts))
+            report(conversation, "conversation.made_asynchronous", facts)
         }
         Event::RemarkAdded { conversation, remark }
             if state.conversation(*conversation)?.asynchronous =>
         {
-            report(conversation, ("note.created", vec![("number", remark.number.to_string())]))
+            report(conversation, "note.created", vec![("number", remark.number.to_string())])
         }
         _ => None,
     }
@@ -91,7 +91,8 @@ fn inbox_event(state: &State, event: &Event, cause: Option<&Command>) -> Option<
 /// Builds an event that has the facts common to all events of a conversation.
 fn conversation_event(
     found: &Conversation,
-    (kind, facts): (&'static str, Facts),
+    kind: &'static str,
+    facts: Facts,
     cause: Option<&Command>,
 ) -> records::Event {
     let asynchronous = found.asynchronous.then(|| ("asynchronous", "true".to_owned()));

@@ -178,10 +178,10 @@ impl State {
                 // replica that just loaded a snapshot and rescans every list would find it earlier
                 // than the others.
                 let budget = CostBudget::QueuedWait(request.key.waited_ms(request.refreshed_at));
-                let wanted = (&request.queue, &request.skipped_agents[..]);
-                let chosen = self.cheapest_agent(class, wanted, budget)?;
+                let chosen =
+                    self.cheapest_agent(class, &request.queue, &request.skipped_agents, budget)?;
                 let declined: Vec<&AgentId> = request.skipped_agents.iter().collect();
-                (chosen, self.alternatives_in((id, class), &request.queue, &declined))
+                (chosen, self.alternatives_in(id, class, &request.queue, &declined))
             }
             WaitListSource::PersonalQueue(agent) => {
                 self.units_available_for(agent, &request.queue, &request.channel).ok()?;
@@ -367,7 +367,7 @@ impl State {
         let held = matches!(&conversation.phase, Phase::Queued(waiting) if waiting.exclusivity != Exclusivity::No);
         let classes = &self.indexes.classes;
         let id = classes.cached(&WorkKind::from_conversation(self, conversation));
-        let Some(class) = id.and_then(|id| Some((id, classes.get(id)?))) else {
+        let Some((id, class)) = id.and_then(|id| Some((id, classes.get(id)?))) else {
             return RoutingAlternatives::single_candidate();
         };
         if found.is_by_name() || held {
@@ -375,14 +375,15 @@ impl State {
         }
         let declined = conversation.skipped_agents.iter();
         let declined: Vec<&AgentId> = declined.map(|declined| &declined.agent).collect();
-        self.alternatives_in(class, &conversation.queue, &declined)
+        self.alternatives_in(id, class, &conversation.queue, &declined)
     }
 
     /// Returns the available agents of a routing class for `queue`, and the excluded agents with
     /// their reasons.
     pub(crate) fn alternatives_in(
         &self,
-        (id, class): (ClassId, &RoutingClass),
+        id: ClassId,
+        class: &RoutingClass,
         queue: &QueueId,
         declined: &[&AgentId],
     ) -> RoutingAlternatives {

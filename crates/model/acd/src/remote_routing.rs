@@ -19,7 +19,17 @@ use types::routing_config::{Priority, Residency};
 const SCAN_MAX: usize = 1_024;
 
 /// A kind of work: the queue, channel, number of overflow steps and residency restriction.
-pub type KindOfWork<'s> = (&'s QueueId, &'s ChannelId, u8, &'s Residency);
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KindOfWork<'s> {
+    /// The queue in which the work waits.
+    pub queue: &'s QueueId,
+    /// The channel on which it arrived.
+    pub channel: &'s ChannelId,
+    /// The number of overflow steps that relax the queue's requirements.
+    pub overflow_steps: u8,
+    /// The sites that may serve it.
+    pub residency: &'s Residency,
+}
 
 /// A waiting conversation and its queue sort key.
 pub type WaitingConversation<'s> = (QueueSortKey, &'s Conversation);
@@ -51,7 +61,7 @@ pub struct CellLoad {
 impl State {
     /// Returns the load to report to other cells for a kind of work.
     pub fn cell_load_for(&self, kind: KindOfWork<'_>, now: CellTime) -> CellLoad {
-        let (queue, _, _, residency) = kind;
+        let KindOfWork { queue, residency, .. } = kind;
         let (head, idle) = (self.queue_head(queue), self.idle_for(kind));
         CellLoad {
             idle,
@@ -102,7 +112,13 @@ impl State {
                         found.exclusive_agent().is_none() && self.may_request_remote_agent(found);
                     for_any_agent.then_some((*key, &**found))
                 });
-                ((queue, &class.key.channel, *overflow_steps, &class.key.residency), waiting)
+                let kind = KindOfWork {
+                    queue,
+                    channel: &class.key.channel,
+                    overflow_steps: *overflow_steps,
+                    residency: &class.key.residency,
+                };
+                (kind, waiting)
             })
         })
     }
@@ -134,11 +150,11 @@ impl State {
     /// Returns how many more conversations of a queue and channel this cell's agents could take
     /// now, at the given overflow step and with no residency restriction.
     pub fn idle_slots(&self, queue: &QueueId, channel: &ChannelId, overflow_steps: u8) -> u32 {
-        self.idle_for((queue, channel, overflow_steps, Residency::ANYWHERE))
+        self.idle_for(KindOfWork { queue, channel, overflow_steps, residency: Residency::ANYWHERE })
     }
 
     fn idle_for(&self, kind: KindOfWork<'_>) -> u32 {
-        let (queue, ..) = kind;
+        let queue = kind.queue;
         if !self.can_report_idle_capacity(queue) {
             return 0;
         }
@@ -151,7 +167,7 @@ impl State {
     /// Returns true if any local agent could take another conversation of a queue and channel at
     /// the given overflow step.
     pub fn is_idle_for(&self, queue: &QueueId, channel: &ChannelId, overflow_steps: u8) -> bool {
-        let kind = (queue, channel, overflow_steps, Residency::ANYWHERE);
+        let kind = KindOfWork { queue, channel, overflow_steps, residency: Residency::ANYWHERE };
         let is_idle = || match self.existing_class(kind) {
             Some((_, class)) => {
                 let mut free = self.indexes.classes.available_for(class, queue);
@@ -175,10 +191,11 @@ impl State {
         &'s self,
         kind: KindOfWork<'s>,
     ) -> impl Iterator<Item = (&'s Agent, u32)> + 's {
-        let (queue, channel, overflow_steps, residency) = kind;
+        let KindOfWork { queue, channel, overflow_steps, residency } = kind;
         let rules = self.routing_config().and_then(|config| config.queues.get(queue));
-        let work = (queue, overflow_steps, residency);
-        let rules = rules.filter(|_| self.has_agent_on_duty(work, DutyLevel::Ready, &[]));
+        let rules = rules.filter(|_| {
+            self.has_agent_on_duty(queue, overflow_steps, residency, DutyLevel::Ready, &[])
+        });
         rules.into_iter().flat_map(move |rules| {
             let requires = rules.requirements_at(overflow_steps.into());
             let eligible = self.agents.values().filter(move |agent| {

@@ -172,7 +172,12 @@ impl RoutingClasses {
     }
 
     pub(crate) fn cached(&self, kind: &WorkKind) -> Option<ClassId> {
-        let work = (&kind.queue, &kind.channel, kind.overflow_steps, &kind.residency);
+        let work = KindOfWork {
+            queue: &kind.queue,
+            channel: &kind.channel,
+            overflow_steps: kind.overflow_steps,
+            residency: &kind.residency,
+        };
         self.find(kind.config_version, work, kind.carried_requirements.as_deref())
     }
 
@@ -180,7 +185,7 @@ impl RoutingClasses {
     pub(crate) fn find(
         &self,
         version: RoutingConfigVersion,
-        (queue, channel, overflow_steps, residency): KindOfWork<'_>,
+        KindOfWork { queue, channel, overflow_steps, residency }: KindOfWork<'_>,
         carried_requirements: Option<&[Requirement]>,
     ) -> Option<ClassId> {
         let mut rows = self.cache.get(queue)?.iter();
@@ -537,9 +542,14 @@ impl State {
     /// Creates the routing class for another cell's request if a local agent could serve it, so
     /// that available agents can be looked up.
     pub(crate) fn ensure_class_for_request(&mut self, criteria: &RemoteAgentCriteria) {
-        let work = (&criteria.queue, criteria.overflow_steps, &criteria.residency);
         if criteria.selector == AgentSelector::Any
-            && self.has_agent_on_duty(work, DutyLevel::Ready, &[])
+            && self.has_agent_on_duty(
+                &criteria.queue,
+                criteria.overflow_steps,
+                &criteria.residency,
+                DutyLevel::Ready,
+                &[],
+            )
         {
             let id = self.class_for(&WorkKind {
                 queue: criteria.queue.clone(),

@@ -17,7 +17,12 @@ use types::routing_config::{QueueConfig, Requirement, Residency};
 
 /// The work whose staffing is queried: a queue, the number of overflow steps that relax its
 /// requirements, and the sites that may serve it.
-type StaffingQuery<'w> = (&'w QueueId, u8, &'w Residency);
+#[derive(Clone, Copy)]
+struct StaffingQuery<'w> {
+    queue: &'w QueueId,
+    step: u8,
+    residency: &'w Residency,
+}
 
 /// The agents on duty at each site, for each key. Zero counts are omitted.
 type Counts<K> = BTreeMap<K, BTreeMap<SiteId, StaffingCount>>;
@@ -115,7 +120,7 @@ impl StaffingIndex {
     }
 
     fn count(&self, rules: &QueueConfig, work: StaffingQuery<'_>, duty_level: DutyLevel) -> usize {
-        let (queue, step, residency) = work;
+        let StaffingQuery { queue, step, residency } = work;
         let sum = |by_site: Option<&BTreeMap<SiteId, StaffingCount>>| -> usize {
             let allowed = by_site.into_iter().flatten().filter(|(site, _)| residency.allows(site));
             let counts = allowed.map(|(_, count)| match duty_level {
@@ -167,7 +172,7 @@ impl StaffingEntry {
     }
 
     fn is_in(&self, rules: &QueueConfig, work: StaffingQuery<'_>, duty_level: DutyLevel) -> bool {
-        let (queue, step, residency) = work;
+        let StaffingQuery { queue, step, residency } = work;
         let requires = rules.requirements_at(step.into());
         self.duty_level >= duty_level
             && self.site_on_duty().is_some_and(|site| residency.allows(site))
@@ -180,7 +185,7 @@ impl State {
     /// Returns true if an agent at an allowed site is on duty and eligible for a queue at any
     /// overflow step.
     pub(crate) fn is_staffed(&self, queue: &QueueId, residency: &Residency) -> bool {
-        self.has_agent_on_duty((queue, u8::MAX, residency), DutyLevel::Present, &[])
+        self.has_agent_on_duty(queue, u8::MAX, residency, DutyLevel::Present, &[])
     }
 
     /// Returns the fewest overflow steps at which a local agent at an allowed site is signed in and
@@ -204,20 +209,25 @@ impl State {
         let rules = self.routing_config()?.queues.get(queue)?;
         let mut steps = 0..=last_step(rules.overflow.len());
         let staffing = &self.indexes.staffing;
-        steps.find(|step| staffing.count(rules, (queue, *step, residency), duty_level) > 0)
+        steps.find(|&step| {
+            staffing.count(rules, StaffingQuery { queue, step, residency }, duty_level) > 0
+        })
     }
 
     /// Returns true if any agent other than those in `except` is eligible for the work and has at
     /// least the given duty level.
     pub(crate) fn has_agent_on_duty(
         &self,
-        (queue, step, residency): StaffingQuery<'_>,
+        queue: &QueueId,
+        step: u8,
+        residency: &Residency,
         duty_level: DutyLevel,
         except: &[AgentId],
     ) -> bool {
         let rules = self.routing_config().and_then(|config| config.queues.get(queue));
         let Some(rules) = rules else { return false };
-        let work = (queue, step.min(last_step(rules.overflow.len())), residency);
+        let step = step.min(last_step(rules.overflow.len()));
+        let work = StaffingQuery { queue, step, residency };
         let count = self.indexes.staffing.count(rules, work, duty_level);
         if count == 0 || count > except.len() {
             return count > 0;

@@ -406,7 +406,7 @@ impl IdempotentRequest<'_> {
         let Some(requests) = topology.requests.get(&self.scope) else {
             return Ok(None);
         };
-        requests.find(topology.now, (self.by.as_str(), self.id), self.fingerprint)
+        requests.find(topology.now, self.by.as_str(), self.id, self.fingerprint)
     }
 
     pub(super) fn record_outcome(

@@ -44,7 +44,8 @@ impl ControlRequestTable {
     pub fn find(
         &self,
         now: CellTime,
-        (principal, request_id): (&str, &RequestId),
+        principal: &str,
+        request_id: &RequestId,
         fingerprint: u64,
     ) -> Result<Option<ControlOutcome>, ControlRefusal> {
         let unexpired =
@@ -99,21 +100,18 @@ mod tests {
         for n in 0..RECORDS_MAX {
             requests.insert(record(n, 1_000 + n as u64));
         }
-        let refused = requests.find(CellTime(2_000), ("op", &id(99)), 7);
+        let refused = requests.find(CellTime(2_000), "op", &id(99), 7);
         assert_eq!(refused, Err(ControlRefusal::TooManyRequests { retry_after_ms: 599_000 }));
-        assert_eq!(requests.find(CellTime(601_000), ("op", &id(99)), 7), Ok(None));
+        assert_eq!(requests.find(CellTime(601_000), "op", &id(99), 7), Ok(None));
     }
 
     #[test]
     fn request_ids_are_scoped_to_principal() {
         let mut requests = ControlRequestTable::default();
         requests.insert(record(1, 0));
-        assert_eq!(
-            requests.find(CellTime(1), ("op", &id(1)), 7),
-            Ok(Some(ControlOutcome::Nothing))
-        );
-        assert_eq!(requests.find(CellTime(1), ("other", &id(1)), 9), Ok(None));
-        let reused = requests.find(CellTime(1), ("op", &id(1)), 9);
+        assert_eq!(requests.find(CellTime(1), "op", &id(1), 7), Ok(Some(ControlOutcome::Nothing)));
+        assert_eq!(requests.find(CellTime(1), "other", &id(1), 9), Ok(None));
+        let reused = requests.find(CellTime(1), "op", &id(1), 9);
         assert_eq!(reused, Err(ControlRefusal::RequestIdReused { request_id: id(1) }));
     }
 }

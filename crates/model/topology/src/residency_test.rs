@@ -241,7 +241,7 @@ fn rtt_ms(to: &str, by: u8) -> u32 {
 }
 
 /// Submits one command, derived from three random numbers.
-fn submit_random_command(bench: &mut ControlFixture, n: usize, (what, at, more): (u8, u8, u8)) {
+fn submit_random_command(bench: &mut ControlFixture, n: usize, what: u8, at: u8, more: u8) {
     let (id, by) = (request(&format!("q{n}")), operator());
     let name = site(SITES[usize::from(at) % SITES.len()]);
     let cell = CellId(1 + u32::from(more % 3));
@@ -304,8 +304,8 @@ proptest! {
     fn no_command_sequence_places_voter_outside_residency(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..60)) {
         let mut bench = with_restricted_cell();
         SITES.iter().for_each(|name| bench.join_second_node(name));
-        for (n, step) in steps.into_iter().enumerate() {
-            submit_random_command(&mut bench, n, step);
+        for (n, (what, at, more)) in steps.into_iter().enumerate() {
+            submit_random_command(&mut bench, n, what, at, more);
             let topology = bench.control.state();
             prop_assert_eq!(home(topology), Ok(FIRST_CELL));
             let (members, wanted) = (&topology.cells[&FIRST_CELL].members, desired_members(topology, FIRST_CELL));

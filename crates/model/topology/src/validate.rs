@@ -372,7 +372,8 @@ impl ErrorCollector {
     fn require_known<'a>(
         &mut self,
         path: RoutingKeyPath,
-        (kind, name): (&'static str, &str),
+        kind: &'static str,
+        name: &str,
         known: impl Iterator<Item = &'a str> + Clone,
     ) {
         if known.clone().any(|candidate| candidate == name) {
@@ -392,7 +393,7 @@ impl ErrorCollector {
         }
     }
 
-    fn require_ms(&mut self, path: RoutingKeyPath, value_ms: u64, (least_ms, most_ms): (u64, u64)) {
+    fn require_ms(&mut self, path: RoutingKeyPath, value_ms: u64, least_ms: u64, most_ms: u64) {
         if !(least_ms..=most_ms).contains(&value_ms) {
             let problem = ValidationProblem::TimerOutOfRange { value_ms, least_ms, most_ms };
             self.add(path, problem);

@@ -63,8 +63,9 @@ impl Acme {
         tls: ApiTls,
         expiry: Arc<CertificateExpiry>,
     ) -> io::Result<Self> {
-        let ca_file = ("tls.acme_ca_file", config.tls.acme_ca_file.as_str());
-        let client = outbound::http::client(env, ca_file, AddressPolicy::Any).await?;
+        let ca_file = &config.tls.acme_ca_file;
+        let client =
+            outbound::http::client(env, "tls.acme_ca_file", ca_file, AddressPolicy::Any).await?;
         let mut acme = Self {
             env: env.clone(),
             tls,

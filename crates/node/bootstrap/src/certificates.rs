@@ -157,9 +157,10 @@ impl Credentials {
 
     /// Issues the node's certificate.
     pub(crate) fn tls(&self, config: &Config, env: &Env) -> io::Result<Arc<MemberTls>> {
-        let node = (self.name.clone(), self.key.clone());
-        let validity = (env.clock.clone(), config.tls.certificate_days);
-        MemberTls::new(self.authority.clone(), node, self.pins.clone(), validity).map(Arc::new)
+        let (name, key) = (self.name.clone(), self.key.clone());
+        let (clock, days) = (env.clock.clone(), config.tls.certificate_days);
+        MemberTls::new(self.authority.clone(), name, key, self.pins.clone(), clock, days)
+            .map(Arc::new)
     }
 }
 

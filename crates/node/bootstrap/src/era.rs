@@ -76,8 +76,16 @@ impl EraWriter {
         let member =
             Member { name: self.identity.node_name.clone(), site: self.identity.site.clone() };
         let log = self.wal.group(GroupId(group));
-        let voter = (self.identity.node_id, member);
-        raft::import_state((&self.snapshots, &log), voter, self.era.number(), chunks, table).await
+        raft::import_state(
+            &self.snapshots,
+            &log,
+            self.identity.node_id,
+            member,
+            self.era.number(),
+            chunks,
+            table,
+        )
+        .await
     }
 }
 

@@ -109,7 +109,7 @@ impl NodeKeys {
     /// Adds the cluster's keys and a signed admission to the response for a node that has joined.
     pub fn welcome(&self, response: &mut JoinResponse, key: &PublicKey) {
         let Credentials { authority, name, key: own_key, .. } = &self.credentials;
-        let admission = name.admission.extend((name.node_id, own_key), (response.node_id, key));
+        let admission = name.admission.extend(name.node_id, own_key, response.node_id, key);
         response.admission = admission.as_bytes().to_vec().into();
         response.keyring = self.keyring().encode().into();
         response.ca_certificate = authority.certificate_pem().to_owned();

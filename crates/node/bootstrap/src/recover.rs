@@ -344,8 +344,8 @@ impl<'a> VerifiedDirectory<'a> {
 
 async fn write_membership(
     wal: &Wal,
-    node_id: u64,
-    member: Member,
+    node: u64,
+    local_member: Member,
     entry: Vec<u8>,
 ) -> std::io::Result<()> {
     for group in wal.groups() {
@@ -353,7 +353,7 @@ async fn write_membership(
             GroupId(CONTROL_GROUP) => vec![entry.clone().into()],
             _ => Vec::new(),
         };
-        force_new_cluster(&wal.group(group), (node_id, member.clone()), commands).await?;
+        force_new_cluster(&wal.group(group), node, local_member.clone(), commands).await?;
     }
     Ok(())
 }

@@ -158,7 +158,12 @@ impl LeaderHandler {
                 let (queue, channel) = (queue.ok()?, channel.ok()?);
                 let widened = u8::try_from(kind.overflow_level).ok()?;
                 let residency = codec::routing_config::residency(&kind.residency).ok()?;
-                let kind = (&queue, &channel, widened, &residency);
+                let kind = acd::KindOfWork {
+                    queue: &queue,
+                    channel: &channel,
+                    overflow_steps: widened,
+                    residency: &residency,
+                };
                 let load = cell.state().cell_load_for(kind, now);
                 Some(CellLoad {
                     idle: load.idle,

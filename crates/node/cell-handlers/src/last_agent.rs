@@ -99,8 +99,7 @@ impl LeaderHandler {
     async fn earlier_conversations(&self, open: &Open, from_ms: u64) -> Vec<Arc<Conversation>> {
         let mut all = Vec::new();
         for replica in self.replicas_of(&open.account) {
-            let found =
-                replica.recent_conversations((&open.account, &open.customer), from_ms).await;
+            let found = replica.recent_conversations(&open.account, &open.customer, from_ms).await;
             replica.view().with(|cell, _| {
                 let records = cell.state().records();
                 all.extend(found.into_iter().filter(|past| !is_erased(records, past)));

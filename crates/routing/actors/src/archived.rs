@@ -199,7 +199,7 @@ impl CellHandle {
             ControlFlow::Break(agent) => return agent,
             ControlFlow::Continue(cell) => cell,
         };
-        let lookup = self.recent_archived(cell, (account, customer), from_ms, HINT_TIMEOUT);
+        let lookup = self.recent_archived(cell, account, customer, from_ms, HINT_TIMEOUT);
         let earlier = lookup.await.ok()?;
         earlier.iter().find_map(|found| served_by(found, from_ms))
     }
@@ -211,7 +211,8 @@ impl CellHandle {
     /// conversations that are still in the state.
     pub async fn recent_conversations(
         &self,
-        (account, customer): (&AccountId, &CustomerKey),
+        account: &AccountId,
+        customer: &CustomerKey,
         from_ms: u64,
     ) -> Vec<Arc<Conversation>> {
         let (cell, mut found) = self.view().with(|cell, _| {
@@ -225,8 +226,7 @@ impl CellHandle {
         if found.len() >= RECENT_CONVERSATIONS_MAX {
             return found;
         }
-        let archived_record =
-            self.recent_archived(cell, (account, customer), from_ms, HINT_TIMEOUT);
+        let archived_record = self.recent_archived(cell, account, customer, from_ms, HINT_TIMEOUT);
         for past in archived_record.await.unwrap_or_default() {
             // A conversation that is about to be evicted is in both the state and the archive.
             if found.len() < RECENT_CONVERSATIONS_MAX
@@ -369,8 +369,9 @@ impl CellHandle {
             return Ok(None);
         }
         let cell = self.view().with(|cell, _| cell.state().meta().cell);
-        let customer = (&open.account, &open.customer);
-        let earlier = match self.recent_archived(cell, customer, 0, HISTORY_TIMEOUT).await {
+        let (account, customer) = (&open.account, &open.customer);
+        let earlier = match self.recent_archived(cell, account, customer, 0, HISTORY_TIMEOUT).await
+        {
             Ok(earlier) => earlier,
             Err(HistoryError::Exhausted(error)) => return Err(error),
             Err(HistoryError::Unavailable(error)) => {
@@ -394,7 +395,8 @@ impl CellHandle {
     async fn recent_archived(
         &self,
         cell: CellId,
-        (account, customer): (&AccountId, &CustomerKey),
+        account: &AccountId,
+        customer: &CustomerKey,
         from_ms: u64,
         within: Duration,
     ) -> Result<Vec<Arc<Conversation>>, HistoryError> {
@@ -437,10 +439,10 @@ impl CellHandle {
     /// Applies the customer rate limit to a conversation that is not in the cell's in-memory state
     /// and so has no actor to enforce it.
     fn rate_limit_archived(&self, id: ConversationId) -> Result<(), CellActionError> {
-        let limit = self.core.customer_rate_limit();
+        let (max, window_ms) = self.core.customer_rate_limit();
         let now_ms = self.core.view.shared.mono_ms();
         let mut windows = self.core.archived_limiter.lock();
-        let taken = windows.try_acquire("", &id.to_string(), now_ms, limit);
+        let taken = windows.try_acquire("", &id.to_string(), now_ms, max, window_ms);
         taken.map_err(|retry_after_ms| Refusal::TooManyRequests { retry_after_ms }.into())
     }
 

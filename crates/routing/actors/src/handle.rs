@@ -433,22 +433,23 @@ impl CellHandle {
     /// Callers use this to refuse a request before doing any lookups for it.
     pub fn allows_open(&self, open: &Open) -> bool {
         let sender = rate_limited_sender(open);
-        let customer = (open.account.as_str(), sender.as_str());
         let now_ms = self.core.view.shared.mono_ms();
+        let (max, window_ms) = self.core.customer_rate_limit();
         let open_limiter = self.core.open_limiter.lock();
-        open_limiter.has_capacity(customer, now_ms, self.core.customer_rate_limit())
+        open_limiter.has_capacity(open.account.as_str(), sender.as_str(), now_ms, max, window_ms)
     }
 
     /// Applies the customer rate limit to a request to open a conversation, which has no actor yet
     /// to enforce it.
     fn rate_limit_open(&self, open: &Open) -> Result<(), CellActionError> {
-        let limit = self.core.customer_rate_limit();
+        let (max, window_ms) = self.core.customer_rate_limit();
         let now_ms = self.core.view.shared.mono_ms();
         let taken = self.core.open_limiter.lock().try_acquire(
             open.account.as_str(),
             &rate_limited_sender(open),
             now_ms,
-            limit,
+            max,
+            window_ms,
         );
         taken.map_err(|retry_after_ms| Refusal::TooManyRequests { retry_after_ms }.into())
     }

@@ -167,12 +167,14 @@ impl Proposer {
                 () = dispatcher.has_deferred_wakers.notified() => {}
                 () = &mut linger, if self.is_lingering => self.propose_batch(),
                 () = &mut stopped => break,
-                Some(submission) = queue.recv() => self.accept(submission),
+                Some((proposal, waiter)) = queue.recv() => self.accept(proposal, waiter),
             }
             dispatcher.take_deferred_wakers().for_each(Waker::wake);
             // Commands that arrive during this loop wait for the next one, so that replies go out.
             for _ in 0..queue.len() {
-                queue.try_recv().into_iter().for_each(|it| self.accept(it));
+                if let Some((proposal, waiter)) = queue.try_recv() {
+                    self.accept(proposal, waiter);
+                }
             }
             self.propose_or_linger(linger.as_mut());
         }
@@ -187,7 +189,7 @@ impl Proposer {
     }
 
     /// Adds a message to the batch, or proposes any other command after the messages before it.
-    fn accept(&mut self, (proposal, waiter): Submission) {
+    fn accept(&mut self, proposal: Proposal, waiter: Waiter) {
         match proposal {
             // An entry has room for only one transaction and one trace.
             Proposal { term, command: Command::Send(send), txn: None, trace: None } => {

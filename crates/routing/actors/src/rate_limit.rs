@@ -55,9 +55,11 @@ impl CustomerRateLimiter {
     /// Returns true if [`Self::try_acquire`] would admit another request now.
     pub fn has_capacity(
         &self,
-        (account, customer): (&str, &str),
+        account: &str,
+        customer: &str,
         now_ms: u64,
-        (max, window_ms): (u32, u64),
+        max: u32,
+        window_ms: u64,
     ) -> bool {
         let key = (account.to_owned(), customer.to_owned());
         let taken = self.windows.get(&key).into_iter();
@@ -75,7 +77,8 @@ impl CustomerRateLimiter {
         account: &str,
         customer: &str,
         now_ms: u64,
-        limit: (u32, u64),
+        max: u32,
+        window_ms: u64,
     ) -> Result<(), u64> {
         let key = (account.to_owned(), customer.to_owned());
         if !self.windows.contains_key(&key) {
@@ -86,7 +89,7 @@ impl CustomerRateLimiter {
             }
             self.order.push_back(key.clone());
         }
-        self.windows.entry(key).or_default().try_acquire(now_ms, limit.0, limit.1)
+        self.windows.entry(key).or_default().try_acquire(now_ms, max, window_ms)
     }
 }
 
@@ -114,10 +117,10 @@ mod tests {
     #[test]
     fn customers_are_limited_independently() {
         let mut limiter = CustomerRateLimiter::default();
-        assert_eq!(limiter.try_acquire("web", "a", 0, (1, 100)), Ok(()));
-        assert_eq!(limiter.try_acquire("web", "b", 0, (1, 100)), Ok(()));
-        let has_capacity = |now_ms| limiter.has_capacity(("web", "a"), now_ms, (1, 100));
+        assert_eq!(limiter.try_acquire("web", "a", 0, 1, 100), Ok(()));
+        assert_eq!(limiter.try_acquire("web", "b", 0, 1, 100), Ok(()));
+        let has_capacity = |now_ms| limiter.has_capacity("web", "a", now_ms, 1, 100);
         assert_eq!([has_capacity(99), has_capacity(100)], [false, true]);
-        assert_eq!(limiter.try_acquire("web", "a", 40, (1, 100)), Err(60));
+        assert_eq!(limiter.try_acquire("web", "a", 40, 1, 100), Err(60));
     }
 }

@@ -1,5 +1,7 @@
 //! Tests for published schedules and limits, from the records to the agent's state.
 
+use std::ops::Range;
+
 use acd::agent::Shift;
 use acd::command::AgentStatus;
 use codec::records::{AGENT_DEVELOPMENT_KIND, AGENT_DUTY_KIND};
@@ -31,15 +33,15 @@ fn plans(kind: &str, values: &[Vec<u8>]) -> AgentPlans {
 }
 
 /// Encodes a schedule of Anna. All times are in hours.
-fn duty(covered: (u64, u64), shifts: &[(u64, u64)], pauses: &[(u64, u64)]) -> Vec<u8> {
+fn duty(covered: Range<u64>, shifts: &[(u64, u64)], pauses: &[(u64, u64)]) -> Vec<u8> {
     let period = |&(start, end): &(u64, u64)| DutyPeriod {
         start_wall_ms: start * HOUR_MS,
         end_wall_ms: end * HOUR_MS,
     };
     let duty = AgentDuty {
         agent: ANNA.to_owned(),
-        start_wall_ms: covered.0 * HOUR_MS,
-        end_wall_ms: covered.1 * HOUR_MS,
+        start_wall_ms: covered.start * HOUR_MS,
+        end_wall_ms: covered.end * HOUR_MS,
         shifts: shifts.iter().map(period).collect(),
         pauses: pauses.iter().map(period).collect(),
     };
@@ -57,7 +59,7 @@ fn config(early: bool) -> RoutingConfig {
 
 #[test]
 fn published_schedule_replaces_the_configured_shift_only_in_its_range() {
-    let days = [duty((24, 48), &[(40, 50)], &[]), duty((48, 72), &[(50, 52)], &[])];
+    let days = [duty(24..48, &[(40, 50)], &[]), duty(48..72, &[(50, 52)], &[])];
     let (plans, roster) = (plans(AGENT_DUTY_KIND, &days), roster(&config(true)));
     let at = |hour: u64| match plans.shift_status(&roster, &anna(), hour * HOUR_MS) {
         ShiftStatus::On { until_ms } => ("on", until_ms.unwrap() / HOUR_MS),
@@ -73,7 +75,7 @@ fn published_schedule_replaces_the_configured_shift_only_in_its_range() {
 #[test]
 fn break_stops_offers_without_ending_the_shift() {
     let mut fixture = RouterFixture::from_config(config(false));
-    fixture.plans = Some(plans(AGENT_DUTY_KIND, &[duty((1, 9), &[(2, 7)], &[(4, 5)])]));
+    fixture.plans = Some(plans(AGENT_DUTY_KIND, &[duty(1..9, &[(2, 7)], &[(4, 5)])]));
     fixture.log_in(ANNA, AgentStatus::Ready);
     let mut at = |minute: u64| {
         fixture.advance_ms(minute * MINUTE_MS - fixture.at_ms);

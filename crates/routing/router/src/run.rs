@@ -143,7 +143,7 @@ impl RouterTask {
             tokio::select! {
                 biased;
                 () = self.deps.stop.cancelled() => return,
-                Some(completed) = self.in_flight.next() => self.complete(completed),
+                Some((action, outcome)) = self.in_flight.next() => self.complete(action, outcome),
                 changed = async {
                     sleep_until(poll_at).await;
                     applied.changed().await
@@ -158,13 +158,13 @@ impl RouterTask {
 
     /// Keeps the actions running until `deadline`, without starting new ones.
     async fn complete_until(&mut self, deadline: Instant) {
-        while let Ok(Some(completed)) = timeout_at(deadline, self.in_flight.next()).await {
-            self.complete(completed);
+        while let Ok(Some((action, outcome))) = timeout_at(deadline, self.in_flight.next()).await {
+            self.complete(action, outcome);
         }
         sleep_until(deadline).await;
     }
 
-    fn complete(&mut self, (action, outcome): (RouterAction, ActionOutcome)) {
+    fn complete(&mut self, action: RouterAction, outcome: ActionOutcome) {
         let (now_ms, random) = (self.now_ms(), self.deps.env.random.next_u64());
         let at = CompletionContext { now_ms, random };
         self.router.complete(action, outcome, at);

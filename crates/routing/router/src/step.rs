@@ -402,9 +402,11 @@ impl Router {
                 let no_agent = answer == ReservationReply::NoAgentAvailable;
                 if needs.selector == AgentSelector::Any {
                     self.on_reservation_answered(
-                        (cell, WorkCategory::from_criteria(&needs)),
+                        cell,
+                        WorkCategory::from_criteria(&needs),
                         no_agent,
-                        (at.now_ms, backoff_until),
+                        at.now_ms,
+                        backoff_until,
                     );
                 } else if no_agent {
                     self.not_before.insert(ActionKey::Create(needs.conversation), backoff_until);
@@ -447,21 +449,23 @@ impl Router {
     /// only idle agents have declined, is put into backoff.
     fn on_reservation_answered(
         &mut self,
-        of: (CellId, WorkCategory),
+        cell: CellId,
+        category: WorkCategory,
         no_agent: bool,
-        (now_ms, backoff_until_ms): (u64, u64),
+        now_ms: u64,
+        backoff_until_ms: u64,
     ) {
-        let report = self.reports.get_mut(&of.0);
-        if let Some(idle) = report.and_then(|report| report.idle.get_mut(&of.1)) {
+        let report = self.reports.get_mut(&cell);
+        if let Some(idle) = report.and_then(|report| report.idle.get_mut(&category)) {
             *idle = if no_agent { 0 } else { idle.saturating_sub(1) };
         }
         if !no_agent {
-            self.backoffs.remove(&of);
+            self.backoffs.remove(&(cell, category));
             return;
         }
         // Another cell took the slot first, so refresh the load report immediately.
-        self.not_before.remove(&ActionKey::Load(of.0));
-        let backoff = self.backoffs.entry(of).or_default();
+        self.not_before.remove(&ActionKey::Load(cell));
+        let backoff = self.backoffs.entry((cell, category)).or_default();
         backoff.refusals += 1;
         backoff.until_ms = if backoff.refusals > REFUSALS_MAX { backoff_until_ms } else { now_ms };
     }

@@ -101,14 +101,14 @@ impl WaitingCache {
     /// reads as many as may be queued remotely.
     fn rebuild(&mut self, state: &State, idle: &BTreeSet<&QueueId>) {
         let lines: Vec<_> = state.remote_candidates().collect();
-        let with_idle = lines.iter().filter(|((queue, ..), _)| idle.contains(queue));
+        let with_idle = lines.iter().filter(|(kind, _)| idle.contains(kind.queue));
         let with_idle = with_idle.count();
         let share = |kinds: usize, most| (IN_FLIGHT_MAX / kinds.max(1)).clamp(1, most);
         let limit_with_idle = share(with_idle, WAITING_MAX);
         let limit_without_idle = share(lines.len() - with_idle, QUEUED_REQUESTS_MAX);
         let mut found = Vec::new();
         for (kind, line) in lines {
-            let has_idle = idle.contains(kind.0);
+            let has_idle = idle.contains(kind.queue);
             let mut remaining = if has_idle { limit_with_idle } else { limit_without_idle };
             for (entry, conversation) in line {
                 let queued_remotely = state.is_queued_remotely(conversation);

@@ -210,11 +210,11 @@ pub fn analyze_with_progress(
     }
     let last = baseline.workload.customers.last();
     let progress = ProgressTracker::new(last.map_or(0, |last| last.at_ms), on_progress);
-    let original = (&*before, latency);
     let (replayed, changed) = thread::scope(|threads| {
-        let replayed = threads.spawn(|| replay(baseline, original, (objectives, &progress, 0)));
+        let replayed =
+            threads.spawn(|| replay(baseline, &before, latency, objectives, &progress, 0));
         let other = workloads.changed.as_ref().unwrap_or(baseline);
-        let changed = replay(other, (&changed, latency), (objectives, &progress, 1));
+        let changed = replay(other, &changed, latency, objectives, &progress, 1);
         (join_thread(replayed), changed)
     });
     let duties = baseline.workload.duty_changes.iter();
@@ -297,8 +297,11 @@ fn replay_config(routing_config: &RoutingConfig) -> RoutingConfig {
 
 fn replay(
     recording: &Recording,
-    (routing_config, latency): (&RoutingConfig, CellLatency),
-    (objectives, progress, run_index): (ServiceObjectives<'_>, &ProgressTracker<'_>, usize),
+    routing_config: &RoutingConfig,
+    latency: CellLatency,
+    objectives: ServiceObjectives<'_>,
+    progress: &ProgressTracker<'_>,
+    run_index: usize,
 ) -> RunSummary {
     let rules = SimulationConfig {
         routing_config: Arc::new(replay_config(routing_config)),

@@ -100,7 +100,8 @@ impl PoolingEfficiency {
 /// `observer` receives each entry that the real state machines apply.
 pub fn compare(
     setup: &SimulationSetup,
-    (latency, seed): (CellLatency, u64),
+    latency: CellLatency,
+    seed: u64,
     observer: EntryObserver<'_>,
 ) -> RoutingComparison {
     let figures = |run_result| RunMetrics::from_run(&setup.workload, run_result, |_| true);
@@ -198,7 +199,7 @@ pub fn run(
     let BenchmarkSettings { scenario, latency } = *settings;
     let progress = ProgressTracker::new(scenario.days as u64 * DAY_MS, on_progress);
     let run_comparison = |setup: &SimulationSetup, run_index| {
-        compare(setup, (latency, scenario.seed), &mut |_, entry, _| {
+        compare(setup, latency, scenario.seed, &mut |_, entry, _| {
             progress.reached(run_index, entry.at.0);
         })
     };

@@ -3,6 +3,8 @@
 //! Durations are in milliseconds and come from the generator that the caller passes in. The
 //! parameters are chosen in `scenario`.
 
+use std::ops::RangeInclusive;
+
 use platform::Random;
 
 /// Samples a uniform number in (0, 1].
@@ -31,7 +33,8 @@ pub fn normal(random: &Random) -> f64 {
 }
 
 /// Samples a duration uniformly from an inclusive range, in milliseconds.
-pub fn uniform_ms(random: &Random, (min, max): (u64, u64)) -> u64 {
+pub fn uniform_ms(random: &Random, range: RangeInclusive<u64>) -> u64 {
+    let (min, max) = range.into_inner();
     min + random.below(max.saturating_sub(min) + 1)
 }
 

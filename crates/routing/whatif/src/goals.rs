@@ -22,7 +22,7 @@ pub struct BenchmarkGoal {
 }
 
 impl BenchmarkGoal {
-    fn new(figure: &'static str, is: f64, (at_least, at_most): (Option<f64>, Option<f64>)) -> Self {
+    fn new(figure: &'static str, is: f64, at_least: Option<f64>, at_most: Option<f64>) -> Self {
         let met = at_least.is_none_or(|least| is >= least) && at_most.is_none_or(|most| is <= most);
         Self { figure, is, at_least, at_most, met }
     }
@@ -36,8 +36,8 @@ pub fn evaluate_goals(
     agents: usize,
     round_trip_ms: u64,
 ) -> Vec<BenchmarkGoal> {
-    let least = |figure, is, least| BenchmarkGoal::new(figure, is, (Some(least), None));
-    let most = |figure, is, most| BenchmarkGoal::new(figure, is, (None, Some(most)));
+    let least = |figure, is, least| BenchmarkGoal::new(figure, is, Some(least), None);
+    let most = |figure, is, most| BenchmarkGoal::new(figure, is, None, Some(most));
     let (gain, gain_lost) = (&whole.pooling_efficiency, &lost.pooling_efficiency);
     // With more agents, a local agent is available more often, so the target is higher.
     let fewer_remote = if agents < 1_000 { 0.15 } else { 0.40 };
@@ -54,7 +54,8 @@ pub fn evaluate_goals(
         BenchmarkGoal::new(
             "answered within p80 wait estimate",
             whole.seen.p80_hit_rate,
-            (Some(0.75), Some(0.85)),
+            Some(0.75),
+            Some(0.85),
         ),
         least("agent load fairness", whole.ours.jain, 0.95),
         most("entries with an idle agent and local work", whole.seen.idle_beside_own as f64, 0.0),

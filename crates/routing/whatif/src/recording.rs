@@ -194,13 +194,13 @@ impl Recorder {
         for record in records {
             let matches = matcher.as_ref().map(|matcher| matcher(record));
             let entry = contacts.entry((&record.inputs, matches));
-            let contact = *entry.or_insert_with_key(|key| {
-                workload.contacts.push(contact(key.clone(), &cells));
+            let contact = *entry.or_insert_with_key(|(inputs, matches)| {
+                workload.contacts.push(contact(inputs, matches.clone(), &cells));
                 workload.contacts.len() - 1
             });
             let arrived_ms = record.arrived_ms.unwrap_or(0);
-            let arrival = (arrived_ms - self.recorded_period.start, contact);
-            let (customer, script) = sampler.customer(record, arrival);
+            let at_ms = arrived_ms - self.recorded_period.start;
+            let (customer, script) = sampler.customer(record, at_ms, contact);
             let agent = record.agent.as_ref();
             let agent = agent.and_then(|name| agents.get(name)).copied();
             for (name, busy_ms) in record.timeline.busy_ms() {
@@ -314,7 +314,8 @@ fn intake_matcher(config: &RoutingConfig) -> impl Fn(&ContactRecord) -> Vec<u32>
 /// Builds the simulator's profile of a customer from their recorded routing inputs. The matching
 /// intake rules are given only if the queue is to be selected again.
 fn contact(
-    (inputs, matching_rules): (&RoutingInputs, Option<Vec<u32>>),
+    inputs: &RoutingInputs,
+    matching_rules: Option<Vec<u32>>,
     cells: &BTreeMap<CellId, usize>,
 ) -> ContactProfile {
     let inputs = inputs.clone();

@@ -7,6 +7,7 @@
 mod routing_config;
 mod schedule;
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -51,7 +52,7 @@ const SPREAD: f64 = 0.8;
 /// The mean time that customers wait before abandoning, in milliseconds.
 const PATIENCE_MS: f64 = 300_000.0;
 /// The range of times that an agent takes to accept an offer, in milliseconds.
-const ACCEPT_MS: (u64, u64) = (1_000, 5_000);
+const ACCEPT_MS: RangeInclusive<u64> = 1_000..=5_000;
 /// Concurrent chats per agent. This matches the routing configuration's default.
 const CONCURRENT_CHATS: usize = 4;
 /// How many weeks apart the sites start in the table of daily arrival counts, so that each site

@@ -233,7 +233,10 @@ impl Simulator<'_> {
                 }
             }
             SimulationEvent::ActionArrives(from, action) => self.on_action_arrival(from, *action),
-            SimulationEvent::ActionReturns(cell, message) => self.on_action_return(cell, *message),
+            SimulationEvent::ActionReturns(cell, message) => {
+                let (action, outcome) = *message;
+                self.on_action_return(cell, action, outcome);
+            }
         }
     }
 
@@ -423,7 +426,12 @@ impl Simulator<'_> {
             RouterAction::QueryLoad(to, kinds) => {
                 let cell = &self.cells[there(*to)].cell;
                 let loads = kinds.iter().map(|kind| {
-                    let kind = (&kind.queue, &kind.channel, kind.overflow_level, &kind.residency);
+                    let kind = acd::KindOfWork {
+                        queue: &kind.queue,
+                        channel: &kind.channel,
+                        overflow_steps: kind.overflow_level,
+                        residency: &kind.residency,
+                    };
                     cell.state().cell_load_for(kind, now)
                 });
                 ActionOutcome::Load(loads.collect())
@@ -501,11 +509,7 @@ impl Simulator<'_> {
 
     /// Handles another cell's answer to a router's request: applies it to the requesting cell as a
     /// log entry, and then passes it to that cell's router.
-    fn on_action_return(
-        &mut self,
-        cell: usize,
-        (action, mut outcome): (RouterAction, ActionOutcome),
-    ) {
+    fn on_action_return(&mut self, cell: usize, action: RouterAction, mut outcome: ActionOutcome) {
         let follow_up = match (&action, &outcome) {
             (
                 RouterAction::Reserve(_),

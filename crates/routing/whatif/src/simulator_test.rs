@@ -82,7 +82,7 @@ fn isolated_sites_match_reference_and_linked_sites_approach_pooled_queue() {
     let setup = scenario.generate(&ArrivalProfile::built_in());
     let apart = reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::Isolated);
     assert_same(&run_isolated(&setup, 4), &apart);
-    let compared = compare(&setup, (LATENCY, 1), &mut |_, _, _| {});
+    let compared = compare(&setup, LATENCY, 1, &mut |_, _, _| {});
     let efficiency = compared.pooling_efficiency;
     assert!(efficiency.mean_wait > 0.95, "{compared:?}");
     assert_eq!(compared.seen.broken_rules, 0);

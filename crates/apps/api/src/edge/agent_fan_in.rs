@@ -594,6 +594,7 @@ impl Stream for AgentFanIn {
                 return Poll::Ready(None);
             }
             this.remotes_first = !this.remotes_first;
+            #[allow(clippy::if_same_then_else, reason = "the order of the polls matters")]
             let polled = if this.remotes_first {
                 this.poll_remotes(context) || this.poll_home(context)
             } else {

@@ -84,7 +84,7 @@ impl SampleWriter<'_> {
 
     /// Adds the sum and count of a summary. The sum is divided by the given divisor, for example
     /// 1,000 to convert milliseconds to seconds.
-    pub fn summary(&mut self, values: &[&str], (sum, divisor): (u64, f64), count: u64) {
+    pub fn summary(&mut self, values: &[&str], sum: u64, divisor: f64, count: u64) {
         debug_assert_eq!(self.desc.kind, MetricKind::Summary);
         let mut summary = proto::Summary::default();
         summary.set_sample_sum(sum as f64 / divisor);
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn summary_has_sum_and_count() {
         let mut page = MetricsPage::default();
-        page.metric(&series(MetricKind::Summary, &[])).summary(&[], (1_500, 1_000.0), 2);
+        page.metric(&series(MetricKind::Summary, &[])).summary(&[], 1_500, 1_000.0, 2);
         let text = page.into_text();
         assert!(text.ends_with("summary\na_seconds_sum 1.5\na_seconds_count 2\n"), "{text}");
     }

@@ -167,7 +167,7 @@ impl PeerClient {
             }
         };
         let hints = self.hints.for_peer(self.target);
-        Ok(AppendSession::new(call, (input, hints), profile.append_deadline())
+        Ok(AppendSession::new(call, input, hints, profile.append_deadline())
             .into_responses()
             .boxed())
     }

@@ -84,11 +84,7 @@ enum Event {
 }
 
 impl<S> AppendSession<S> {
-    pub(super) fn new(
-        call: Call,
-        (input, hint): (S, PeerLogHint),
-        response_timeout: Duration,
-    ) -> Self {
+    pub(super) fn new(call: Call, input: S, hint: PeerLogHint, response_timeout: Duration) -> Self {
         Self {
             call,
             input,

@@ -316,8 +316,7 @@ impl Journal {
             }
             (names, ends)
         };
-        let dirs = (&*shared.dir, &*shared.log);
-        let ranges = ranges::ranges(&*shared.disk, dirs, &names).await?;
+        let ranges = ranges::ranges(&*shared.disk, &shared.dir, &shared.log, &names).await?;
         let mut state = shared.state.lock();
         state.ranges = ranges;
         state.ranges_computed_for = ends;

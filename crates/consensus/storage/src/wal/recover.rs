@@ -464,7 +464,7 @@ pub(super) async fn open_segment(
     match segment::read_header(&header, number) {
         FileHeader::Valid { salt } => {
             let preallocated = preallocated_bytes(&header);
-            let opened = segment::open(disk, path.to_owned(), (number, salt), preallocated).await?;
+            let opened = segment::open(disk, path.to_owned(), number, salt, preallocated).await?;
             Ok(Some(opened))
         }
         FileHeader::Newer(found) => Err(newer_format_error(path, found)),

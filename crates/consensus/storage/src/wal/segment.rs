@@ -85,7 +85,7 @@ pub async fn preallocate(
     filled?;
     disk.rename(&temp_path, &path).await?;
     disk.sync_dir(dir).await?;
-    open(disk, path, (number, salt), bytes).await
+    open(disk, path, number, salt, bytes).await
 }
 
 async fn fill(disk: &dyn Disk, path: &Path, number: u32, salt: u32, bytes: u64) -> io::Result<()> {
@@ -117,7 +117,8 @@ async fn write_zeros(file: &dyn DiskFile, mut at: u64, end: u64) -> io::Result<(
 pub async fn open(
     disk: &dyn Disk,
     path: PathBuf,
-    (number, salt): (u32, u32),
+    number: u32,
+    salt: u32,
     preallocated_bytes: u64,
 ) -> io::Result<LogSegment> {
     let file = disk

@@ -417,7 +417,7 @@ impl WalWriter {
         for record in records {
             let term = if mutant!(ChainWithoutTerm) { 0 } else { record.term };
             chain = chain.next(term, record.index, &record.payload);
-            let location = self.put_entry((encoder, group.id), batch, record, chain);
+            let location = self.put_entry(encoder, group.id, batch, record, chain);
             locations.push((record.id(), location));
         }
         let mut state = group.state.lock();
@@ -427,7 +427,8 @@ impl WalWriter {
     /// Encodes one entry into the batch and returns the location that it will have in the segment.
     fn put_entry(
         &self,
-        (encoder, group): (BatchEncoder, GroupId),
+        encoder: BatchEncoder,
+        group: GroupId,
         batch: &mut Vec<u8>,
         record: &LogRecord,
         chain: ChainHash,
@@ -462,7 +463,7 @@ impl WalWriter {
         encoder.put(batch, group.id, &FrameBody::Truncate { keep: before });
         let entries = records.iter().zip(chains);
         let locations = entries
-            .map(|(record, chain)| self.put_entry((encoder, group.id), batch, record, chain))
+            .map(|(record, chain)| self.put_entry(encoder, group.id, batch, record, chain))
             .collect();
         if let Some(first) = records.first() {
             self.relocated.push((group.clone(), first.index, locations));

@@ -94,7 +94,7 @@ pub(super) fn classify(
     else {
         return Ok(CommandResult::Nothing);
     };
-    let route = choose_route((state.meta.config_version, config), account, &classify.open);
+    let route = choose_route(state.meta.config_version, config, account, &classify.open);
     let mut classified = Conversation::clone(conversation);
     classified.unclassified = false;
     if *route.queue == conversation.queue {
@@ -129,8 +129,15 @@ pub(super) fn classify(
     classified.requested_boost_ms = route.requested_boost_ms;
     let waiting = wait_after_classification(state, &classified, &classify.open, rules);
     batch.push(Event::DetailsUpdated { conversation: Arc::new(classified.clone()) });
-    let to = (RoutingMethod::ByFirstMessage, system_order("", Some(route.queue)));
-    transfer_to_queue(batch, &classified, (route.queue, waiting), to)?;
+    let ordered = system_order("", Some(route.queue));
+    transfer_to_queue(
+        batch,
+        &classified,
+        route.queue,
+        waiting,
+        RoutingMethod::ByFirstMessage,
+        ordered,
+    )?;
     batch.count(&classified, CounterDelta::Transferred);
     Ok(CommandResult::Nothing)
 }
@@ -146,8 +153,13 @@ fn wait_after_classification(
     open: &Open,
     rules: &QueueConfig,
 ) -> Waiting {
-    let whose = (&conversation.account, open.last_agent.as_ref());
-    let mut waiting = last_agent_wait(state, whose, (&conversation.channel, rules));
+    let mut waiting = last_agent_wait(
+        state,
+        &conversation.account,
+        open.last_agent.as_ref(),
+        &conversation.channel,
+        rules,
+    );
     let (preferred, before) = match &conversation.phase {
         Phase::Queued(before) => (&before.prefer, before.exclusivity),
         Phase::Offered(offered) => (&offered.prefer, Exclusivity::No),
@@ -180,7 +192,7 @@ impl State {
         let config = self.routing_config();
         let account = config.and_then(|config| config.channel_accounts.get(&found.account));
         config.zip(account).is_some_and(|(config, account)| {
-            let route = choose_route((self.meta.config_version, config), account, open);
+            let route = choose_route(self.meta.config_version, config, account, open);
             *route.queue != found.queue
                 || route.priority != found.requested_priority
                 || route.requested_boost_ms > found.requested_boost_ms

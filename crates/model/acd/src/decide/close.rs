@@ -47,7 +47,7 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
         Phase::Queued(_) | Phase::Offered(_)
             if by == Author::Customer && !conversation.asynchronous =>
         {
-            abandon(batch, conversation, (by, reason));
+            abandon(batch, conversation, by, reason);
         }
         phase => {
             let by_owner = matches!(close.by, Actor::Agent { .. });
@@ -77,7 +77,8 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
 pub(super) fn abandon(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    closing: (Author, Option<&str>),
+    by: Author,
+    reason: Option<&str>,
 ) {
     let abandoned_at = conversation.abandoned_at(batch.now());
     let channel = batch.state.pinned_channel(conversation);
@@ -91,7 +92,7 @@ pub(super) fn abandon(
             CounterDelta::Abandoned { wait_ms, within: wait_ms <= threshold_ms, short },
         );
     }
-    end_with_reason(batch, conversation, Ending::Abandoned { short }, closing);
+    end_with_reason(batch, conversation, Ending::Abandoned { short }, by, reason);
 }
 
 /// Ends a conversation because a timer expired.
@@ -102,7 +103,7 @@ pub(super) fn end(
     by: Author,
 ) {
     wrap_up::start_detached(batch, conversation, Exit::Other);
-    end_with_reason(batch, conversation, how, (by, None));
+    end_with_reason(batch, conversation, how, by, None);
 }
 
 /// Builds the transcript item that records who closed a conversation and why.
@@ -114,7 +115,8 @@ fn end_with_reason(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     how: Ending,
-    (by, reason): (Author, Option<&str>),
+    by: Author,
+    reason: Option<&str>,
 ) {
     let epoch = batch.state.next_epoch(conversation);
     if let Phase::Offered(offered) = &conversation.phase {
@@ -189,7 +191,7 @@ fn close_into_wrap_up(
     let can_stay = guest.is_none_or(|guest| guest.request_number.is_some());
     let Some(wrap_up) = wrap_up::owed(batch, conversation, exit).filter(|_| can_stay) else {
         wrap_up::start_detached(batch, conversation, exit);
-        return end_with_reason(batch, conversation, Ending::Closed, (by, reason));
+        return end_with_reason(batch, conversation, Ending::Closed, by, reason);
     };
     let (epoch, agent) = (batch.state.next_epoch(conversation), wrap_up.agent.clone());
     batch.end_work(conversation);

@@ -151,8 +151,7 @@ pub(super) fn handle_response(
             || mutant!(GrantForWhoIsServed) =>
         {
             let asked = OfferTarget { agent: agent.clone(), session: *session, units: *units };
-            let why = (&**alternatives, selection.clone());
-            use_reservation(batch, conversation, (offer, asked), why);
+            use_reservation(batch, conversation, offer, asked, alternatives, selection.clone());
         }
         (ReservationReply::Queued, _) => {}
         (ReservationReply::AgentOnCall, Some(conversation)) if matches!(&conversation.phase, Phase::OnHold(hold) if hold.reason == HoldReason::ByAgent) =>
@@ -207,8 +206,10 @@ fn still_needs_agent(
 fn use_reservation(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    (offer, target): (OfferId, OfferTarget),
-    (others, selection): (&RoutingAlternatives, Option<Arc<CellSelection>>),
+    offer: OfferId,
+    target: OfferTarget,
+    others: &RoutingAlternatives,
+    selection: Option<Arc<CellSelection>>,
 ) {
     batch.push(Event::RemoteAgentReserved {
         offer,
@@ -523,11 +524,11 @@ fn select_available_agent<'s>(
     let preferred = needs.prefer.as_ref().filter(|agent| {
         !needs.skipped_agents.contains(agent) && state.is_available_in(id, agent, &needs.queue)
     });
-    let wanted = (&needs.queue, &needs.skipped_agents[..]);
-    let cheapest = || state.cheapest_agent(class, wanted, needs.cost_budget());
+    let cheapest =
+        || state.cheapest_agent(class, &needs.queue, &needs.skipped_agents, needs.cost_budget());
     let chosen = preferred.or_else(cheapest)?;
     let passed: Vec<&AgentId> = needs.skipped_agents.iter().collect();
-    let others = state.alternatives_in((id, class), &needs.queue, &passed);
+    let others = state.alternatives_in(id, class, &needs.queue, &passed);
     let agent: &Agent = state.agents.get(chosen)?;
     Some((agent, state.channel(&needs.channel).cost, others))
 }

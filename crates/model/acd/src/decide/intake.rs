@@ -181,7 +181,7 @@ fn create_conversation(
         .get(&open.account)
         .ok_or_else(|| Refusal::AccountNotFound { account: open.account.to_string() })?;
     check_home_cell(state, record, open)?;
-    let mut route = choose_route((state.meta.config_version, config), account, open);
+    let mut route = choose_route(state.meta.config_version, config, account, open);
     let rules = match outgoing_agent(open, &account.channel) {
         Some(agent) => {
             route.queue = queue_for_outgoing_call(state, config, route.queue, agent);
@@ -319,7 +319,7 @@ impl State {
     pub fn rank_for(&self, open: &Open) -> Option<(Option<Priority>, u64)> {
         let config = self.routing_config()?;
         let account = config.channel_accounts.get(&open.account)?;
-        let route = choose_route((self.meta.config_version, config), account, open);
+        let route = choose_route(self.meta.config_version, config, account, open);
         Some((route.priority, route.requested_boost_ms))
     }
 }
@@ -332,7 +332,7 @@ pub fn queue_for(
     open: &Open,
 ) -> Option<QueueId> {
     let account = config.channel_accounts.get(&open.account)?;
-    Some(choose_route((version, config), account, open).queue.clone())
+    Some(choose_route(version, config, account, open).queue.clone())
 }
 
 /// The queue, priority and requested head start in the queue (boost) of a new conversation.
@@ -349,19 +349,20 @@ pub(super) struct IntakeRoute<'p> {
 /// only if the rule points to the chosen queue. Those of the channel account and the routing hook
 /// always apply.
 pub(super) fn choose_route<'p>(
-    versioned: (RoutingConfigVersion, &'p RoutingConfig),
+    version: RoutingConfigVersion,
+    config: &'p RoutingConfig,
     account: &'p ChannelAccountConfig,
     open: &'p Open,
 ) -> IntakeRoute<'p> {
     let decided = open.hook_result.as_deref();
     let hook_queue = decided.and_then(|decided| decided.queue.as_ref());
     // The routing configuration may have changed since the hook was called.
-    let hook_queue = hook_queue.filter(|queue| versioned.1.queues.contains_key(*queue));
+    let hook_queue = hook_queue.filter(|queue| config.queues.contains_key(*queue));
     let rule = match &open.queue {
-        None => first_matching_rule(versioned, account, open),
+        None => first_matching_rule(version, config, account, open),
         // A ticket's later conversations name its queue, and must not lose their rank there.
         Some(queue) if open.thread.is_some() => {
-            first_matching_rule(versioned, account, open).filter(|rule| rule.queue == *queue)
+            first_matching_rule(version, config, account, open).filter(|rule| rule.queue == *queue)
         }
         Some(_) => None,
     };
@@ -385,7 +386,8 @@ pub(super) fn choose_route<'p>(
 
 /// Returns the first intake rule that matches the new conversation.
 fn first_matching_rule<'p>(
-    (version, config): (RoutingConfigVersion, &'p RoutingConfig),
+    version: RoutingConfigVersion,
+    config: &'p RoutingConfig,
     account: &ChannelAccountConfig,
     open: &Open,
 ) -> Option<&'p IntakeRule> {
@@ -543,7 +545,7 @@ fn new_conversation(
         requested_priority: route.priority,
         requested_boost_ms: route.requested_boost_ms,
         boost_ms: route.requested_boost_ms.min(rules.boost_max_ms),
-        phase: first_phase(batch.state, open, (channel, rules)),
+        phase: first_phase(batch.state, open, channel, rules),
         owner_epoch: OwnerEpoch(1),
         quarantined: None,
         disconnect: None,
@@ -565,11 +567,17 @@ fn new_conversation(
     }
 }
 
-fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueueConfig)) -> Phase {
+fn first_phase(state: &State, open: &Open, channel: &ChannelId, rules: &QueueConfig) -> Phase {
     if open.bot_first {
         Phase::Bot
     } else {
-        Phase::Queued(last_agent_wait(state, (&open.account, open.last_agent.as_ref()), queue))
+        Phase::Queued(last_agent_wait(
+            state,
+            &open.account,
+            open.last_agent.as_ref(),
+            channel,
+            rules,
+        ))
     }
 }
 
@@ -580,8 +588,10 @@ fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueueConfig)) ->
 /// cell, so they count as available and that cell is queried.
 pub(super) fn last_agent_wait(
     state: &State,
-    (account, served_by): (&AccountId, Option<&AgentId>),
-    (channel, rules): (&ChannelId, &QueueConfig),
+    account: &AccountId,
+    served_by: Option<&AgentId>,
+    channel: &ChannelId,
+    rules: &QueueConfig,
 ) -> Waiting {
     let sticky = rules.sticky.as_ref();
     let found = served_by.and_then(|name| state.agents.get(name));
@@ -671,8 +681,10 @@ pub(super) fn leave_bot(
     });
     let waiting = last_agent_wait(
         batch.state,
-        (&conversation.account, conversation.last_agent.as_ref()),
-        (&conversation.channel, rules),
+        &conversation.account,
+        conversation.last_agent.as_ref(),
+        &conversation.channel,
+        rules,
     );
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
     batch.set_owner(conversation, None, epoch);

@@ -127,7 +127,7 @@ fn handle_customer_timeout(batch: &mut EventBatch<'_>, conversation: &Conversati
     } else if conversation.has_customer_written {
         make_asynchronous(batch, conversation);
     } else {
-        super::close::abandon(batch, conversation, (Author::System, None));
+        super::close::abandon(batch, conversation, Author::System, None);
     }
 }
 

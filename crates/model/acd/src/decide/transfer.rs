@@ -57,16 +57,28 @@ pub(super) fn transfer(
     }
     match &transfer.target {
         TransferTarget::Queue(queue) => {
-            let why = (RoutingMethod::ToQueue, ordered);
-            transfer_to_queue(batch, conversation, (queue, Waiting::FOR_ANY_AGENT), why)?;
+            transfer_to_queue(
+                batch,
+                conversation,
+                queue,
+                Waiting::FOR_ANY_AGENT,
+                RoutingMethod::ToQueue,
+                ordered,
+            )?;
         }
         TransferTarget::Agent(to) => match batch.state.consultation(conversation, &to.agent) {
             // The colleague may be unable to serve the call's own queue.
             Some(consultation) if consultation.queue != conversation.queue => {
                 let prefer = Some(to.agent.clone());
                 let waiting = Waiting { prefer, exclusivity: Exclusivity::PersonalQueue };
-                let why = (RoutingMethod::ToQueue, ordered);
-                transfer_to_queue(batch, conversation, (&consultation.queue, waiting), why)?;
+                transfer_to_queue(
+                    batch,
+                    conversation,
+                    &consultation.queue,
+                    waiting,
+                    RoutingMethod::ToQueue,
+                    ordered,
+                )?;
             }
             _ => transfer_to_agent(batch, conversation, to, ordered)?,
         },
@@ -148,8 +160,10 @@ pub(super) fn detach_from_agents(batch: &mut EventBatch<'_>, conversation: &Conv
 pub(super) fn transfer_to_queue(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    (queue, waiting): (&QueueId, Waiting),
-    (found, ordered): (RoutingMethod, Box<RoutingDirective>),
+    queue: &QueueId,
+    waiting: Waiting,
+    found: RoutingMethod,
+    ordered: Box<RoutingDirective>,
 ) -> Result<(), Refusal> {
     let state = batch.state;
     let config = state

@@ -103,8 +103,9 @@ impl Invariant for NoOutagePenalty {
             },
             Event::OfferEnded { offer, conversation, agent, outcome, queue, .. } => {
                 let shown = self.shown.remove(offer);
-                let whose = (*conversation, agent);
-                if *outcome == OfferOutcome::Expired && !is_server_fault(known, at, whose, shown) {
+                if *outcome == OfferOutcome::Expired
+                    && !is_server_fault(known, at, *conversation, agent, shown)
+                {
                     self.missed.insert((agent.clone(), queue.clone()));
                 }
             }
@@ -156,7 +157,8 @@ fn is_agent_lost_requeue(kind: &ItemKind) -> bool {
 fn is_server_fault(
     known: &ShadowState,
     at: &AppliedEntry<'_>,
-    (conversation, agent): (ConversationId, &AgentId),
+    conversation: ConversationId,
+    agent: &AgentId,
     shown: Option<CellTime>,
 ) -> bool {
     let Command::Tick(tick) = &at.entry.command else {

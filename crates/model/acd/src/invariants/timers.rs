@@ -152,8 +152,13 @@ fn add_active_timers(
     timers: &mut TimerCollector<'_>,
 ) {
     if !active.replied {
-        let earlier = (active.first_reply_spent_ms, active.first_reply_warned);
-        add_first_reply_timers(active.since, earlier, periods, timers);
+        add_first_reply_timers(
+            active.since,
+            active.first_reply_spent_ms,
+            active.first_reply_warned,
+            periods,
+            timers,
+        );
     }
     if let Some(since) = active.awaiting_customer {
         timers.add_extendable(Timer::SilenceHold, since, periods.customer_idle_hold_ms);
@@ -185,14 +190,20 @@ fn add_hold_timers(
     let holder = state.agents.get(&hold.agent).filter(|_| should_requeue_when_agent_lost);
     add_lost_timer(holder.map(|holder| &**holder), &rules.timers, timers);
     if !hold.replied && hold.reason == HoldReason::ByAgent && !hold.during_call {
-        let earlier = (hold.first_reply_spent_ms, hold.first_reply_warned);
-        add_first_reply_timers(hold.since, earlier, &rules.timers, timers);
+        add_first_reply_timers(
+            hold.since,
+            hold.first_reply_spent_ms,
+            hold.first_reply_warned,
+            &rules.timers,
+            timers,
+        );
     }
 }
 
 fn add_first_reply_timers(
     since: CellTime,
-    (spent_ms, warned): (u64, bool),
+    spent_ms: u64,
+    warned: bool,
     periods: &QueueTimers,
     timers: &mut TimerCollector<'_>,
 ) {

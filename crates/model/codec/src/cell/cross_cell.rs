@@ -438,12 +438,17 @@ pub(crate) fn inbound_reservations_to_wire(
             .iter()
             .flat_map(|(first, last)| [first, last])
             .collect(),
-        queued: inbound_reservations.queued.iter().map(queued_request_to_wire).collect(),
+        queued: inbound_reservations
+            .queued
+            .iter()
+            .map(|(n, position)| queued_request_to_wire(n, position))
+            .collect(),
     }
 }
 
 pub(super) fn queued_request_to_wire(
-    (n, position): (&u64, &QueuedRemoteRequest),
+    n: &u64,
+    position: &QueuedRemoteRequest,
 ) -> pb::QueuedRemoteRequest {
     pb::QueuedRemoteRequest {
         number: *n,

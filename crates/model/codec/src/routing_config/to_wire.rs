@@ -176,8 +176,8 @@ fn sticky(sticky: StickyRouting) -> pb::Sticky {
     pb::Sticky { within_ms: sticky.within_ms, wait_ms: sticky.wait_ms, only_if: only_if.into() }
 }
 
-fn site_cost((site, ms): (&SiteId, &u64)) -> pb::SiteCost {
-    pb::SiteCost { site: site.to_string(), ms: *ms }
+fn site_cost(site: &SiteId, ms: u64) -> pb::SiteCost {
+    pb::SiteCost { site: site.to_string(), ms }
 }
 
 fn agent_cost(cost: &AgentCost) -> pb::AgentCost {
@@ -208,7 +208,11 @@ pub(crate) fn queue(id: String, queue: &QueueConfig) -> pb::QueueConfig {
         service_level: Some(service_level(&queue.service_level)),
         boost_ms_max: queue.boost_max_ms,
         local_wait_ms: queue.local_wait_ms,
-        local_wait_by_site: queue.local_wait_by_site_ms.iter().map(site_cost).collect(),
+        local_wait_by_site: queue
+            .local_wait_by_site_ms
+            .iter()
+            .map(|(site, ms)| site_cost(site, *ms))
+            .collect(),
         costs: queue.costs.iter().map(agent_cost).collect(),
         simultaneous_offers: queue.simultaneous_offers.into(),
         texts: Some(pb::QueueTexts {

@@ -85,7 +85,10 @@ pub fn differences(
 /// The sort key of a section: the rank of its type, then its name.
 type SectionSortKey = (usize, String);
 /// The type and name of a section.
-type SectionHeader = (&'static str, String);
+struct SectionHeader {
+    section: &'static str,
+    name: String,
+}
 
 fn split_sections(
     config: Option<&RoutingConfig>,
@@ -99,7 +102,8 @@ fn split_sections(
             INTAKE => rows.push(pairs),
             kind => {
                 let sort_key = (rank(kind), section.name.clone());
-                named.insert(sort_key, ((kind, section.name), pairs));
+                named
+                    .insert(sort_key, (SectionHeader { section: kind, name: section.name }, pairs));
             }
         }
     }
@@ -128,7 +132,7 @@ fn flatten_keys(section: &RenderedSection) -> Pairs {
 
 fn whole_section(
     kind: DifferenceKind,
-    (section, name): &SectionHeader,
+    SectionHeader { section, name }: &SectionHeader,
     pairs: &Pairs,
 ) -> SectionDifference {
     let key = |(key, value): &(String, String)| {
@@ -141,7 +145,11 @@ fn whole_section(
     SectionDifference { kind, section, name: name.clone(), keys: pairs.iter().map(key).collect() }
 }
 
-fn changed((section, name): &SectionHeader, old: &Pairs, new: &Pairs) -> Option<SectionDifference> {
+fn changed(
+    SectionHeader { section, name }: &SectionHeader,
+    old: &Pairs,
+    new: &Pairs,
+) -> Option<SectionDifference> {
     let value = |pairs: &Pairs, key: &str| {
         let found = pairs.iter().find(|(known, _)| known == key);
         found.map(|(_, value)| value.clone())
@@ -168,7 +176,7 @@ fn rows(old: &[Pairs], new: &[Pairs]) -> Vec<SectionDifference> {
     let (mut at_old, mut at_new) = (0, 0);
     for (same_old, same_new) in matching_rows(old, new).into_iter().chain([(old.len(), new.len())])
     {
-        let part = |at: usize| (INTAKE, (at + 1).to_string());
+        let part = |at: usize| SectionHeader { section: INTAKE, name: (at + 1).to_string() };
         let paired = (same_old - at_old).min(same_new - at_new);
         for step in 0..paired {
             let (old, new) = (&old[at_old + step], &new[at_new + step]);

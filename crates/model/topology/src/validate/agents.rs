@@ -43,11 +43,15 @@ fn check_agent(
 ) {
     errors.require_text(path.key("name"), &agent.display_name, 1, LABEL_BYTES_MAX);
     errors.require_text(path.key("team"), &agent.team, 0, LABEL_BYTES_MAX);
-    let site = ("site", agent.site.as_str());
-    errors.require_known(path.key("site"), site, config.sites.keys().map(SiteId::as_str));
+    errors.require_known(
+        path.key("site"),
+        "site",
+        agent.site.as_str(),
+        config.sites.keys().map(SiteId::as_str),
+    );
     if let Some(shift) = &agent.shift {
         let known = config.hours.keys().map(HoursId::as_str);
-        errors.require_known(path.key("shift"), ("hours", shift.as_str()), known);
+        errors.require_known(path.key("shift"), "hours", shift.as_str(), known);
     }
     for (skill, level) in &agent.skills {
         let entry_path = path.key("skills").key(skill.as_str());
@@ -60,7 +64,7 @@ fn check_agent(
     for (channel, count) in &agent.count_max {
         let entry_path = path.key("count_max").key(channel.as_str());
         let known = config.channels.keys().map(types::ids::ChannelId::as_str);
-        errors.require_known(entry_path.clone(), ("channel", channel.as_str()), known);
+        errors.require_known(entry_path.clone(), "channel", channel.as_str(), known);
         errors.require_range(entry_path, (*count).into(), 0, UNITS_MAX.into());
     }
     errors.require_range(path.key("tier"), agent.tier.into(), 1, TIER_MAX.into());
@@ -99,7 +103,7 @@ pub(super) fn require_skill(
 ) {
     if !config.skills.contains_key(skill) {
         let known = config.skills.keys().map(SkillId::as_str);
-        errors.require_known(path.clone(), ("skill", skill.as_str()), known);
+        errors.require_known(path.clone(), "skill", skill.as_str(), known);
     }
     require_level(path, level, errors);
 }
@@ -112,7 +116,7 @@ pub(super) fn require_language(
     errors: &mut ErrorCollector,
 ) {
     let known = config.languages.keys().map(LanguageId::as_str);
-    errors.require_known(path.clone(), ("language", language.as_str()), known);
+    errors.require_known(path.clone(), "language", language.as_str(), known);
     require_level(path, level, errors);
 }
 

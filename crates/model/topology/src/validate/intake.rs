@@ -77,18 +77,22 @@ fn check_accounts(
     let queues = || config.queues.keys().map(QueueId::as_str);
     for (id, account) in &config.channel_accounts {
         let path = RoutingKeyPath::keys(["channel_account", id.as_str()]);
-        let channel = ("channel", account.channel.as_str());
         errors.require_known(
             path.key("channel"),
-            channel,
+            "channel",
+            account.channel.as_str(),
             config.channels.keys().map(ChannelId::as_str),
         );
-        let site = ("site", account.site.as_str());
-        errors.require_known(path.key("site"), site, config.sites.keys().map(SiteId::as_str));
+        errors.require_known(
+            path.key("site"),
+            "site",
+            account.site.as_str(),
+            config.sites.keys().map(SiteId::as_str),
+        );
         if config.queues.is_empty() {
             errors.add(path.key("queue"), ValidationProblem::NoFallback);
         } else {
-            errors.require_known(path.key("queue"), ("queue", account.queue.as_str()), queues());
+            errors.require_known(path.key("queue"), "queue", account.queue.as_str(), queues());
         }
         check_account_boost(config, reach, &path.key("boost"), account, errors);
     }
@@ -98,18 +102,18 @@ fn check_rules(config: &RoutingConfig, errors: &mut ErrorCollector) {
     let queues = || config.queues.keys().map(QueueId::as_str);
     for (at, rule) in config.intake.iter().enumerate() {
         let path = RoutingKeyPath::keys(["intake"]).index(at);
-        errors.require_known(path.key("queue"), ("queue", rule.queue.as_str()), queues());
+        errors.require_known(path.key("queue"), "queue", rule.queue.as_str(), queues());
         if let Some(language) = &rule.language {
             let known = config.languages.keys().map(LanguageId::as_str);
-            errors.require_known(path.key("language"), ("language", language.as_str()), known);
+            errors.require_known(path.key("language"), "language", language.as_str(), known);
         }
         if let Some(channel) = &rule.channel {
             let known = config.channels.keys().map(ChannelId::as_str);
-            errors.require_known(path.key("channel"), ("channel", channel.as_str()), known);
+            errors.require_known(path.key("channel"), "channel", channel.as_str(), known);
         }
         for intent in rule.criteria.iter().flat_map(|criteria| &criteria.intents) {
             let known = config.intents.keys().map(IntentId::as_str);
-            errors.require_known(path.key("intents"), ("intent", intent.as_str()), known);
+            errors.require_known(path.key("intents"), "intent", intent.as_str(), known);
         }
         check_customer_criteria(config, &path, rule, errors);
         if let Some(topic) = &rule.topic {
@@ -141,7 +145,7 @@ fn check_customer_criteria(
     }
     if let Some(recent) = &criteria.recent {
         let path = path.key("recent");
-        errors.require_ms(path.key("within"), recent.within_ms, (1, RECENT_MS_MAX));
+        errors.require_ms(path.key("within"), recent.within_ms, 1, RECENT_MS_MAX);
         if let Some(topic) = &recent.topic {
             errors.require_text(path.key("topic"), topic, 1, LABEL_BYTES_MAX);
         }
@@ -161,18 +165,18 @@ fn check_attribute_values(
     if declared.is_none() && !is_built_in {
         let known = config.attributes.keys().map(AttributeId::as_str);
         let known = known.chain(BUILT_IN_ATTRIBUTES);
-        errors.require_known(path.clone(), ("attribute", name), known);
+        errors.require_known(path.clone(), "attribute", name, known);
         return;
     }
     for value in values {
         match declared {
             _ if is_built_in => {
                 let known = config.sites.keys().map(SiteId::as_str);
-                errors.require_known(path.clone(), ("site", value), known);
+                errors.require_known(path.clone(), "site", value, known);
             }
             Some((_, AttributeConfig::Listed(listed))) => {
                 let known = listed.iter().map(String::as_str);
-                errors.require_known(path.clone(), ("value", value), known);
+                errors.require_known(path.clone(), "value", value, known);
             }
             Some((_, AttributeConfig::Any(AttributeType::Number)))
                 if parse_range(value).is_none() =>
@@ -182,7 +186,7 @@ fn check_attribute_values(
                 errors.add(path.clone(), ValidationProblem::InvalidValue { message });
             }
             Some((_, AttributeConfig::Any(AttributeType::Flag))) => {
-                errors.require_known(path.clone(), ("value", value), FLAGS.into_iter());
+                errors.require_known(path.clone(), "value", value, FLAGS.into_iter());
             }
             Some((_, AttributeConfig::Any(AttributeType::Text))) => {
                 errors.require_text(path.clone(), value, 1, NAME_BYTES_MAX);
@@ -205,15 +209,15 @@ fn check_condition(
         match (&attribute, text.as_deref()) {
             (ContactAttribute::Language, Some(language)) => {
                 let known = config.languages.keys().map(LanguageId::as_str);
-                errors.require_known(path, ("language", language), known);
+                errors.require_known(path, "language", language, known);
             }
             (ContactAttribute::Channel, Some(channel)) => {
                 let known = config.channels.keys().map(ChannelId::as_str);
-                errors.require_known(path, ("channel", channel), known);
+                errors.require_known(path, "channel", channel, known);
             }
             (ContactAttribute::Region | ContactAttribute::Site, Some(site)) => {
                 let known = config.sites.keys().map(SiteId::as_str);
-                errors.require_known(path, ("site", site), known);
+                errors.require_known(path, "site", site, known);
             }
             (ContactAttribute::Customer(name) | ContactAttribute::Number(name), None) => {
                 check_declared(config, path, &attribute, name, errors);
@@ -221,10 +225,10 @@ fn check_condition(
             (ContactAttribute::Customer(name), Some(value)) => match config.attributes.get(name) {
                 Some(AttributeConfig::Listed(listed)) => {
                     let known = listed.iter().map(String::as_str);
-                    errors.require_known(path, ("value", value), known);
+                    errors.require_known(path, "value", value, known);
                 }
                 Some(AttributeConfig::Any(AttributeType::Flag)) => {
-                    errors.require_known(path, ("value", value), FLAGS.into_iter());
+                    errors.require_known(path, "value", value, FLAGS.into_iter());
                 }
                 Some(AttributeConfig::Any(_)) | None => {}
             },
@@ -243,7 +247,7 @@ fn check_declared(
 ) {
     let Some(declared) = config.attributes.get(name) else {
         let known = config.attributes.keys().map(AttributeId::as_str);
-        errors.require_known(path, ("attribute", name.as_str()), known);
+        errors.require_known(path, "attribute", name.as_str(), known);
         return;
     };
     let is_number = *declared == AttributeConfig::Any(AttributeType::Number);
@@ -267,7 +271,7 @@ fn check_rule_boost(
     rule: &IntakeRule,
     errors: &mut ErrorCollector,
 ) {
-    errors.require_ms(path.clone(), rule.boost_ms, (0, BOOST_MS_MAX));
+    errors.require_ms(path.clone(), rule.boost_ms, 0, BOOST_MS_MAX);
     let refused = config.queues.get(&rule.queue).is_some_and(|queue| queue.boost_max_ms == 0);
     if rule.boost_ms > 0 && refused {
         let queue = rule.queue.to_string();
@@ -284,7 +288,7 @@ fn check_account_boost(
     account: &ChannelAccountConfig,
     errors: &mut ErrorCollector,
 ) {
-    errors.require_ms(path.clone(), account.boost_ms, (0, BOOST_MS_MAX));
+    errors.require_ms(path.clone(), account.boost_ms, 0, BOOST_MS_MAX);
     let reached = reach.queues(account).into_iter();
     let allowed =
         reached.filter_map(|queue| config.queues.get(queue)).map(|queue| queue.boost_max_ms).max();

@@ -30,16 +30,16 @@ pub(super) fn check(
         check_numbers(&path, queue, errors);
         if let Some(hours) = &queue.hours {
             let known = config.hours.keys().map(HoursId::as_str);
-            errors.require_known(path.key("hours"), ("hours", hours.as_str()), known);
+            errors.require_known(path.key("hours"), "hours", hours.as_str(), known);
         }
         if queue.weights != StrategyWeights::default() && queue.strategy != Strategy::Weighted {
             errors.add(path.key("weights"), ValidationProblem::UnusedWeights);
         }
         for (site, ms) in &queue.local_wait_by_site_ms {
             let path = path.key("local_wait_by_site").key(site.as_str());
-            errors.require_ms(path.clone(), *ms, (0, TIMER_MS_MAX));
+            errors.require_ms(path.clone(), *ms, 0, TIMER_MS_MAX);
             let known = config.sites.keys().map(SiteId::as_str);
-            errors.require_known(path, ("site", site.as_str()), known);
+            errors.require_known(path, "site", site.as_str(), known);
         }
         check_timers(&path.key("timers"), &queue.timers, errors);
         if let Some(sticky) = &queue.sticky {
@@ -59,8 +59,8 @@ fn check_numbers(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorC
         1,
         SIMULTANEOUS_OFFERS_MAX.into(),
     );
-    errors.require_ms(path.key("boost_max"), queue.boost_max_ms, (0, BOOST_MS_MAX));
-    errors.require_ms(path.key("local_wait"), queue.local_wait_ms, (0, TIMER_MS_MAX));
+    errors.require_ms(path.key("boost_max"), queue.boost_max_ms, 0, BOOST_MS_MAX);
+    errors.require_ms(path.key("local_wait"), queue.local_wait_ms, 0, TIMER_MS_MAX);
     let level = path.key("service_level");
     errors.require_range(level.key("target"), queue.service_level.target_permille.into(), 1, 1_000);
     errors.require_range(level.key("within"), queue.service_level.threshold_ms, 1, TIMER_MS_MAX);

@@ -29,8 +29,10 @@ impl<'p> ReachableQueues<'p> {
     pub(super) fn new(config: &'p RoutingConfig) -> Self {
         let mut routes = BTreeMap::new();
         for account in config.channel_accounts.values() {
-            let from = (&account.channel, &account.site);
-            routes.entry(from).or_insert_with(|| IntakeRoutes::new(config, from));
+            let (channel, site) = (&account.channel, &account.site);
+            routes
+                .entry((channel, site))
+                .or_insert_with(|| IntakeRoutes::new(config, channel, site));
         }
         Self(routes)
     }
@@ -48,11 +50,11 @@ impl<'p> ReachableQueues<'p> {
 }
 
 impl<'p> IntakeRoutes<'p> {
-    fn new(config: &'p RoutingConfig, from: (&ChannelId, &SiteId)) -> Self {
+    fn new(config: &'p RoutingConfig, channel: &ChannelId, site: &SiteId) -> Self {
         let mut queues = BTreeSet::new();
         let mut before: Vec<IntakeRule> = Vec::new();
         for rule in &config.intake {
-            let Some(rest) = remaining_criteria(rule, from) else {
+            let Some(rest) = remaining_criteria(rule, channel, site) else {
                 continue;
             };
             if !before.iter().any(|earlier| shadows(earlier, &rest)) {
@@ -71,7 +73,8 @@ impl<'p> IntakeRoutes<'p> {
 /// the rule cannot match them.
 fn remaining_criteria(
     rule: &IntakeRule,
-    (channel, region): (&ChannelId, &SiteId),
+    channel: &ChannelId,
+    region: &SiteId,
 ) -> Option<IntakeRule> {
     let other_channel = rule.channel.as_ref().is_some_and(|required| required != channel);
     let mut criteria = rule.criteria.as_deref().cloned().unwrap_or_default();

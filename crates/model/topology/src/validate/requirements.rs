@@ -30,12 +30,12 @@ pub(super) fn check(
     check_all(config, path, &queue.requires, &[], errors);
     let steps = path.key("overflow");
     errors.require_range(steps.clone(), queue.overflow.len() as u64, 0, STEPS_MAX);
-    let mut before = (0, &queue.requires);
+    let (mut before_ms, mut before) = (0, &queue.requires);
     for (at, step) in queue.overflow.iter().enumerate() {
         let path = steps.index(at);
-        check_all(config, &path, &step.requires, before.1, errors);
-        check_step(&path, before, step, errors);
-        before = (step.after_ms, &step.requires);
+        check_all(config, &path, &step.requires, before, errors);
+        check_step(&path, before_ms, before, step, errors);
+        (before_ms, before) = (step.after_ms, &step.requires);
     }
 }
 
@@ -71,17 +71,17 @@ pub(super) fn check_catch_all(
 /// or offers a callback.
 fn check_step(
     path: &RoutingKeyPath,
-    (before_ms, before): (u64, &Vec<Requirement>),
+    before_ms: u64,
+    before: &[Requirement],
     step: &OverflowStep,
     errors: &mut ErrorCollector,
 ) {
     let least_ms = before_ms.saturating_add(1);
-    errors.require_ms(path.key("after"), step.after_ms, (least_ms, TIMER_MS_MAX));
+    errors.require_ms(path.key("after"), step.after_ms, least_ms, TIMER_MS_MAX);
     if let Some(long) = step.trigger.expected_wait {
-        let range = (1, TIMER_MS_MAX);
-        errors.require_ms(path.key("expected_wait"), long.from_ms, range);
+        errors.require_ms(path.key("expected_wait"), long.from_ms, 1, TIMER_MS_MAX);
         let below_ms = long.from_ms.saturating_sub(1);
-        errors.require_ms(path.key("expected_wait_until"), long.until_ms, (0, below_ms));
+        errors.require_ms(path.key("expected_wait_until"), long.until_ms, 0, below_ms);
     }
     if let Some(crowd) = step.trigger.queue_depth {
         let most = UNITS_MAX.into();
@@ -132,8 +132,7 @@ fn check_one(
         Requirement::Sites(sites) => {
             let known = config.sites.keys().map(SiteId::as_str);
             for site in sites {
-                let site = ("site", site.as_str());
-                errors.require_known(path.key("sites"), site, known.clone());
+                errors.require_known(path.key("sites"), "site", site.as_str(), known.clone());
             }
         }
         Requirement::Tier(tier) => {
@@ -160,7 +159,7 @@ pub(super) fn check_costs(
     for (at, cost) in queue.costs.iter().enumerate() {
         let path = path.index(at);
         check_condition(config, &path.key("agents"), &cost.agents, errors);
-        errors.require_ms(path.key("wait"), cost.ms, (0, TIMER_MS_MAX));
+        errors.require_ms(path.key("wait"), cost.ms, 0, TIMER_MS_MAX);
     }
 }
 
@@ -182,20 +181,20 @@ fn check_condition(
             }
             (AgentAttribute::Site, Some(site)) => {
                 let known = config.sites.keys().map(SiteId::as_str);
-                errors.require_known(path.clone(), ("site", site), known);
+                errors.require_known(path.clone(), "site", site, known);
             }
             (AgentAttribute::Pool, Some(pool)) => {
                 let known = Pool::NAMES.iter().map(|(word, _)| *word);
-                errors.require_known(path.clone(), ("pool", pool), known);
+                errors.require_known(path.clone(), "pool", pool, known);
             }
             (AgentAttribute::Team, Some(team)) => {
                 let known = config.agents.values().map(|agent| agent.team.as_str());
-                errors.require_known(path.clone(), ("team", team), known);
+                errors.require_known(path.clone(), "team", team, known);
             }
             (AgentAttribute::Tags, Some(tag)) => {
                 let known = config.agents.values().flat_map(|agent| &agent.tags);
                 let known: BTreeSet<&str> = known.map(String::as_str).collect();
-                errors.require_known(path.clone(), ("tag", tag), known.iter().copied());
+                errors.require_known(path.clone(), "tag", tag, known.iter().copied());
             }
             _ => {}
         }

@@ -47,7 +47,7 @@ fn check_account(
     let residency = &account.residency;
     for site in residency.sites() {
         let known = config.sites.keys().map(SiteId::as_str);
-        errors.require_known(path.clone(), ("site", site.as_str()), known);
+        errors.require_known(path.clone(), "site", site.as_str(), known);
     }
     let (count, least) = (residency.sites().count(), VOTING_SITES_MIN);
     if count < least {

@@ -5,9 +5,10 @@
 use super::{ErrorCollector, RoutingKeyPath, TIMER_MS_MAX, UNITS_MAX, ValidationProblem};
 use types::routing_config::{QueueTimers, RoutingConfig, StickyRouting};
 
-/// Minimum and maximum of a queue's `agent_lost` timer (how long an agent's client may be silent),
-/// in milliseconds.
-const AGENT_LOST_MS: (u64, u64) = (15_000, 120_000);
+/// Minimum of a queue's `agent_lost` timer (how long an agent's client may be silent).
+const AGENT_LOST_MS_MIN: u64 = 15_000;
+/// Maximum of a queue's `agent_lost` timer.
+const AGENT_LOST_MS_MAX: u64 = 120_000;
 
 /// Maximum configurable interval between offers to an agent who has just signed in, in
 /// milliseconds.
@@ -19,13 +20,14 @@ pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) 
     let path = RoutingKeyPath::keys(["policy"]);
     let policy = &config.policy;
     let mut timer = TimerValidator { path: &path, errors };
-    timer.range("heartbeat", policy.heartbeat_ms, (1, TIMER_MS_MAX));
-    timer.range("agent_suspect_timeout", policy.agent_suspect_timeout_ms, (1, TIMER_MS_MAX));
-    timer.range("agent_lost_timeout", policy.agent_lost_timeout_ms, (1, TIMER_MS_MAX));
+    timer.range("heartbeat", policy.heartbeat_ms, 1, TIMER_MS_MAX);
+    timer.range("agent_suspect_timeout", policy.agent_suspect_timeout_ms, 1, TIMER_MS_MAX);
+    timer.range("agent_lost_timeout", policy.agent_lost_timeout_ms, 1, TIMER_MS_MAX);
     timer.range(
         "agent_lost_site_down_timeout",
         policy.agent_lost_site_down_timeout_ms,
-        (1, TIMER_MS_MAX),
+        1,
+        TIMER_MS_MAX,
     );
     timer.after(
         "agent_suspect_timeout",
@@ -45,10 +47,10 @@ pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) 
         "heartbeat",
         policy.heartbeat_ms,
     );
-    timer.range("failback", policy.failback_ms, (0, TIMER_MS_MAX));
-    timer.range("login_ramp_up", policy.login_ramp_up_ms, (0, LOGIN_RAMP_UP_MS_MAX));
+    timer.range("failback", policy.failback_ms, 0, TIMER_MS_MAX);
+    timer.range("login_ramp_up", policy.login_ramp_up_ms, 0, LOGIN_RAMP_UP_MS_MAX);
     if policy.customer_commands_max > 0 {
-        timer.range("customer_window", policy.customer_window_ms, (1, TIMER_MS_MAX));
+        timer.range("customer_window", policy.customer_window_ms, 1, TIMER_MS_MAX);
     }
     let permille = u64::from(policy.expiry_spike_permille);
     errors.require_range(path.key("expiry_spike_share"), permille, 1, 1_000);
@@ -68,9 +70,9 @@ pub(super) fn check_channels(config: &RoutingConfig, errors: &mut ErrorCollector
             errors.require_range(path.key("count_max"), count.into(), 1, UNITS_MAX.into());
         }
         let mut timer = TimerValidator { path: &path, errors };
-        timer.range("abandon_timeout", channel.abandon_timeout_ms, (1, TIMER_MS_MAX));
-        timer.range("abandon_timeout_outage", channel.abandon_timeout_outage_ms, (1, TIMER_MS_MAX));
-        timer.range("short_abandon", channel.short_abandon_ms, (0, TIMER_MS_MAX));
+        timer.range("abandon_timeout", channel.abandon_timeout_ms, 1, TIMER_MS_MAX);
+        timer.range("abandon_timeout_outage", channel.abandon_timeout_outage_ms, 1, TIMER_MS_MAX);
+        timer.range("short_abandon", channel.short_abandon_ms, 0, TIMER_MS_MAX);
     }
 }
 
@@ -80,8 +82,8 @@ pub(super) fn check_sticky(
     errors: &mut ErrorCollector,
 ) {
     let mut timer = TimerValidator { path, errors };
-    timer.range("within", sticky.within_ms, (1, STICKY_WITHIN_MS_MAX));
-    timer.range("wait", sticky.wait_ms, (0, TIMER_MS_MAX));
+    timer.range("within", sticky.within_ms, 1, STICKY_WITHIN_MS_MAX);
+    timer.range("wait", sticky.wait_ms, 0, TIMER_MS_MAX);
 }
 
 pub(super) fn check_queue(
@@ -101,11 +103,11 @@ pub(super) fn check_queue(
         ("customer_idle_hold", timers.customer_idle_hold_ms),
         ("hold_close", timers.hold_close_ms),
     ] {
-        timer.range(key, value, (1, TIMER_MS_MAX));
+        timer.range(key, value, 1, TIMER_MS_MAX);
     }
-    timer.range("preferred_agent_wait", timers.preferred_agent_wait_ms, (0, TIMER_MS_MAX));
-    timer.range("wrap_up", timers.wrap_up_ms, (0, TIMER_MS_MAX));
-    timer.range("agent_lost", timers.agent_lost_ms, AGENT_LOST_MS);
+    timer.range("preferred_agent_wait", timers.preferred_agent_wait_ms, 0, TIMER_MS_MAX);
+    timer.range("wrap_up", timers.wrap_up_ms, 0, TIMER_MS_MAX);
+    timer.range("agent_lost", timers.agent_lost_ms, AGENT_LOST_MS_MIN, AGENT_LOST_MS_MAX);
     timer.after(
         "first_reply_reclaim",
         timers.first_reply_reclaim_ms,
@@ -135,8 +137,8 @@ struct TimerValidator<'a> {
 }
 
 impl TimerValidator<'_> {
-    fn range(&mut self, key: &str, value_ms: u64, range: (u64, u64)) {
-        self.errors.require_ms(self.path.key(key), value_ms, range);
+    fn range(&mut self, key: &str, value_ms: u64, least_ms: u64, most_ms: u64) {
+        self.errors.require_ms(self.path.key(key), value_ms, least_ms, most_ms);
     }
 
     fn after(&mut self, key: &str, value_ms: u64, earlier: &'static str, earlier_ms: u64) {

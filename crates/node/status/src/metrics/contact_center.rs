@@ -376,6 +376,6 @@ fn write_summaries(
     let mut samples = page.metric(series);
     for_each_site(cells, |labels, (totals, _)| {
         let (sum, count) = number(totals);
-        samples.summary(&labels, (sum, divisor), count);
+        samples.summary(&labels, sum, divisor, count);
     });
 }

@@ -52,7 +52,7 @@ fn analyze_shared(changed: &RoutingConfig) -> WhatIfReport {
     let objectives = ServiceObjectives { changed, before };
     let ignore_progress = |_: u64| {};
     let progress = ProgressTracker::new(0, &ignore_progress);
-    let replayed = replay(recording, (changed, LATENCY), (objectives, &progress, 1));
+    let replayed = replay(recording, changed, LATENCY, objectives, &progress, 1);
     WhatIfReport { changed: replayed, ..shared_report().clone() }
 }
 

@@ -80,8 +80,10 @@ impl Recorder {
     /// before the end of the requested period.
     pub fn finish_directory(
         &mut self,
-        (node, control): (Option<NodeId>, Option<ControlStateMachine>),
-        (cells, newest_ms): (impl IntoIterator<Item = CellId>, u64),
+        node: Option<NodeId>,
+        control: Option<ControlStateMachine>,
+        cells: impl IntoIterator<Item = CellId>,
+        newest_ms: u64,
     ) {
         let newest = self.cells.values().map(|history| history.wall_ms);
         let newest_ms = newest.fold(newest_ms, u64::max);

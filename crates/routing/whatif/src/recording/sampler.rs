@@ -63,7 +63,8 @@ impl BehaviorSampler {
     pub(super) fn customer(
         &self,
         record: &ContactRecord,
-        (at_ms, contact): (u64, usize),
+        at_ms: u64,
+        contact: usize,
     ) -> (SimulatedCustomer, ConversationScript) {
         let waited_ms = record.waited_ms.unwrap_or(0);
         // Always draw these values, so that later customers' samples do not depend on this

@@ -272,7 +272,9 @@ impl ConversationTimeline {
         let segments = self.segments.iter().enumerate();
         ConversationScript {
             offer_responses: answers.collect(),
-            segments: segments.map(|at| segment_actions(at, defaults)).collect(),
+            segments: segments
+                .map(|(nth, segment)| segment_actions(nth, segment, defaults))
+                .collect(),
             abandons_silently: false,
             previous_agent: None,
         }
@@ -381,7 +383,8 @@ impl ConversationTimeline {
 /// Returns the scripted actions of a segment (one wait, or the time with one agent). Adds a final
 /// action in case the segment does not end the same way in the replay.
 fn segment_actions(
-    (nth, segment): (usize, &TimelineSegment),
+    nth: usize,
+    segment: &TimelineSegment,
     defaults: &DefaultDurations,
 ) -> Vec<ScriptedAction> {
     let mut segment_actions = segment.actions.clone();

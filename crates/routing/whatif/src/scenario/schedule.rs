@@ -82,7 +82,7 @@ impl<'d> StaffingSchedule<'d> {
             *expected = known * self.scale * (1.0 + error);
         }
         let all: f64 = expected.iter().sum();
-        let accept_ms = (ACCEPT_MS.0 + ACCEPT_MS.1) as f64 / 2.0;
+        let accept_ms = (ACCEPT_MS.start() + ACCEPT_MS.end()) as f64 / 2.0;
         let model = QueueModel {
             arrivals_per_hour: all,
             handle_s: (accept_ms + HANDLE_MS + WRAP_UP_MS) / 1_000.0,

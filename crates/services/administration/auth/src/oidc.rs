@@ -98,7 +98,7 @@ impl Provider {
             ));
         }
         let policy = outbound::address_guard::AddressPolicy::Any;
-        let http = outbound::http::client(env, ("oidc.ca_file", &config.ca_file), policy).await?;
+        let http = outbound::http::client(env, "oidc.ca_file", &config.ca_file, policy).await?;
         Ok(Some(Self {
             http: http.timeout(REQUEST_TIMEOUT).build().map_err(io::Error::other)?,
             config,

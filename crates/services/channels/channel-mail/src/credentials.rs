@@ -88,8 +88,7 @@ impl TokenEndpoint {
             ));
         }
         let policy = AddressPolicy::of(options.allows_private_host());
-        let builder =
-            outbound::http::client(env, ("ca_file", options.get("ca_file")), policy).await;
+        let builder = outbound::http::client(env, "ca_file", options.get("ca_file"), policy).await;
         let client = builder
             .ok()
             .and_then(|builder| builder.build().ok())

@@ -150,7 +150,7 @@ async fn is_open(guard: &Guard, address: String) -> bool {
 
 /// Reads the file in Thunderbird's autoconfig format that a domain can publish.
 async fn autoconfig(env: &Env, domain: &str, policy: AddressPolicy) -> Option<Suggestion> {
-    let builder = outbound::http::client(env, ("ca_file", ""), policy).await.ok()?;
+    let builder = outbound::http::client(env, "ca_file", "", policy).await.ok()?;
     let client = builder.timeout(ATTEMPT_TIMEOUT).build().ok()?;
     let own_host = format!("https://autoconfig.{domain}/mail/config-v1.1.xml");
     let well_known = format!("https://{domain}/.well-known/autoconfig/mail/config-v1.1.xml");

@@ -81,8 +81,7 @@ impl Api {
             .ok_or_else(|| OptionError::new("probe_interval_ms", "must be from 100 to 3600000"))?;
         let unreadable = || OptionError::new("ca_file", "must name a PEM file with certificates");
         let policy = AddressPolicy::of(options.allows_private_host());
-        let builder =
-            outbound::http::client(env, ("ca_file", options.get("ca_file")), policy).await;
+        let builder = outbound::http::client(env, "ca_file", options.get("ca_file"), policy).await;
         let builder = builder.map_err(|_| unreadable())?;
         Ok(Self {
             client: Opaque::new(builder.build().map_err(|_| unreadable())?),

@@ -80,7 +80,7 @@ impl Center {
         self.acd.cell.apply(LogIndex(self.acd.index), &entry).reply.unwrap()
     }
 
-    fn arrive(&mut self, (account, asynchronous): (&str, bool), handle_s: u64) {
+    fn arrive(&mut self, account: &str, asynchronous: bool, handle_s: u64) {
         let customer = format!("customer-{}", self.acd.index);
         let account = AccountId::new(account).unwrap();
         let open = Open { account, asynchronous, body: None, ..self.acd.open_command(&customer) };
@@ -131,11 +131,13 @@ fn simulate(backlog: Backlog) -> Outcome {
     for second in 0..DAY_S + 1_800 {
         center.acd.now_ms += 1_000;
         center.work();
-        while let Some(kind) = backlog.filter(|_| center.waiting_other() < BACKLOG) {
-            center.arrive(kind, others.next_s(OTHER_WORK_S));
+        while let Some((account, asynchronous)) =
+            backlog.filter(|_| center.waiting_other() < BACKLOG)
+        {
+            center.arrive(account, asynchronous, others.next_s(OTHER_WORK_S));
         }
         if second == next_call_s && second < DAY_S {
-            center.arrive(("voice", false), callers.next_s(CALL_S));
+            center.arrive("voice", false, callers.next_s(CALL_S));
             center.outcome.calls += 1;
             next_call_s += callers.next_s(CALL_GAP_S).max(1);
         }

@@ -177,7 +177,12 @@ fn cell_load_reports_cost_of_cheapest_idle_agent() {
         let pair = with_ana(others);
         let (queue, channel) = (queue("sales"), channel("web"));
         let state = pair.west.state();
-        let kind = (&queue, &channel, 0, Residency::ANYWHERE);
+        let kind = acd::KindOfWork {
+            queue: &queue,
+            channel: &channel,
+            overflow_steps: 0,
+            residency: Residency::ANYWHERE,
+        };
         state.cell_load_for(kind, state.now()).cost_ms
     };
     assert_eq!(reported_cost(&[]), Some(21_000));

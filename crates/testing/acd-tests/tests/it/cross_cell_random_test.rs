@@ -39,7 +39,7 @@ impl CrossCellRun {
         }
     }
 
-    pub(super) fn step(&mut self, (kind, a, b): (u8, u8, u8)) {
+    pub(super) fn step(&mut self, kind: u8, a: u8, b: u8) {
         match kind % 24 {
             0 | 1 => drop(self.pair.east.open(&format!("c{}", a % 8))),
             2..=4 => self.request_agent(a),
@@ -264,8 +264,8 @@ pub(super) fn run_cases(
 fn unreliable_delivery_never_leaks_capacity_or_creates_two_owners() {
     let reserved_count = run_cases(CASES, 60..240, |steps| {
         let mut run = CrossCellRun::new();
-        for step in steps {
-            run.step(step);
+        for (kind, a, b) in steps {
+            run.step(kind, a, b);
         }
         run.converge();
         run.pair.reconcile();
@@ -306,8 +306,8 @@ fn check_west_abandons_east(pair: &mut CellPair) {
 fn either_cell_can_abandon_the_other_at_any_point() {
     let reserved_count = run_cases(CASES, 40..160, |steps| {
         let mut run = CrossCellRun::new();
-        for step in steps {
-            run.step(step);
+        for (kind, a, b) in steps {
+            run.step(kind, a, b);
         }
         check_east_abandons_west(&mut run.pair);
         check_west_abandons_east(&mut run.pair);

@@ -108,7 +108,12 @@ fn cell_load_reports_first_staffed_overflow_step() {
     let mut acd = setup();
     let from = |acd: &TestAcd| {
         let (queue, channel) = (queue("sales"), channel("web"));
-        let kind = (&queue, &channel, 0, Residency::ANYWHERE);
+        let kind = acd::KindOfWork {
+            queue: &queue,
+            channel: &channel,
+            overflow_steps: 0,
+            residency: Residency::ANYWHERE,
+        };
         let load = acd.state().cell_load_for(kind, acd.cell.now());
         (load.staffed_from, load.served_from)
     };

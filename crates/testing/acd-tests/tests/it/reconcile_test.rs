@@ -197,8 +197,8 @@ fn orphaned_reservation_is_released_even_if_request_numbers_restart() {
 fn run_with_log_loss(steps: &[(u8, u8, u8)]) -> usize {
     let mut run = CrossCellRun::new();
     let mut snapshots = Vec::new();
-    for step in steps {
-        run.step(*step);
+    for &(kind, a, b) in steps {
+        run.step(kind, a, b);
         let (east, west) = (run.pair.east.state(), run.pair.west.state());
         snapshots.push((east.freeze(), west.freeze()));
     }
@@ -219,8 +219,8 @@ fn run_with_log_loss(steps: &[(u8, u8, u8)]) -> usize {
     }
     let repairs = std::mem::take(&mut run.pair.repairs);
     run.pair.sync_remote_sessions();
-    for step in steps {
-        run.step(*step);
+    for &(kind, a, b) in steps {
+        run.step(kind, a, b);
     }
     run.converge();
     run.pair.reconcile();

@@ -103,7 +103,13 @@ fn agent_short_on_shift_time_is_not_reported_for_queue() {
     let reported = |pair: &CellPair| {
         ["sales", "billing"].map(|name| {
             let (state, queue, channel) = (pair.west.state(), queue(name), channel("web"));
-            let load = state.cell_load_for((&queue, &channel, 0, Residency::ANYWHERE), state.now());
+            let kind = acd::KindOfWork {
+                queue: &queue,
+                channel: &channel,
+                overflow_steps: 0,
+                residency: Residency::ANYWHERE,
+            };
+            let load = state.cell_load_for(kind, state.now());
             (load.idle, load.served_from)
         })
     };

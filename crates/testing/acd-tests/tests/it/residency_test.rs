@@ -104,7 +104,9 @@ fn remote_cell_enforces_residency_missing_from_its_own_config() {
     let load = |pair: &CellPair, residency: &Residency| {
         let state = pair.west.state();
         let (queue, channel) = (queue("sales"), channel("web"));
-        let load = state.cell_load_for((&queue, &channel, 0, residency), state.now());
+        let kind =
+            acd::KindOfWork { queue: &queue, channel: &channel, overflow_steps: 0, residency };
+        let load = state.cell_load_for(kind, state.now());
         (load.idle, load.staffed_from, load.served_from)
     };
     assert_eq!(load(&pair, Residency::ANYWHERE), (4, Some(0), Some(0)));

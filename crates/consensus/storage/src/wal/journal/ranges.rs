@@ -29,7 +29,8 @@ pub type GroupSummaries = BTreeMap<GroupId, GroupSummary>;
 /// in `dir`. `log` is the directory of the live log, which continues after the journal.
 pub async fn ranges(
     disk: &dyn Disk,
-    (dir, log): (&Path, &Path),
+    dir: &Path,
+    log: &Path,
     names: &[JournalFileName],
 ) -> io::Result<Vec<JournalRange>> {
     let Some(newest) = names.last() else {

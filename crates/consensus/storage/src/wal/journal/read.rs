@@ -272,7 +272,7 @@ impl JournalVerifier {
         if let Some((last, keep)) = last.zip(keep.map(|keep| keep.id.index))
             && last < keep
         {
-            self.report_missing((group, last + 1..=keep), location);
+            self.report_missing(group, last + 1..=keep, location);
         }
         self.track(group).apply_truncate(keep);
     }
@@ -300,7 +300,7 @@ impl JournalVerifier {
         };
         let expected = track.last.map_or(index, |(last, _)| last + 1);
         if expected < index {
-            self.report_missing((group, expected..=index - 1), location);
+            self.report_missing(group, expected..=index - 1, location);
         }
         let matches_chain = |chain: ChainHash| chain.next(at.id.term, index, payload) == at.chain;
         if before.is_some_and(|chain| !matches_chain(chain)) {
@@ -334,7 +334,7 @@ impl JournalVerifier {
                 });
             }
             Some((ours, _)) if ours < index => {
-                self.report_missing((group, ours + 1..=index), location)
+                self.report_missing(group, ours + 1..=index, location)
             }
             _ => {}
         }
@@ -379,12 +379,13 @@ impl JournalVerifier {
     /// Reports entries that should have appeared before `location` but did not.
     fn report_missing(
         &mut self,
-        entries: (GroupId, RangeInclusive<u64>),
+        group: GroupId,
+        entries: RangeInclusive<u64>,
         location: &dyn Fn() -> RecordPosition,
     ) {
-        let track = self.track(entries.0);
+        let track = self.track(group);
         if track.retained.is_some() {
-            let count = entries.1.end() - entries.1.start() + 1;
+            let count = entries.end() - entries.start() + 1;
             track.missing_entries = track.missing_entries.saturating_add(count);
         }
         let (fault, location) = match &self.damage {
@@ -392,7 +393,7 @@ impl JournalVerifier {
             None => (JournalFault::Missing, location()),
         };
         self.is_attributed = true;
-        self.add_problem(JournalProblem { fault, entries: Some(entries), location });
+        self.add_problem(JournalProblem { fault, entries: Some((group, entries)), location });
     }
 
     fn record_damage(&mut self, fault: JournalFault, location: RecordPosition) {

@@ -17,10 +17,9 @@ use types::routing_config::{Residency, VersionedRoutingConfig};
 use super::*;
 use crate::recording::assign_cells_to_directories;
 
-/// Returns the `finish_directory` argument for a data directory that has logs of these cells. Its
-/// latest wall-clock time is 0, so only the observed entries count.
-fn logs(cells: impl IntoIterator<Item = u32>) -> (impl IntoIterator<Item = CellId>, u64) {
-    (cells.into_iter().map(CellId), 0)
+/// Returns the cells whose logs a data directory has.
+fn logs(cells: impl IntoIterator<Item = u32>) -> impl Iterator<Item = CellId> {
+    cells.into_iter().map(CellId)
 }
 
 /// Returns one recorder per node, where each node has replicas of only the given cells out of four.
@@ -37,7 +36,7 @@ fn record_per_node<const N: usize>(
         }
     });
     nodes.map(|(cells, mut recorder)| {
-        recorder.finish_directory((None, Some(four_cells("ours"))), logs(cells));
+        recorder.finish_directory(None, Some(four_cells("ours")), logs(cells), 0);
         recorder
     })
 }
@@ -151,7 +150,7 @@ fn lagging_replica_limits_covered_period() {
         let mut recorder = idle_recorder(1, &[(1, 6), (2, 10)]);
         record_entry(&mut recorder, 2, 2, 20, wanted(conversation));
         record_entry(&mut recorder, 2, 3, 30, Command::tick());
-        recorder.finish_directory((None, None), logs([1, 2]));
+        recorder.finish_directory(None, None, logs([1, 2]), 0);
         recorder.covered_period()
     };
     assert_eq!(period_with(1), HOUR_MS..30 * HOUR_MS, "the cell was idle");
@@ -179,7 +178,7 @@ fn idle_cell_is_covered_up_to_latest_entry_of_its_node() {
     let period_with = |newest_ms| {
         let mut recorder = idle_recorder(1, &[(1, 6)]);
         let cells = [CellId(1), CellId(2)];
-        recorder.finish_directory((None, None), (cells, newest_ms));
+        recorder.finish_directory(None, None, cells, newest_ms);
         recorder.covered_period()
     };
     assert_eq!(period_with(0), HOUR_MS..6 * HOUR_MS);
@@ -190,9 +189,9 @@ fn idle_cell_is_covered_up_to_latest_entry_of_its_node() {
 fn arrivals_after_end_of_older_copy_are_excluded() {
     let setup = overloaded_queue(|_, _| {});
     let mut recorder = record_workload(&setup, 1);
-    recorder.finish_directory((None, None), logs([1]));
+    recorder.finish_directory(None, None, logs([1]), 0);
     let mut older = idle_recorder(1, &[(2, 4)]);
-    older.finish_directory((None, None), logs([2]));
+    older.finish_directory(None, None, logs([2]), 0);
     recorder.merge(older).unwrap();
     let whole = HOUR_MS..4 * HOUR_MS;
     assert_eq!(recorder.covered_period(), whole);
@@ -234,7 +233,7 @@ fn counts_config_changes_within_period() {
 fn cell_that_node_has_left_is_reported_missing() {
     let read = |node| {
         let mut recorder = idle_recorder(1, &[(1, 30), (2, 6), (3, 29), (4, 30)]);
-        recorder.finish_directory((Some(NodeId(node)), Some(four_cells("ours"))), logs(0..5));
+        recorder.finish_directory(Some(NodeId(node)), Some(four_cells("ours")), logs(0..5), 0);
         recorder.check_complete()
     };
     let missing = CoverageError::MissingCells {
@@ -249,7 +248,7 @@ fn cell_that_node_has_left_is_reported_missing() {
 #[test]
 fn missing_cells_error_lists_nodes_that_have_them() {
     let mut recorder = Recorder::new(0..1);
-    recorder.finish_directory((None, Some(four_cells("ours"))), logs(0..1));
+    recorder.finish_directory(None, Some(four_cells("ours")), logs(0..1), 0);
     let config = routing_config(codec::routing_toml::SAMPLE).unwrap();
     let Err(WhatIfError::IncompleteJournals(CoverageError::MissingCells { cells, nodes })) =
         analyze(&recorder, config, LATENCY)
@@ -264,7 +263,7 @@ fn missing_cells_error_lists_nodes_that_have_them() {
 fn journals_of_different_clusters_are_rejected() {
     let of = |cluster| {
         let mut recorder = Recorder::new(0..1);
-        recorder.finish_directory((None, Some(four_cells(cluster))), logs(0..5));
+        recorder.finish_directory(None, Some(four_cells(cluster)), logs(0..5), 0);
         recorder
     };
     let mut ours = of("ours");
