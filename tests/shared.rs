@@ -7,9 +7,7 @@
 use tokio::try_join;
 
 use crate::support::{TIMEOUT, TestCluster};
-use crate::{
-    admin, frozen, metrics, operator, refusals, replay, sites, startup, storage, streams,
-};
+use crate::{admin, frozen, metrics, operator, refusals, replay, sites, startup, storage, streams};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_cluster_is_observed_and_configured() -> anyhow::Result<()> {

@@ -311,7 +311,7 @@ proptest! {
             let (members, wanted) = (&topology.cells[&FIRST_CELL].members, desired_members(topology, FIRST_CELL));
             let made = new_cell_members(topology, &site("fra")).unwrap_or_default();
             for at in members.keys().chain(wanted.keys()).chain(made.keys()) {
-                prop_assert!(restriction().allows(at), "{at} after {step:?}");
+                prop_assert!(restriction().allows(at), "{at} after step {n}");
             }
             prop_assert!(wanted.len() >= members.len());
         }

@@ -286,7 +286,7 @@ async fn only_unused_audio_is_deleted() {
 
 #[tokio::test]
 async fn former_leader_reports_nothing() {
-    let context = Fixture::new().context;
+    let context = Fixture::new().context.clone();
     let registry = telemetry::metrics::Registry::default();
     let health = Health::new(&context, &registry);
     health.report(1, "fra", Some("connection refused".to_owned()));

@@ -16,7 +16,7 @@ use requests::methods::Handlers;
 use serde_json::{Value, json};
 use service_kit::{
     ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
-    Dialogue, Dialogues, ReplySources, Models as _, PersonalData as _, SecretPurpose, Transaction,
+    Dialogue, Dialogues, Models as _, PersonalData as _, ReplySources, SecretPurpose, Transaction,
 };
 use service_testkit::{SAMPLE_ROUTING, TestNode, agent_principal, parse_routing, provide};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};

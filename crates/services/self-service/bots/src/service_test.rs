@@ -428,7 +428,7 @@ async fn order_lookup_ignores_a_typed_address() {
 async fn messenger_conversation_that_was_opened_without_proof_gets_no_orders() {
     let fixture =
         Fixture::new(v1::Bot { order_lookup: true, ..enabled(v1::BotKind::BuiltIn) }).await;
-    let memory = testing::MemoryChannels::default();
+    let memory = service_kit::testing::MemoryChannels::default();
     let messenger = service_kit::ChannelInfo { authenticates_senders: true, ..Default::default() };
     memory.accounts.lock().insert(ACCOUNT.to_owned(), messenger);
     let channels: Arc<dyn service_kit::Channels> = Arc::new(memory);

@@ -13,8 +13,8 @@ use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::internal;
 use service_kit::testing::FixedStaff;
 use service_kit::{
-    Address, ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, HelpWidget,
-    HelpWidgets, Knowledge as _, Models, Timer as _,
+    ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, HelpWidget, HelpWidgets,
+    Knowledge as _, Models, Timer as _,
 };
 use service_testkit::{MemoryAssets, TestNode, deref_to_node, provide};
 use tower::ServiceExt as _;

@@ -67,7 +67,7 @@ impl CrossCellRun {
                 acd.wait_ms(1);
                 acd.start_leader(u64::from(b));
             }
-            23 if b % 4 == 0 => {
+            23 if b.is_multiple_of(4) => {
                 let question = self.pair.reconcile_requests().into_iter().nth(usize::from(a % 2));
                 self.in_flight.extend(question);
             }

@@ -220,7 +220,7 @@ impl QueueCalls<'_> {
             if self.changes.iter().any(explains) {
                 return None;
             }
-            let detail = if shown {
+            let detail = if *shown {
                 "the queue is listed as paused, but no pause call explains that"
             } else {
                 "the queue is listed as not paused, but it was paused and never resumed"

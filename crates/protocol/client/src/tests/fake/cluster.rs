@@ -6,11 +6,8 @@
 use tonic::{Request, Response, Status};
 
 use super::Service;
-use crate::tests::servers::cluster_service_server::ClusterService;
-use tonic::{Request, Response, Status};
-
-use super::Service;
 use crate::api;
+use crate::tests::servers::cluster_service_server::ClusterService;
 
 macro_rules! methods {
     ($($name:ident($request:ident) -> $answer:ident;)*) => {

@@ -43,7 +43,7 @@ async fn loss_is_accepted_only_once_every_holder_is_removed() {
             cell: 1,
             file_ids: vec![id.clone(); crate::ACCEPTED_FILES_MAX],
         };
-        cluster.call((Role::Admin, "root"), request).await.unwrap().accepted
+        cluster.call(Role::Admin, "root", request).await.unwrap().accepted
     };
     assert_eq!(accept().await, 0);
     for node in &mut cluster.node.cluster.nodes.lock()[1..] {

@@ -22,14 +22,14 @@ async fn file_that_no_message_uses_expires_within_a_day_although_it_is_downloade
         name: String::new(),
         size_bytes: 7,
     };
-    let path = cluster.call((Role::Customer, "ann"), request).await.unwrap().path;
+    let path = cluster.call(Role::Customer, "ann", request).await.unwrap().path;
     let unsent = cluster.http("PUT", &path, b"rubbish").await;
     let unsent: serde_json::Value = serde_json::from_slice(unsent.body()).unwrap();
     let download = v1::GetDownloadRequest {
         conversation_id: CONVERSATION.to_owned(),
         attachment_id: unsent["id"].as_str().unwrap().to_owned(),
     };
-    cluster.call((Role::Customer, "ann"), download).await.unwrap();
+    cluster.call(Role::Customer, "ann", download).await.unwrap();
     assert_eq!(cluster.put_from(1, &path, "receipt").await, 200);
     cluster.clock.advance_ms(UNSENT_MS);
     sleep(Duration::from_secs(10)).await;
