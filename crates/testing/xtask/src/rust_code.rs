@@ -4,7 +4,9 @@
 //! Comments produce no word tokens and each literal is a single token, so a word in prose is never
 //! mistaken for code.
 
-use proc_macro2::{Delimiter, TokenStream, TokenTree};
+mod scan;
+
+use proc_macro2::{TokenStream, TokenTree};
 use syn::visit::{self, Visit};
 
 /// The kind of a token. Bracketed groups are flattened into `Open` and `Close` tokens.
@@ -94,6 +96,8 @@ pub struct RustCode {
     pub functions: Vec<Function>,
     /// The line ranges of the inline `#[cfg(test)]` modules.
     pub test_modules: Vec<LineRange>,
+    /// Whether the file has the attribute `#![cfg(test)]`.
+    pub is_test_only: bool,
     /// The declared types, traits and modules.
     pub names: Vec<DeclaredName>,
     /// The lines of function parameters that are tuple patterns, except in trait implementations,
@@ -104,13 +108,14 @@ pub struct RustCode {
 impl RustCode {
     /// Parses a source file. On failure, returns the line number and the error message.
     pub fn parse(text: &str) -> Result<Self, (usize, String)> {
-        let lexed: TokenStream = text.parse().map_err(|error: proc_macro2::LexError| {
+        let scan::Scan { tokens, outline } = scan::scan(text);
+        let lexed: TokenStream = outline.parse().map_err(|error: proc_macro2::LexError| {
             (error.span().start().line, error.to_string())
         })?;
-        let mut code = Self::default();
-        flatten(lexed.clone(), &mut code.tokens);
         let file: syn::File =
             syn::parse2(lexed).map_err(|error| (error.span().start().line, error.to_string()))?;
+        let is_test_only = file.attrs.iter().any(is_cfg_test);
+        let mut code = Self { tokens, is_test_only, ..Self::default() };
         code.visit_file(&file);
         Ok(code)
     }
@@ -234,40 +239,6 @@ impl<'a> Visit<'a> for RustCode {
     fn visit_item_type(&mut self, item: &'a syn::ItemType) {
         self.add_name(&item.ident);
         visit::visit_item_type(self, item);
-    }
-}
-
-fn flatten(stream: TokenStream, tokens: &mut Vec<Token>) {
-    for tree in stream {
-        let line = tree.span().start().line;
-        match tree {
-            TokenTree::Ident(word) => push(tokens, TokenKind::Ident, word.to_string(), line),
-            TokenTree::Punct(mark) => {
-                push(tokens, TokenKind::Punct, mark.as_char().to_string(), line)
-            }
-            TokenTree::Literal(literal) => {
-                push(tokens, TokenKind::Literal, literal.to_string(), line)
-            }
-            TokenTree::Group(group) => {
-                let (open, close) = brackets(group.delimiter());
-                push(tokens, TokenKind::Open, open.to_owned(), line);
-                flatten(group.stream(), tokens);
-                push(tokens, TokenKind::Close, close.to_owned(), group.span_close().end().line);
-            }
-        }
-    }
-}
-
-fn push(tokens: &mut Vec<Token>, kind: TokenKind, text: String, line: usize) {
-    tokens.push(Token { kind, text, line });
-}
-
-fn brackets(delimiter: Delimiter) -> (&'static str, &'static str) {
-    match delimiter {
-        Delimiter::Parenthesis => ("(", ")"),
-        Delimiter::Brace => ("{", "}"),
-        Delimiter::Bracket => ("[", "]"),
-        Delimiter::None => ("", ""),
     }
 }
 

@@ -39,9 +39,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     for file in tree.with_extension("proto") {
         proto::check(file, &mut findings);
     }
-    for file in tree.with_extension("md") {
-        links::check(tree, file, &mut findings);
-    }
+    links::check(tree, &mut findings);
     manifests::check(tree, &mut findings);
     mutant_guard::check(tree, &mut findings);
     skipped_tests::check(tree, &mut findings);

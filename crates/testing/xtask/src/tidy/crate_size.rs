@@ -2,7 +2,7 @@
 //!
 //! Counts the lines under `src/` that are not blank, comments or tests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::finding::Finding;
 use crate::rust_code::RustCode;
@@ -20,14 +20,21 @@ const SERVER_LINES_MAX: usize = 3_000;
 
 /// Line counts by crate directory.
 #[derive(Default)]
-pub struct CrateSizes(BTreeMap<String, usize>);
+pub struct CrateSizes {
+    lines: BTreeMap<String, usize>,
+    /// The crates whose root has `#![cfg(test)]`, so that all their lines are tests.
+    test_only: BTreeSet<String>,
+}
 
 impl CrateSizes {
     /// Adds one file to the count of its crate.
     pub fn add(&mut self, file: &TextFile, code: &RustCode) {
-        let Some((directory, _)) = file.path.split_once("/src/") else {
+        let Some((directory, module)) = file.path.split_once("/src/") else {
             return;
         };
+        if module == "lib.rs" && code.is_test_only {
+            self.test_only.insert(directory.to_owned());
+        }
         // The submodules of `x_test.rs` and of `tests.rs` are test code too.
         if is_test_file(&file.path)
             || file.path.contains("_test/")
@@ -39,18 +46,18 @@ impl CrateSizes {
         let counted = lines.filter(|(text, line)| {
             !text.is_empty() && !text.starts_with("//") && !code.in_test_module(*line)
         });
-        *self.0.entry(directory.to_owned()).or_default() += counted.count();
+        *self.lines.entry(directory.to_owned()).or_default() += counted.count();
     }
 
     /// Reports the crates that exceed their limit.
     pub fn check(&self, findings: &mut Vec<Finding>) {
-        for (directory, &lines) in &self.0 {
+        for (directory, &lines) in &self.lines {
             let limit = match directory.as_str() {
                 ACD => continue,
                 SERVER => SERVER_LINES_MAX,
                 _ => CRATE_LINES_MAX,
             };
-            if lines > limit {
+            if lines > limit && !self.test_only.contains(directory) {
                 let text = format!(
                     "the crate has {lines} lines without tests and comments, and the limit is \
                      {limit}: move a subject into its own crate"
@@ -76,6 +83,12 @@ mod tests {
 
     fn code(lines: usize) -> String {
         "use a;\n".repeat(lines)
+    }
+
+    #[test]
+    fn crate_of_only_tests_has_no_limit() {
+        let text = format!("#![cfg(test)]\n{}", code(3_001));
+        assert!(!too_large(&format!("{SERVER}/src/lib.rs"), text));
     }
 
     #[test]

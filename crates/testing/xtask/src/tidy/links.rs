@@ -3,14 +3,27 @@
 //! Verifies that the target file exists, and also the heading if the link has an anchor. External
 //! links are skipped, because the check runs without network access.
 
-use crate::finding::Finding;
-use crate::tree::{TextFile, Tree, extension_of};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Reports broken local links in one Markdown file.
-pub fn check(tree: &Tree, file: &TextFile, findings: &mut Vec<Finding>) {
+use crate::finding::Finding;
+use crate::tree::{TextFile, Tree};
+
+/// The heading anchors of each Markdown file, by path.
+type Anchors<'a> = BTreeMap<&'a str, BTreeSet<String>>;
+
+/// Reports broken local links in every Markdown file.
+pub fn check(tree: &Tree, findings: &mut Vec<Finding>) {
+    let anchors: Anchors<'_> =
+        tree.with_extension("md").map(|file| (file.path.as_str(), headings(&file.text))).collect();
+    for file in tree.with_extension("md") {
+        check_file(tree, &anchors, file, findings);
+    }
+}
+
+fn check_file(tree: &Tree, anchors: &Anchors<'_>, file: &TextFile, findings: &mut Vec<Finding>) {
     for (line, text) in prose(&file.text) {
         for target in targets(&text) {
-            if let Some(fault) = link_error(tree, file, &target) {
+            if let Some(fault) = link_error(tree, anchors, file, &target) {
                 findings.push(Finding::at(
                     &file.path,
                     line,
@@ -48,7 +61,7 @@ fn targets(line: &str) -> Vec<String> {
     all.filter(|target| !target.contains("://") && !target.starts_with("mailto:")).collect()
 }
 
-fn link_error(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
+fn link_error(tree: &Tree, anchors: &Anchors<'_>, file: &TextFile, target: &str) -> Option<String> {
     let (path, heading) = target.split_once('#').unwrap_or((target, ""));
     let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
     let path = if path.is_empty() { Some(file.path.clone()) } else { resolve(folder, path) };
@@ -58,9 +71,7 @@ fn link_error(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
     if !tree.contains(&path) {
         return Some(format!("{path} does not exist"));
     }
-    let document =
-        tree.file(&path).filter(|_| extension_of(&path) == "md" && !heading.is_empty())?;
-    let known = headings(&document.text).iter().any(|known| known == heading);
+    let known = heading.is_empty() || anchors.get(path.as_str())?.contains(heading);
     (!known).then(|| format!("{path} has no heading #{heading}"))
 }
 
@@ -82,13 +93,13 @@ fn resolve(folder: &str, path: &str) -> Option<String> {
 }
 
 /// Returns the anchors that code hosting sites generate for the headings in `text`.
-fn headings(text: &str) -> Vec<String> {
+fn headings(text: &str) -> BTreeSet<String> {
     let mut fenced = false;
-    let mut anchors = Vec::new();
+    let mut anchors = BTreeSet::new();
     for line in text.lines() {
         fenced ^= line.trim_start().starts_with("```");
         if !fenced && line.starts_with('#') {
-            anchors.push(anchor(line.trim_start_matches('#').trim()));
+            anchors.insert(anchor(line.trim_start_matches('#').trim()));
         }
     }
     anchors
