@@ -174,6 +174,7 @@ pub fn three_nodes_start_without_a_warning(cluster: &TestCluster) -> anyhow::Res
     // These report a busy machine, which is a fault that the test cannot rule out.
     let is_about_load = |line: &&str| line.contains("stalled") || line.contains("not ready yet");
     let warnings = logs.lines().filter(|line| line.contains("WARN"));
+    let warnings = warnings.filter(|line| !line.contains("this is a debug build"));
     let warnings = Vec::from_iter(warnings.filter(|line| !is_about_load(line)));
     ensure!(warnings.is_empty(), "{warnings:#?}");
     Ok(())
