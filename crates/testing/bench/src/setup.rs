@@ -74,7 +74,7 @@ pub fn server_binary(requested: Option<PathBuf>) -> anyhow::Result<PathBuf> {
     };
     binary.canonicalize().with_context(|| {
         format!(
-            "cannot find {}; build it with `cargo build --release`, or name it with --antiphon",
+            "cannot find {}; build it with `cargo build --release -p cli`, or name it with --antiphon",
             binary.display()
         )
     })
