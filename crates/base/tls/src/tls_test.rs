@@ -2,22 +2,14 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use platform::memory::ManualClock;
 use platform::{BoxConn, PeerIdentity, PeerSecurity, Random, WallClock};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 use super::*;
 
 const NOW_MS: u64 = 1_800_000_000_000;
-
-struct Clock(AtomicU64);
-
-impl WallClock for Clock {
-    fn now_ms(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 fn key(id: u64) -> NodeKey {
     NodeKey::generate(&Random::from_seed(id))
@@ -36,12 +28,14 @@ fn admission(nodes: &[u64]) -> Admission {
 }
 
 /// A cluster whose members are nodes 1 and 2. Node 3 was removed.
-struct Cluster(Authority, Arc<Clock>);
+struct Cluster(Authority, ManualClock);
 
 impl Cluster {
     fn new() -> Self {
         let authority = Authority::generate("c", NOW_MS).unwrap();
-        Self(authority, Arc::new(Clock(NOW_MS.into())))
+        let clock = ManualClock::default();
+        clock.set_ms(NOW_MS);
+        Self(authority, clock)
     }
 
     fn node(&self, id: u64) -> MemberTls {
@@ -51,7 +45,7 @@ impl Cluster {
     fn claiming(&self, node_id: u64, key: NodeKey, admission: Admission) -> MemberTls {
         let name =
             NodeName { cluster_id: "c".to_owned(), site: "fra".to_owned(), node_id, admission };
-        let clock: Arc<dyn WallClock> = self.1.clone();
+        let clock: Arc<dyn WallClock> = Arc::new(self.1.clone());
         MemberTls::new(self.0.clone(), name, key, pins(4, &[1, 2]), clock, 1).unwrap()
     }
 }
@@ -133,7 +127,7 @@ async fn joining_node_proves_its_key_and_checks_the_ca() {
 async fn expired_certificate_is_refused_until_it_is_renewed() {
     let cluster = Cluster::new();
     let (one, two) = (cluster.node(1), cluster.node(2));
-    cluster.1.0.fetch_add(2 * 86_400_000, Ordering::Relaxed);
+    cluster.1.advance_ms(2 * time_units::DAY_MS);
     one.renew(1).unwrap();
     assert_eq!(member_seen(&two, &one).await, None);
     two.renew(1).unwrap();

@@ -15,12 +15,27 @@ mod links;
 mod node;
 
 use futures::future::BoxFuture;
+use platform::memory::ManualClock;
+use platform::{Certainty, WallClock};
 use proto_api::v1::{ConversationSummary, GetConversationResponse, Principal, Refusal, Role};
 use types::routing_config::RoutingConfig;
 
 pub use codec::routing_toml::SAMPLE as SAMPLE_ROUTING;
 pub use links::{MemoryAssets, MemoryHistory};
 pub use node::TestNode;
+
+/// A manual clock whose date is in doubt. Advancing it counts as a jump.
+pub struct DoubtfulClock(pub ManualClock);
+
+impl WallClock for DoubtfulClock {
+    fn now_ms(&self) -> u64 {
+        self.0.now_ms()
+    }
+
+    fn certainty(&self) -> Certainty {
+        Certainty::InDoubt
+    }
+}
 
 /// Parses a routing configuration, and panics if it is invalid.
 pub fn parse_routing(toml: &str) -> RoutingConfig {

@@ -64,7 +64,7 @@ pub mod facts;
 pub mod fatal_errors;
 pub mod files_bounded;
 #[cfg(test)]
-mod fixtures;
+pub(crate) mod fixtures;
 pub mod handover_list_complete;
 pub mod idempotent_requests;
 pub mod leader_completeness;

@@ -19,7 +19,7 @@ use service_kit::{
     CONTROL_GROUP, HOUR_MS, OutboundPause, PeerHandler, Peers, Registry, Runner, ServiceContext,
     Snapshot, StoredFile, StoredFiles, Transaction,
 };
-use service_testkit::{TestNode, deref_to_node, provide, root_as};
+use service_testkit::{DoubtfulClock, TestNode, deref_to_node, provide, root_as};
 use tokio::time::sleep;
 use types::ids::{MachineVersion, SiteId};
 use types::routing_config::Residency;
@@ -833,23 +833,11 @@ async fn backup_with_a_wrong_date_displaces_no_daily_backup() {
     assert!(node.list().await.contains(&first));
 }
 
-/// A clock whose date is in doubt.
-struct Doubted(ManualClock);
-
-impl platform::WallClock for Doubted {
-    fn now_ms(&self) -> u64 {
-        self.0.now_ms()
-    }
-
-    fn certainty(&self) -> platform::Certainty {
-        platform::Certainty::InDoubt
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn daily_retention_waits_while_the_date_is_in_doubt() {
     let clock = ManualClock::default();
-    let node = Fixture::adjusted(|node| node.context.env.clock = Arc::new(Doubted(clock.clone())));
+    let node =
+        Fixture::adjusted(|node| node.context.env.clock = Arc::new(DoubtfulClock(clock.clone())));
     let daily = v1::BackupSettings { keep_last: 1, keep_daily: 1, ..settings() };
     node.configure(daily).await.unwrap();
     node.lead();

@@ -28,7 +28,8 @@ use service_kit::{
     principal,
 };
 use service_testkit::{
-    SAMPLE_ROUTING, TestNode, conversation_response, customer_principal, deref_to_node,
+    DoubtfulClock, SAMPLE_ROUTING, TestNode, conversation_response, customer_principal,
+    deref_to_node,
 };
 use tokio::time::sleep;
 use tower::ServiceExt as _;
@@ -839,19 +840,9 @@ async fn quota_is_a_problem_from_80_percent() {
 
 #[tokio::test(start_paused = true)]
 async fn no_file_expires_while_the_date_is_in_doubt() {
-    struct Doubted(ManualClock);
-    impl platform::WallClock for Doubted {
-        fn now_ms(&self) -> u64 {
-            self.0.now_ms()
-        }
-
-        fn certainty(&self) -> platform::Certainty {
-            platform::Certainty::InDoubt
-        }
-    }
     let mut env = platform::memory::env(1);
     let clock = ManualClock::default();
-    env.clock = Arc::new(Doubted(clock.clone()));
+    env.clock = Arc::new(DoubtfulClock(clock.clone()));
     let cluster = Cluster::on(TestNode::with_clock(env, clock, config::Config::default()));
     let stored = cluster.put(0).await.unwrap();
     cluster.retain(365, 0).await;

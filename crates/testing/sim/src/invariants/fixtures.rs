@@ -17,7 +17,7 @@ pub(super) fn open(customer: &str) -> Command {
     ))
 }
 
-pub(super) fn log_in(agent: &str) -> Command {
+pub(crate) fn log_in(agent: &str) -> Command {
     Command::LogIn(LogIn {
         agent: agent.parse().unwrap(),
         request_id: RequestId::new("r-1").unwrap(),

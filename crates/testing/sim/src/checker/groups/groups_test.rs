@@ -1,14 +1,15 @@
 //! Tests that inconsistent replica observations are detected.
 
-use acd::command::{self, AgentStatus, Command, LogIn, Open};
+use acd::command::{self, Command, Open};
 use bytes::Bytes;
 use prost::Message as _;
 use proto_internal::raft::v1::EntryBody;
 use proto_internal::raft::v1::entry_body::Kind;
-use types::ids::{LogIndex, RequestId, RoutingConfigVersion};
+use types::ids::{RequestId, RoutingConfigVersion};
 use types::routing_config::VersionedRoutingConfig;
 
 use super::*;
+use crate::invariants::fixtures::log_in;
 
 fn record(index: u64, term: u64, payload: &'static [u8]) -> LogRecord {
     LogRecord { term, leader_node: term, index, payload: Bytes::from_static(payload) }
@@ -43,18 +44,6 @@ fn open(customer: &str) -> Command {
         customer.parse().unwrap(),
         "iad".parse().unwrap(),
     ))
-}
-
-fn log_in(agent: &str) -> Command {
-    Command::LogIn(LogIn {
-        agent: agent.parse().unwrap(),
-        request_id: RequestId::new("r-1").unwrap(),
-        device: "desk".parse().unwrap(),
-        session: None,
-        status: AgentStatus::Ready,
-        site: "iad".parse().unwrap(),
-        placement: LogIndex(0),
-    })
 }
 
 #[test]
