@@ -66,6 +66,6 @@ pub use profile::Profile;
 pub use repair::{REPAIR_REQUEST_INTERVAL, check_snapshot};
 pub use rollback_guard::RollbackGuard;
 pub use transport::{
-    Identity, Inbox, RECEIVE_BYTES_MAX, configure_server, http2_over, transfer_time,
+    Identity, Inbox, RECEIVE_BYTES_MAX, configure_server, http2_over, root_cause, transfer_time,
 };
 pub use types::{Member, decode_command};

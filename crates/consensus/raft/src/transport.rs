@@ -29,7 +29,7 @@ use ports::{CONTROL_GROUP, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use proto_internal::raft::v1 as pb;
 use tokio_util::sync::CancellationToken;
 
-pub use connect::http2_over;
+pub use connect::{http2_over, root_cause};
 pub use inbox::Inbox;
 pub(crate) use inbox::{InboundHandler, SnapshotPart, failure};
 pub(crate) use link::{Link, PeerResponse};

@@ -35,7 +35,7 @@ fn purge_mark_removes_responses_but_a_retry_is_still_not_applied() {
         Txn { request_id: "r1".to_owned(), response: b"Ann".to_vec(), ..put([user("ann", &[])]) };
     apply(&mut store, request.clone()).unwrap();
     let mark = put([Record::new(Key::new(PURGE_MARK_KIND, "latest"), Vec::new())]);
-    assert!(mark.redacts() && !request.redacts());
+    assert!(mark.has_purge_mark() && !request.has_purge_mark());
     apply(&mut store, mark).unwrap();
     let retried = apply(&mut store, request).unwrap();
     assert_eq!(retried.earlier_response.as_deref(), Some(PURGED_RESPONSE));

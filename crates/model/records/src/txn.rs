@@ -117,12 +117,6 @@ impl Txn {
         self.puts.iter().any(|record| record.key.kind() == PURGE_MARK_KIND)
     }
 
-    /// Returns true if the transaction changes earlier events or receipts, which needs a newer
-    /// machine version than other transactions.
-    pub fn redacts(&self) -> bool {
-        !self.redacted_events.is_empty() || self.has_purge_mark()
-    }
-
     /// Checks the keys and the sizes.
     ///
     /// # Errors

@@ -16,6 +16,7 @@ mod timers;
 use std::fmt;
 
 use text::suggest::nearest;
+use time_units::DAY_MS;
 use types::routing_config::{Residency, RoutingConfig};
 
 /// Maximum number of work classes in a cell. A work class is a combination of a requirement set, a
@@ -26,14 +27,14 @@ pub const CLASSES_MAX: usize = 8_192;
 /// Maximum agent capacity and maximum channel cost, in capacity units.
 pub const UNITS_MAX: u32 = 1_000_000;
 /// Maximum timer duration: seven days. A longer value is most likely in the wrong unit.
-pub const TIMER_MS_MAX: u64 = 7 * 24 * 3_600 * 1_000;
+pub const TIMER_MS_MAX: u64 = 7 * DAY_MS;
 /// Maximum length of a customer-facing text, in bytes.
 pub const TEXT_BYTES_MAX: usize = 4_096;
 /// Maximum length of a display name or team name, in bytes.
 pub const LABEL_BYTES_MAX: usize = 256;
 /// Maximum boost (head start in the queue, in waiting time): one day, so that a boost cannot starve
 /// other conversations for longer than that.
-pub const BOOST_MS_MAX: u64 = 24 * 3_600 * 1_000;
+pub const BOOST_MS_MAX: u64 = DAY_MS;
 
 /// One segment of a key path in the routing configuration.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

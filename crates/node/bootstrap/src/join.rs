@@ -292,7 +292,7 @@ pub(crate) async fn send_join(
     request: JoinRequest,
 ) -> Result<JoinResponse, Status> {
     let channel = link::channel(Arc::clone(network), seed.to_owned());
-    let channel = channel.await.map_err(|error| Status::unavailable(link::root_cause(&error)))?;
+    let channel = channel.await.map_err(|error| Status::unavailable(raft::root_cause(&error)))?;
     let joined = ForwardServiceClient::new(channel).join(request).await?;
     Ok(joined.into_inner())
 }

@@ -14,7 +14,7 @@ use platform::{BoxConn, ConnPurpose, Env, Network};
 use proto_internal::raft::v1::{
     ForwardHello, ForwardRequest, ForwardResponse, ForwardWindow, forward_request, forward_response,
 };
-use raft::Directory;
+use raft::{Directory, root_cause};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -292,15 +292,6 @@ pub async fn connect(
             }
         }))
         .await
-}
-
-/// Returns the message of the innermost error. Tonic's own message is only "transport error".
-pub fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
 }
 
 #[cfg(test)]

@@ -177,7 +177,7 @@ pub async fn http2_over(
 
 /// Returns the message of the innermost error, because tonic's own message is only "transport
 /// error".
-fn root_cause(error: &dyn std::error::Error) -> String {
+pub fn root_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;

@@ -3,6 +3,7 @@
 //! The `acd` crate defines what each timer does.
 
 use super::{ErrorCollector, RoutingKeyPath, TIMER_MS_MAX, UNITS_MAX, ValidationProblem};
+use time_units::DAY_MS;
 use types::routing_config::{QueueTimers, RoutingConfig, StickyRouting};
 
 /// Minimum of a queue's `agent_lost` timer (how long an agent's client may be silent).
@@ -14,7 +15,7 @@ const AGENT_LOST_MS_MAX: u64 = 120_000;
 /// milliseconds.
 const LOGIN_RAMP_UP_MS_MAX: u64 = 10 * 60 * 1_000;
 /// Maximum look-back window for last-agent (sticky) routing: one year.
-const STICKY_WITHIN_MS_MAX: u64 = 366 * 24 * 3_600 * 1_000;
+const STICKY_WITHIN_MS_MAX: u64 = 366 * DAY_MS;
 
 pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) {
     let path = RoutingKeyPath::keys(["policy"]);

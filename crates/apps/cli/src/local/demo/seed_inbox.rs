@@ -12,6 +12,7 @@ use client::Client;
 use client::api::{ErrorReason, OpenRequest};
 use futures::future::{try_join, try_join_all, try_join3};
 use tickets::v1::{self as api, TicketStatus};
+use time_units::DAY_MS;
 use tokio::time::{Instant, sleep};
 
 use super::model::CHINA;
@@ -23,8 +24,8 @@ const ARRIVAL_WAIT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a change is tried while its ticket is still following its conversation.
 const ATTEMPTS_MAX: usize = 5;
-const BLOCK_MS: u64 = 30 * 24 * 3_600_000;
-const SNOOZE_MS: u64 = 24 * 3_600_000;
+const BLOCK_MS: u64 = 30 * DAY_MS;
+const SNOOZE_MS: u64 = DAY_MS;
 
 /// A customer's mail.
 struct Mail {
