@@ -22,6 +22,15 @@ async fn api_and_settings_work_with_a_node() -> anyhow::Result<()> {
     stream_prints_a_line_for_each_response(&machine, &node).await
 }
 
+#[tokio::test]
+async fn stream_without_a_node_fails_after_the_timeout() -> anyhow::Result<()> {
+    let machine = Machine::new()?;
+    let mut command = machine.command("api WatchInbox --addr 127.0.0.1:1 --timeout 1s");
+    let output = with_timeout("the command to fail", command.output()).await??;
+    ensure!(output.status.code() == Some(4), "{output:?}");
+    Ok(())
+}
+
 fn has_row(table: &str, cells: [&str; 2]) -> bool {
     table.lines().any(|line| line.split_whitespace().eq(cells))
 }

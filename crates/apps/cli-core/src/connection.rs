@@ -36,11 +36,16 @@ impl CliConnection {
         Ok(Self { client: connect(&args.nodes)?, output: args.output })
     }
 
-    /// Like [`Self::from_args`], for calls that a node may take up to `timeout` to answer.
+    /// Like [`Self::from_args`], for calls that a node may take up to `timeout` to answer. A stream
+    /// tries to reconnect for just as long.
     pub fn with_timeout(args: &ConnectionArgs, timeout: Duration) -> Result<Self, CliError> {
         let target = Target::from_args(&args.nodes)?;
-        let options =
-            Options { call_budget: timeout, attempt_timeout: timeout, ..Options::default() };
+        let options = Options {
+            call_budget: timeout,
+            attempt_timeout: timeout,
+            retry_for: timeout,
+            ..Options::default()
+        };
         Ok(Self { client: target.connect_to(&target.addresses, options)?, output: args.output })
     }
 }
