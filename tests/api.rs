@@ -59,7 +59,9 @@ async fn set_keeps_other_fields_and_refuses_a_stale_file(node: &Node<'_>) -> any
     let replace = "settings set wallboard --input - sample_size=7";
     node.run(replace, &file).await?.into_stdout(replace)?;
     node.run("settings set wallboard --input -", &file).await?.ensure_stderr("reason: CONFLICT")?;
-    node.succeed("settings set wallboard asa_ms=9000").await?;
+    let change = "settings set wallboard asa_ms=9000 --request-id asa";
+    node.succeed(change).await?;
+    node.run(change, "").await?.ensure_stderr("has already been saved")?;
     let shown = node.succeed("settings get wallboard").await?;
     for row in [["waiting", "42"], ["sample_size", "7"], ["asa_ms", "9000"]] {
         ensure!(has_row(&shown, row), "{shown}");

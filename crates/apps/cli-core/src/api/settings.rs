@@ -184,9 +184,23 @@ async fn set(args: &SetArgs) -> Result<(), CliError> {
     };
     settings.change(&mut request, key, &assignments)?;
     set_request_id(&mut request, &args.idempotency)?;
-    conn.send(&settings.set, request, Pages::First).await?;
+    conn.send(&settings.set, request, Pages::First).await.map_err(explain_refusal)?;
     eprintln!("saved the settings");
     settings.show(&conn, key).await
+}
+
+/// Adds the next step to the refusals that follow from reading the settings before writing them.
+fn explain_refusal(error: CliError) -> CliError {
+    match error.reason.as_deref() {
+        Some("CONFLICT") => error.with_hint("antiphon settings get, then make your change again"),
+        // A repeated command reads a newer revision, so its request differs from the first one. The
+        // server's advice to use a new ID would append or remove an item twice.
+        Some("REQUEST_ID_REUSED") => {
+            let message = "a change with this request ID has already been saved".to_owned();
+            CliError { message, ..error }.with_hint("antiphon settings get, to see the result")
+        }
+        _ => error,
+    }
 }
 
 pub(super) fn completions() -> Result<Vec<Completion>, CliError> {
