@@ -14,7 +14,7 @@ use anyhow::Context as _;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Args, Command};
 use prost_reflect::{
-    DynamicMessage, FieldDescriptor, MessageDescriptor, ReflectMessage as _, Value,
+    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, Value,
 };
 use proto_api::rpc::encode;
 
@@ -107,9 +107,7 @@ impl ApiArgs {
     }
 
     fn check_output_flags(&self, response: &MessageDescriptor) -> Result<(), CliError> {
-        // Joining the pages of anything but a list would keep only the values of the last one.
-        let is_list = response.fields().next().is_some_and(|first| first.is_list());
-        if self.paginate && !(is_list && response.get_field_by_name("next_page_token").is_some()) {
+        if self.paginate && !is_paged_list(response) {
             return Err(CliError::usage("--paginate needs a method that returns pages of a list"));
         }
         let item = response.fields().find(view::is_table).map(|list| list.kind());
@@ -119,7 +117,14 @@ impl ApiArgs {
             };
             check_value_path(item, column)?;
         }
-        self.print.as_ref().map_or(Ok(()), |path| check_value_path(response, path))
+        let Some(path) = &self.print else {
+            return Ok(());
+        };
+        if response.get_field_by_name(path).is_some_and(|field| field.kind() == Kind::Bytes) {
+            let error = CliError::usage(format!("--print cannot show the binary field `{path}`"));
+            return Err(error.with_hint("--output json, which has it in Base64"));
+        }
+        check_value_path(response, path)
     }
 
     async fn call(&self, method: &Method) -> Result<Exit, CliError> {
@@ -169,11 +174,21 @@ impl ApiArgs {
         let text = self.render(response);
         out!("{text}");
         if response.has_field_by_name("next_page_token") {
-            eprintln!("there are more pages; to read them all, add --paginate");
+            if is_paged_list(&method.descriptor.output()) {
+                eprintln!("there are more pages; to read them all, add --paginate");
+            } else {
+                eprintln!("there are more pages; --output json shows the next page_token");
+            }
         } else if text.is_empty() {
             eprintln!("{}", if method.is_read_only() { "no results" } else { "done" });
         }
     }
+}
+
+/// Returns true if pages can be joined. Anything but a list would keep only its last values.
+fn is_paged_list(response: &MessageDescriptor) -> bool {
+    let is_list = response.fields().next().is_some_and(|first| first.is_list());
+    is_list && response.get_field_by_name("next_page_token").is_some()
 }
 
 fn set_request_id(request: &mut DynamicMessage, args: &IdempotencyArgs) -> Result<(), CliError> {
@@ -316,6 +331,7 @@ mod tests {
         for (line, expected) in [
             ("AgentSession", "stream of requests"),
             ("ReadExport --paginate", "pages of a list"),
+            ("GetArticleImage --print data", "binary field"),
             ("ListTickets --request-id r-1", "no --request-id"),
             ("ListTickets --columns subjct", "did you mean `subject`?"),
             ("OpenIncident --columns title", "returns a list"),
