@@ -65,7 +65,8 @@ impl Method {
                 Err(unknown("method", name, &names).with_hint("antiphon api, to list the methods"))
             }
             _ => {
-                let names: Vec<&str> = found.iter().copied().map(qualified).collect();
+                let mut names: Vec<&str> = found.iter().copied().map(qualified).collect();
+                names.sort_unstable();
                 let error = CliError::usage(format!("several services have the method {name}"));
                 Err(error.with_hint(names.join(" or ")))
             }

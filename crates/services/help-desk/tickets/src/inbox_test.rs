@@ -6,6 +6,7 @@ use std::path::Path;
 use proto_api::v1::ErrorReason;
 use proto_api::v1::author::Kind as By;
 use records::{Key, Record, Txn};
+use requests::staff_mailbox::CHANNEL;
 use requests::visibility::TICKET_SETTINGS;
 use service_kit::{CONTROL_GROUP, Transaction};
 
@@ -194,7 +195,7 @@ fn every_topic_follows_a_kind_that_a_service_declares() {
     for kind in SOURCES.map(|(kind, _, _)| kind).into_iter().chain([USER_KIND]) {
         let is_declared = code.contains(&format!("kind: {kind:?}"))
             || code.contains(&format!("KIND: &'static str = {kind:?}"));
-        let is_shared = [requests::CONVERSATION_GRANT, TICKET_SETTINGS].contains(&kind);
+        let is_shared = [CHANNEL, requests::CONVERSATION_GRANT, TICKET_SETTINGS].contains(&kind);
         assert!(is_declared || is_shared, "{kind}");
     }
 }
