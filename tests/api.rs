@@ -46,7 +46,10 @@ async fn incident_is_opened_once_and_shown_with_one_row_per_line(
 
     let open = format!("{open} details.notice.texts.de=Störung --request-id outage");
     let id = node.succeed(&open).await?;
-    ensure!(node.succeed(&open).await? == id, "the request ID was ignored");
+    // Each command encodes the two texts in a random order.
+    for _ in 0..8 {
+        ensure!(node.succeed(&open).await? == id, "the request ID was ignored");
+    }
     node.succeed(&format!("settings set incident {id} title=Fire")).await?;
     let shown = node.succeed(&format!("api GetIncident incident_id={id}")).await?;
     ensure!(has_row(&shown, ["incident.details.title", "Fire"]), "{shown}");

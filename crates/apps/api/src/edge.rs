@@ -18,6 +18,7 @@ mod explain_agent;
 mod inbound;
 pub mod merge_pages;
 mod registry;
+mod request_types;
 pub(crate) mod service_stream;
 pub(crate) mod stats_stream;
 mod stream;
@@ -34,12 +35,15 @@ use requests::metrics::RpcMetrics;
 pub use audited::CallAudit;
 pub use cluster::check_routing_config_offline;
 pub use registry::StreamRegistry;
+pub use request_types::RequestTypes;
 pub(crate) use stream::Responses;
 
 /// The dependencies of an `Edge`.
 pub struct EdgeDeps {
     /// Records the calls to audited RPCs.
     pub audit: CallAudit,
+    /// Describes the requests of every RPC.
+    pub request_types: RequestTypes,
     /// Forwards requests to the leader of each Raft group.
     pub leader_client: Arc<dyn LeaderClient>,
     /// Provides the cluster information that clients receive, such as endpoints.
@@ -92,6 +96,10 @@ impl Edge {
 
     pub(crate) fn audit(&self) -> &CallAudit {
         &self.0.audit
+    }
+
+    pub(crate) fn request_types(&self) -> &RequestTypes {
+        &self.0.request_types
     }
 
     pub(crate) fn leader_client(&self) -> &dyn LeaderClient {

@@ -518,6 +518,7 @@ async fn serve_clients(
     });
     let rpc = Arc::new(RpcMetrics::new(features.methods.schemas()));
     let edge = Edge::new(EdgeDeps {
+        request_types: api::RequestTypes::new(features.methods.schemas()),
         audit: api::CallAudit::new(features.audit.clone(), features.methods.schemas()),
         leader_client: Arc::new(services.spool.clone()),
         cluster: cluster.clone(),

@@ -6,18 +6,20 @@
 //! never reaches the audit log by accident.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use cell_handlers::{actor_name, is_service};
 use futures::FutureExt as _;
 use ports::{AuditEvent, AuditLog, CallResult, Caller};
-use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, Value};
+use prost_reflect::{DynamicMessage, Kind, Value};
 use proto_api::rpc::Schema;
 use proto_api::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_records::identity_id;
 use requests::errors::{internal, message_malformed};
 use requests::{normalize, validate};
+
+use super::RequestTypes;
 
 /// The reads that are recorded when they succeed for a user or an API key. A cell's leader records
 /// the other reads, because only it knows who handles a conversation.
@@ -153,42 +155,20 @@ fn name_found(event: &mut AuditEvent, path: &str, response: &[u8]) {
     }
 }
 
-struct AuditedRpc {
-    /// Unspecified for [`RECORDED_READS`].
-    mode: AuditMode,
-    schema: &'static Schema,
-    /// The schema's descriptors, which are decoded on first use.
-    pool: Arc<OnceLock<Option<DescriptorPool>>>,
-}
-
-impl AuditedRpc {
-    fn request_type(&self, path: &str) -> Option<MessageDescriptor> {
-        let decode = || DescriptorPool::decode(self.schema.descriptors).ok();
-        let pool = self.pool.get_or_init(decode).as_ref()?;
-        let (service, name) = path.trim_start_matches('/').split_once('/')?;
-        let service = pool.get_service_by_name(service)?;
-        let method = service.methods().find(|method| method.name() == name)?;
-        Some(method.input())
-    }
-}
-
 /// The audit log and the RPCs whose calls it records.
 pub struct CallAudit {
     log: Arc<dyn AuditLog>,
-    rpcs: BTreeMap<&'static str, AuditedRpc>,
+    /// The mode is unspecified for [`RECORDED_READS`].
+    rpcs: BTreeMap<&'static str, AuditMode>,
 }
 
 impl CallAudit {
     /// Audits the RPCs of `schemas` that have an audit mode, and the reads of customers' data.
     pub fn new(log: Arc<dyn AuditLog>, schemas: impl IntoIterator<Item = &'static Schema>) -> Self {
         let mut rpcs = BTreeMap::new();
-        for schema in schemas {
-            let pool = Arc::new(OnceLock::new());
-            for rpc in schema.rpcs {
-                let (mode, pool) = (rpc.audit, pool.clone());
-                if mode != AuditMode::Unspecified || RECORDED_READS.contains(&rpc.path) {
-                    rpcs.insert(rpc.path, AuditedRpc { mode, schema, pool });
-                }
+        for rpc in schemas.into_iter().flat_map(|schema| schema.rpcs) {
+            if rpc.audit != AuditMode::Unspecified || RECORDED_READS.contains(&rpc.path) {
+                rpcs.insert(rpc.path, rpc.audit);
             }
         }
         Self { log, rpcs }
@@ -216,15 +196,19 @@ impl CallAudit {
     ///
     /// # Errors
     /// Returns `MESSAGE_MALFORMED` if the request cannot be decoded.
-    pub(super) fn begin(&self, call: &mut ForwardCall) -> Result<Option<AuditedCall<'_>>, Refusal> {
-        let Some((&path, rpc)) = self.rpcs.get_key_value(call.method.as_str()) else {
+    pub(super) fn begin(
+        &self,
+        call: &mut ForwardCall,
+        types: &RequestTypes,
+    ) -> Result<Option<AuditedCall<'_>>, Refusal> {
+        let Some((&path, &mode)) = self.rpcs.get_key_value(call.method.as_str()) else {
             return Ok(None);
         };
-        let is_read = rpc.mode == AuditMode::Unspecified;
+        let is_read = mode == AuditMode::Unspecified;
         if is_read && !call.principal.as_deref().is_some_and(is_accountable) {
             return Ok(None);
         }
-        let request_type = rpc.request_type(&call.method);
+        let request_type = types.get(&call.method);
         let request_type = request_type.ok_or_else(|| internal("the RPC has no descriptor"))?;
         let request = DynamicMessage::decode(request_type.clone(), call.payload.clone())
             .map_err(|_| message_malformed())?;
@@ -259,7 +243,7 @@ impl CallAudit {
             refusal: None,
             details,
         };
-        Ok(Some(AuditedCall { log: &*self.log, path, mode: rpc.mode, event: Some(event) }))
+        Ok(Some(AuditedCall { log: &*self.log, path, mode, event: Some(event) }))
     }
 }
 
@@ -466,7 +450,7 @@ mod tests {
         let (edge, fake) = edge();
         let barge = BargeRequest { conversation_id: "c2-7".into(), ..Default::default() };
         let mut call = ForwardCall::new(&barge);
-        let audited = edge.audit().begin(&mut call).unwrap().unwrap();
+        let audited = edge.audit().begin(&mut call, edge.request_types()).unwrap().unwrap();
         audited.finish(&Err(message_malformed())).await;
         assert_eq!(fake.audited.lock().unwrap()[0].group, 2);
     }
@@ -498,7 +482,7 @@ mod tests {
                 name: name.into(),
                 ..Principal::default()
             }));
-            if let Some(audited) = edge.audit().begin(&mut call).unwrap() {
+            if let Some(audited) = edge.audit().begin(&mut call, edge.request_types()).unwrap() {
                 audited.finish(&Ok(Bytes::new())).await;
             }
         }
@@ -530,13 +514,11 @@ mod tests {
     #[test]
     fn every_request_that_names_its_actor_is_audited() {
         let schema = &proto_api::v1::SCHEMA;
-        let pool = Arc::new(OnceLock::new());
+        let types = RequestTypes::new([schema]);
         for rpc in schema.rpcs {
-            let (mode, pool) = (rpc.audit, pool.clone());
-            let request = AuditedRpc { mode, schema, pool }.request_type(rpc.path);
-            let request = request.unwrap();
+            let request = types.get(rpc.path).unwrap();
             let has = |name: &&str| request.get_field_by_name(name).is_some();
-            let is_audited = mode != AuditMode::Unspecified;
+            let is_audited = rpc.audit != AuditMode::Unspecified;
             assert!(is_audited || !ACTOR_FIELDS.iter().any(has), "{}", rpc.path);
         }
     }

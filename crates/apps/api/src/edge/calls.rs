@@ -76,7 +76,8 @@ impl Edge {
 
     /// Dispatches a call, and records it in the audit log if its RPC asks for that.
     async fn dispatch_audited(&self, method: &Method, mut call: ForwardCall) -> CallResult {
-        let audited = self.audit().begin(&mut call)?;
+        self.request_types().sort_maps(&mut call);
+        let audited = self.audit().begin(&mut call, self.request_types())?;
         let result = self.dispatch(method, call, audited.as_ref()).await;
         if let Some(audited) = audited {
             audited.finish(&result).await;

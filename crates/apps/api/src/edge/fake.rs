@@ -216,6 +216,7 @@ pub(crate) fn edge() -> (Edge, Arc<FakeDeps>) {
 pub(crate) fn edge_with_locator(locator: Arc<dyn CellLocator>) -> (Edge, Arc<FakeDeps>) {
     let fake = Arc::new(FakeDeps::default());
     let edge = Edge::new(EdgeDeps {
+        request_types: super::RequestTypes::new([&proto_api::v1::SCHEMA]),
         audit: super::CallAudit::new(fake.clone(), [&proto_api::v1::SCHEMA]),
         leader_client: fake.clone(),
         cluster: fake.clone(),
