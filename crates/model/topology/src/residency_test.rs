@@ -268,7 +268,7 @@ fn submit_random_command(bench: &mut ControlFixture, n: usize, what: u8, at: u8,
             request_id: id,
             by,
             node,
-            successor: (at % 2 == 0).then_some(NodeId(1 + u64::from(at) % 10)),
+            successor: at.is_multiple_of(2).then_some(NodeId(1 + u64::from(at) % 10)),
         }),
         5 => {
             let sites = (0..3).map(|step| SITES[(usize::from(at) + step * 2) % SITES.len()]);

@@ -87,11 +87,9 @@ impl ControlFixture {
         let (mut members, mut secondary_voters) = (BTreeMap::new(), BTreeMap::new());
         for id in nodes {
             let site = self.control.state().nodes[id].site.clone();
-            if members.contains_key(&site) {
-                secondary_voters.insert(site, *id)
-            } else {
-                members.insert(site, *id)
-            };
+            let voters =
+                if members.contains_key(&site) { &mut secondary_voters } else { &mut members };
+            voters.insert(site, *id);
         }
         let placed = PlaceCell { cell: FIRST_CELL, members, secondary_voters };
         self.submit(ControlCommand::PlaceCell(placed)).expect("is placed");
