@@ -35,7 +35,7 @@ impl RequestTypes {
 
     /// Sorts the maps in a write to a service. A malformed request is left for its handler to refuse.
     pub(super) fn sort_maps(&self, call: &mut ForwardCall) {
-        // The engine's requests have no maps.
+        // The engine compares decoded requests.
         if call.read_only || call.method.starts_with("/antiphon.api.v1.") {
             return;
         }
