@@ -60,7 +60,7 @@ fn members(
 async fn common_index(gatherer: &StatusAggregator, cell: &str) -> u64 {
     let statuses = gatherer.node_statuses().await;
     let views = statuses.iter().flat_map(|status| &status.groups);
-    let applied = views.filter(|view| view.group == cell).map(|view| view.last_command_index);
+    let applied = views.filter(|view| view.group == cell).map(|view| view.applied);
     verify::live::comparison_index(applied).0
 }
 

@@ -203,12 +203,11 @@ impl VerifyTask {
                     halt.reason
                 )));
             }
-            let frozen = self.cell.view.with(|cell, _| cell.freeze());
-            if frozen.meta().applied.0 >= self.index {
-                return Ok(frozen);
+            let applied = self.cell.group.progress().applied;
+            if applied >= self.index {
+                return Ok(self.cell.view.with(|cell, _| cell.freeze()));
             }
             if Instant::now() >= until {
-                let applied = frozen.meta().applied;
                 return Err(VerifyFailure::Failed(format!(
                     "the replica has applied index {applied} and did not reach index {} within 10 s",
                     self.index
@@ -400,7 +399,8 @@ fn replay_slice(
 }
 
 /// Returns the log index at which to compare the replicas, which is the highest one that any of
-/// them has applied.
+/// them has applied. Entries without a command count too, because a new replica's snapshot can end
+/// with a membership change.
 pub fn comparison_index(applied: impl IntoIterator<Item = u64>) -> LogIndex {
     LogIndex(applied.into_iter().max().unwrap_or(0))
 }
