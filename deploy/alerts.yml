@@ -326,6 +326,15 @@ groups:
           summary: "Queue {{ $labels.queue }} has {{ $value }} waiting live chat(s) and no ready agents"
           runbook: "runbook.md#no-agents-ready"
 
+      - alert: ConversationUnrouted
+        expr: max by (cell) (antiphon_unrouted_oldest_seconds) > 60
+        for: 15s
+        labels:
+          severity: page
+        annotations:
+          summary: "A request in cell {{ $labels.cell }} has waited over a minute for its ticket's rules"
+          runbook: "runbook.md#conversation-unrouted"
+
       - alert: CellAlarm
         expr: sum by (cell, kind) (increase(antiphon_alarms_total[15m])) > 0
         labels:

@@ -5,6 +5,25 @@ rule_files:
 evaluation_interval: 15s
 
 tests:
+  - name: a conversation that stays unrouted raises an alert
+    interval: 15s
+    input_series:
+      - series: 'antiphon_unrouted_oldest_seconds{cell="main", instance="fra"}'
+        values: "0+15x8"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ConversationUnrouted
+        exp_alerts: []
+      - eval_time: 90s
+        alertname: ConversationUnrouted
+        exp_alerts:
+          - exp_labels:
+              severity: page
+              cell: main
+            exp_annotations:
+              summary: "A request in cell main has waited over a minute for its ticket's rules"
+              runbook: "runbook.md#conversation-unrouted"
+
   - name: a healthy cluster raises no alerts
     interval: 15s
     input_series:

@@ -185,9 +185,10 @@ async fn slow_consumer_is_disconnected_and_others_are_served() -> anyhow::Result
             ended = drain_events(&mut session) => ended?,
         }
         for (id, epoch) in &held {
-            // Without an answer, the ticket would open another conversation.
             session.reply(id, *epoch, "Er kommt gleich.").await?;
-            session.close(id, *epoch, "done").await?;
+            // If the agent closed it this soon, the ticket would open another conversation.
+            let close = api::CloseRequest { conversation_id: id.clone(), ..Default::default() };
+            client.customer().close(close).await?;
             session.finish_wrap_up(id, *epoch).await?;
         }
     }

@@ -181,6 +181,19 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
   expect((await api("ClusterService/GetRoutingConfig")).toml).not.toContain(kiosk);
 });
 
+test("an admin lists the aliases of a mailbox", async ({ page, cluster, team }) => {
+  const [account] = await addAccounts(cluster, team, { aliased: "email" });
+  const settings = { adapter: "simulated", options: { kind: "mailbox" } };
+  await cluster.api("ChannelService/SetChannel", { requestId: newId(), account, settings });
+  await signIn(page, cluster.url, "admin", "/settings/channels");
+  await page.getByRole("link", { name: shownAs(account) }).click();
+  const aliases = ["billing@aliases.test", "returns@aliases.test"];
+  await input(page, "Aliases").fill(aliases.join("\n"));
+  await expectAccessible(page, "settings-mailbox-aliases");
+  await save(page);
+  expect((await cluster.api("ChannelService/GetChannel", { account })).settings.aliases).toEqual(aliases);
+});
+
 test("connecting email guides the app registration and explains a failed sign-in", async ({ page, cluster }) => {
   await signIn(page, cluster.url, "admin", "/settings/channels?new=email");
   await expect(page.getByRole("group", { name: "Redirect address" })).toContainText("/settings/start/email");

@@ -131,6 +131,20 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
   await expect(page.getByRole("dialog")).toHaveCount(0);
 });
 
+test("a message that crosses Send and resolve keeps the chat open", async ({ page, cluster, team }) => {
+  const customer = await startChat(page, cluster, team);
+  await page.route("**/*.AgentService/Reply", async (route) => {
+    await say(customer, "No, cancel!");
+    await route.continue();
+  });
+  await textbox(page, "Reply").fill("It is booked.");
+  await page.locator(".split-button").getByRole("button").last().click();
+  await page.getByRole("menuitemradio", { name: "Send and resolve" }).click();
+  await expect(page.locator(".toasts")).toContainText("The ticket stays open");
+  await reply(page, "It is canceled.");
+  await expect.poll(() => replies(customer)).toEqual(["It is booked.", "It is canceled."]);
+});
+
 test("drafts and unsent replies survive a reload, and two tabs agree", async ({ page, context, cluster, team }) => {
   const customer = await startChat(page, cluster, team);
 
@@ -418,7 +432,8 @@ test("unfinished work outlasts a timed wrap-up, a transfer and a reload", async 
   await expect(page.getByText("The conversation was transferred.")).toBeVisible();
   await page.reload();
   await expect(rows(page)).toHaveText([/Casey Customer.*No longer yours/]);
-  await expect(textbox(page, "Note")).toHaveValue("Half a thought");
+  await expect(button(page, "Assignee: Ben Okafor")).toBeVisible();
+  await expect(textbox(page, "Your unsent text")).toHaveValue("Half a thought");
   await button(page, "Remove from my list").click();
   await page.reload();
   await expect(page.getByText("You have no conversations.")).toBeVisible();

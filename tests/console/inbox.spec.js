@@ -385,6 +385,57 @@ test("a draft follows a colleague's merge, and is a note in another customer's t
   });
 });
 
+test("a forwarded request is given to its customer", async ({ page, cluster, team }) => {
+  await team.mailbox("Bob Stone").write("Ann has lost her bag.", { subject: "Fwd: Lost bag" });
+  await openInbox(page, cluster, team.agent);
+  const forwardedId = await openRow(page, "Lost bag");
+  await choose(page, "More actions", "Change customer");
+  const dialog = page.getByRole("dialog");
+  const address = `ann.${forwardedId.toLowerCase()}@example.org`;
+  await dialog.getByLabel("Email address of the new customer").fill(address);
+  await expect(dialog.getByLabel("Subject")).toHaveValue("Lost bag");
+  await expectAccessible(page, "inbox-change-customer");
+  await button(dialog, "Change customer").click();
+  await expect(thread(page)).toContainText(address);
+  await expect(transcript(page)).toContainText("Ann has lost her bag.");
+  await expect(transcript(page)).toContainText(`Merged ${forwardedId} into`);
+});
+
+test("a merged sender is copied, and a reply after a colleague's is sent only when confirmed", async ({
+  page,
+  cluster,
+  team,
+}) => {
+  const bob = team.mailbox("Bob Stone");
+  await team.mailbox("Ann Berg").write("Please refund us.", { subject: "Refund" });
+  await bob.write("We want our money back.", { subject: "Money" });
+  const { ticketId } = await ticketAbout(cluster, team, "Refund");
+  await openInbox(page, cluster, team.agent);
+  await openRow(page, "Money");
+  await choose(page, "More actions", "Merge into another ticket");
+  const dialog = page.getByRole("dialog");
+  await dialog.getByRole("searchbox").fill(ticketId);
+  await dialog.getByRole("radio", { name: ticketId }).check();
+  await expect(dialog.getByRole("radio", { name: /about the merge/ })).toBeChecked();
+  await dialog.getByRole("radio", { name: /on replies/ }).check();
+  await expect(dialog).toContainText("Both get your replies");
+  await expectAccessible(page, "inbox-merge-choice");
+  await button(dialog, "Merge").click();
+  await expect(addresses(page, "Cc")).toHaveText(["bob@example.com"]);
+
+  await textbox(page, "Reply").click();
+  await page.keyboard.type("Denied");
+  const colleague = await writerFor(cluster, team.supervisor);
+  await colleague("TicketService/ReplyToTicket", { ticketId, text: "Approved" });
+  await button(page, "Send and resolve").click();
+  await expect(composer(page).getByRole("alert")).toContainText("A colleague has replied in the meantime.");
+  await expect(textbox(page, "Reply")).toHaveText("Denied");
+  await expect(transcript(page)).toContainText("Approved");
+  await expectAccessible(page, "inbox-collision");
+  await button(page, "Send and resolve").click();
+  await expect(toasts(page)).toContainText("Resolved");
+});
+
 test("tickets are snoozed, merged, split and changed in bulk", async ({ page, cluster, team }) => {
   const ann = team.mailbox("Ann Berg");
   await ann.write("My bag is missing.", { subject: "Lost bag" });
@@ -586,6 +637,16 @@ test("agents pick from a queue, see each other, and read along in a live chat", 
 
   await viewLink(ben, "Mine").click();
   await expect(thread(page)).not.toContainText("Ben Okafor is also viewing");
+
+  await test.step("a colleague's list shows whether the chat awaits a reply", async () => {
+    await viewLink(ben, /^All/).click();
+    const row = rows(ben).filter({ hasText: "Sofia Alvarez" });
+    await expect(row).toContainText(/Waiting for a reply\s*\d+:\d\d/);
+    await expectAccessible(ben, "inbox-waiting-chat");
+    await textbox(page, "Reply").fill("Both are booked.");
+    await textbox(page, "Reply").press("Enter");
+    await expect(row).toContainText("Replied");
+  });
 });
 
 test("a visitor who has left still gets an answer, and the agent knows that it is unread", async ({
@@ -754,6 +815,40 @@ test("an idle inbox makes at most 6 requests in 30 seconds, and still gets chang
   await expect(viewLink(page, "All 2")).toBeVisible();
 });
 
+test("a waiting mail is released when its agent goes away, and a colleague takes it", async ({
+  page,
+  cluster,
+  team,
+  newPerson,
+}) => {
+  await team.mailbox("Ann Berg").write("Where is my parcel?", { subject: "Order 17" });
+  await openInbox(page, cluster, team.agent, "unassigned");
+  await openRow(page, "Order 17");
+  await thread(page).getByRole("button", { name: "Take", exact: true }).click();
+  await expect(viewLink(page, "Mine 1")).toBeVisible();
+  await page
+    .locator(".load")
+    .getByRole("button", { name: /^Status:/ })
+    .click();
+  await page.getByRole("menuitem", { name: "Set an absence" }).click();
+  await page.getByLabel("Away until").fill(new Date(Date.now() + 7 * 86_400_000).toISOString().slice(0, 16));
+  await expectAccessible(page, "inbox-absence");
+  await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
+  await expect(page.getByRole("dialog")).toBeHidden();
+
+  const ben = await newPerson();
+  await openInbox(ben, cluster, team.colleague, "unassigned");
+  await openRow(ben, "Order 17");
+  await expect(thread(ben)).toContainText("Anyone in the queue can take this ticket.");
+  await expectAccessible(ben, "inbox-released");
+  await thread(ben).getByRole("button", { name: "Take", exact: true }).click();
+  await expect(viewLink(ben, "Mine 1")).toBeVisible();
+  await expect(thread(page)).toContainText("This conversation returned to its queue.");
+  await expectAccessible(page, "inbox-away");
+  await page.getByRole("button", { name: "End absence" }).click();
+  await expect(page.getByRole("button", { name: "End absence" })).toBeHidden();
+});
+
 test("a tab's list stays current while another tab with another view holds the stream", async ({
   page,
   cluster,
@@ -803,7 +898,7 @@ test("a busy inbox is accessible, and fits the window", async ({ page, cluster }
   await ben("TicketService/UpdateTicket", {
     ticketId,
     revision,
-    changes: { priority: "TICKET_PRIORITY_HIGH", addTags: ["invoice", "refund"] },
+    changes: { priority: "PRIORITY_HIGH", addTags: ["invoice", "refund"] },
     comment: { text: `@${team.agent} The hotel confirms three nights. I refunded €144 and issued a new invoice.` },
   });
   await ada("TicketService/SaveTicketView", {

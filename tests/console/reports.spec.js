@@ -90,6 +90,12 @@ test("sample history fills every panel", async ({ page, cluster, team }) => {
     await expect.poll(seconds).toBeGreaterThan(inBusinessHours);
   });
 
+  await test.step("a first reply time leads to the waits of the tickets", async () => {
+    await tile(page, "Median first reply time").getByTitle("Show the conversations").click();
+    await expect(page.getByRole("dialog")).toContainText("Reply 1");
+    await page.keyboard.press("Escape");
+  });
+
   await test.step("a figure leads to the page that has every definition", async () => {
     await page.getByRole("link", { name: "Definition of Backlog", exact: true }).click();
     await expect(page.locator(":focus")).toContainText("unresolved at the end of the interval");

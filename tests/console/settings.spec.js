@@ -136,6 +136,8 @@ test("a form changes only its own keys, and a concurrent edit is a conflict @gat
 test("a lead finds the settings, types opening hours and sends refunds to a queue", async ({ page, cluster }) => {
   const name = `billing-${newId().slice(0, 6)}`;
   await signIn(page, cluster.url, "admin", "/settings/queues?new");
+  await page.getByText("More settings").click();
+  await expect(page.getByText("Applies to email and messages")).toBeVisible();
   await input(page, "Name").fill(name);
   await button(page, "Save").click();
   await expect(page.getByRole("link", { name })).toBeVisible();

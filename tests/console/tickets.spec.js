@@ -103,7 +103,9 @@ test("a question goes from the bot to an agent, waits for the customer, and ends
     expect(await page.getByText(/\d: Pending$/).count()).toBe(0);
     await release();
     await expect(page.getByText(/\d: Pending$/)).toBeVisible();
-    await expect(group(page, "Overview")).toContainText(/First response\s*Met\s*Resolution\s*Paused/);
+    await expect(group(page, "Overview")).toContainText(/Resolution\s*Paused/);
+    // A live chat has only its queue's target.
+    await expect(group(page, "Overview")).not.toContainText("First response");
     await button(page, "Finish wrap-up").click();
     await button(widget, "Back").click();
     await expect(history(widget)).toHaveText([/Missing suitcase.*(Waiting for you|New reply)/]);
@@ -147,10 +149,16 @@ test("a question goes from the bot to an agent, waits for the customer, and ends
 });
 
 test("the settings decide where a complaint by phone goes", async ({ page, cluster, team }) => {
-  await test.step("an admin adds a department, a field, a rule and a policy", async () => {
-    await signIn(page, cluster.url, "admin", "/settings/departments");
-    await button(page, "Add a department").click();
-    await submit(page, "Save", { Name: "Billing" });
+  await test.step("an admin adds a private queue, a field, a rule and a policy", async () => {
+    await signIn(page, cluster.url, "admin", "/settings/queues");
+    await button(page, "Add a queue").click();
+    await input(page, "Name").fill("Complaints");
+    await page.getByRole("group", { name: "Members" }).getByRole("checkbox").first().check();
+    await page.getByLabel("Private", { exact: true }).check();
+    await expect(page.getByLabel("Private", { exact: true })).toHaveAccessibleDescription(/never see its tickets/);
+    await expectAccessible(page, "settings-queue-members");
+    await button(page, "Save").click();
+    await expect(page.getByRole("row", { name: /^Complaints/ })).toContainText("Private:");
     await page.getByRole("link", { name: "Types and fields" }).click();
     await button(page, "Add a field").click();
     await submit(page, "Save", {
@@ -161,14 +169,14 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
     await page.getByRole("link", { name: "Rules", exact: true }).click();
     await button(page, "Add a rule").click();
     await fill(page, { Name: HOSTILE.slice(0, 28), "Add a condition": "Type", Complaint: true });
-    await fill(page, { "Add an action": "Move to department", "Move to department": "Billing" });
+    await fill(page, { "Add an action": "Move to queue", "Move to queue": "Complaints" });
     await fill(page, { "Add an action": "Set priority", "Set priority": "Urgent" });
     await button(page, "Preview on recent tickets").click();
     await expect(page.getByRole("dialog")).toContainText("Nothing was changed.");
     await expectAccessible(page, "settings-ticket-rule");
     await submit(page, "Save");
     await expect(page.getByRole("row", { name: "<img src=x" })).toContainText(
-      /Type is Complaint.*Move to department: Billing · Set priority: Urgent/,
+      /Type is Complaint.*Move to queue: Complaints · Set priority: Urgent/,
     );
     await page.getByRole("link", { name: "Macros", exact: true }).click();
     await button(page, "Add a macro").click();
@@ -188,8 +196,12 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
     await page.getByRole("link", { name: "SLA policies" }).click();
     await button(page, "Actions for Urgent").click();
     await page.getByRole("menuitem", { name: "Edit" }).click();
-    await submit(page, "Save", { "First response, in minutes": "30" });
-    await expect(page.getByRole("row", { name: /^Urgent/ })).toContainText("30 min");
+    await fill(page, { "First response, in minutes": "30", "Next response, in minutes": "45" });
+    await expectAccessible(page, "settings-sla-policy");
+    await submit(page, "Save");
+    await expect(page.getByRole("row", { name: /^Standard/ })).toContainText("Same as the queue");
+    await expect(page.getByRole("row", { name: /^Urgent/ })).toContainText(/30 min\s*45 min/);
+    await expectAccessible(page, "settings-sla-policies");
     await page.getByRole("link", { name: "Ticket limits" }).click();
     await input(page, "Limit without approval").fill("25.5");
     await button(page, "Save").click();
@@ -208,7 +220,7 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
       Type: "Complaint",
       Cabin: "Business",
     });
-    await expect(input(properties(page), "Department")).toHaveValue("billing");
+    await expect(button(page, /^Queue/)).toContainText("Complaints");
     await expect(group(page, "Overview")).toContainText(/First response\s*(29|30) min left/);
     await expect(input(properties(page), "Cabin")).toHaveValue("Business");
     await expect(timeline(page)).toContainText("<script>alert(1)</script>");
@@ -236,7 +248,7 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
     account: team.account,
     customer: "+4930654321",
     subject: "Wrong seat",
-    changes: { priority: "TICKET_PRIORITY_URGENT" },
+    changes: { priority: "PRIORITY_URGENT" },
   };
   const { ticket } = await cluster.api("TicketService/CreateTicket", { requestId: newId(), ...request });
   const other = await newPerson();
@@ -357,7 +369,7 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
   await input(page, `Select ${first.ticketId}`).check();
   await input(page, "Select all tickets on this page").check();
   await expectAccessible(page, "tickets");
-  const changes = { priority: "TICKET_PRIORITY_URGENT" };
+  const changes = { priority: "PRIORITY_URGENT" };
   await cluster.api("TicketService/UpdateTicket", {
     requestId: newId(),
     ticketId: first.ticketId,

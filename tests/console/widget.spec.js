@@ -120,6 +120,7 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     await page.reload();
     await expect(texts(widget)).toHaveCount(5);
     await expect(widget.getByRole("radiogroup")).toHaveCount(0);
+    await agent.finishWrapUp();
   });
 
   await test.step("a new chat starts in both tabs", async () => {
@@ -339,7 +340,9 @@ test("ending a chat that waits withdraws the request, and closing the widget doe
   await button(widget, "End chat").click();
   await expect(widget.getByRole("heading", { name: "End this chat and withdraw your request?" })).toBeVisible();
   await button(widget, "Yes, end it").click();
-  await expect(widget.getByText("a reply reopens your request")).toBeVisible();
+  await expect(widget.getByText("Your place in line")).toHaveCount(0);
+  await expect(button(widget, "Yes, end it")).toHaveCount(0);
+  await expect(button(widget, "End chat")).toHaveCount(0);
   expect((await cluster.api("SupervisorService/ListConversations", { queue: team.queue })).conversations).toEqual([]);
 });
 

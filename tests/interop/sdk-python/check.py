@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -186,6 +187,12 @@ class Basics(Case):
         conversation_id = self.admin.conversation.open(
             account="web-us", customer="al", queue="travel-en", text="Any news?", asynchronous=True
         ).conversation_id
+        # A message can be picked once its ticket has routed it.
+        read = self.admin.supervisor.get_conversation
+        deadline = time.monotonic() + 30
+        while read(conversation_id=conversation_id).conversation.unrouted:
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.05)
         session.pick(conversation_id)
         session.reply(conversation_id, "Let me check.")
         ticket_id = self.admin.ticket.get_ticket(conversation_id=conversation_id).ticket.ticket_id

@@ -9,6 +9,7 @@ import { createServer } from "node:http";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { type AgentSession, AntiphonError, Client, verifyWebhook } from "@antiphon/sdk";
 import { chromium } from "playwright-core";
@@ -212,6 +213,9 @@ test("a left message is picked, and ends with its ticket", LIMIT, async (t) => {
   const agent = await admin.logInAgent("priya-nair", { ready: false });
   const chat = await (await visitor(fra.url)).openChat({ text: "Any news?", asynchronous: true });
   const { conversationId } = chat;
+  // A message can be picked once its ticket has routed it.
+  while ((await admin.call("SupervisorService/GetConversation", { conversationId })).conversation?.unrouted)
+    await sleep(50, undefined, { signal: t.signal });
   await agent.pick(conversationId);
   await agent.reply(conversationId, "Let me check.");
   const { ticket } = await admin.call("TicketService/GetTicket", { conversationId });

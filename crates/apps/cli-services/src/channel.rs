@@ -107,6 +107,7 @@ fn print_channel(found: api::GetChannelResponse) {
     }
     for (name, value) in [
         ("reopening-template", settings.reopening_template),
+        ("aliases", settings.aliases.join(", ")),
         ("form-senders", settings.form_senders.join(", ")),
         ("allowed-senders", settings.allowed_senders.join(", ")),
     ] {

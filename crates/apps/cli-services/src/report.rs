@@ -329,10 +329,10 @@ async fn topics(conn: &CliConnection, args: TopicsArgs) -> Result<Exit, CliError
     if matches!(conn.output, OutputFormat::Json) {
         json::print("ListRisingTopicsResponse", &found)?;
     } else {
-        let mut table = new_table(&["TOPIC", "HANDLED>", "PREVIOUSLY>"]);
+        let mut table = new_table(&["TOPIC", "CONVERSATIONS>", "PREVIOUSLY>"]);
         for topic in &found.topics {
             let [now, before] =
-                [topic.handled, topic.previous_handled].map(|count| count.to_string());
+                [topic.conversations, topic.previous_conversations].map(|count| count.to_string());
             table.add_row([topic.topic.clone(), now, before]);
         }
         out!("{}", render_table(&table));

@@ -162,7 +162,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
         "WAITING>",
         "LONGEST WAIT>",
         "EWT>",
-        "WAITING MESSAGES>",
+        "QUEUED MESSAGES>",
         "OFFERED>",
         "ACTIVE>",
         "ON HOLD>",
@@ -178,7 +178,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
         let level = recent.accepted_in_time.unwrap_or_default();
         table.add_row([
             queue.queue.clone(),
-            queue.priority.clone(),
+            queue.priority().as_str_name().trim_start_matches("PRIORITY_").to_lowercase(),
             queue.waiting.to_string(),
             format_clock(queue.longest_wait_ms),
             format_ewt(queue.estimated_wait),

@@ -123,7 +123,7 @@ fn warning(answer: &WhatIfReport) -> String {
 /// Returns notes on how far the source of the history can be trusted.
 fn source_notes(args: &WhatifArgs, decisions: &ReplayedDecisions) -> Vec<String> {
     if !args.backup.is_empty() {
-        let note = "read from a backup: agents' availability is inferred from their conversations, and refused customers are missing";
+        let note = "read from a backup: agents' availability is inferred from their conversations, and refused customers are missing; mail and messages count once for each conversation, unlike in the reports";
         return vec![note.to_owned()];
     }
     let offers = format_number(decisions.offers);
@@ -189,6 +189,10 @@ fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> V
         notes.push(format!(
             "{config_changes} occurred in this period; the baseline uses the last configuration throughout"
         ));
+    }
+    if recorder.has_asynchronous_work() {
+        let judged = "mail and messages are judged by the deadlines that their tickets had";
+        notes.push(format!("{judged}, whatever target the new configuration has"));
     }
     if answer.handled_by_bots > 0 {
         let bot_only = pluralize(answer.handled_by_bots, "conversation", "conversations");
@@ -332,6 +336,9 @@ fn simulation_failure(args: &WhatifArgs, dirs: &[PathBuf], error: &WhatIfError) 
         }
         WhatIfError::IncompleteJournals(CoverageError::ClusterMismatch) => {
             CliError::usage(error.to_string())
+        }
+        WhatIfError::IncompleteJournals(CoverageError::UnreadableClocks(_)) => {
+            CliError::new(error.to_string())
         }
         WhatIfError::NoCustomers => CliError::new(error.to_string()).with_hint(
             "an earlier --from, or --include-synthetic for replayed traffic; antiphon verify \

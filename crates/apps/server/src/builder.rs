@@ -368,6 +368,7 @@ fn build_cells(
         options: storage.group_options.clone(),
         hook: deps.hook.clone(),
         audit: Arc::default(),
+        privacy: Arc::default(),
         anonymous: deps.live.subscribe().borrow().anonymous.clone(),
         archive: NodeArchive {
             env: env.clone(),
@@ -499,6 +500,7 @@ async fn serve_clients(
 ) -> ClientServices {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
     cells.set_audit_log(&features.audit);
+    cells.set_privacy(&features.privacy);
     let quorum_probe = control.quorum_probe(&cells);
     let stats_source = Arc::new(NodeRealtimeStats::new(
         cells,

@@ -7,7 +7,7 @@ use api::Edge;
 use bootstrap::NodeError;
 use cluster_keys::KeyHost;
 use control_state::RoutingConfigWatch;
-use ports::{AuditLog, Authenticator, CallResult};
+use ports::{AuditLog, Authenticator, CallResult, ConversationPrivacy};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::internal;
 use requests::methods::MethodTable;
@@ -26,6 +26,7 @@ pub(crate) struct Services {
     pub(crate) api: ApiClient,
     pub(crate) authenticator: Arc<dyn Authenticator>,
     pub(crate) audit: Arc<dyn AuditLog>,
+    pub(crate) privacy: Arc<dyn ConversationPrivacy>,
     /// The web pages, and the browser origins that may call the API.
     pub(crate) console: Arc<Console>,
     /// The services' plain HTTP routes.
@@ -79,7 +80,7 @@ pub(crate) async fn start(
     let sip = context.config.borrow().listen.sip();
     hotline::register(context, &mut registry, sip.map_err(io::Error::other)?)?;
     voice::register(context, &mut registry);
-    tickets::register(context, &mut registry, staff.clone());
+    let privacy = tickets::register(context, &mut registry, staff.clone());
     knowledge::register(context, &mut registry, staff.clone());
     bots::register(context, &mut registry, audit.clone());
     assist::register(context, &mut registry);
@@ -102,6 +103,7 @@ pub(crate) async fn start(
         api: context.api.clone(),
         authenticator,
         audit,
+        privacy,
         console,
         routes: registry.routes,
         runner: Runner::start(context, registry.workers, registry.timers),

@@ -345,4 +345,16 @@ mutants! {
     /// A snoozed ticket does not open again at its time.
     SnoozeNeverWakes = "snooze-never-wakes"
         breaks "every accepted request is answered, or is in a view that someone can see";
+    /// Asynchronous work is offered before the rules have run on its ticket.
+    OfferBeforeRules = "offer-before-rules"
+        breaks "an offer goes only to someone who may see the ticket";
+    /// A ticket is unassigned when its agent's session ends.
+    LostSessionUnassigns = "lost-session-unassigns"
+        breaks "an owner changes only by a person, a rule or the policy";
+    /// The conversation of a released ticket keeps waiting for the assignee.
+    ReleaseNotRouted = "release-not-routed"
+        breaks "a waiting customer is eventually offered to someone, or reported";
+    /// The reports keep counting the wait of a ticket that was merged into another.
+    MergedWaitCounts = "merged-wait-counts"
+        breaks "the reports equal the sum of the tickets' clocks";
 }

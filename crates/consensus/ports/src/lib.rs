@@ -32,7 +32,7 @@ pub use group::{
 pub use hook::IntakeHook;
 pub use problems::{ProblemSource, Problems, Quota};
 pub use record_store::{RecordReplica, RecordStore, read_records};
-pub use security::{AuditEvent, AuditLog, Authenticator, Caller};
+pub use security::{AuditEvent, AuditLog, Authenticator, Caller, ConversationPrivacy};
 pub use state_machine::{
     DiskRecords, Halt, HaltRemedy, HaltRequest, LogChain, LogPosition, Prefetch, RestoreError,
     SnapshotView, StateMachine,

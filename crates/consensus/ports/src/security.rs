@@ -87,3 +87,17 @@ pub trait AuditLog: Send + Sync + 'static {
         Vec::new()
     }
 }
+
+/// Extends a ticket's privacy to its conversations, which keep the queue in which they ended.
+#[async_trait::async_trait]
+pub trait ConversationPrivacy: Send + Sync {
+    /// Returns true if the conversation's ticket is in a private queue that hides it from the caller.
+    ///
+    /// # Errors
+    /// Returns a failure to read the ticket. The conversation must then not be shown.
+    async fn is_private_from(
+        &self,
+        caller: &Principal,
+        conversation_id: &str,
+    ) -> Result<bool, Refusal>;
+}

@@ -211,7 +211,11 @@ mod tests {
         let id = acd.open("a");
         let mut state = acd.state().clone();
         let view = state.agent_view(&agent("ana")).unwrap();
-        let key = AgentRank::new(&ClassKey::without_rules(&channel("web")), view.agent, &view.load);
+        let key = AgentRank::new(
+            &ClassKey::without_rules(&queue("sales"), &channel("web")),
+            view.agent,
+            &view.load,
+        );
         let free = AvailableAgent { key, spare_capacity: 1, contract: None, costs: None };
         let classes: Vec<_> = state.indexes.classes.iter().map(|(class, _)| class).collect();
         for class in classes {

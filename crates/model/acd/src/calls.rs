@@ -70,7 +70,8 @@ impl<'s> WaitingCall<'s> {
     fn admits(self, state: &State, agent: &Agent) -> bool {
         match self {
             Self::Local(found) => {
-                !is_skipped(found, &agent.name) && state.may_serve_at(&agent.profile.site, found)
+                !is_skipped(found, &agent.name)
+                    && state.check_admitted(agent, state.work_of(found)).is_ok()
             }
             Self::Remote(request) => {
                 let rules = state.queue_config(state.meta.config_version, &request.queue);
@@ -122,6 +123,7 @@ impl State {
                 && could_take_when_free(self, agent, channel)
                 && agent.has_time_for(queue)
                 && self.is_skilled_for(&agent.profile, queue)
+                && self.is_member(&agent.name, queue)
             {
                 kept.insert(agent.name.clone(), KeptFor::OwnCall);
             }

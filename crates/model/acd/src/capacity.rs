@@ -306,6 +306,19 @@ impl State {
         bound.unwrap_or(Residency::ANYWHERE)
     }
 
+    /// Returns true if an agent is a member of a queue under the active routing configuration. A
+    /// removed queue keeps its last members, and an unknown one has none.
+    pub fn is_member(&self, agent: &AgentId, queue: &QueueId) -> bool {
+        let known = self.routing_config().zip(self.queue_config(self.meta.config_version, queue));
+        known.is_some_and(|(config, rules)| config.is_member(agent, rules))
+    }
+
+    /// Returns true if an agent has the skills and the membership that a routing class requires.
+    pub(crate) fn belongs_to_class(&self, agent: &Agent, class: &ClassKey) -> bool {
+        is_eligible(agent, &class.requires)
+            && class.members_of.as_ref().is_none_or(|queue| self.is_member(&agent.name, queue))
+    }
+
     /// Returns true if agents at `site` may serve a conversation.
     pub(crate) fn may_serve_at(&self, site: &SiteId, conversation: &Conversation) -> bool {
         self.residency_of(&conversation.account).allows(site)

@@ -135,11 +135,11 @@ impl AgentQuery {
             return Some(SkipReason::NoEligibleAgent);
         };
         let less_ms = REMOTE_QUEUE_MARGIN_MS.saturating_add(sample.cost_ms);
-        // An emergency does not have to accumulate wait time first. It moves as soon as its
+        // Urgent work does not have to accumulate wait time first. It moves as soon as its
         // expected local wait is longer.
         let own_ms = match self.priority {
-            Priority::Emergency => self.max_cost_ms,
-            Priority::Normal | Priority::Background => self.waited_ms,
+            Priority::Urgent => self.max_cost_ms,
+            Priority::High | Priority::Normal | Priority::Low => self.waited_ms,
         };
         let is_sooner = self.head_wait_ms(ahead).saturating_add(less_ms) < own_ms;
         let reasons = [
@@ -282,7 +282,7 @@ mod tests {
                 AgentQuery { own_cell: CellId(1), queued: true, priority, max_cost_ms, waited_ms };
             query.skip_reason(&head(first))
         };
-        let (urgent, normal, later) = (Priority::Emergency, Priority::Normal, Priority::Background);
+        let (urgent, normal, later) = (Priority::Urgent, Priority::Normal, Priority::Low);
         let not_sooner = Some(SkipReason::NotSooner);
         let no_local_agent = |waited_ms| (u64::MAX, waited_ms);
         assert_eq!(skip_reason(urgent, normal, no_local_agent(0)), None);

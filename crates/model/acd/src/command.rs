@@ -31,10 +31,14 @@ use crate::purge::Purge;
 mod asynchronous;
 mod migration;
 mod pick;
+mod supervisor;
+mod ticket;
 
 pub use asynchronous::{KeepWaiting, OutOfHours, PostNotice};
 pub use migration::{CUSTOMERS_MAX, CustomerThread, GiveAgents, TakeRegion};
 pub use pick::Pick;
+pub use supervisor::{Assign, Requeue};
+pub use ticket::{Answer, Route};
 
 /// One entry in a cell's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +93,10 @@ pub enum Command {
     KeepWaiting(KeepWaiting),
     /// Adds a system notice to a conversation.
     PostNotice(PostNotice),
+    /// Makes a conversation follow its ticket.
+    Route(Route),
+    /// Records a staff author's reply.
+    Answer(Answer),
     /// Signs an agent in, or adds or reconnects a device to their session.
     LogIn(LogIn),
     /// Signs an agent out, or removes one device from their session.
@@ -214,6 +222,8 @@ impl Command {
             Self::HandOff(action) => Some(action.conversation),
             Self::KeepWaiting(action) => Some(action.conversation),
             Self::PostNotice(action) => Some(action.conversation),
+            Self::Route(action) => Some(action.conversation),
+            Self::Answer(action) => Some(action.conversation),
             Self::Note(action) => Some(action.conversation),
             Self::Hold(action) | Self::Resume(action) | Self::FinishWrapUp(action) => {
                 Some(action.conversation)
@@ -665,6 +675,9 @@ pub struct Open {
     /// Whether the leader has admitted the request only into the thread's open conversation. If that
     /// has ended since, the command is refused.
     pub joins_only: bool,
+    /// Whether a new conversation gets a ticket. If it is asynchronous and written, it then waits
+    /// for a `Route` command.
+    pub gets_ticket: bool,
     /// Whether a new conversation on a voice channel is a call that `agent` places or is consulted in.
     pub outgoing_call: bool,
     /// Whether the customer has proved their identity.
@@ -708,6 +721,7 @@ impl Open {
             last_agent: None,
             staffed_elsewhere: false,
             joins_only: false,
+            gets_ticket: false,
             outgoing_call: false,
             verified: false,
         }
@@ -808,34 +822,6 @@ pub struct Transfer {
     pub target: TransferTarget,
     /// An internal note for the receiving agent.
     pub note: Option<Body>,
-}
-
-/// The command that takes a conversation from its agent and returns it to its queue.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Requeue {
-    /// The ID of the conversation.
-    pub conversation: ConversationId,
-    /// The idempotency key of the request.
-    pub request_id: RequestId,
-    /// The supervisor who requeues the conversation.
-    pub supervisor: StaffId,
-    /// The reason to record, at most 1 KiB.
-    pub reason: String,
-}
-
-/// The command that directs a waiting conversation to a specific agent.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Assign {
-    /// The ID of the conversation.
-    pub conversation: ConversationId,
-    /// The idempotency key of the request.
-    pub request_id: RequestId,
-    /// The supervisor who assigns the conversation.
-    pub supervisor: StaffId,
-    /// The agent to assign the conversation to.
-    pub to: AgentTarget,
-    /// The reason to record, at most 1 KiB.
-    pub reason: String,
 }
 
 /// An agent's team, pool and skills, where they differ from the routing configuration. Languages,

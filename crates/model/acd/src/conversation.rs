@@ -11,6 +11,7 @@ use super::idempotency::IdempotencyRecord;
 use super::items::{self, Items};
 use super::refusal::Refusal;
 use super::routing_decisions::{RoutingDecision, RoutingDirective};
+use super::ticket_routing::TicketRouting;
 use super::transcript::{Author, HoldReason, Item, ItemKind, RemarkItem};
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId, LogIndex,
@@ -123,7 +124,7 @@ pub struct Conversation {
     pub last_agent: Option<AgentId>,
     /// The strict priority class, fixed when the conversation enters a queue.
     pub priority: Priority,
-    /// The priority class set by the intake rules when the conversation was routed, which overrides
+    /// The priority class set by the intake rules or by the conversation's ticket, which overrides
     /// that of any queue.
     pub requested_priority: Option<Priority>,
     /// The head start in the queue that was requested for this conversation, in milliseconds of
@@ -132,6 +133,9 @@ pub struct Conversation {
     /// The effective head start in the queue, in milliseconds of waiting time:
     /// `requested_boost_ms`, capped at the current queue's `boost_max_ms`.
     pub boost_ms: u64,
+    /// What the conversation's ticket has decided.
+    #[serde(skip_serializing_if = "TicketRouting::is_default")]
+    pub routing: TicketRouting,
     /// The current lifecycle phase.
     pub phase: Phase,
     /// The fencing token that determines which agent or bot may act in the conversation.
@@ -147,7 +151,7 @@ pub struct Conversation {
     pub returned_at: CellTime,
     /// Whether the customer's client has ever connected.
     pub attached_once: bool,
-    /// Whether an agent has accepted the conversation since it entered its current queue.
+    /// Whether staff have accepted or replied to the conversation since it entered its current queue.
     pub answered: bool,
     /// When an agent first sent a message.
     pub first_response_at: Option<CellTime>,
@@ -209,10 +213,15 @@ pub struct Waiting {
 impl Waiting {
     /// No preference: any eligible agent may be offered the conversation.
     pub(crate) const FOR_ANY_AGENT: Self = Self { prefer: None, exclusivity: Exclusivity::No };
+    /// No agent may be offered the conversation.
+    pub(crate) const WITHHELD: Self = Self { prefer: None, exclusivity: Exclusivity::Withheld };
 
     /// Returns the agent that the conversation is waiting for exclusively, if any.
     pub fn exclusive_agent(&self) -> Option<&AgentId> {
-        self.prefer.as_ref().filter(|_| self.exclusivity != Exclusivity::No)
+        match self.exclusivity {
+            Exclusivity::For { .. } | Exclusivity::PersonalQueue => self.prefer.as_ref(),
+            Exclusivity::No | Exclusivity::Withheld => None,
+        }
     }
 }
 
@@ -221,7 +230,8 @@ impl Waiting {
 pub enum Exclusivity {
     /// Any eligible agent may be offered the conversation.
     No,
-    /// The conversation waits for the preferred agent for a limited time.
+    /// The conversation waits for the preferred agent for a limited time. Without one, it waits for
+    /// an assignee who is no agent.
     For {
         /// When the exclusive period started.
         since: CellTime,
@@ -230,6 +240,9 @@ pub enum Exclusivity {
     },
     /// The conversation waits in the agent's personal queue, as requested by a transfer or an `Open`.
     PersonalQueue,
+    /// No agent is offered the conversation: it is unrouted, it is answered, or its assignee is no
+    /// agent.
+    Withheld,
 }
 
 /// The open offers of a conversation. The first agent to accept gets the conversation.

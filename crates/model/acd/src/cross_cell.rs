@@ -267,6 +267,11 @@ pub struct RemoteAgentCriteria {
 }
 
 impl RemoteAgentCriteria {
+    /// Returns the agent that the request waits for even while they are absent, if any.
+    pub fn assignee(&self) -> Option<&AgentId> {
+        self.queue_priority.filter(|position| position.for_assignee).and(self.only_agent())
+    }
+
     /// Returns the kind of work that is requested.
     pub(crate) fn kind(&self) -> KindOfWork<'_> {
         KindOfWork {
@@ -301,6 +306,10 @@ pub struct RemoteQueuePriority {
     pub asynchronous: bool,
     /// The conversation's priority class.
     pub priority: Priority,
+    /// The deadline by which it is sorted. See [`QueueSortKey::due_wall_ms`].
+    pub due_wall_ms: u64,
+    /// Whether the conversation waits for the named agent even while they are absent.
+    pub for_assignee: bool,
     /// The time waited plus any head start (boost), in milliseconds. The router subtracts the
     /// configured penalty for being served by another cell.
     pub waited_ms: u64,
@@ -380,12 +389,13 @@ impl QueuedRemoteRequest {
 
     /// Returns true if a repeated request has the same criteria as this queued one.
     pub(crate) fn matches_criteria(&self, criteria: &RemoteAgentCriteria) -> bool {
-        let class =
-            criteria.queue_priority.map(|position| (position.asynchronous, position.priority));
+        let class = criteria
+            .queue_priority
+            .map(|position| (position.asynchronous, position.priority, position.due_wall_ms));
         (self.conversation, &self.queue, self.overflow_steps)
             == (criteria.conversation, &criteria.queue, criteria.overflow_steps)
             && self.residency == criteria.residency
-            && Some((self.key.asynchronous, self.key.priority)) == class
+            && Some((self.key.asynchronous, self.key.priority, self.key.due_wall_ms)) == class
             && self.only_agent.as_ref() == criteria.only_agent()
             && self.skipped_agents == criteria.skipped_agents
     }
@@ -568,6 +578,7 @@ impl State {
         match (&conversation.phase, only_agent) {
             (Phase::Queued(waiting), only_agent) => {
                 conversation.quarantined.is_none()
+                    && !conversation.is_withheld()
                     && waiting.exclusive_agent() == only_agent
                     && !self.is_paused(&conversation.queue)
             }
@@ -626,6 +637,10 @@ impl State {
     pub fn existing_reply(&self, request: &Reserve, now: CellTime) -> Option<ReservationReply> {
         if let Some(slot) = self.cross_cell.reservation(request.offer) {
             return slot.matches_criteria(&request.criteria).then(|| slot.reply());
+        }
+        // An assignee may be away for days, during which neither cell should write anything.
+        if request.criteria.assignee().is_some() && !self.may_become_available(&request.criteria) {
+            return Some(ReservationReply::Queued);
         }
         let peer = self.cross_cell.reservations.get(&request.offer.cell)?;
         let queued = peer.queued.get(&request.offer.n)?;
@@ -754,6 +769,8 @@ impl State {
                 queue_priority: queued.map(|now| RemoteQueuePriority {
                     asynchronous: conversation.is_behind_live_chats(),
                     priority: conversation.priority,
+                    due_wall_ms: conversation.sort_deadline_ms(),
+                    for_assignee: conversation.waits_for_assignee(),
                     waited_ms: self.waited_ms(conversation, now),
                 }),
                 max_cost_ms: query.filter(|query| !query.queued).map(|query| query.max_cost_ms),

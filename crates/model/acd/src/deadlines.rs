@@ -37,6 +37,8 @@ pub enum Timer {
     SilenceHold,
     /// The customer has been idle for a while, so the agent is warned.
     SilenceWarn,
+    /// The customer has not written since staff answered asynchronous work, so it ends.
+    SilenceClose,
     /// A customer who waits or is with a bot has been gone for too long. The conversation ends, or
     /// becomes asynchronous if their message needs an answer. Also ends a call that only one agent
     /// may take, once it no longer waits for them.
@@ -117,6 +119,7 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
         }
     }
     add_abandon_timeout(state, conversation, rules, &mut first);
+    add_silence_close(state, conversation, rules, &mut first);
     first.0
 }
 
@@ -127,6 +130,7 @@ impl State {
         let rules = self.queue_config(conversation.class_config_version, &conversation.queue)?;
         let next = rules.overflow.get(usize::from(conversation.overflow_steps))?;
         let waits = conversation.is_waiting() && conversation.exclusive_agent().is_none();
+        let waits = waits && !conversation.is_withheld();
         waits.then(|| conversation.entered_at.plus_ms(next.after_ms))
     }
 
@@ -247,14 +251,13 @@ fn add_active(
     if is_written && is_live && !active.replied {
         FirstReplyTimer::of_active(active).add_to(first, leader, timers);
     }
-    // A silent messenger customer must not keep a chat slot. Interruptible work takes none.
     if let Some(since) = active.awaiting_customer
         && is_written
-        && (is_live || !state.pinned_channel(conversation).interruptible)
+        && is_live
     {
         first
             .add(leader.extended_deadline(since, timers.customer_idle_hold_ms), Timer::SilenceHold);
-        if is_live && !active.silence_warned {
+        if !active.silence_warned {
             first.add(
                 leader.extended_deadline(since, timers.customer_idle_warning_ms),
                 Timer::SilenceWarn,
@@ -332,6 +335,22 @@ impl FirstReplyTimer {
             first.add(due(timers.first_reply_warn_ms), Timer::FirstReplyWarn);
         }
     }
+}
+
+/// Adds the timer that ends answered work. It does not run on hold, and starts again afterward.
+fn add_silence_close(
+    state: &State,
+    conversation: &Conversation,
+    rules: &QueueConfig,
+    first: &mut Earliest,
+) {
+    let since = match (conversation.routing.answered_at, &conversation.phase) {
+        (Some(answered_at), Phase::Active(active)) => answered_at.max(active.since),
+        (Some(answered_at), Phase::Queued(_)) => answered_at.max(conversation.returned_at),
+        _ => return,
+    };
+    let at = state.meta.leader.extended_deadline(since, rules.timers.customer_idle_hold_ms);
+    first.add(at, Timer::SilenceClose);
 }
 
 fn add_abandon_timeout(

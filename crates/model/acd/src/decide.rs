@@ -4,6 +4,7 @@
 //! `evolve` applies the events.
 
 mod agent;
+mod answer;
 mod asynchronous;
 mod attributes;
 mod call_hold;
@@ -23,6 +24,7 @@ mod pick;
 mod purge;
 mod quarantine;
 mod remote_lease;
+mod route;
 mod routing_config;
 mod send;
 mod supervisor;
@@ -84,6 +86,8 @@ pub(crate) fn decide(
         Command::HandOff(hand_off) => intake::hand_off(batch, hand_off),
         Command::KeepWaiting(keep) => asynchronous::keep_waiting(batch, keep),
         Command::PostNotice(notice) => asynchronous::post_notice(batch, notice),
+        Command::Route(action) => Ok(route::route(batch, action)),
+        Command::Answer(action) => answer::answer(batch, action),
         Command::LogIn(log_in) => agent::log_in(batch, log_in),
         Command::LogOut(log_out) => agent::log_out(batch, log_out),
         Command::SetStatus(set) => agent::set_status(batch, set),

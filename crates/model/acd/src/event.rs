@@ -24,6 +24,7 @@ use super::indexes::QueueSortKey;
 use super::purge::ArchiveRewrite;
 use super::queue_stats::{OfferOutcome, QueueOverride};
 use super::routing_decisions::RoutingDecision;
+use super::ticket_routing::TicketRouting;
 use super::transcript::{Item, RemarkItem};
 use types::buckets::OwnedBuckets;
 use types::ids::{
@@ -464,6 +465,22 @@ pub enum Event {
     /// Erased conversations were removed from the digests of archived ranges. Not published, because
     /// each archive follows the state.
     ArchiveRewritten(Arc<ArchiveRewrite>),
+    /// The conditions under which a conversation is offered have changed.
+    RoutingUpdated {
+        /// The ID of the conversation.
+        conversation: ConversationId,
+        /// The new conditions.
+        routing: Box<TicketRouting>,
+    },
+    /// A `Route` command was applied. Published to the customer and the owner.
+    Routed {
+        /// The ID of the conversation.
+        conversation: ConversationId,
+        /// The conversation's queue, if the command set the queue and the assignee.
+        queue: Option<QueueId>,
+        /// The ticket's priority, if the command has one.
+        priority: Option<Priority>,
+    },
 }
 
 /// The details of a new offer.

@@ -22,6 +22,7 @@ use super::refusal::Refusal;
 use super::reply::CommandResult;
 use super::routing_decisions::{RoutingDecision, RoutingDirective, RoutingMethod};
 use super::state::State;
+use super::ticket_routing::TicketRouting;
 use super::transcript::{Author, Item, ItemKind, RemarkItem, RequeueReason};
 use types::ids::{
     AgentId, Body, CellTime, LogIndex, OfferId, OwnerEpoch, QueueId, RequestId, Sequence,
@@ -36,11 +37,20 @@ pub(crate) struct EventBatch<'a> {
     items: Vec<(LogIndex, u64)>,
     agents: Vec<Agent>,
     freed: Vec<AgentId>,
+    /// The routing that this step has set. A step sets that of at most one conversation.
+    routing: Option<(LogIndex, TicketRouting)>,
 }
 
 impl<'a> EventBatch<'a> {
     pub(crate) fn new(state: &'a State) -> Self {
-        Self { state, events: Vec::new(), items: Vec::new(), agents: Vec::new(), freed: Vec::new() }
+        Self {
+            state,
+            events: Vec::new(),
+            items: Vec::new(),
+            agents: Vec::new(),
+            freed: Vec::new(),
+            routing: None,
+        }
     }
 
     pub(crate) fn now(&self) -> CellTime {
@@ -174,12 +184,42 @@ impl<'a> EventBatch<'a> {
         }
     }
 
+    /// Returns a conversation's routing, including this step's changes so far.
+    pub(crate) fn routing_of<'c>(&'c self, conversation: &'c Conversation) -> &'c TicketRouting {
+        match &self.routing {
+            Some((index, routing)) if *index == conversation.id.index => routing,
+            _ => &conversation.routing,
+        }
+    }
+
+    /// Changes a conversation's routing. Call this before setting the phase that depends on it.
+    pub(crate) fn update_routing(
+        &mut self,
+        conversation: &Conversation,
+        change: impl FnOnce(&mut TicketRouting),
+    ) {
+        let mut routing = self.routing_of(conversation).clone();
+        change(&mut routing);
+        if routing != *self.routing_of(conversation) {
+            self.routing = Some((conversation.id.index, routing.clone()));
+            let routing = Box::new(routing);
+            self.push(Event::RoutingUpdated { conversation: conversation.id, routing });
+        }
+    }
+
+    /// Sets a conversation's phase. In a queue, it waits only for the agents that its ticket allows.
     pub(crate) fn set_phase(
         &mut self,
         conversation: &Conversation,
         phase: Phase,
         owner_epoch: OwnerEpoch,
     ) {
+        let phase = match phase {
+            Phase::Queued(wanted) => {
+                Phase::Queued(self.routing_of(conversation).restrict(conversation, wanted))
+            }
+            phase => phase,
+        };
         self.push(Event::PhaseChanged { conversation: conversation.id, phase, owner_epoch });
     }
 
@@ -367,7 +407,8 @@ impl<'a> EventBatch<'a> {
         });
         let ms =
             self.state.rules(conversation).map_or(0, |rules| rules.timers.preferred_agent_wait_ms);
-        let exclusivity = if waits && ms > 0 {
+        let is_answered = self.routing_of(conversation).answered_at.is_some();
+        let exclusivity = if waits && ms > 0 && !is_answered {
             Exclusivity::For { since: self.now(), ms }
         } else {
             Exclusivity::No

@@ -43,6 +43,8 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::Quarantined { .. }
         | Event::Unquarantined { .. }
         | Event::MadeAsynchronous { .. }
+        | Event::RoutingUpdated { .. }
+        | Event::Routed { .. }
         | Event::AgentChanged { .. }
         | Event::ReplyRecorded { .. }
         | Event::DeadlineRescheduled { .. }
@@ -111,6 +113,12 @@ fn evolve_conversation(state: &mut State, event: &Event) {
         Event::Unquarantined { conversation } => state.unquarantine(*conversation),
         Event::MadeAsynchronous { conversation, left_message } => {
             state.make_asynchronous(*conversation, *left_message)
+        }
+        Event::RoutingUpdated { conversation, routing } => {
+            state.set_routing(*conversation, routing)
+        }
+        Event::Routed { conversation, queue, priority } => {
+            state.finish_route(*conversation, queue.as_ref(), *priority)
         }
         Event::AgentChanged { agent } => state.set_agent(agent),
         Event::ReplyRecorded { object, row } => state.record_request_result(object, row),

@@ -41,6 +41,12 @@ pub enum WaitCause<'s> {
     PausedByConfig,
     /// The queue makes no offers, so the conversation waits until an agent picks it.
     PickOnly,
+    /// The conversation waits until its ticket's rules have chosen a queue that exists.
+    Unrouted,
+    /// Staff have replied. The conversation is offered again if the customer writes.
+    Answered,
+    /// The ticket is assigned to a person who is not an agent.
+    AssignedToNonAgent,
     /// The conversation waits exclusively for this agent until the given time.
     ExclusiveTo(&'s AgentId, CellTime),
     /// The conversation waits in this agent's personal queue.
@@ -188,6 +194,7 @@ impl State {
         let candidates = self.agents.values().filter(|agent| {
             !agent.retired
                 && is_eligible(agent, requires)
+                && self.is_member(&agent.name, &conversation.queue)
                 && exclusive_agent.is_none_or(|only| *only == agent.name)
         });
         let (mut eligible, mut logged_in, mut agents) = (0, 0, Vec::new());
@@ -243,6 +250,13 @@ impl State {
         let record = self.queues.get(&conversation.queue);
         let mut causes = Vec::new();
         causes.extend(conversation.quarantined.map(WaitCause::Quarantined));
+        if conversation.routing.unrouted {
+            causes.push(WaitCause::Unrouted);
+        } else if conversation.routing.answered_at.is_some() {
+            causes.push(WaitCause::Answered);
+        } else if conversation.is_withheld() {
+            causes.push(WaitCause::AssignedToNonAgent);
+        }
         let paused = record.and_then(|record| record.paused_by());
         causes.extend(paused.map(WaitCause::PausedBySupervisor));
         if self.is_paused_by_config(&conversation.queue) {
@@ -340,7 +354,8 @@ impl State {
     fn waiting_work_for<'s>(&'s self, agent: &Agent) -> Vec<WaitingWork<'s>> {
         let load = self.load_of(&agent.name);
         let mut all = Vec::new();
-        for (queue, index) in &self.indexes.queues {
+        let queues = self.indexes.queues.iter();
+        for (queue, index) in queues.filter(|(queue, _)| self.is_member(&agent.name, queue)) {
             let head = index.waiting.iter().take(QUEUE_EXPLAINED_MAX);
             let head = head.filter_map(|key| self.conversations.get(&key.index));
             let mut kinds = BTreeMap::<&ChannelId, Vec<&Conversation>>::new();
@@ -390,7 +405,7 @@ impl State {
             return NotOfferedReason::Excluded(Exclusion::Residency, None);
         }
         let offerable = allowed.filter(|found| found.exclusive_agent().is_none() || own(found));
-        let mut offerable = offerable.peekable();
+        let mut offerable = offerable.filter(|found| !found.is_withheld()).peekable();
         if offerable.peek().is_none() {
             return NotOfferedReason::ExclusiveToOthers;
         }

@@ -106,14 +106,7 @@ fn conversation_facts(conversation: &Conversation) -> [(&'static str, String); 2
 
 /// Returns the fact that names the agent who last wrote to the customer, if one did.
 fn last_writer(found: &Conversation) -> Option<(&'static str, String)> {
-    if let Some(agent) = found.last_speaker() {
-        return Some(("lastWriter", agent.to_string()));
-    }
-    found.first_response_at?;
-    found.items.iter().rev().find_map(|item| match &item.message()?.author {
-        Author::Agent(agent) => Some(("lastWriter", agent.to_string())),
-        _ => None,
-    })
+    found.last_writer().map(|agent| ("lastWriter", agent.to_string()))
 }
 
 /// Reports who took a conversation, with the sites of the customer and of the agent's profile.
@@ -293,6 +286,7 @@ fn sender(command: &Command) -> Option<String> {
         Command::Open(_) | Command::Rate(_) => actor(&Actor::Customer),
         Command::HandOff(_) => "bot".to_owned(),
         Command::Send(send) => actor(&send.author),
+        Command::Answer(answer) => actor(&answer.author),
         Command::Close(close) => actor(&close.by),
         Command::Transfer(transfer) => actor(&transfer.by),
         Command::Hold(action) | Command::Resume(action) | Command::FinishWrapUp(action) => {

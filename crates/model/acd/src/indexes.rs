@@ -13,11 +13,12 @@ use super::agent::Agent;
 use super::archive::{ArchiveBacklog, BacklogEntry};
 use super::available_agents::{AgentCosts, AvailableAgent};
 use super::calls::KeptFor;
-use super::capacity::{AgentRank, Load, is_eligible, own_spare_capacity};
+use super::capacity::{AgentRank, Load, own_spare_capacity};
 use super::conversation::{Conversation, Exclusivity, Offer, Phase};
 use super::routing_classes::{ClassId, ClassKey, RoutingClasses, WorkKind};
 use super::staffing_index::{StaffingEntry, StaffingIndex};
 use super::state::{OfferKey, State, customer_hash, offer_key};
+use super::ticket_routing::NO_DEADLINE;
 use types::ids::{
     AccountId, AgentId, CellTime, ChannelId, LogIndex, OfferId, QueueId, RoutingConfigVersion,
     SiteId,
@@ -25,7 +26,8 @@ use types::ids::{
 use types::routing_config::{AgentProfile, Distribution, Pool, Priority};
 
 /// A conversation's sort key in a queue: live chats before asynchronous work, then priority, then
-/// age including any head start (boost), then opening order. Waiting does not change it.
+/// deadline, then age including any head start (boost), then opening order. Waiting does not change
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct QueueSortKey {
     /// Whether the conversation is served after all live chats.
@@ -33,6 +35,10 @@ pub struct QueueSortKey {
     pub asynchronous: bool,
     /// The strict priority class.
     pub priority: Priority,
+    /// The deadline of asynchronous work in Unix milliseconds, which all cells can compare, or
+    /// [`NO_DEADLINE`].
+    #[serde(skip_serializing_if = "is_no_deadline")]
+    pub due_wall_ms: u64,
     /// When the conversation first entered a queue, minus its head start (boost), in milliseconds.
     /// Lower is served first.
     pub rank: i64,
@@ -40,11 +46,16 @@ pub struct QueueSortKey {
     pub index: LogIndex,
 }
 
+fn is_no_deadline(due_wall_ms: &u64) -> bool {
+    *due_wall_ms == NO_DEADLINE
+}
+
 impl QueueSortKey {
     /// A key that sorts before all others.
     pub const FIRST: Self = Self {
         asynchronous: false,
-        priority: Priority::Emergency,
+        priority: Priority::Urgent,
+        due_wall_ms: 0,
         rank: i64::MIN,
         index: LogIndex(0),
     };
@@ -60,6 +71,7 @@ impl QueueSortKey {
         Self {
             asynchronous: conversation.is_behind_live_chats(),
             priority: conversation.priority,
+            due_wall_ms: conversation.sort_deadline_ms(),
             rank: conversation.rank(),
             index: conversation.id.index,
         }
@@ -193,6 +205,8 @@ pub struct CellIndexes {
     pub(crate) personal_queues: BTreeSet<AgentId>,
     /// The agents whose personal queue has changed and may have a match.
     pub(crate) dirty_personal_queues: BTreeSet<AgentId>,
+    /// The queued conversations that wait to be routed, ordered by when they entered their queue.
+    pub(crate) unrouted: BTreeSet<(CellTime, LogIndex)>,
     /// The ended conversations that have not been archived yet.
     pub(crate) ended: ArchiveBacklog,
     /// The pending remote agent requests, keyed by conversation.
@@ -261,6 +275,7 @@ pub(crate) struct ConversationEntries {
     key: QueueSortKey,
     /// Whether it counts as asynchronous work. A callback does, although it keeps its position.
     is_backlog: bool,
+    is_unrouted: bool,
     entered_at: CellTime,
     pinned: Option<RoutingConfigVersion>,
     holder: Option<Holder>,
@@ -330,6 +345,7 @@ impl ConversationEntries {
             key: QueueSortKey::from_conversation(conversation),
             is_backlog: conversation.is_behind_live_chats()
                 || (conversation.is_call() && conversation.asynchronous),
+            is_unrouted: conversation.routing.unrouted,
             entered_at: conversation.entered_at,
             pinned: if closed { None } else { Some(conversation.pinned) },
             holder,
@@ -348,7 +364,7 @@ impl ConversationEntries {
 }
 
 /// Returns true if matching must not see a conversation, because its queue is paused or makes no
-/// offers, or because it is a call for one agent only.
+/// offers, or because it is withheld or is a call for one agent only.
 fn is_parked(state: &State, conversation: &Conversation) -> bool {
     let config = state.routing_config_at(conversation.class_config_version);
     let is_parked_by_config = config
@@ -356,6 +372,7 @@ fn is_parked(state: &State, conversation: &Conversation) -> bool {
         .is_some_and(|queue| queue.paused || queue.distribution == Distribution::Pick);
     let record = state.queues.get(&conversation.queue);
     is_parked_by_config
+        || conversation.is_withheld()
         || conversation.is_bound_to_agent()
         || record
             .is_some_and(|record| record.is_parked(QueueSortKey::from_conversation(conversation)))
@@ -367,6 +384,8 @@ fn gauge(conversation: &Conversation) -> Option<Gauge> {
     }
     match conversation.phase {
         Phase::Bot => Some(Gauge::WithBot),
+        // It has had its reply, and is kept only in case the customer writes again.
+        Phase::Queued(_) if conversation.routing.answered_at.is_some() => Some(Gauge::OnHold),
         Phase::Queued(_) => Some(Gauge::Waiting),
         Phase::Offered(_) => Some(Gauge::Offered),
         Phase::Active(_) => Some(Gauge::Active),
@@ -456,6 +475,7 @@ impl State {
         if let Some(wait_list) = &entries.wait_list {
             self.indexes.by_class_config.remove(&(entries.kind.config_version, entries.key.index));
             self.indexes.waiting_calls.remove(&entries.key);
+            self.indexes.unrouted.remove(&(entries.entered_at, entries.key.index));
             match wait_list {
                 WaitList::Shared => {
                     let class = self.class_for(&entries.kind);
@@ -507,6 +527,9 @@ impl State {
         }
         if let Some(wait_list) = &entries.wait_list {
             self.indexes.by_class_config.insert((entries.kind.config_version, entries.key.index));
+            if entries.is_unrouted {
+                self.indexes.unrouted.insert((entries.entered_at, entries.key.index));
+            }
             if entries.kind.channel.is_voice() && *wait_list != WaitList::Parked {
                 self.indexes.waiting_calls.insert(entries.key);
             }
@@ -611,8 +634,17 @@ impl State {
         self.indexes.agents.insert(name.clone(), index);
     }
 
+    /// Reindexes an agent under a new routing configuration, which can change their queues without
+    /// changing their profile.
+    pub(crate) fn reclassify_agent(&mut self, name: &AgentId) {
+        if let Some(index) = self.indexes.agents.get_mut(name) {
+            index.profile = None;
+        }
+        self.reindex_agent(name);
+    }
+
     /// Returns the routing classes that a signed-in agent is eligible for. All classes are examined
-    /// only after a sign-in or a change of the profile.
+    /// only after a sign-in, or a change of the profile or the routing configuration.
     fn refresh_profile(&self, agent: &Agent, index: &mut AgentIndex) -> Vec<ClassId> {
         if agent.session.is_none() {
             index.profile = None;
@@ -625,7 +657,7 @@ impl State {
         index.costs_generation = None;
         index.staffing_entry.invalidate();
         let classes = self.indexes.classes.iter();
-        let eligible = classes.filter(|(_, class)| is_eligible(agent, &class.key.requires));
+        let eligible = classes.filter(|(_, class)| self.belongs_to_class(agent, &class.key));
         eligible.map(|(id, _)| id).collect()
     }
 
@@ -635,8 +667,10 @@ impl State {
             return;
         };
         let agents = Arc::clone(&self.agents);
-        let signed_in = agents.values().filter(|agent| agent.session.is_some());
-        for agent in signed_in.filter(|agent| is_eligible(agent, &key.requires)) {
+        for agent in agents.values() {
+            if agent.session.is_none() || !self.belongs_to_class(agent, &key) {
+                continue;
+            }
             let Some(index) = self.indexes.agents.get(&agent.name) else {
                 continue;
             };

@@ -24,6 +24,7 @@ mod declines_respected;
 mod epochs_monotonic;
 mod indexes_consistent;
 mod matching_terminates;
+mod membership_respected;
 mod memory_bounded;
 mod no_outage_penalty;
 mod offers_match_epoch;
@@ -50,6 +51,7 @@ use epochs_monotonic::EpochsMonotonic;
 use framework::{FullState, Invariant};
 use indexes_consistent::IndexesConsistent;
 use matching_terminates::MatchingTerminates;
+use membership_respected::MembershipRespected;
 use memory_bounded::MemoryBounded;
 use no_outage_penalty::NoOutagePenalty;
 use offers_match_epoch::OffersMatchEpoch;
@@ -91,6 +93,7 @@ fn all_invariants(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
         Box::new(PausedOffersNothing),
         Box::new(SealedImmutable),
         Box::new(ResidencyRespected),
+        Box::new(MembershipRespected),
         Box::new(MemoryBounded),
         Box::new(RemoteRequestsConsistent),
         Box::new(IndexesConsistent),

@@ -30,6 +30,7 @@ pub mod meta;
 pub mod purge;
 pub mod queue_stats;
 pub mod routing_decisions;
+pub mod ticket_routing;
 pub mod transcript;
 pub mod version;
 

@@ -1,8 +1,8 @@
 //! Matching: chooses the next conversation to offer and the agent to offer it to.
 //!
-//! Live chats are served before asynchronous work, and each by strict priority, then by boosted age,
-//! then by log index. When matching finishes, no available agent is eligible for a conversation that
-//! could be offered. See `event_batch` and `evolve` for the effects of an offer.
+//! Live chats are served before asynchronous work, and each by strict priority, then by deadline,
+//! then by boosted age, then by log index. When matching finishes, no available agent is eligible for
+//! a conversation that could be offered. See `event_batch` and `evolve` for the effects of an offer.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
@@ -219,7 +219,7 @@ impl State {
             return None;
         };
         let may_offer = |agent: &AgentId| {
-            !is_skipped(conversation, agent) && self.is_site_allowed(agent, conversation)
+            !is_skipped(conversation, agent) && self.is_still_admitted(agent, conversation)
         };
         if let Some(agent) = &waiting.prefer
             && self.is_available_in(id, agent, &conversation.queue)
@@ -235,15 +235,15 @@ impl State {
         Some((chosen.clone(), RoutingMethod::ByStrategy(class.key.strategy)))
     }
 
-    /// Returns true if an agent's site may serve a conversation. This must be rechecked while a
+    /// Returns true if residency and membership admit an agent. This must be rechecked while a
     /// long queue is still classified under an older routing configuration.
-    fn is_site_allowed(&self, agent: &AgentId, conversation: &Conversation) -> bool {
+    fn is_still_admitted(&self, agent: &AgentId, conversation: &Conversation) -> bool {
         let is_known = conversation.class_config_version == self.meta.config_version;
         is_known
-            || self.agents.get(agent).is_some_and(|agent| {
-                let site = &agent.profile.site;
-                self.may_serve_at(site, conversation)
-            })
+            || self
+                .agents
+                .get(agent)
+                .is_some_and(|agent| self.check_admitted(agent, self.work_of(conversation)).is_ok())
     }
 
     /// Returns true if an agent is available in a routing class and has enough shift time left for
@@ -332,7 +332,7 @@ impl State {
                 && !is_skipped(conversation, agent)
                 && !self.is_needed_by_other_class(agent, id)
                 && !self.has_contract(agent)
-                && self.is_site_allowed(agent, conversation)
+                && self.is_still_admitted(agent, conversation)
         });
         let target = target.filter_map(|agent| {
             Some(OfferTarget {

@@ -156,8 +156,8 @@ pub enum Refusal {
         /// The number of capacity units needed.
         needed: u32,
     },
-    /// The agent does not meet the queue's requirements.
-    #[error("agent {agent} does not meet the requirements of queue {queue}")]
+    /// The agent is not a member of the queue, or does not meet its requirements.
+    #[error("agent {agent} is not a member of queue {queue}, or does not meet its requirements")]
     AgentNotSkilled {
         /// The ID of the agent.
         agent: AgentId,

@@ -4,10 +4,13 @@
 //! Conversations are returned in service order. The `router` crate chooses the target cell. See
 //! `cross_cell` for the request protocol.
 
+use std::collections::BTreeSet;
+
 use super::agent::Agent;
 use super::capacity::{may_serve, spare_capacity};
 use super::conversation::{Conversation, Exclusivity, Phase};
 use super::indexes::{QueueIndex, QueueSortKey};
+use super::matching::is_skipped;
 use super::routing_classes::{ClassId, RoutingClass};
 use super::staffing_index::DutyLevel;
 use super::state::State;
@@ -128,7 +131,8 @@ impl State {
     ///
     /// The agent may be signed in to another cell. Only the head of each personal queue is
     /// returned, so that later conversations cannot overtake it. A take-over goes first, because
-    /// the head may be waiting for the agent to become ready.
+    /// the head may be waiting for the agent to become ready. An assignee's work has one head for
+    /// each queue and channel, because what they cannot take would block the rest without limit.
     pub fn remote_candidates_by_agent(&self, limit: usize) -> Vec<(ConversationId, AgentId)> {
         let kept = self.indexes.personal_queues.iter().filter(|name| {
             let agent = self.agents.get(*name);
@@ -138,9 +142,17 @@ impl State {
         let heads = kept.filter_map(|(name, index)| {
             let line = index.personal_queue.iter();
             let line = line.filter_map(|key| self.conversations.get(&key.index));
-            let mut line = line.filter(|found| self.needs_agent(found, Some(name)));
+            let line =
+                line.filter(|found| !(found.waits_for_assignee() && is_skipped(found, name)));
+            let line = line.filter(|found| self.needs_agent(found, Some(name)));
+            let mut kinds = BTreeSet::new();
+            let mut line = line.take(SCAN_MAX).filter(|&found| {
+                !found.waits_for_assignee()
+                    || (kinds.insert((&found.queue, &found.channel))
+                        && !self.has_pending_request(found.id.index))
+            });
             let head = line.next()?;
-            let take_over = line.take(SCAN_MAX).find(|found| found.pending_take_over().is_some());
+            let take_over = line.find(|found| found.pending_take_over().is_some());
             let first = take_over.unwrap_or(head).id;
             (!self.has_pending_request(first.index)).then(|| (first, name.clone()))
         });
@@ -199,7 +211,9 @@ impl State {
         rules.into_iter().flat_map(move |rules| {
             let requires = rules.requirements_at(overflow_steps.into());
             let eligible = self.agents.values().filter(move |agent| {
-                residency.allows(&agent.profile.site) && may_serve(agent, queue, requires)
+                residency.allows(&agent.profile.site)
+                    && may_serve(agent, queue, requires)
+                    && self.is_member(&agent.name, queue)
             });
             eligible.map(move |agent| {
                 let spare = spare_capacity(self, agent, &self.load_of(&agent.name), channel);

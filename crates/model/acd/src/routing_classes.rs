@@ -46,30 +46,35 @@ pub struct ClassKey {
     pub compares: Vec<Requirement>,
     /// The sites whose agents may serve the class.
     pub residency: Residency,
+    /// The queue whose members alone may serve the class, or `None` if everyone may. The active
+    /// routing configuration decides who they are.
+    pub members_of: Option<QueueId>,
 }
 
 impl ClassKey {
     /// Returns the class key for a queue and channel at the given overflow step.
-    pub fn for_queue(rules: &QueueConfig, channel: &ChannelId, step: u8) -> Self {
+    pub fn for_queue(queue: &QueueId, rules: &QueueConfig, channel: &ChannelId, step: u8) -> Self {
         Self {
             requires: rules.requirements_at(step.into()).to_vec(),
             channel: channel.clone(),
             strategy: rules.strategy,
             weights: rules.weights,
             compares: rules.ranking_requirements(),
+            members_of: rules.staff.is_restricted().then(|| queue.clone()),
             residency: Residency::default(),
         }
     }
 
-    /// Returns the class key for a queue that no retained routing configuration defines. Any agent
-    /// may serve it.
-    pub fn without_rules(channel: &ChannelId) -> Self {
+    /// Returns the class key for a queue that no retained routing configuration defines. It has no
+    /// members.
+    pub fn without_rules(queue: &QueueId, channel: &ChannelId) -> Self {
         Self {
             requires: Vec::new(),
             channel: channel.clone(),
             strategy: Strategy::LongestIdle,
             weights: StrategyWeights::default(),
             compares: Vec::new(),
+            members_of: Some(queue.clone()),
             residency: Residency::default(),
         }
     }
@@ -569,8 +574,10 @@ impl State {
             return found;
         }
         let mut key = match self.queue_config(kind.config_version, &kind.queue) {
-            Some(rules) => ClassKey::for_queue(rules, &kind.channel, kind.overflow_steps),
-            None => ClassKey::without_rules(&kind.channel),
+            Some(rules) => {
+                ClassKey::for_queue(&kind.queue, rules, &kind.channel, kind.overflow_steps)
+            }
+            None => ClassKey::without_rules(&kind.queue, &kind.channel),
         };
         if let Some(carried_requirements) = &kind.carried_requirements {
             key.requires = carried_requirements.to_vec();

@@ -12,7 +12,7 @@ use super::indexes::Gauges;
 use super::queue_stats::QueueRecord;
 use super::state::State;
 use types::ids::{AccountId, CellTime, ChannelId, QueueId, SiteId, SkillId};
-use types::routing_config::Requirement;
+use types::routing_config::{Requirement, RoutingConfig};
 
 /// Agent occupancy: capacity units in use relative to the units available.
 ///
@@ -76,6 +76,8 @@ struct StaffedAgent<'s> {
 /// The signed-in agents of a cell, indexed so that not every queue has to examine all of them.
 #[derive(Default)]
 pub(crate) struct StaffedAgents<'s> {
+    /// The active routing configuration, which decides who is a member of a queue.
+    config: Option<&'s RoutingConfig>,
     all: Vec<StaffedAgent<'s>>,
     /// The positions in `all` of the agents who have each skill.
     by_skill: BTreeMap<&'s SkillId, Vec<usize>>,
@@ -100,8 +102,13 @@ impl<'s> StaffedAgents<'s> {
         self.all.push(staffed);
     }
 
-    /// Returns the agents who meet the requirements.
-    fn meeting(&self, requires: &[Requirement]) -> Vec<&StaffedAgent<'s>> {
+    fn serves(&self, agent: &Agent, queue: &QueueRecord, requires: &[Requirement]) -> bool {
+        is_eligible(agent, requires)
+            && self.config.is_some_and(|config| config.is_member(&agent.name, &queue.config))
+    }
+
+    /// Returns the members of a queue who meet the requirements.
+    fn meeting(&self, queue: &QueueRecord, requires: &[Requirement]) -> Vec<&StaffedAgent<'s>> {
         let skill = requires.iter().find_map(|requirement| match requirement {
             Requirement::Skill(skill, _) => Some(skill),
             _ => None,
@@ -113,20 +120,21 @@ impl<'s> StaffedAgents<'s> {
             }
             None => self.all.iter().collect(),
         };
-        agents.retain(|staffed| is_eligible(staffed.agent, requires));
+        agents.retain(|staffed| self.serves(staffed.agent, queue, requires));
         agents
     }
 
     /// Computes a queue's staffing.
     pub(crate) fn staffing(&mut self, queue: &QueueRecord) -> QueueStaffing {
         let requires = queue.config.final_requirements();
-        let known = self.by_requirements.get(requires).copied();
-        let mut staffing = known.unwrap_or_else(|| self.count_by_availability(requires));
-        if known.is_none() {
+        let is_open = !queue.config.staff.is_restricted();
+        let known = self.by_requirements.get(requires).copied().filter(|_| is_open);
+        let mut staffing = known.unwrap_or_else(|| self.count_by_availability(queue, requires));
+        if is_open && known.is_none() {
             self.by_requirements.insert(requires.to_vec(), staffing);
         }
         for position in self.short_on_time.get(&queue.name).into_iter().flatten() {
-            if is_eligible(self.all[*position].agent, requires) {
+            if self.serves(self.all[*position].agent, queue, requires) {
                 staffing.ready -= 1;
                 staffing.off_shift += 1;
             }
@@ -134,9 +142,13 @@ impl<'s> StaffedAgents<'s> {
         staffing
     }
 
-    fn count_by_availability(&self, requires: &[Requirement]) -> QueueStaffing {
+    fn count_by_availability(
+        &self,
+        queue: &QueueRecord,
+        requires: &[Requirement],
+    ) -> QueueStaffing {
         let mut staffing = QueueStaffing::default();
-        for staffed in self.meeting(requires) {
+        for staffed in self.meeting(queue, requires) {
             let counted = match staffed.availability {
                 Availability::Ready => &mut staffing.ready,
                 Availability::NotReady => &mut staffing.not_ready,
@@ -155,7 +167,7 @@ impl<'s> StaffedAgents<'s> {
     pub(crate) fn staffed_and_free(&self, queue: &QueueRecord) -> (u32, u32) {
         let mut present = 0;
         let mut free = 0;
-        for staffed in self.meeting(&queue.config.requires) {
+        for staffed in self.meeting(queue, &queue.config.requires) {
             if staffed.agent.is_present() {
                 present += 1;
                 free += u32::from(staffed.is_free);
@@ -184,7 +196,10 @@ impl State {
                 is_free: channels.any(|channel| can_take(self, agent, load, channel).is_ok()),
             })
         });
-        let mut staffed_agents = StaffedAgents::default();
+        let mut staffed_agents = StaffedAgents {
+            config: self.routing_config().map(|config| &**config),
+            ..StaffedAgents::default()
+        };
         signed_in.for_each(|staffed| staffed_agents.push(staffed));
         staffed_agents
     }

@@ -47,9 +47,9 @@ pub(crate) struct StaffingEntry {
     site: Option<SiteId>,
     /// The sets of requirements that the agent meets.
     meets: Vec<Arc<[Requirement]>>,
-    /// The queues and overflow steps whose requirements the agent meets, but for which too little
-    /// of the shift is left.
-    short_on_time: Vec<(QueueId, u8)>,
+    /// The queues and overflow steps whose requirements the agent meets, but of which they are no
+    /// member, or for which too little of the shift is left.
+    excluded: Vec<(QueueId, u8)>,
     /// The value of the `StaffingIndex`'s configuration change counter when the entry was computed,
     /// used to detect that it is stale.
     computed_at: Option<u64>,
@@ -62,8 +62,8 @@ pub(crate) struct StaffingEntry {
 pub(crate) struct StaffingIndex {
     /// The agents who meet each set of requirements.
     counts: Counts<Arc<[Requirement]>>,
-    /// The agents in `counts` who have too little shift time left for a queue and overflow step.
-    short_on_time: Counts<(QueueId, u8)>,
+    /// The agents in `counts` who lack the membership or the shift time for a queue and overflow step.
+    excluded: Counts<(QueueId, u8)>,
     /// The distinct sets of requirements in the active routing configuration, once computed.
     requirement_sets: Option<Vec<Arc<[Requirement]>>>,
     /// A counter that increases whenever the routing configuration changes.
@@ -79,7 +79,7 @@ struct StaffingCount {
 /// Compares only the agent counts, not the configuration change counter (`generation`).
 impl PartialEq for StaffingIndex {
     fn eq(&self, other: &Self) -> bool {
-        self.counts == other.counts && self.short_on_time == other.short_on_time
+        self.counts == other.counts && self.excluded == other.excluded
     }
 }
 
@@ -108,14 +108,14 @@ impl StaffingIndex {
     pub(crate) fn insert(&mut self, entry: &StaffingEntry) {
         if let Some(site) = entry.site_on_duty() {
             add(&mut self.counts, &entry.meets, site, entry.duty_level);
-            add(&mut self.short_on_time, &entry.short_on_time, site, entry.duty_level);
+            add(&mut self.excluded, &entry.excluded, site, entry.duty_level);
         }
     }
 
     pub(crate) fn remove(&mut self, entry: &StaffingEntry) {
         if let Some(site) = entry.site_on_duty() {
             subtract(&mut self.counts, &entry.meets, site, entry.duty_level);
-            subtract(&mut self.short_on_time, &entry.short_on_time, site, entry.duty_level);
+            subtract(&mut self.excluded, &entry.excluded, site, entry.duty_level);
         }
     }
 
@@ -130,7 +130,7 @@ impl StaffingIndex {
             counts.sum()
         };
         let eligible = sum(self.counts.get(rules.requirements_at(step.into())));
-        eligible.saturating_sub(sum(self.short_on_time.get(&(queue.clone(), step))))
+        eligible.saturating_sub(sum(self.excluded.get(&(queue.clone(), step))))
     }
 }
 
@@ -177,7 +177,7 @@ impl StaffingEntry {
         self.duty_level >= duty_level
             && self.site_on_duty().is_some_and(|site| residency.allows(site))
             && self.meets.iter().any(|set| **set == *requires)
-            && !self.no_time_queues.contains(queue)
+            && !self.excluded.iter().any(|(excluded, _)| excluded == queue)
     }
 }
 
@@ -256,7 +256,7 @@ impl State {
             entry.site = Some(agent.profile.site.clone());
             let sets = self.requirement_sets().iter();
             entry.meets = sets.filter(|set| is_eligible(agent, set)).cloned().collect();
-            entry.short_on_time = self.work_without_time(agent);
+            entry.excluded = self.excluded_work(agent);
             entry.computed_at = Some(generation);
             entry.no_time_queues.clone_from(&agent.no_time_queues);
         }
@@ -276,12 +276,15 @@ impl State {
         })
     }
 
-    /// Returns every queue and overflow step whose requirements an agent meets, but for which too
-    /// little of their shift is left.
-    fn work_without_time(&self, agent: &Agent) -> Vec<(QueueId, u8)> {
+    /// Returns every queue and overflow step whose requirements an agent meets, but of which they are
+    /// no member, or for which too little of their shift is left.
+    fn excluded_work(&self, agent: &Agent) -> Vec<(QueueId, u8)> {
         let mut work = Vec::new();
         let queues = self.routing_config().into_iter().flat_map(|config| &config.queues);
-        for (queue, rules) in queues.filter(|(queue, _)| !agent.has_time_for(queue)) {
+        for (queue, rules) in queues {
+            if agent.has_time_for(queue) && self.is_member(&agent.name, queue) {
+                continue;
+            }
             let steps = 0..=last_step(rules.overflow.len());
             let met =
                 steps.filter(|step| is_eligible(agent, rules.requirements_at((*step).into())));

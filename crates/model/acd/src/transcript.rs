@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::command::ClientInstance;
+use super::ticket_routing::ANSWERED_REASON;
 use types::ids::{AgentId, Body, CellTime, QueueId, RequestId, Sequence, StaffId};
 
 /// The party that wrote a message or performed an action. Unlike `Actor`, it carries no fencing
@@ -25,6 +26,13 @@ pub enum Author {
     Supervisor(StaffId),
     /// The system, acting on a deadline or a policy.
     System,
+}
+
+impl Author {
+    /// Returns true for an agent or a supervisor.
+    pub fn is_staff(&self) -> bool {
+        matches!(self, Self::Agent(_) | Self::Supervisor(_))
+    }
 }
 
 /// A message in a transcript.
@@ -160,6 +168,16 @@ impl Item {
     /// Returns true if this item is a message from the customer.
     pub fn is_customer_message(&self) -> bool {
         self.message().is_some_and(|message| message.author == Author::Customer)
+    }
+
+    /// Returns the staff author of a reply. A reply by mail appears only as the closing item.
+    pub fn replier(&self) -> Option<&Author> {
+        let author = match &self.kind {
+            ItemKind::Message(message) => &message.author,
+            ItemKind::Closed { by, reason } if reason.as_deref() == Some(ANSWERED_REASON) => by,
+            _ => return None,
+        };
+        author.is_staff().then_some(author)
     }
 
     /// Returns the message, if this item is one.

@@ -249,6 +249,7 @@ impl State {
                 && agent.status == AgentStatus::Ready
                 && agent.lease == LeaseState::Alive
                 && is_eligible(agent, &record.config.requires)
+                && self.is_member(&agent.name, queue)
         })
     }
 

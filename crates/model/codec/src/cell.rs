@@ -11,6 +11,7 @@ pub(crate) mod limits;
 pub mod migration;
 pub mod purge;
 pub(crate) mod routing_decision;
+pub(crate) mod ticket;
 pub(crate) mod to_wire;
 
 use acd::command::Entry;

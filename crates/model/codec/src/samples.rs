@@ -538,11 +538,51 @@ pub(crate) fn entries() -> impl Strategy<Value = Entry> {
     })
 }
 
+/// Generates the commands with which a ticket directs its conversation.
+fn ticket_commands() -> BoxedStrategy<Command> {
+    use acd::ticket_routing::Assignee;
+    use proptest::option;
+    let assignees = prop_oneof![
+        Just(Assignee::Anyone),
+        Just(Assignee::NonAgent),
+        names().prop_map(Assignee::Agent)
+    ];
+    let numbers = any::<(u64, u64, Option<u64>)>();
+    let routes =
+        (conversations(), numbers, option::of(names()), option::of(priorities()), assignees);
+    let routes = routes.prop_map(|(conversation, numbers, queue, priority, assignee)| {
+        let (revision, assignment_revision, due_wall_ms) = numbers;
+        Command::Route(acd::command::Route {
+            conversation,
+            revision,
+            assignment_revision,
+            queue,
+            priority,
+            due_wall_ms,
+            assignee,
+        })
+    });
+    let reads = option::of(any::<u64>().prop_map(types::ids::Sequence));
+    let answers = (conversations(), request_ids(), actors(), option::of(bodies()), reads);
+    let answers =
+        answers.prop_map(|(conversation, request_id, author, body, unless_unread_after)| {
+            Command::Answer(acd::command::Answer {
+                conversation,
+                request_id,
+                author,
+                body,
+                unless_unread_after,
+            })
+        });
+    prop_oneof![routes, answers].boxed()
+}
+
 /// Generates `Open` commands, the reclassification commands that wrap them, and the commands for
 /// asynchronous conversations.
 fn opening_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         opens().prop_map(Command::Open),
+        ticket_commands(),
         (conversations(), request_ids()).prop_map(|(conversation, request_id)| {
             Command::KeepWaiting(KeepWaiting { conversation, request_id })
         }),
@@ -611,6 +651,7 @@ fn opens() -> impl Strategy<Value = Open> {
         last_agent: message.5.2,
         staffed_elsewhere: message.0,
         joins_only: !message.0,
+        gets_ticket: message.0,
         outgoing_call: message.0,
         verified: !message.0,
         profile_attributes: u32::from(message.0),
@@ -634,7 +675,7 @@ fn attributes() -> impl Strategy<Value = CustomerAttribute> {
 }
 
 fn decisions() -> impl Strategy<Value = RoutingHookResult> {
-    let priority = proptest::sample::select(vec![Priority::Emergency, Priority::Background]);
+    let priority = proptest::sample::select(vec![Priority::Urgent, Priority::Low]);
     let queue = proptest::option::of(names());
     (queue, proptest::option::of(priority), any::<u64>())
         .prop_map(|(queue, priority, boost_ms)| RoutingHookResult { queue, priority, boost_ms })
@@ -653,6 +694,8 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
     let position = (priorities(), any::<u64>());
     let position = position.prop_map(|(priority, waited_ms)| RemoteQueuePriority {
         asynchronous: waited_ms % 2 == 0,
+        due_wall_ms: !waited_ms,
+        for_assignee: waited_ms % 3 == 0,
         priority,
         waited_ms,
     });

@@ -343,7 +343,7 @@ fn decide_apply_routing_config(
         let outcome = ControlOutcome::RoutingConfigApplied { version: current, unchanged: true };
         return Ok(request.record_outcome(topology, outcome, None));
     }
-    if let Some(fault) = topology.residency_violations(&apply.config).first() {
+    if let Some(fault) = topology.replacement_errors(&apply.config).first() {
         let fault = fault.to_string();
         return Err(ControlRefusal::ConfigViolatesResidency { fault });
     }

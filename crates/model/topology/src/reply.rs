@@ -383,7 +383,7 @@ pub enum ControlRefusal {
         residency: Residency,
     },
     /// The current voter placement violates a residency restriction in the new routing
-    /// configuration.
+    /// configuration, or that configuration removes a private queue.
     #[error("{fault}")]
     ConfigViolatesResidency {
         /// The first violation and how to fix it.

@@ -67,6 +67,23 @@ impl ControlState {
         cells
     }
 
+    /// Returns the reasons why a valid `config` cannot replace the active one: it would expose stored
+    /// data to sites or to people who must not see it.
+    pub fn replacement_errors(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {
+        let mut errors = self.residency_violations(config);
+        let active = self.routing_configs.last();
+        for (id, queue) in active.into_iter().flat_map(|stored| &stored.config.queues) {
+            if queue.staff.private && !config.queues.contains_key(id) {
+                errors.push(RoutingValidationError {
+                    suggestion: None,
+                    path: RoutingKeyPath::keys(["queue", id.as_str()]),
+                    problem: ValidationProblem::PrivateQueueRemoved { queue: id.to_string() },
+                });
+            }
+        }
+        errors
+    }
+
     /// Returns the residency restrictions in `config` that the current placement violates, each
     /// with a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not
     /// block unrelated changes.

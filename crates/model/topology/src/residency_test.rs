@@ -317,3 +317,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn private_queue_can_be_removed_only_after_it_is_made_public() {
+    let with_hr = |is_private: bool| {
+        let mut config = small_config();
+        config.queues.entry("hr".parse().unwrap()).or_default().staff.private = is_private;
+        config
+    };
+    let mut bench = ControlFixture::with_three_sites();
+    bench.submit(apply("p1", 0, with_hr(true))).unwrap();
+    assert!(bench.submit(apply("p2", 1, small_config())).is_err());
+    bench.submit(apply("p3", 1, with_hr(false))).unwrap();
+    bench.submit(apply("p4", 2, small_config())).unwrap();
+}

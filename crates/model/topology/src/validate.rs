@@ -138,6 +138,14 @@ pub enum ValidationProblem {
     /// Weights are set on a queue whose strategy ignores them.
     #[error("weights only apply with strategy = \"weighted\"")]
     UnusedWeights,
+    /// A private queue was removed or has a new ID, which would reveal its tickets.
+    #[error(
+        "removing the private queue {queue} would reveal its tickets; move them, and make it public first"
+    )]
+    PrivateQueueRemoved {
+        /// The ID of the queue.
+        queue: String,
+    },
     /// An overflow step would exclude agents who were eligible before it.
     #[error(
         "an overflow step can only relax requirements, but this one adds or tightens a requirement"

@@ -5,6 +5,7 @@
 
 mod customer;
 mod requirement;
+mod staff;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,6 +29,7 @@ pub use requirement::{
     AgentAttribute, ExpectedWaitTrigger, LEVEL_MAX, OverflowStep, OverflowTrigger, Pool,
     QUEUE_REINFORCEMENT, QueueDepthTrigger, Requirement, TIER_MAX, are_implied,
 };
+pub use staff::{QueueStaff, TIER_KEYS};
 
 /// A skill or language proficiency, from 1 (basic) to 5 (expert or native).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -37,11 +39,13 @@ pub struct Level(pub u8);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum Priority {
     /// Served before all other conversations.
-    Emergency,
+    Urgent,
+    /// Served before normal conversations.
+    High,
     /// The default priority.
     Normal,
     /// Served only when nothing else is waiting.
-    Background,
+    Low,
 }
 
 /// How a queue selects among the available eligible agents.
@@ -254,6 +258,8 @@ pub const SIMULTANEOUS_OFFERS_MAX: u8 = 5;
 /// The configuration of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueConfig {
+    /// The members, the privacy and the escalation tiers. No overflow step relaxes membership.
+    pub staff: QueueStaff,
     /// The requirements that an agent must meet, sorted and without duplicates.
     pub requires: Vec<Requirement>,
     /// The overflow steps, which make more agents eligible as a conversation waits. Ordered by
@@ -505,8 +511,8 @@ impl QueueConfig {
         self.requirements_at(self.overflow.len())
     }
 
-    /// Returns true if the agent is eligible for this queue, at the latest after the last overflow
-    /// step.
+    /// Returns true if the agent meets this queue's requirements, at the latest after the last
+    /// overflow step. See [`RoutingConfig::is_member`] for membership.
     pub fn is_eligible(&self, agent: &AgentProfile) -> bool {
         let mut requires = self.final_requirements().iter();
         requires.all(|requirement| requirement.is_met_by(agent))
@@ -572,6 +578,7 @@ impl Default for QueueConfig {
     /// Returns the settings for keys that the configuration omits. Any agent is eligible.
     fn default() -> Self {
         Self {
+            staff: QueueStaff::default(),
             requires: Vec::new(),
             overflow: Vec::new(),
             priority: Priority::Normal,

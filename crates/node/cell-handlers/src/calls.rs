@@ -84,7 +84,7 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
 pub(super) fn declare_supervisor_actions(handlers: &mut Handlers<LeaderHandler>) {
     handlers.routed::<EndConversationRequest>(
         |request| validate::supervisor::end(request).map(Target::from),
-        |leader, request, _| Box::pin(leader.commit_converted(convert::end(request.clone()))),
+        |leader, request, _| Box::pin(leader.end_conversation(request)),
     );
     handlers.routed::<RequeueConversationRequest>(
         |request| validate::supervisor::requeue(request).map(Target::from),
@@ -154,6 +154,17 @@ impl LeaderHandler {
         command: Result<Command, Refusal>,
     ) -> Result<T, Refusal> {
         self.commit(command?).await.map(|()| T::default())
+    }
+
+    async fn end_conversation(
+        &self,
+        request: &EndConversationRequest,
+    ) -> Result<EndConversationResponse, Refusal> {
+        let mut leader = self.clone();
+        if let Some(read) = request.unless_unread_after {
+            leader.handle = self.handle.unless_unread_after(Sequence(read));
+        }
+        leader.commit_converted(convert::end(request.clone())).await
     }
 
     async fn supervisor_transfer(

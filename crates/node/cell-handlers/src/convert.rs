@@ -9,6 +9,7 @@ mod customer_view;
 mod explain;
 mod items;
 mod kpis;
+mod priorities;
 mod recent;
 mod routing_decisions;
 mod state_at;
@@ -19,12 +20,13 @@ mod supervisor;
 pub(crate) use agents::agent_stats_rows;
 pub(crate) use commands::message_body;
 pub use commands::{
-    AgentIdentity, action, agent_name, bot_action, close, end, keep_waiting, log_in,
-    normalize_attributes, open, pick, post_notice, rate, send,
+    AgentIdentity, action, agent_name, answer, bot_action, close, end, keep_waiting, log_in,
+    normalize_attributes, open, pick, post_notice, rate, route, send,
 };
 pub(crate) use customer_view::{customer_author, customer_item, customer_summary};
 pub(crate) use explain::{explain_agent, explain_conversation};
 pub(crate) use items::{AuthorCache, item, items_within, note, notes_within};
+pub(crate) use priorities::priority_from_api;
 pub(crate) use routing_decisions::{CellNameFn, routing_decision};
 pub(crate) use state_at::StateAt;
 pub use stats::{merge_queues, merge_stats};

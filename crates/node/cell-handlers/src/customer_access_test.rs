@@ -135,6 +135,7 @@ async fn customer_sees_display_names_but_no_logins_or_queues() {
         request_id: "e1".into(),
         supervisor: "mia".into(),
         reason: "rude".into(),
+        unless_unread_after: None,
     };
     node.call(end).await.unwrap();
 

@@ -139,10 +139,10 @@ impl LeaderHandler {
             // A call follows its consultation into that queue.
             let consultation = cell.state().consultation(found, &to.agent);
             let queue = consultation.map_or(&found.queue, |other| &other.queue);
-            Some((queue.to_string(), found.channel.to_string()))
+            Some((queue.to_string(), found.channel.to_string(), found.is_behind_live_chats()))
         });
         // If the conversation does not exist, let the ACD refuse the command.
-        let Some((queue, channel)) = found.filter(|_| !is_retry) else {
+        let Some((queue, channel, deferred)) = found.filter(|_| !is_retry) else {
             return Ok(());
         };
         let check = CheckTransferTargetRequest {
@@ -150,6 +150,7 @@ impl LeaderHandler {
             queue,
             channel,
             pick: false,
+            deferred,
             session: None,
         };
         let home = PeerCall { timeout_ms: HOME_CELL_TIMEOUT_MS, ..PeerCall::cell(home) };
@@ -173,9 +174,15 @@ impl LeaderHandler {
         let may = view.with(|cell, _| {
             let state = cell.state();
             if check.pick {
-                state.check_may_pick(&to.agent, check.session.map(Session), &queue, &channel)?;
+                state.check_may_pick(
+                    &to.agent,
+                    check.session.map(Session),
+                    &queue,
+                    &channel,
+                    check.deferred,
+                )?;
             }
-            state.check_may_transfer_to(&to, &queue, &channel)
+            state.check_may_transfer_to(&to, &queue, &channel, check.deferred)
         });
         may.map_err(|refusal| refused_by_domain(&refusal))?;
         Ok(CheckTransferTargetResponse {})

@@ -143,6 +143,7 @@ async fn attributes_and_history_select_the_queue() {
         request_id: "e1".into(),
         supervisor: "mia".into(),
         reason: "solved".into(),
+        unless_unread_after: None,
     };
     node.call(end).await.expect("the conversation is open");
     assert_eq!(staff_queue(&node, &open("o3", "wu", "silver").await).await, "again");
@@ -336,7 +337,7 @@ async fn next_conversation_of_a_ticket_keeps_the_rank_from_its_topic() {
         config.intake = vec![IntakeRule {
             topic: Some("fraud".to_owned()),
             boost_ms: 60_000,
-            priority: Some(Priority::Emergency),
+            priority: Some(Priority::Urgent),
             ..IntakeRule::catch_all("help".parse().unwrap())
         }];
     })
@@ -350,14 +351,14 @@ async fn next_conversation_of_a_ticket_keeps_the_rank_from_its_topic() {
             text: "hello".into(),
             thread: thread.into(),
             topics: Vec::from_iter(is_first.then(|| "fraud".to_owned())),
-            queue: if is_first { String::new() } else { "help".into() },
+            asynchronous: !is_first,
             ..OpenRequest::default()
         };
         let conversation_id = node.call(open).await.unwrap().conversation_id;
         let id = requests::validate::conversation(&conversation_id).unwrap();
         let view = node.leader.handle.view();
         let opened = view.with(|cell, _| cell.conversation(id).cloned()).unwrap();
-        assert_eq!((opened.priority, opened.requested_boost_ms), (Priority::Emergency, 60_000));
+        assert_eq!((opened.priority, opened.requested_boost_ms), (Priority::Urgent, 60_000));
         let request_id = "close".to_owned();
         node.call(CloseRequest { conversation_id, request_id, ..Default::default() })
             .await

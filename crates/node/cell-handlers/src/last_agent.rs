@@ -42,11 +42,11 @@ impl LeaderHandler {
         (is_logged_in || self.home_cell(&agent) != self.cell).then_some(agent)
     }
 
-    /// Lets a ticket's next conversation keep the priority and the boost of the previous one in the
-    /// same queue. An intake rule may have granted them for a first message or a topic that the next
+    /// Lets a ticket's next conversation keep the priority and the boost of the previous one, unless
+    /// it names another queue. An intake rule may have granted them for a first message or a topic that the next
     /// one lacks. They are added like those of the routing hook.
     pub(super) async fn inherit_rank(&self, open: &mut Open) {
-        if open.queue.is_none() || open.thread.is_none() {
+        if !open.asynchronous || open.thread.is_none() {
             return;
         }
         let rank = self.handle.view().with(|cell, _| {
@@ -62,7 +62,9 @@ impl LeaderHandler {
         // The first conversation of a chat's or a messenger's ticket has no thread.
         let earlier = recent.iter().find(|past| past.thread == open.thread);
         let earlier = earlier.or_else(|| recent.iter().find(|past| past.thread.is_none()));
-        let Some(earlier) = earlier.filter(|past| open.queue.as_ref() == Some(&past.queue)) else {
+        let Some(earlier) =
+            earlier.filter(|past| open.queue.as_ref().is_none_or(|queue| *queue == past.queue))
+        else {
             return;
         };
         let missing_priority = earlier.requested_priority.filter(|_| priority.is_none());

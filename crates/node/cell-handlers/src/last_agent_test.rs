@@ -35,6 +35,7 @@ async fn served_by_ana(node: &TestCell) -> (TestAgent, TestAgent) {
         request_id: "e1".into(),
         supervisor: "mia".into(),
         reason: "solved".into(),
+        unless_unread_after: None,
     };
     node.call(end).await.expect("the conversation is open");
     (ana, bo)

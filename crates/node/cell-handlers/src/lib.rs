@@ -39,6 +39,7 @@ mod site_transfer;
 mod staff_access;
 mod stats_source;
 mod stream_driver;
+mod tickets;
 mod transcript;
 
 use std::sync::{Arc, LazyLock};
@@ -71,7 +72,7 @@ pub use locator::{CellLocator, SingleCell};
 pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
-pub use staff_access::{AuditLogSlot, actor_name, acts_as_self, is_service};
+pub use staff_access::{AuditLogSlot, PrivacySlot, actor_name, acts_as_self, is_service};
 pub use stats_source::{LocalStats, StatsSource};
 
 /// The unary methods that run on a cell's leader.
@@ -79,6 +80,7 @@ pub static HANDLERS: LazyLock<Handlers<LeaderHandler>> = LazyLock::new(|| {
     Handlers::new(&[
         archive::declare,
         bots::declare,
+        tickets::declare,
         calls::declare,
         calls::declare_supervisor_actions,
         cross_cell::declare,
@@ -107,6 +109,7 @@ pub struct LeaderHandler {
     classifier: Arc<ConfigCache<SharedClassifier>>,
     hook: Option<Arc<dyn IntakeHook>>,
     audit: Option<AuditLogSlot>,
+    privacy: Option<PrivacySlot>,
     control_records: Option<bots::ControlRecords>,
     local_replicas: Option<former_cells::LocalReplicas>,
     /// The transaction of the call that is being handled.
@@ -122,6 +125,7 @@ impl LeaderHandler {
             handle,
             peers: None,
             audit: None,
+            privacy: None,
             control_records: None,
             local_replicas: None,
             positions: Arc::default(),

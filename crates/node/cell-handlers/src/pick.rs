@@ -71,6 +71,7 @@ impl LeaderHandler {
                 queue: found.queue.to_string(),
                 channel: found.channel.to_string(),
                 pick: true,
+                deferred: found.is_behind_live_chats(),
                 session: pick.session.map(|session| session.0),
             })
         });

@@ -7,11 +7,11 @@
 
 use acd::command::{Open, RoutingHookResult};
 use acd::state::State;
-use proto_api::hook::v1::{self as hook, Attribute, DecideRequest, DecideResponse};
+use proto_api::hook::v1::{Attribute, DecideRequest, DecideResponse};
 use types::ids::QueueId;
-use types::routing_config::Priority;
 
 use super::LeaderHandler;
+use crate::convert::priority_from_api;
 
 impl LeaderHandler {
     /// Asks the routing hook, an external service, for a new conversation's queue and priority.
@@ -86,11 +86,6 @@ fn parse_hook_response(state: &State, answer: DecideResponse) -> Result<RoutingH
                 })?)
             }
         };
-    let priority = match answer.priority() {
-        hook::Priority::Unspecified => None,
-        hook::Priority::Emergency => Some(Priority::Emergency),
-        hook::Priority::Normal => Some(Priority::Normal),
-        hook::Priority::Background => Some(Priority::Background),
-    };
+    let priority = priority_from_api(answer.priority());
     Ok(RoutingHookResult { queue, priority, boost_ms: answer.boost_ms })
 }

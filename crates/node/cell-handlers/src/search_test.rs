@@ -24,6 +24,7 @@ async fn ended(node: &TestCell, customers: &[&str]) -> Vec<String> {
             request_id: format!("e-{customer}"),
             supervisor: "mia".into(),
             reason: "a test".into(),
+            unless_unread_after: None,
         };
         let ended = node.call(end).await;
         assert!(ended.is_ok(), "{ended:?}");

@@ -238,6 +238,7 @@ impl AgentSessionView {
             | Event::PhaseChanged { conversation, .. }
             | Event::CustomerPresence { conversation, .. }
             | Event::MadeAsynchronous { conversation, .. }
+            | Event::Routed { conversation, .. }
             | Event::Rated { conversation, .. }
             | Event::Quarantined { conversation, .. }
             | Event::Ended { conversation, .. } => {

@@ -10,7 +10,7 @@ use acd::conversation::{Conversation, Phase};
 use acd::refusal::Refusal as Domain;
 use acd::transcript::ItemKind;
 use engine_requests::acd_refusal;
-use ports::{AuditEvent, AuditLog};
+use ports::{AuditEvent, AuditLog, ConversationPrivacy};
 use proto_api::rpc::Rpc;
 use proto_api::v1::agent_session_request::Request as Action;
 use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
@@ -19,7 +19,9 @@ use proto_internal::raft::v1::{AgentActionRequest, ForwardCall};
 use records::Key;
 use requests::errors::{message_malformed, not_leader};
 use requests::staff_scope::StaffScope;
-use requests::visibility::{AgentVisibility, RequestFacts, may_see, sees_everything};
+use requests::visibility::{
+    AgentVisibility, RequestFacts, is_subject_to_privacy, may_see, sees_everything,
+};
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use tokio::sync::SetOnce;
 use types::ids::{AccountId, AgentId, ConversationId, NAME_BYTES_MAX};
@@ -31,6 +33,9 @@ use crate::convert;
 /// The node's audit log, which is set once it has started. The cells start first. The reference is
 /// weak because the audit log writes to the cells.
 pub type AuditLogSlot = Arc<SetOnce<Weak<dyn AuditLog>>>;
+
+/// The service that knows which conversations belong to private tickets. See [`AuditLogSlot`].
+pub type PrivacySlot = Arc<SetOnce<Weak<dyn ConversationPrivacy>>>;
 
 /// Returns true if the caller may act only as their own agent.
 pub fn acts_as_self(principal: Option<&Principal>) -> bool {
@@ -159,6 +164,26 @@ impl LeaderHandler {
         Self { audit, ..self }
     }
 
+    /// Sets the service that is asked about private tickets.
+    #[must_use]
+    pub fn with_privacy(self, privacy: PrivacySlot) -> Self {
+        Self { privacy: Some(privacy), ..self }
+    }
+
+    /// Refuses a conversation whose ticket is in a private queue that hides it from the caller.
+    async fn check_privacy(&self, caller: &Principal, id: ConversationId) -> Result<(), Refusal> {
+        let applies =
+            self.adopted_config().is_some_and(|config| is_subject_to_privacy(&config, caller));
+        let Some(slot) = self.privacy.as_ref().filter(|_| applies) else {
+            return Ok(());
+        };
+        let tickets = slot.wait().await.upgrade().ok_or_else(|| not_leader(None))?;
+        if tickets.is_private_from(caller, &id.to_string()).await? {
+            return Err(missing(id));
+        }
+        Ok(())
+    }
+
     /// Returns the routing configuration that this replica has adopted.
     pub(crate) fn adopted_config(&self) -> Option<Arc<RoutingConfig>> {
         let view = self.handle.view();
@@ -229,8 +254,8 @@ impl LeaderHandler {
         StaffScope::require(may_transfer && may_pause, "this queue")
     }
 
-    /// Returns true if the caller may see a conversation. Only its ticket knows whether it is
-    /// private, so agents read the other conversations of their queues there.
+    /// Returns true if the caller may see a conversation. Agents read the other conversations of their
+    /// queues in the tickets.
     fn shows(&self, principal: &Principal, facts: RequestFacts<'_>, is_involved: bool) -> bool {
         let facts = RequestFacts { is_involved, ..facts };
         self.may_see(AgentVisibility::Own, principal, facts)
@@ -255,8 +280,10 @@ impl LeaderHandler {
         let facts = RequestFacts { is_involved, ..convert::request_facts(&found) };
         let control = self.control_records.as_ref().map(|records| records());
         let setting = control.as_ref().map(AgentVisibility::from_replica).unwrap_or_default();
-        let is_allowed = self.may_see(setting, principal, facts);
-        is_allowed.then_some(()).ok_or_else(|| missing(found.id))
+        if !self.may_see(setting, principal, facts) {
+            return Err(missing(found.id));
+        }
+        self.check_privacy(principal, found.id).await
     }
 
     /// Checks that the caller may read a conversation, and records the read in the audit log unless
@@ -276,7 +303,18 @@ impl LeaderHandler {
         let Some(principal) = call.principal.as_deref() else {
             return Ok(());
         };
-        let facts = convert::request_facts(conversation);
+        let mut facts = convert::request_facts(conversation);
+        // The rules of its ticket may move an unrouted conversation into a private queue.
+        if facts.is_unrouted && principal.role() == Role::Agent {
+            return Err(missing(conversation.id));
+        }
+        if self.needs_to_finish(principal, &call.method, conversation) {
+            // No queue hides it, but data residency still does.
+            facts.queue = "";
+        } else if conversation.phase.is_over() || !handles(principal, conversation) {
+            // Routing takes any other conversation from an agent who may no longer see it.
+            self.check_privacy(principal, conversation.id).await?;
+        }
         if handles(principal, conversation) && self.shows(principal, facts, true) {
             return Ok(());
         }
@@ -306,20 +344,29 @@ impl LeaderHandler {
         Ok(())
     }
 
+    /// Returns true if the caller cannot finish their call or their wrap-up without this read. That
+    /// takes the summary, and never the transcript.
+    fn needs_to_finish(&self, principal: &Principal, method: &str, found: &Conversation) -> bool {
+        let is_owner = found.phase.owner().is_some_and(|owner| owner.as_str() == principal.agent);
+        method == GetConversationRequest::PATH
+            && (is_owner || self.has_detached_wrap_up(principal, found.id))
+    }
+
+    fn has_detached_wrap_up(&self, principal: &Principal, id: ConversationId) -> bool {
+        let view = self.handle.view();
+        AgentId::new(&principal.agent).is_ok_and(|agent| {
+            view.with(|cell, _| cell.state().detached_wrap_up(&agent, id).is_some())
+        })
+    }
+
     /// Returns true if a grant or a wrap-up lets the caller read a conversation with `method`.
     ///
     /// A grant does not extend to the customer's history. An agent who wraps up a conversation that
     /// has left them may read its summary and routing, but not what was written since.
     fn is_guest(&self, principal: &Principal, method: &str, id: ConversationId) -> bool {
-        let is_wrapping_up = || {
-            let view = self.handle.view();
-            AgentId::new(&principal.agent).is_ok_and(|agent| {
-                view.with(|cell, _| cell.state().detached_wrap_up(&agent, id).is_some())
-            })
-        };
         match method {
             GetConversationRequest::PATH | ExplainConversationRequest::PATH => {
-                self.has_grant(principal, id) || is_wrapping_up()
+                self.has_grant(principal, id) || self.has_detached_wrap_up(principal, id)
             }
             SupervisorServiceGetTranscriptRequest::PATH => self.has_grant(principal, id),
             _ => false,

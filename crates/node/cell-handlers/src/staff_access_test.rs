@@ -144,6 +144,7 @@ async fn limited_supervisor_changes_only_their_sites_and_queues() {
         request_id: "s1".into(),
         supervisor: "mia".into(),
         reason: "abuse".into(),
+        unless_unread_after: None,
     };
     let pause = PauseQueueRequest {
         queue: "help".into(),
@@ -180,6 +181,7 @@ async fn outbound_conversation_shows_the_history_only_after_the_customer_has_wri
         request_id: "e1".into(),
         supervisor: "mia".into(),
         reason: "done".into(),
+        unless_unread_after: None,
     };
     node.call(end).await.unwrap();
     let mut ana = TestAgent::log_in(&node, "ana", "device").await;
@@ -191,6 +193,12 @@ async fn outbound_conversation_shows_the_history_only_after_the_customer_has_wri
         ..OpenRequest::default()
     };
     let id = node.call(open).await.unwrap().conversation_id;
+    let route = proto_internal::raft::v1::RouteConversationRequest {
+        conversation_id: id.clone(),
+        revision: 1,
+        ..Default::default()
+    };
+    assert!(!node.call(route).await.unwrap().unrouted);
     let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
     ana.accept("a1", &offer);
     until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
@@ -231,4 +239,29 @@ async fn staff_see_a_conversation_as_verified_until_a_message_without_proof_join
         let found = node.call(GetConversationRequest { conversation_id }).await.unwrap();
         assert_eq!(found.conversation.unwrap().verified, expected, "{request_id}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_reads_another_request_of_their_customer_only_once_it_is_routed() {
+    let node = TestCell::start().await;
+    let (_ana, _) = assigned_to_ana(&node).await;
+    let open = OpenRequest {
+        request_id: "o2".into(),
+        account: "web-cn".into(),
+        customer: "li".into(),
+        thread: "complaint".into(),
+        text: "Complaint about Ana".into(),
+        asynchronous: true,
+        ..OpenRequest::default()
+    };
+    let id = node.call(open).await.unwrap().conversation_id;
+    assert_eq!(refusal(&node, &agent("ana"), transcript(&id)).await, MISSING);
+    assert_eq!(refusal(&node, &supervisor(&[], &[]), transcript(&id)).await, None);
+    let route = proto_internal::raft::v1::RouteConversationRequest {
+        conversation_id: id.clone(),
+        revision: 1,
+        ..Default::default()
+    };
+    node.call(route).await.unwrap();
+    assert_eq!(refusal(&node, &agent("ana"), transcript(&id)).await, None);
 }

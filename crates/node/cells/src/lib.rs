@@ -108,6 +108,8 @@ pub struct CellHostDeps {
     pub hook: Option<Arc<IntakeHookClient>>,
     /// The audit log, in which leaders record staff reads.
     pub audit: cell_handlers::AuditLogSlot,
+    /// The service that leaders ask about private tickets.
+    pub privacy: cell_handlers::PrivacySlot,
     /// The budgets of anonymous visitors.
     pub anonymous: config::AnonymousConfig,
     /// Canceled when the node shuts down.
@@ -145,6 +147,11 @@ impl LocalCell {
 }
 
 impl CellHost {
+    /// Provides the service that knows private tickets. Until then, the reads that need it wait.
+    pub fn set_privacy(&self, privacy: &Arc<dyn ports::ConversationPrivacy>) {
+        drop(self.shared.deps.privacy.set(Arc::downgrade(privacy)));
+    }
+
     /// Provides the audit log. Until then, the staff reads that must be recorded wait.
     pub fn set_audit_log(&self, log: &Arc<dyn ports::AuditLog>) {
         drop(self.shared.deps.audit.set(Arc::downgrade(log)));
@@ -423,6 +430,7 @@ impl CellHost {
             .with_peers(shard_map, Arc::new(deps.forwarder.clone()))
             .with_routing_hook(hook)
             .with_audit_log(deps.audit.clone())
+            .with_privacy(deps.privacy.clone())
     }
 
     fn replica(&self, id: CellId) -> (CellReplica, ReplicaView) {
@@ -660,7 +668,6 @@ impl CellHost {
             let mut view = group_view(&cell.name, &status, self.shared.deps.node, &control);
             view.cell = cell.id.0;
             view.routing_config_version = cell.routing_config_version();
-            view.last_command_index = cell.view.with(|_, applied| applied.0);
             add_halt(&mut view, &local_node, &cell.group.halted());
             add_skipped_entries(&mut view, &cell.group);
             let waiting = cell.archive.backlog();

@@ -19,7 +19,7 @@ pub(super) fn parse_with_placement(
     state: &ControlState,
 ) -> Result<RoutingConfig, Vec<ValidationError>> {
     engine_requests::config_diff::parse_with_placement(text, |config| {
-        state.residency_violations(config)
+        state.replacement_errors(config)
     })
 }
 

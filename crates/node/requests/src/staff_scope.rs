@@ -11,7 +11,7 @@ use types::routing_config::{Residency, RoutingConfig};
 
 use crate::errors::permission_denied;
 use crate::visibility::{
-    AgentVisibility, RequestFacts, agent_profile, allows, is_unlimited, manages_agent, may_see,
+    AgentVisibility, RequestFacts, allows, is_unlimited, manages_agent, may_see,
 };
 
 /// The sites and queues that a caller is limited to. An empty list is no limit.
@@ -67,10 +67,7 @@ impl StaffScope {
     /// Returns true if the agent is at one of the sites and belongs to one of the queues. The
     /// configured profile decides, so reassigning an agent does not change who supervises them.
     pub fn covers_agent(&self, config: Option<&RoutingConfig>, agent: &str) -> bool {
-        let covers = |config: &RoutingConfig| {
-            let profile = agent_profile(config, agent);
-            profile.is_some_and(|profile| manages_agent(config, &self.supervisor, profile))
-        };
+        let covers = |config: &RoutingConfig| manages_agent(config, &self.supervisor, agent);
         self.is_unlimited() || config.is_some_and(covers)
     }
 

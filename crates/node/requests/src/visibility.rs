@@ -4,7 +4,8 @@
 //! [`RequestFacts`] of a ticket, a conversation or a record about one, and asks it. Staff see a
 //! customer if they see a request that the customer has made.
 //!
-//! Invariants: data residency overrides every other reason. A queue's late overflow steps decide who
+//! Invariants: data residency overrides every other reason. A private queue's requests are hidden from
+//! agents who are not members, even if they are involved. A queue's late overflow steps decide who
 //! is offered work, and never who may browse it.
 
 use prost::Message as _;
@@ -29,7 +30,7 @@ pub const PARTICIPANT_NOTICE: &str =
 /// Which requests agents see, apart from those that they are involved in.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum AgentVisibility {
-    /// Those of their queues and departments.
+    /// Those of their queues.
     #[default]
     Queues,
     /// All that are not private.
@@ -88,12 +89,10 @@ pub struct RequestFacts<'a> {
     pub agent: &'a str,
     /// True if the request was given to the caller: by routing, an assignment or a mention.
     pub is_involved: bool,
-    /// True if the request's department shares its requests with its members, and the caller is one.
-    pub is_in_department: bool,
-    /// True if the request's department hides it from other agents.
-    pub is_private: bool,
     /// True if agents see the request only if they are involved.
     pub is_for_supervisors: bool,
+    /// True if the rules of the request's ticket may still choose any queue, including a private one.
+    pub is_unrouted: bool,
 }
 
 impl<'a> RequestFacts<'a> {
@@ -104,6 +103,7 @@ impl<'a> RequestFacts<'a> {
             queue: &conversation.queue,
             site: &conversation.site,
             agent: &conversation.agent,
+            is_unrouted: conversation.unrouted,
             ..Self::default()
         }
     }
@@ -128,6 +128,9 @@ pub fn may_see(
     caller: &Principal,
     request: &RequestFacts<'_>,
 ) -> bool {
+    if request.is_unrouted && config.is_some_and(|config| is_subject_to_privacy(config, caller)) {
+        return false;
+    }
     let account = config.and_then(|config| account_config(config, request.account));
     let queue = match (request.queue, account) {
         ("", Some(account)) => account.queue.as_str(),
@@ -143,6 +146,8 @@ pub fn may_see(
     match caller.role() {
         Role::Admin | Role::Integration => true,
         Role::Supervisor => {
+            let is_listed_member =
+                || config.is_some_and(|config| is_listed_in(config, request.queue, caller));
             let is_resident = restricted.is_none_or(|residency| {
                 residency.sites().any(|site| allows(&caller.sites, site.as_str()))
             });
@@ -152,52 +157,87 @@ pub fn may_see(
                 || profile(request.agent)
                     .is_some_and(|agent| allows(&caller.sites, agent.site.as_str()));
             (caller.sites.is_empty() || is_resident)
-                && (request.is_involved
-                    || request.is_in_department
-                    || (is_in_queues && is_at_sites))
+                && (request.is_involved || is_listed_member() || (is_in_queues && is_at_sites))
         }
         Role::Agent => {
             let agent = profile(&caller.agent);
             let is_resident = restricted
                 .is_none_or(|residency| agent.is_some_and(|agent| residency.allows(&agent.site)));
+            let is_hidden =
+                |queue: &str| config.is_some_and(|config| is_private_from(config, queue, caller));
             let is_shared = || match setting {
-                _ if request.is_for_supervisors => false,
-                AgentVisibility::Own => request.account.is_empty() && !request.is_private,
-                _ if request.is_in_department => true,
-                _ if request.is_private => false,
+                _ if request.is_for_supervisors || is_hidden(queue) => false,
+                AgentVisibility::Own => request.account.is_empty(),
                 AgentVisibility::All => true,
                 AgentVisibility::Queues => {
-                    config.is_none_or(|config| is_open_to(config, queue, restricted, agent))
+                    config.is_none_or(|config| is_open_to(config, queue, restricted, caller))
                 }
             };
-            is_resident && (request.is_involved || is_shared())
+            is_resident && !is_hidden(request.queue) && (request.is_involved || is_shared())
         }
         Role::Customer | Role::Unspecified => false,
     }
 }
 
-/// Returns true if the agent belongs to a queue, or no agent who may serve the account does. The
-/// requests of such a queue would otherwise be in no agent's view.
+fn is_member(config: &RoutingConfig, queue: &QueueConfig, caller: &Principal) -> bool {
+    let person = if caller.agent.is_empty() { &caller.name } else { &caller.agent };
+    queue.staff.admits(person, agent_profile(config, &caller.agent))
+}
+
+/// Returns true if a queue lists its members, and the caller is one.
+pub fn is_listed_in(config: &RoutingConfig, queue: &str, caller: &Principal) -> bool {
+    queue_config(config, queue)
+        .is_some_and(|queue| queue.staff.is_restricted() && is_member(config, queue, caller))
+}
+
+/// Returns true if a queue is private, and the caller is not a member.
+fn is_private_from(config: &RoutingConfig, queue: &str, caller: &Principal) -> bool {
+    queue_config(config, queue)
+        .is_some_and(|queue| queue.staff.private && !is_member(config, queue, caller))
+}
+
+/// Returns true if a private queue can hide anything from the caller. If not, a conversation's ticket
+/// need not be looked up.
+pub fn is_subject_to_privacy(config: &RoutingConfig, caller: &Principal) -> bool {
+    let mut private = config.queues.values().filter(|queue| queue.staff.private);
+    !sees_everything(caller) && private.any(|queue| !is_member(config, queue, caller))
+}
+
+/// Returns true if an agent browses a queue. A queue that lists its members is open to exactly those.
+/// Any other is open to the agents who belong to it, or to all if no agent who may serve the account
+/// does. Its requests would otherwise be in no agent's view.
 fn is_open_to(
     config: &RoutingConfig,
     queue: &str,
     residency: Option<&Residency>,
-    agent: Option<&AgentProfile>,
+    caller: &Principal,
 ) -> bool {
+    // The configuration cannot lose a private queue.
     let Some(queue) = queue_config(config, queue) else {
         return true;
     };
+    if queue.staff.is_restricted() {
+        return is_member(config, queue, caller);
+    }
     let serves = |colleague: &AgentProfile| {
         residency.is_none_or(|residency| residency.allows(&colleague.site))
-            && belongs_to(colleague, queue)
+            && is_eligible_in_time(colleague, queue)
     };
-    agent.is_some_and(|agent| belongs_to(agent, queue)) || !config.agents.values().any(serves)
+    agent_profile(config, &caller.agent).is_some_and(|agent| is_eligible_in_time(agent, queue))
+        || !config.agents.values().any(serves)
+}
+
+/// Returns true if an agent is a member of a queue, and gets its work without late overflow.
+pub fn belongs_to(config: &RoutingConfig, agent: &str, queue: &QueueConfig) -> bool {
+    agent_profile(config, agent).is_some_and(|profile| {
+        queue.staff.admits(agent, Some(profile)) && is_eligible_in_time(profile, queue)
+    })
 }
 
 /// Returns true if an agent is eligible for a queue before its service-level threshold has passed.
 /// Later overflow steps may only admit their site or the reserve pool, because the last step often
 /// admits everyone.
-pub fn belongs_to(agent: &AgentProfile, queue: &QueueConfig) -> bool {
+fn is_eligible_in_time(agent: &AgentProfile, queue: &QueueConfig) -> bool {
     let is_in_time = |step: &&OverflowStep| step.after_ms <= queue.service_level.threshold_ms;
     let steps = queue.overflow.iter().take_while(is_in_time).count();
     let is_met = |requirement: &Requirement| match requirement {
@@ -209,10 +249,10 @@ pub fn belongs_to(agent: &AgentProfile, queue: &QueueConfig) -> bool {
 }
 
 /// Returns true if the agent is at one of the caller's sites, and belongs to one of their queues.
-pub fn manages_agent(config: &RoutingConfig, caller: &Principal, agent: &AgentProfile) -> bool {
+pub fn manages_agent(config: &RoutingConfig, caller: &Principal, agent: &str) -> bool {
     let mut queues = caller.queues.iter().filter_map(|name| queue_config(config, name));
-    allows(&caller.sites, agent.site.as_str())
-        && (caller.queues.is_empty() || queues.any(|queue| belongs_to(agent, queue)))
+    agent_profile(config, agent).is_some_and(|profile| allows(&caller.sites, profile.site.as_str()))
+        && (caller.queues.is_empty() || queues.any(|queue| belongs_to(config, agent, queue)))
 }
 
 /// Returns true if a limit, such as a supervisor's sites, is empty or contains `name`.

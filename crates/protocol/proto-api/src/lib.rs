@@ -14,6 +14,9 @@ pub mod field_limit;
 mod principal;
 pub mod rpc;
 
+// The generated messages for hooks refer to those of the API as `api::v1`.
+use crate as api;
+
 /// The encoded `FileDescriptorSet` of the public schemas, for reflection.
 pub const DESCRIPTORS: &[u8] = v1::SCHEMA.descriptors;
 

@@ -84,6 +84,10 @@ methods! { "Cell";
     AgentAction(AgentActionRequest) -> AgentActionResponse;
     /// Performs an action of the bot in a conversation.
     BotAction(BotActionRequest) -> BotActionResponse;
+    /// Makes a conversation follow its ticket.
+    RouteConversation(RouteConversationRequest) -> RouteConversationResponse;
+    /// Records a staff author's reply.
+    AnswerConversation(AnswerConversationRequest) -> AnswerConversationResponse;
     /// Reserves one of the cell's agents for a conversation in another cell.
     ReserveAgent(store::ReserveAgent) -> store::ReserveReply;
     /// Releases another cell's reservation of one of the cell's agents.

@@ -40,6 +40,7 @@ pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
         | Event::Quarantined { conversation, .. }
         | Event::RoutingDecided { conversation, .. }
         | Event::MadeAsynchronous { conversation, .. }
+        | Event::Routed { conversation, .. }
         | Event::Unquarantined { conversation } => Some(*conversation),
         Event::OfferMade(offer) => Some(offer.conversation),
         _ => None,
@@ -71,6 +72,7 @@ pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
         | Event::PhaseChanged { .. }
         | Event::CustomerPresence { .. }
         | Event::MadeAsynchronous { .. }
+        | Event::Routed { .. }
         | Event::Warned { .. }
         | Event::Ended { .. }
         | Event::Rated { .. }
@@ -95,6 +97,7 @@ pub(crate) fn changes_summary(event: &Event) -> bool {
             | Event::OwnerChanged { .. }
             | Event::QueueEntered { .. }
             | Event::MadeAsynchronous { .. }
+            | Event::Routed { .. }
             | Event::Ended { .. }
             | Event::Rated { .. }
             | Event::Quarantined { .. }

@@ -89,6 +89,7 @@ pub(crate) fn submit(core: &CellCore, proposal: Proposal) -> CellActionFuture {
     let refused = |error| CellActionFuture(ActionState::Ready(Some(Err(error))));
     let bytes = match &proposal.command {
         Command::Send(send) => send.body.size_bytes(),
+        Command::Answer(answer) => answer.body.as_ref().map_or(0, |body| body.size_bytes()),
         Command::Note(note) => note.body.size_bytes(),
         _ => 0,
     };

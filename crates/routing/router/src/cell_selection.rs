@@ -51,6 +51,8 @@ impl WorkCategory {
 pub(crate) struct RoutingCandidate {
     pub(crate) conversation: ConversationId,
     pub(crate) kind: WorkCategory,
+    /// Whether the conversation is served after all live chats.
+    pub(crate) asynchronous: bool,
     /// The conversation's priority.
     pub(crate) priority: Priority,
     /// The larger of the time already waited and the estimated wait for a local agent, in
@@ -64,9 +66,17 @@ pub(crate) struct RoutingCandidate {
     pub(crate) queued_remotely: bool,
 }
 
+impl RoutingCandidate {
+    /// Returns the priority with which it competes with another cell's own conversations.
+    /// Asynchronous work gives way to live chats.
+    pub(crate) fn remote_priority(&self) -> Priority {
+        if self.asynchronous { Priority::Low } else { self.priority }
+    }
+}
+
 /// The number of this cell's requests for agents that are waiting in other cells' queues, by cell,
-/// queue and priority.
-pub(crate) type RemoteQueueCounts<'q> = BTreeMap<(CellId, &'q QueueId, Priority), usize>;
+/// queue, whether they are asynchronous, and priority.
+pub(crate) type RemoteQueueCounts<'q> = BTreeMap<(CellId, &'q QueueId, bool, Priority), usize>;
 
 /// Another cell's report of its queues and its idle slots (how many more conversations its agents
 /// can take).
@@ -141,7 +151,7 @@ impl<'s> SelectionContext<'s> {
         AgentQuery {
             own_cell: self.local_cell,
             queued: queued_remotely,
-            priority: work.priority,
+            priority: work.remote_priority(),
             max_cost_ms: work.cost_budget_ms,
             waited_ms: work.waited_ms,
         }
@@ -160,8 +170,8 @@ impl<'s> SelectionContext<'s> {
             let pending = self.pending.get(&sample.cell).copied().unwrap_or(0);
             // Requests with a lower priority give way, so they are not counted.
             let queued_ahead = || {
-                let until = |priority| (sample.cell, queue, priority);
-                let classes = until(Priority::Emergency)..=until(work.priority);
+                let first = (sample.cell, queue, false, Priority::Urgent);
+                let classes = first..=(sample.cell, queue, work.asynchronous, work.priority);
                 let queued_ahead = self
                     .queued_remotely
                     .range(classes)
@@ -260,7 +270,7 @@ pub(crate) fn queued_requests(
 ) -> Vec<RequestRemoteAgent> {
     let mut found = Vec::new();
     // Priorities and categories for which no cell is faster. Later conversations have waited no
-    // longer, so they can be skipped. Emergencies are the exception: they use the estimated
+    // longer, so they can be skipped. Urgent ones are the exception: they use the estimated
     // remaining wait, which grows with queue position.
     let mut exhausted = BTreeSet::new();
     let is_started = |work: &RoutingCandidate| {
@@ -269,16 +279,16 @@ pub(crate) fn queued_requests(
     };
     let waiting = context.waiting.iter();
     for work in waiting.filter(|work| !work.queued_remotely && !is_started(work)) {
-        if exhausted.contains(&(work.priority, &work.kind)) {
+        if exhausted.contains(&(work.asynchronous, work.priority, &work.kind)) {
             continue;
         }
         let (query, samples) = (context.agent_query(work, true), context.load_samples(work));
         if let Some(cell) = query.best(&samples) {
-            let line = (cell, &work.kind.queue, work.priority);
+            let line = (cell, &work.kind.queue, work.asynchronous, work.priority);
             *context.queued_remotely.entry(line).or_default() += 1;
             found.push(start(work, cell, query.selection(samples)));
-        } else if work.priority != Priority::Emergency {
-            exhausted.insert((work.priority, &work.kind));
+        } else if work.priority != Priority::Urgent {
+            exhausted.insert((work.asynchronous, work.priority, &work.kind));
         }
     }
     found

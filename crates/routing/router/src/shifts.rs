@@ -77,7 +77,9 @@ impl ShiftTracker {
             }
             let expected = || {
                 let work = work_ms.get_or_init(|| expected_handle_times(state, config));
-                let served = work.iter().filter(|(.., rules)| rules.is_eligible(&agent.profile));
+                let served = work.iter().filter(|(.., rules)| {
+                    rules.is_eligible(&agent.profile) && config.is_member(&agent.name, rules)
+                });
                 served.map(|(queue, ms, _)| (*queue, *ms)).collect()
             };
             let was_resting = resting.remove(&agent.name);

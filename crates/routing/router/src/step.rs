@@ -25,7 +25,7 @@ use crate::limits::LimitTracker;
 use crate::overflow::{OverflowController, QueueLoad};
 use crate::plans::AgentPlans;
 use crate::shifts::ShiftTracker;
-use crate::waiting::{WaitingCache, remote_priority};
+use crate::waiting::WaitingCache;
 
 /// Maximum interval between polls, in milliseconds. The router also polls after each state change,
 /// but at most once per `POLL_INTERVAL_MS`.
@@ -51,6 +51,8 @@ const BACKOFF_RANGE_MS: (u64, u64) = (250, 2_000);
 const REFUSALS_MAX: u32 = 3;
 /// Interval at which agent presence messages and queries are repeated, in milliseconds.
 const PRESENCE_INTERVAL_MS: u64 = 1_000;
+/// Interval at which a request for an assignee is repeated, in milliseconds. It can wait for days.
+const ASSIGNEE_INTERVAL_MS: u64 = 1_000;
 
 /// A message to send or a command to propose. All actions are idempotent because cells ignore
 /// duplicates.
@@ -256,6 +258,7 @@ impl Router {
         // conversation from all other cells.
         let mut actions: Vec<RouterAction> =
             self.timed_out_requests(&inputs).map(RouterAction::AbandonRequest).collect();
+        actions.extend(misdirected_requests(&inputs).into_iter().map(RouterAction::AbandonRequest));
         let due = inputs.due.iter().filter(|due| !self.is_blocked(&action_key(due)));
         actions.extend(due.cloned().map(|due| action(&inputs, due)));
         let overflow = self.overflow.poll(&inputs, &self.reports);
@@ -392,7 +395,11 @@ impl Router {
                 ActionOutcome::ReservationAnswered(ReservationReply::Queued),
             ) => {
                 self.queued_remotely.insert(pending.offer, at.now_ms);
-                self.not_before.insert(action_key, until(BACKOFF_RANGE_MS.0));
+                let pause_ms = pending
+                    .criteria
+                    .assignee()
+                    .map_or(BACKOFF_RANGE_MS.0, |_| ASSIGNEE_INTERVAL_MS);
+                self.not_before.insert(action_key, until(pause_ms));
             }
             (RouterAction::ReportPresence(..) | RouterAction::QueryPresence(..), _) => {
                 self.not_before.insert(action_key, until(PRESENCE_INTERVAL_MS));
@@ -533,6 +540,16 @@ fn reservation_requests(due: &[CrossCellMessage]) -> impl Iterator<Item = &Reser
     })
 }
 
+/// Returns the requests for an assignee who has moved to another cell. Their former cell would keep
+/// these waiting forever.
+fn misdirected_requests(inputs: &RouterInputs<'_>) -> Vec<OfferId> {
+    let misdirected = reservation_requests(inputs.due).filter(|request| {
+        let cell = Some(request.offer.agent_cell);
+        request.criteria.assignee().is_some_and(|agent| (inputs.cell_of)(agent) != cell)
+    });
+    misdirected.map(|request| request.offer).collect()
+}
+
 /// Counts the pending requests for idle agents by cell, and the remotely queued requests by cell,
 /// queue and priority.
 fn pending(due: &[CrossCellMessage]) -> (BTreeMap<CellId, u32>, RemoteQueueCounts<'_>) {
@@ -542,8 +559,8 @@ fn pending(due: &[CrossCellMessage]) -> (BTreeMap<CellId, u32>, RemoteQueueCount
             None => *pending.entry(offer.agent_cell).or_default() += 1,
             Some(_) if criteria.selector != AgentSelector::Any => {}
             Some(position) => {
-                let priority = remote_priority(position.asynchronous, position.priority);
-                let line = (offer.agent_cell, &criteria.queue, priority);
+                let line =
+                    (offer.agent_cell, &criteria.queue, position.asynchronous, position.priority);
                 *queued_remotely.entry(line).or_default() += 1;
             }
         }
@@ -553,7 +570,8 @@ fn pending(due: &[CrossCellMessage]) -> (BTreeMap<CellId, u32>, RemoteQueueCount
 
 /// Returns requests for conversations that are waiting for a specific agent in another cell.
 fn named_agent_requests(inputs: &RouterInputs<'_>) -> Vec<RequestRemoteAgent> {
-    let waiting = inputs.state.remote_candidates_by_agent(WAITING_MAX).into_iter();
+    // The limit applies after filtering, because work also waits for local agents who are signed out.
+    let waiting = inputs.state.remote_candidates_by_agent(usize::MAX).into_iter();
     waiting
         .filter_map(|(conversation, agent)| {
             Some(RequestRemoteAgent {
@@ -565,5 +583,6 @@ fn named_agent_requests(inputs: &RouterInputs<'_>) -> Vec<RequestRemoteAgent> {
                 selection: None,
             })
         })
+        .take(WAITING_MAX)
         .collect()
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use acd::agent::Shift;
 use acd::command::{
     AgentStatus, AgentTarget, Assign, Command, Entry, LogIn, Open, RemoteRequestAnswered,
-    RequestRemoteAgent, Reserve,
+    RequestRemoteAgent, Reserve, Route,
 };
 use acd::cross_cell::{AgentSelector, ReservationReply};
 use acd::reply::CommandResult;
+use acd::ticket_routing::Assignee;
 use acd::{Cell, CellLoad};
 use records::{Key, Record, Txn};
 use time_units::HOUR_MS;
@@ -639,4 +640,30 @@ fn called_in_reserve_agent_gets_work_until_next_shift_ends() {
         Shift::On,
         "staying after the shift does not count as being called in"
     );
+}
+
+#[test]
+fn request_follows_an_assignee_who_has_moved_to_another_cell() {
+    let mut fixture = RouterFixture::new();
+    let open = Open { asynchronous: true, gets_ticket: true, ..fixture.open_command("zoe", None) };
+    let CommandResult::Opened(opened) = fixture.apply(Command::Open(open)) else {
+        panic!("the conversation was not opened");
+    };
+    let conversation = opened.conversation;
+    fixture.apply(Command::Route(Route {
+        conversation,
+        revision: 1,
+        assignment_revision: 1,
+        queue: None,
+        priority: None,
+        due_wall_ms: None,
+        assignee: Assignee::Agent(AgentId::new("li-wei").unwrap()),
+    }));
+    let request_to =
+        |agent_cell| RequestRemoteAgent { conversation, agent_cell, queued: true, selection: None };
+    fixture.apply(Command::RequestRemoteAgent(request_to(SOUTH)));
+    let offer = OfferId { cell: CellId(1), agent_cell: SOUTH, n: 1 };
+    assert!(fixture.poll().contains(&RouterAction::AbandonRequest(offer)));
+    fixture.apply(Command::CancelRemoteRequest(offer));
+    assert!(fixture.poll().contains(&RouterAction::CreateRequest(request_to(WEST))));
 }

@@ -42,7 +42,7 @@ struct QueueEntry {
     key: QueueSortKey,
     entered_at: CellTime,
     /// The number of conversations ahead in the same queue, used to estimate the wait for a local
-    /// agent. It is `None` if no estimate is needed: the conversation is not an emergency, and
+    /// agent. It is `None` if no estimate is needed: the conversation is not urgent, and
     /// either no remote agent is idle or remote agents cost nothing.
     ahead: Option<usize>,
 }
@@ -134,16 +134,17 @@ impl WaitingCache {
                         overflow_level: found.overflow_steps,
                         residency: state.residency_of(&found.account).clone(),
                     },
-                    priority: remote_priority(key.asynchronous, found.priority),
+                    asynchronous: key.asynchronous,
+                    priority: found.priority,
                     cost_budget_ms: u64::MAX,
                     waited_ms: 0,
                     // A backlog that local agents work on takes only idle agents of other cells.
                     queued_remotely: queued_remotely
                         || (key.asynchronous && is_served(state, found)),
                 };
-                // Only compute the estimate if a decision depends on it: queuing an emergency
+                // Only compute the estimate if a decision depends on it: queuing urgent work
                 // remotely, or requesting an idle agent that has a cost.
-                let needs_estimate = work.priority == Priority::Emergency
+                let needs_estimate = work.remote_priority() == Priority::Urgent
                     || (has_idle && has_remote_cost(state, &found.queue));
                 let entry = QueueEntry {
                     key,
@@ -173,12 +174,6 @@ impl WaitingCache {
         let widened = overflow_categories(inputs.state, &kinds);
         kinds.into_iter().chain(widened).collect()
     }
-}
-
-/// Returns the priority with which a conversation competes for other cells. Asynchronous work gives
-/// way to live chats.
-pub(crate) fn remote_priority(is_asynchronous: bool, priority: Priority) -> Priority {
-    if is_asynchronous { Priority::Background } else { priority }
 }
 
 /// Returns true if a local agent who is ready, even if busy, is eligible for a conversation.

@@ -6,7 +6,7 @@
 //! `recording`.
 //!
 //! As in the reports, each visit to a queue counts with its own wait, so a customer who is transferred
-//! counts in both queues.
+//! counts in both queues. Asynchronous work meets the service level by its ticket's deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use crate::benchmark::join_thread;
 use crate::metrics::{RunResult, fairness, on_duty_ms};
 use crate::new_agents::add_new_agents;
 use crate::progress::{ProgressCallback, ProgressTracker};
-use crate::recording::{CoverageError, HISTORY_WINDOW_MS, Recorder, Recording};
+use crate::recording::{CoverageError, DeadlineResult, HISTORY_WINDOW_MS, Recorder, Recording};
 use crate::simulator::{CellLatency, SimulationConfig, simulate_observed};
 use crate::visits::{Visit, WaitEnd, visits};
-use crate::workload::DutyStatus;
+use crate::workload::{DutyStatus, TicketRoute};
 
 /// The seed for sampling values that the recorded Raft logs (the journal) cannot show, such as a
 /// served customer's patience.
@@ -71,7 +71,7 @@ pub struct TimeSlice {
     pub arrived: u64,
     /// The number that were abandoned.
     pub abandoned: u64,
-    /// The number that waited longer than their queue's service level threshold.
+    /// The number that waited longer than their queue's threshold, or beyond their ticket's deadline.
     pub late: u64,
     /// Their mean wait, in milliseconds.
     pub mean_wait_ms: u64,
@@ -355,12 +355,29 @@ impl<'p> ServiceObjectives<'p> {
         });
         channels.next().map_or(0, |channel| channel.short_abandon_ms)
     }
+
+    /// Returns true if a wait from `wall_ms` ended by its ticket's deadline or its queue's threshold.
+    fn is_in_time(
+        self,
+        queue: &QueueId,
+        ticket: Option<&TicketRoute>,
+        wall_ms: u64,
+        waited_ms: u64,
+    ) -> bool {
+        match ticket {
+            Some(ticket) => ticket.due_wall_ms.is_none_or(|due_ms| wall_ms + waited_ms <= due_ms),
+            None => self.objective(queue).is_some_and(|level| waited_ms <= level.threshold_ms),
+        }
+    }
 }
 
 /// Running totals for one queue.
 #[derive(Default)]
 struct QueueTotals {
+    /// What counts toward the service level.
     totals: Totals,
+    served: u64,
+    abandoned: u64,
     waited_ms: u64,
     /// For each visit in arrival order, when the wait ended and when an agent accepted, if one
     /// did.
@@ -368,11 +385,17 @@ struct QueueTotals {
 }
 
 impl QueueTotals {
-    fn add(&mut self, at_ms: u64, visit: &Visit, within: bool, short: bool) {
+    fn add(&mut self, at_ms: u64, visit: &Visit) {
         let ended_ms = at_ms + visit.waited_ms;
         let accepted_ms = visit.agent().map(|_| ended_ms);
         self.wait_ends.push((ended_ms, accepted_ms));
         self.waited_ms += visit.waited_ms;
+        self.served += u64::from(accepted_ms.is_some());
+        self.abandoned += u64::from(visit.end == WaitEnd::Abandoned);
+    }
+
+    /// Counts the visit of a live chat or a call toward the service level.
+    fn judge(&mut self, visit: &Visit, within: bool, short: bool) {
         let totals = &mut self.totals;
         match visit.end {
             WaitEnd::Answered(_) => {
@@ -392,8 +415,8 @@ impl QueueTotals {
         let arrived = self.wait_ends.len() as u64;
         QueueResults {
             arrived,
-            served: self.totals.answered,
-            abandoned: self.totals.abandoned,
+            served: self.served,
+            abandoned: self.abandoned,
             service_level: objective
                 .and_then(|level| service_level_bp(&self.totals, level.definition)),
             threshold_ms: objective.map_or(0, |level| level.threshold_ms),
@@ -401,6 +424,46 @@ impl QueueTotals {
             mean_wait_ms: self.waited_ms.checked_div(arrived).unwrap_or(0),
         }
     }
+}
+
+/// Returns true if a reply meets its deadline after the waits in `customer_visits`.
+fn is_met(
+    deadline: &DeadlineResult,
+    recording: &Recording,
+    customer_visits: &[Vec<Visit>],
+) -> bool {
+    let waited_ms = |all: &[Vec<Visit>]| -> u64 {
+        let own = deadline.customer.and_then(|customer| all.get(customer));
+        own.into_iter().flatten().map(|visit| visit.waited_ms).sum()
+    };
+    let latest_ms = deadline.due_wall_ms + waited_ms(&recording.actual_visits);
+    deadline
+        .replied_wall_ms
+        .is_some_and(|wall_ms| wall_ms + waited_ms(customer_visits) <= latest_ms)
+}
+
+/// Returns totals that have only the results of the tickets' deadlines.
+fn deadline_totals<'a>(
+    recording: &'a Recording,
+    replay: &'a RunResult,
+    customer_visits: &'a [Vec<Visit>],
+) -> BTreeMap<&'a QueueId, QueueTotals> {
+    let mut queues = BTreeMap::<&QueueId, QueueTotals>::new();
+    let deadlines = recording.deadlines.iter();
+    for deadline in deadlines.filter(|one| recording.measured_period.contains(&one.at_ms)) {
+        let replayed = deadline.customer.and_then(|customer| {
+            let last_queue = |all: &'a [Vec<Visit>], run: &'a RunResult| {
+                all[customer].last()?.queue.as_ref().or(run.queues[customer].as_ref())
+            };
+            // The ticket's queue stands, unless the replay sends the customer elsewhere.
+            let actual = last_queue(&recording.actual_visits, &recording.actual);
+            last_queue(customer_visits, replay).filter(|queue| Some(*queue) != actual)
+        });
+        let totals = &mut queues.entry(replayed.unwrap_or(&deadline.queue)).or_default().totals;
+        totals.answered += 1;
+        totals.answered_in += u64::from(is_met(deadline, recording, customer_visits));
+    }
+    queues
 }
 
 /// Computes the results for customers who arrived in the measured period. `customer_visits` has each
@@ -415,28 +478,27 @@ fn summary(
     let mut summary =
         RunSummary { fairness: fairness(&on_duty_ms(workload), replay), ..RunSummary::default() };
     let mut arrivals = Vec::new();
-    let all = workload.customers.iter().zip(customer_visits).zip(&replay.queues);
-    for ((customer, own), first_queue) in
-        all.filter(|((one, _), _)| recording.measured_period.contains(&one.at_ms))
-    {
-        let Some(first_queue) = first_queue else {
+    let all = workload.customers.iter().enumerate();
+    for (at, customer) in all.filter(|(_, one)| recording.measured_period.contains(&one.at_ms)) {
+        let Some(first_queue) = &replay.queues[at] else {
             summary.refused += 1;
             continue;
         };
         let contact = &workload.contacts[customer.contact];
-        for visit in own {
+        let ticket = workload.scripts[at].ticket.as_ref();
+        for visit in &customer_visits[at] {
             let queue = visit.queue.as_ref().unwrap_or(first_queue);
-            arrivals.push((customer.at_ms + visit.after_ms, queue, contact, visit.clone()));
+            arrivals.push((customer.at_ms + visit.after_ms, queue, contact, ticket, visit.clone()));
         }
     }
     arrivals.sort_by_key(|(at_ms, ..)| *at_ms);
     let homes = BTreeMap::from_iter(workload.agents.iter().map(|agent| (&agent.name, agent.cell)));
-    let mut queues: BTreeMap<&QueueId, QueueTotals> = BTreeMap::new();
+    let mut queues = deadline_totals(recording, replay, customer_visits);
     let (mut waits, end_ms) = (Vec::new(), recording.end_ms());
     summary.timeline = empty_timeline(recording);
-    for (at_ms, queue, contact, mut visit) in arrivals {
-        let objective = objectives.objective(queue);
-        let within = objective.is_some_and(|level| visit.waited_ms <= level.threshold_ms);
+    for (at_ms, queue, contact, ticket, mut visit) in arrivals {
+        let wall_ms = recording.start_wall_ms + at_ms;
+        let within = objectives.is_in_time(queue, ticket, wall_ms, visit.waited_ms);
         let short = visit.waited_ms < objectives.short_abandon_ms(&contact.account);
         let is_abandoned = visit.end == WaitEnd::Abandoned;
         // No agent returns after the recording, so the rest of such a wait would be invented.
@@ -444,12 +506,15 @@ fn summary(
             visit.waited_ms = end_ms.saturating_sub(at_ms);
             summary.still_waiting += 1;
         }
-        let wall_ms = recording.start_wall_ms + at_ms;
         let mut slices = summary.timeline.iter_mut();
         if let Some(slice) = slices.rfind(|slice| slice.start_wall_ms <= wall_ms) {
             slice.add(&visit, within);
         }
-        queues.entry(queue).or_default().add(at_ms, &visit, within, short);
+        let totals = queues.entry(queue).or_default();
+        totals.add(at_ms, &visit);
+        if ticket.is_none() {
+            totals.judge(&visit, within, short);
+        }
         waits.push(visit.waited_ms);
         let home = visit.agent().and_then(|agent| homes.get(agent));
         summary.served += u64::from(visit.agent().is_some());

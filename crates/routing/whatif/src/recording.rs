@@ -13,7 +13,9 @@ mod cell_history;
 mod customer_history;
 mod merge;
 mod sampler;
+mod tickets;
 mod timeline;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,9 +25,10 @@ use acd::command::{Entry, RoutingHookResult};
 use acd::{Applied, Cell};
 use router::intake_rules;
 use serde::Serialize;
+use ticket_clock::ReplyWait;
 use time_units::HOUR_MS;
 use topology::ControlStateMachine;
-use types::ids::{AgentId, CellId};
+use types::ids::{AgentId, CellId, ConversationId};
 use types::routing_config::RoutingConfig;
 
 use crate::metrics::{CustomerOutcome, RunResult};
@@ -38,6 +41,7 @@ pub(crate) use cell_history::HISTORY_WINDOW_MS;
 use cell_history::{CellHistory, ContactRecord, RecordedAgent, RoutingInputs};
 pub use merge::{CoverageError, assign_cells_to_directories};
 use sampler::BehaviorSampler;
+pub(crate) use tickets::DeadlineResult;
 
 /// How much time before the requested period is also replayed, in milliseconds, so that the period
 /// does not start with empty queues.
@@ -190,6 +194,7 @@ impl Recorder {
         let history = self.cells.values();
         records.extend(history.flat_map(|history| history.refused.values()));
         records.sort_by_key(|record| record.arrived_ms);
+        let deadlines = self.deadlines(&records);
         let matcher = reroute_with.map(intake_matcher);
         for record in records {
             let matches = matcher.as_ref().map(|matcher| matcher(record));
@@ -221,12 +226,67 @@ impl Recorder {
             workload,
             actual,
             actual_visits,
+            deadlines,
             cells: cells.len(),
             start_wall_ms: self.recorded_period.start,
             measured_period: covered_period.start - self.recorded_period.start
                 ..covered_period.end - self.recorded_period.start,
         }
         .with_bounded_patience()
+    }
+
+    /// Returns true if the history has asynchronous work, which tickets' deadlines judge.
+    pub fn has_asynchronous_work(&self) -> bool {
+        self.cells.values().any(|history| {
+            history.waits.all().next().is_some()
+                || history.contacts.values().any(|record| record.ticket.is_some())
+        })
+    }
+
+    /// Returns the position in `replayed`, which is in the order of arrival, of the customer whose
+    /// time in the queue was part of `wait`.
+    fn customer_of(&self, wait: &ReplyWait, replayed: &[&ContactRecord]) -> Option<usize> {
+        let id: ConversationId = wait.conversation_id.parse().ok()?;
+        let record = self.cells.get(&id.cell)?.contacts.get(&id)?;
+        let accepted_ms = record.arrived_ms? + record.waited_ms?;
+        if record.ticket.is_none() || accepted_ms < wait.since_wall_ms {
+            return None;
+        }
+        let first = replayed.partition_point(|other| other.arrived_ms < record.arrived_ms);
+        (first..replayed.len()).find(|&at| std::ptr::eq(replayed[at], record))
+    }
+
+    /// Returns the results of the waits on the tickets' clocks.
+    fn deadlines(&self, replayed: &[&ContactRecord]) -> Vec<DeadlineResult> {
+        let ends = self.cells.values().map(|history| history.wall_ms);
+        let now_ms = ends.fold(self.covered_period().end, u64::max);
+        if !self.cells.values().any(|history| history.waits.has_clocks) {
+            return self.first_reply_deadlines(replayed, now_ms);
+        }
+        let waits = self.cells.values().flat_map(|history| history.waits.all());
+        let results = waits.filter_map(|recorded| {
+            let result = recorded.result(self.recorded_period.start, now_ms)?;
+            Some(DeadlineResult { customer: self.customer_of(&recorded.wait, replayed), ..result })
+        });
+        results.collect()
+    }
+
+    /// Approximates the waits by each conversation's first reply, for a history without events.
+    fn first_reply_deadlines(
+        &self,
+        replayed: &[&ContactRecord],
+        now_ms: u64,
+    ) -> Vec<DeadlineResult> {
+        let result = |record: &ContactRecord| {
+            let at_ms = record.arrived_ms? - self.recorded_period.start;
+            record.ticket.as_ref()?.result(at_ms, now_ms)
+        };
+        let all = self.cells.values().flat_map(|history| history.contacts.values());
+        let others = all.filter(|record| record.waited_ms.is_none()).filter_map(result);
+        let own = replayed.iter().enumerate().filter_map(|(customer, record)| {
+            Some(DeadlineResult { customer: Some(customer), ..result(record)? })
+        });
+        own.chain(others).collect()
     }
 
     /// Returns the supervisors' queue pauses and resumptions. Those before the warm-up (the hour
@@ -349,6 +409,8 @@ pub struct Recording {
     pub actual: RunResult,
     /// Each customer's actual visits to queues.
     pub(crate) actual_visits: Vec<Vec<Visit>>,
+    /// The tickets' deadlines that were met or missed.
+    pub(crate) deadlines: Vec<DeadlineResult>,
     /// The number of cells.
     pub cells: usize,
     /// The start of the warm-up (the hour replayed ahead of the requested period), in Unix

@@ -15,10 +15,11 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use acd::command::{Command, Entry, IntakeMatches, Open, OutOfHours};
+use acd::command::{Command, Entry, IntakeMatches, Open, OutOfHours, Route};
 use acd::cross_cell::ReservationReply;
 use acd::event::Event as AcdEvent;
 use acd::reply::{CommandResult, Reply};
+use acd::ticket_routing::Assignee;
 use acd::{Applied, Cell};
 use opening_hours::Hours;
 use platform::Random;
@@ -253,7 +254,10 @@ impl Simulator<'_> {
         // declares.
         let message = contact.attributes.iter();
         let message = message.filter(|message| config.check_attribute(message).is_ok());
+        let ticket = self.workload.scripts.get(at).and_then(|script| script.ticket.clone());
         let mut open = Open {
+            asynchronous: ticket.is_some(),
+            gets_ticket: ticket.is_some(),
             queue: contact.queue.clone(),
             language: contact.language.clone(),
             topics: contact.topics.clone(),
@@ -280,6 +284,19 @@ impl Simulator<'_> {
         if let Ok(CommandResult::Opened(opened)) = self.propose(contact.cell, Command::Open(open)) {
             self.customer_states[at] = CustomerState::Waiting(opened.conversation);
             self.begin_segment(at);
+            if let Some(ticket) = ticket {
+                let route = Route {
+                    conversation: opened.conversation,
+                    revision: 1,
+                    assignment_revision: 1,
+                    queue: None,
+                    priority: ticket.priority,
+                    due_wall_ms: ticket.due_wall_ms,
+                    assignee: ticket.assignee.map_or(Assignee::Anyone, Assignee::Agent),
+                };
+                let routed = self.propose(contact.cell, Command::Route(route));
+                debug_assert!(routed.is_ok(), "a route is never refused");
+            }
             self.result.queues[at] = Some(opened.queue.clone());
             let state = self.cells[contact.cell].cell.state();
             let found = state.conversation(opened.conversation);

@@ -5,7 +5,7 @@
 
 use acd::command::{AgentAssignment, RoutingHookResult};
 use types::ids::{AccountId, AgentId, LanguageId, QueueId, SiteId};
-use types::routing_config::CustomerAttribute;
+use types::routing_config::{CustomerAttribute, Priority};
 
 /// All customers, agents and supervisor actions of a simulation.
 #[derive(Debug, Clone, Default)]
@@ -86,6 +86,19 @@ pub struct ConversationScript {
     pub abandons_silently: bool,
     /// The agent who last served this customer, if known.
     pub previous_agent: Option<PreviousAgent>,
+    /// What the ticket of an asynchronous conversation has decided. `None` for a live one.
+    pub ticket: Option<TicketRoute>,
+}
+
+/// The decisions of a ticket, which no routing configuration changes.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TicketRoute {
+    /// The ticket's priority.
+    pub priority: Option<Priority>,
+    /// When the reply is due, in Unix milliseconds.
+    pub due_wall_ms: Option<u64>,
+    /// The agent that the conversation waits for.
+    pub assignee: Option<AgentId>,
 }
 
 /// The agent who last served a returning customer.

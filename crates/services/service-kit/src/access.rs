@@ -4,6 +4,7 @@ use proto_api::v1::{ConversationState, ConversationSummary, Principal, Refusal, 
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
 use requests::staff_scope::StaffScope;
+use requests::visibility::is_subject_to_privacy;
 
 use crate::{AgentVisibility, RequestFacts, ServiceContext, principal, sees_everything};
 
@@ -23,6 +24,28 @@ impl ServiceContext {
         sees_everything(caller)
             || (self.channel_account(account).is_ok()
                 && self.may_see(caller, &RequestFacts::new_on(account)))
+    }
+
+    /// Returns true if a private queue hides a conversation from the caller: its own, or its ticket's.
+    /// A service that shows a conversation that it has read as the system must ask this.
+    ///
+    /// # Errors
+    /// Returns a failure to read the ticket.
+    pub async fn is_private_from(
+        &self,
+        caller: &Principal,
+        conversation: &ConversationSummary,
+    ) -> Result<bool, Refusal> {
+        let config = self.cluster.routing_config();
+        if !config.is_some_and(|config| is_subject_to_privacy(&config, caller)) {
+            return Ok(false);
+        }
+        let request = RequestFacts { is_involved: true, ..RequestFacts::of(conversation) };
+        if !self.may_see(caller, &request) {
+            return Ok(true);
+        }
+        let tickets = self.links.conversation_privacy.get()?;
+        tickets.is_private_from(caller, &conversation.conversation_id).await
     }
 
     /// Returns true if a supervisor's limits, if any, include the agent. It does not check the role.

@@ -10,10 +10,10 @@ use opening_hours::Hours;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use requests::visibility::{
-    AgentVisibility, RequestFacts, account_config, belongs_to, may_see, queue_config,
+    AgentVisibility, RequestFacts, account_config, agent_profile, belongs_to, may_see, queue_config,
 };
 use types::ids::AccountId;
-use types::routing_config::{AgentProfile, ChannelAccountConfig, Residency, RoutingConfig};
+use types::routing_config::{ChannelAccountConfig, Residency, RoutingConfig};
 
 use crate::{Channels, ServiceContext};
 
@@ -52,6 +52,11 @@ pub trait StaffDirectory: Send + Sync {
 
     /// Returns the user with this name, unless they are disabled.
     fn get(&self, name: &str) -> Result<Option<StaffUser>, Refusal>;
+
+    /// Returns true if the user with this name was disabled or removed.
+    fn is_disabled(&self, _name: &str) -> Result<bool, Refusal> {
+        Ok(false)
+    }
 
     /// Returns an enabled user who works as this agent.
     fn find_by_agent(&self, agent: &str) -> Result<Option<StaffUser>, Refusal> {
@@ -181,11 +186,15 @@ pub fn named_hours(config: &RoutingConfig, name: &str) -> Option<Hours> {
 
 /// Returns true if schedules count the agent toward a queue: they belong to it, and every channel
 /// account that defaults to the queue allows their site.
-pub fn staffs(config: &RoutingConfig, agent: &AgentProfile, queue: &str) -> bool {
+pub fn staffs(config: &RoutingConfig, agent: &str, queue: &str) -> bool {
+    let Some(profile) = agent_profile(config, agent) else {
+        return false;
+    };
     let mut accounts = config.channel_accounts.values();
-    queue_config(config, queue).is_some_and(|rules| belongs_to(agent, rules))
-        && accounts
-            .all(|account| account.queue.as_str() != queue || account.residency.allows(&agent.site))
+    queue_config(config, queue).is_some_and(|rules| belongs_to(config, agent, rules))
+        && accounts.all(|account| {
+            account.queue.as_str() != queue || account.residency.allows(&profile.site)
+        })
 }
 
 impl ServiceContext {

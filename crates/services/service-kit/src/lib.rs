@@ -53,7 +53,6 @@ mod purge;
 mod registry;
 #[cfg(test)]
 mod registry_test;
-mod reply_target;
 mod retention;
 #[cfg(test)]
 mod retention_test;
@@ -129,12 +128,11 @@ pub use opening_hours::BusinessTime;
 pub use paging::{Pages, Run, check_time_token, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
-pub use ports::{ProblemSource, Quota};
+pub use ports::{ConversationPrivacy, ProblemSource, Quota};
 pub use private_hosts::{address_refusal, authorize_private_host};
 pub use purge::{LocalCopies, Purges};
 pub use records::{Era, Event, FeedEvent, Order, REVISION_INDEX, Scan, TOPIC_FACT};
 pub use registry::{Declare, Registry, Responses};
-pub use reply_target::reply_target_ms;
 pub use requests::CONTROL_GROUP;
 pub use requests::retention::{DataClass, Retention};
 pub use requests::visibility::{
@@ -146,6 +144,7 @@ pub use runner::{METRICS, Runner, Timer, Worker};
 pub use serial_numbers::SerialNumbers;
 pub use settings::{Settings, check_revision};
 pub use store::Store;
+pub use ticket_clock::{Elapsed, ReplyWait, TicketClock, WaitState};
 pub use time_units::{DAY_MS, HOUR_MS, MINUTE_MS};
 pub use transaction::{Headroom, Transaction};
 pub use unverified_access::UnverifiedAccess;

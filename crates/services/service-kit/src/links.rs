@@ -63,6 +63,8 @@ pub struct Links {
     /// Provided by `customers`.
     pub customers: Link<dyn Customers>,
     /// Provided by `tickets`.
+    pub conversation_privacy: Link<dyn ports::ConversationPrivacy>,
+    /// Provided by `tickets`.
     pub conversation_tags: Link<dyn ConversationTags>,
     /// Provided by `tickets`.
     pub customer_requests: Link<dyn CustomerRequests>,

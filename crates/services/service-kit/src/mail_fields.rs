@@ -7,8 +7,8 @@ use crate::require;
 
 const ADDRESS_BYTES_MAX: usize = 254;
 /// What mail programs put before the subject of an answer or a forward, in lowercase.
-const SUBJECT_PREFIXES: [&str; 10] =
-    ["re", "fwd", "fw", "aw", "wg", "回复", "回覆", "答复", "转发", "轉寄"];
+const SUBJECT_PREFIXES: [&str; 12] =
+    ["re", "fwd", "fw", "aw", "antw", "sv", "wg", "回复", "回覆", "答复", "转发", "轉寄"];
 
 /// The valid, normalized and distinct recipients of a mail.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,11 +22,16 @@ pub struct Recipients {
 }
 
 impl Recipients {
-    /// Validates the recipients, and leaves out the mailbox's `own` address.
+    /// Validates the recipients, and leaves out the company's `own` addresses.
     ///
     /// # Errors
-    /// Returns `FIELD_INVALID` for a malformed address, or if `to` has only the mailbox's own.
-    pub fn parse(to: &[String], cc: &[String], bcc: &[String], own: &str) -> Result<Self, Refusal> {
+    /// Returns `FIELD_INVALID` for a malformed address, or if `to` has only own ones.
+    pub fn parse(
+        to: &[String],
+        cc: &[String],
+        bcc: &[String],
+        own: &[String],
+    ) -> Result<Self, Refusal> {
         let mut seen = Vec::new();
         let mut parse = |field: &str, given: &[String]| {
             let mut kept = Vec::new();
@@ -40,18 +45,18 @@ impl Recipients {
             Ok::<_, Refusal>(kept)
         };
         let main = parse("mail.to", to)?;
-        let problem = "must have an address besides the mailbox's own";
+        let problem = "must have an address besides those of your own mailboxes";
         require(main.is_empty() == to.is_empty(), "mail.to", problem)?;
         Ok(Self { to: main, cc: parse("mail.cc", cc)?, bcc: parse("mail.bcc", bcc)? })
     }
 
-    /// Addresses the mail to the request's author, if it names no other main recipient.
-    pub fn default_to(&mut self, author: &str) {
-        if self.to.is_empty() {
-            self.cc.retain(|address| address != author);
-            self.bcc.retain(|address| address != author);
-            self.to.push(author.to_owned());
-        }
+    /// Adds the proposed recipients to a mail that names no main recipient.
+    pub fn default_to(&mut self, to: Vec<String>, mut cc: Vec<String>) {
+        self.cc.retain(|address| !to.contains(address));
+        self.bcc.retain(|address| !to.contains(address));
+        cc.retain(|address| self.all().all(|named| named != address));
+        self.to = to;
+        self.cc.extend(cc);
     }
 
     /// Returns the recipients of all three kinds.
@@ -68,8 +73,13 @@ pub fn is_address(text: &str) -> bool {
     parts.is_some_and(|(local, domain)| is_part(local) && is_part(domain) && domain.contains('.'))
 }
 
-/// Returns true if a normalized address is the mailbox's `own`, with or without a `+` suffix.
-pub fn is_own(address: &str, own: &str) -> bool {
+/// Returns true if a normalized address leads to one of the company's `own`.
+pub fn is_own(address: &str, own: &[String]) -> bool {
+    own.iter().any(|own| leads_to(address, own))
+}
+
+/// Returns true if a normalized address is `own`, with or without a `+` suffix.
+pub fn leads_to(address: &str, own: &str) -> bool {
     let own = normalize::customer(own);
     let Some((local, domain)) = address.split_once('@') else {
         return false;
@@ -99,13 +109,14 @@ mod tests {
 
     #[test]
     fn recipients_are_valid_distinct_and_never_the_mailbox() {
-        let own = "Help@acme.example";
+        let alias = "billing@acme.example";
+        let own = &strings(&["Help@acme.example", alias]);
         let to = strings(&["Ann@Example.com", "help+token@acme.example"]);
         let cc = strings(&["ann@example.com", "bob@example.com", "help@acme.example"]);
         let parsed = Recipients::parse(&to, &cc, &[], own).unwrap();
         assert_eq!(parsed.to, ["ann@example.com"]);
         assert_eq!(parsed.cc, ["bob@example.com"]);
-        for bad in ["ann", "a@b.example\r\nBcc: c@d.example", "a@b.example, c@d.example", own] {
+        for bad in ["ann", "a@b.example\r\nBcc: c@d.example", "a@b.example, c@d.example", alias] {
             assert!(Recipients::parse(&strings(&[bad]), &[], &[], own).is_err(), "{bad}");
         }
     }

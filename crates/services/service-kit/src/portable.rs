@@ -155,8 +155,6 @@ pub struct Thread {
     /// The key of the ticket type. If the cluster lacks it, the default is used.
     #[serde(rename = "type")]
     pub type_key: String,
-    /// The key of the department. If the cluster lacks it, the default is used.
-    pub department: String,
     /// The tags.
     pub tags: Vec<String>,
     /// The values of custom fields.

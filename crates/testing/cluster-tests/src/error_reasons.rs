@@ -186,6 +186,7 @@ rows! {
     Conflict, Aborted, Retryable, (Component("services/service-kit"));
     RecordQuotaExceeded, ResourceExhausted, Final, (Component("services/service-kit"));
     RequestTimeout, DeadlineExceeded, Retryable, (Component("apps/api"));
+    AlreadyAnswered, FailedPrecondition, Final, (Component("services/help-desk/tickets"));
 }
 
 const DEFECT: &str = "only returned for cases that the types allow but no code produces, such as a response of the \

@@ -292,7 +292,6 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
         ..opening("answered")
     };
     let (id, offer) = offered(client, session, open).await;
-    let epoch = session.accept(&offer).await.unwrap().owner_epoch;
     let send = SendRequest {
         conversation_id: id.clone(),
         text: markers.public("SendRequest.text"),
@@ -301,6 +300,7 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
         ..Default::default()
     };
     client.customer().send(send).await.unwrap();
+    let epoch = session.accept(&offer).await.unwrap().owner_epoch;
     let notice = PostNoticeRequest {
         conversation_id: id.clone(),
         text: markers.public("PostNoticeRequest.text"),

@@ -3,6 +3,10 @@
 //! Days pass on the wall clock, which tickets and channels follow. The `acd` tests let them pass for
 //! the engine's timers.
 
+mod owners;
+
+mod private_queue;
+
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -20,7 +24,7 @@ use platform::memory::ManualClock;
 use platform::{Env, WallClock as _};
 use prost::Message as _;
 use proto_api::rpc::StreamRpc as _;
-use server::dev::DevCluster;
+use server::dev::{DevCluster, DevOptions};
 use service_kit::{DAY_MS, HOUR_MS};
 use testkit::bearer::with_token;
 use tickets::v1::{
@@ -114,8 +118,12 @@ struct Center {
 
 impl Center {
     async fn start(seed: u64, users: &[User]) -> Self {
+        Self::start_with(seed, users, slow_heartbeat_options()).await
+    }
+
+    async fn start_with(seed: u64, users: &[User], options: DevOptions) -> Self {
         let (env, clock) = env_with_running_clock(seed);
-        let dev = formed_with(&env, slow_heartbeat_options()).await;
+        let dev = formed_with(&env, options).await;
         let (addresses, leader) = addresses_leader_last(&dev).await;
         let followers = addresses[..2].to_vec();
         let admin = client_of(&env, &followers);
@@ -595,14 +603,14 @@ async fn merge_shows_no_customer_the_mail_of_the_other(center: &Center, grace: &
 
 async fn picked_mail_leaves_the_chat_slots_free(center: &Center, noah: &Staff, grace: &Staff) {
     let mut session = center.start_session(NOAH).await;
+    // This is one more than an agent is offered at a time.
     let mut backlog = Vec::new();
     for number in 0..4 {
         backlog.push(center.ask("eric@example.org", &format!("Bag {number}"), "It is lost.").await);
     }
-    for ticket in &backlog[1..] {
+    for ticket in &backlog {
         assert_eq!(noah.pick(ticket).await.unwrap().assignee, NOAH.name);
     }
-    assert_eq!(noah.pick(&backlog[0]).await, Err(ErrorReason::AgentAtCapacity));
     assert_eq!(grace.pick(&backlog[1]).await, Err(ErrorReason::NotOwner));
 
     session.set_status(AgentStatus { ready: true, reason: String::new() }).await.unwrap();
@@ -660,6 +668,12 @@ async fn add_refund_rule(center: &Center, url: String) {
         ..Default::default()
     };
     let webhook_id = center.admin.call(add).await.unwrap().webhook.unwrap().webhook_id;
+    let set = api::SetRulesRequest { rules: vec![refund_rule(webhook_id)], ..Default::default() };
+    // The node that checks the rule may not have the webhook yet.
+    until("the rule is stored", async || center.admin.call(set.clone()).await.ok()).await;
+}
+
+fn refund_rule(webhook_id: String) -> api::Rule {
     let mentions_refund = api::RuleCondition {
         field: api::ConditionField::Text.into(),
         comparison: api::Comparison::Contains.into(),
@@ -668,7 +682,7 @@ async fn add_refund_rule(center: &Center, url: String) {
     };
     let changes =
         api::TicketChanges { assignee: Some(GRACE.name.to_owned()), ..Default::default() };
-    let rule = api::Rule {
+    api::Rule {
         name: "Refunds".to_owned(),
         trigger: api::RuleTrigger::Created.into(),
         conditions: Some(api::RuleConditions { all: vec![mentions_refund], any: Vec::new() }),
@@ -678,8 +692,5 @@ async fn add_refund_rule(center: &Center, url: String) {
             ..Default::default()
         }),
         ..Default::default()
-    };
-    let set = api::SetRulesRequest { rules: vec![rule], ..Default::default() };
-    // The node that checks the rule may not have the webhook yet.
-    until("the rule is stored", async || center.admin.call(set.clone()).await.ok()).await;
+    }
 }

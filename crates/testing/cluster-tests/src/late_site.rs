@@ -157,7 +157,8 @@ async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_s
     // Rosa's current session continues. She only moves to the new cell after she signs out.
     let id = &before.conversation_id;
     session.reply(id, epoch, "of course").await.unwrap();
-    session.close(id, epoch, "done").await.unwrap();
+    let close = client::api::CloseRequest { conversation_id: id.clone(), ..Default::default() };
+    client.customer().close(close).await.unwrap();
     session.finish_wrap_up(id, epoch).await.unwrap();
     let next = open(&client, "joao", "one more thing").await;
     assert_eq!(

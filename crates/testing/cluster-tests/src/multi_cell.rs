@@ -10,8 +10,8 @@ use server::dev::{DevCluster, DevOptions, SITES};
 use tokio::time::timeout;
 
 use crate::conversations::{
-    WAIT, accept_by_any, client_of, formed_with, open_conversation, open_conversation_as,
-    read_until, texts,
+    WAIT, accept_by_any, client_of, env_with_running_clock, formed_with, open_conversation,
+    open_conversation_as, read_until, texts,
 };
 use crate::dev_cluster::status_until;
 
@@ -70,7 +70,7 @@ async fn cells_are_created_without_waiting_for_other_cells_leaders() {
 
 #[tokio::test(start_paused = true)]
 async fn remote_agent_serves_whole_conversation() {
-    let env = memory::env(51);
+    let (env, _) = env_with_running_clock(51);
     let dev = start_with_cell_per_site(&env).await;
     let addresses = dev.api_addresses();
     // The agent's home is Frankfurt, but she connects through Shanghai. The customer's home is
@@ -88,6 +88,8 @@ async fn remote_agent_serves_whole_conversation() {
         |event| matches!(event, AgentSessionEvent::Item { conversation_id, .. } if *conversation_id == id),
     )
     .await;
+    // Without the time to read it, the question would return in a new conversation.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     session.reply(&id, epoch, "in Leipzig").await.unwrap();
     session.close(&id, epoch, "found").await.unwrap();
     session.finish_wrap_up(&id, epoch).await.unwrap();

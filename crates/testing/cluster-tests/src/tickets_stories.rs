@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use auth::v1::AddUserRequest;
 use client::Client;
-use client::api::{OpenRequest, Role};
+use client::api::{OpenRequest, Priority, Role};
 use platform::WallClock as _;
 use platform::memory::{self, ManualClock};
 use tickets::v1::{self as api, EntryKind, NotificationKind, TicketStatus};
@@ -74,7 +74,7 @@ async fn timers_fire_once_across_a_leader_change_and_the_customer_reopens_the_ti
         conversation_id: conversation_id.clone(),
         subject: "Lost bag".to_owned(),
         changes: Some(api::TicketChanges {
-            priority: api::TicketPriority::Urgent.into(),
+            priority: Priority::Urgent.into(),
             ..Default::default()
         }),
         ..Default::default()

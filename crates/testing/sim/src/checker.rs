@@ -20,6 +20,7 @@ mod replicas;
 mod supervisor_view;
 #[cfg(test)]
 mod supervisor_view_test;
+pub mod ticket_log;
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -31,6 +31,10 @@
 //! | `waiting_served` | Customers who keep waiting are served. |
 //! | `spool_delivered` | Spooled messages are delivered. |
 //! | `requests_answered` | Every request is answered or visible, and every reply is delivered or shown as held or failed. |
+//! | `offers_private` | An offer goes only to someone who may see the ticket. |
+//! | `owners_kept` | An owner changes only by a person, a rule or the absence policy. |
+//! | `waiting_noticed` | A waiting customer is eventually offered to someone, or reported. |
+//! | `reports_match_clocks` | The reports equal the sum of the tickets' clocks. |
 //! | `customer_attributes` | Customer attributes are preserved. |
 //! | `stream_contiguous` | Streams have no gaps or duplicates. |
 //! | `stats_match_state` | Reported statistics match the cell state. |
@@ -75,11 +79,14 @@ pub mod no_gap;
 pub mod no_halts;
 pub mod no_panics;
 pub mod node_ids_unique;
+pub mod offers_private;
+pub mod owners_kept;
 pub mod proposal_term;
 pub mod records_consistent;
 pub mod refusal_final;
 pub mod remote_capacity_reserved;
 pub mod remote_requests_kept;
+pub mod reports_match_clocks;
 pub mod requests_answered;
 #[cfg(test)]
 mod requests_answered_test;
@@ -92,6 +99,7 @@ pub mod spool_delivered;
 pub mod stale_actions_fenced;
 pub mod stats_match_state;
 pub mod stream_contiguous;
+pub mod waiting_noticed;
 pub mod waiting_served;
 
 /// A failed check: the name of the invariant and a description of what was observed.

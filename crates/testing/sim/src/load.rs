@@ -22,6 +22,7 @@ mod single_attempt;
 pub mod site_loss;
 mod staff;
 mod supervisors;
+mod triage;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

@@ -332,6 +332,13 @@ fn print_report(params: &RunParams, report: &RunReport, took_s: f64) {
         report.cross_cell.reservations
     );
     println!("entries with several messages: {}", report.batches);
+    println!(
+        "tickets: {} private offers, {} changes of owner, {} waiting customers, {} reported waits",
+        report.tickets.private_offers,
+        report.tickets.owner_changes,
+        report.tickets.waiting_customers,
+        report.tickets.reported_waits
+    );
     let table_kib = report.table_sizes.iter().sum::<u64>() >> 10;
     println!("tables of records: {}, {table_kib} KiB", report.table_sizes.len());
     let [done, refused, unknown] = report.calls;

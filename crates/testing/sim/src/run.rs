@@ -23,6 +23,7 @@ use crate::checker::{Checker, ViolationReport};
 use crate::cluster::{Cluster, ExitReason, check_fatal_error};
 use crate::faults::{Fault, FaultInjector, FaultKind};
 use crate::invariants::due_deadlines_fire::{self, DueDeadlines};
+use crate::invariants::requests_answered::TicketCoverage;
 use crate::invariants::spool_delivered;
 use crate::load::{self, SimOperator, WorkloadState};
 use crate::params::RunParams;
@@ -90,6 +91,8 @@ pub struct RunReport {
     pub cross_cell: CrossCellTraffic,
     /// Number of log entries that stored more than one message.
     pub batches: u64,
+    /// What the invariants about tickets have checked.
+    pub tickets: TicketCoverage,
     /// The size of each table of records at the end of the run, in bytes.
     pub table_sizes: Vec<u64>,
     /// Number of faults injected, by kind.
@@ -659,6 +662,7 @@ impl Simulation {
             cells: checker.groups(|groups| groups.running_cell_count()),
             cross_cell: checker.groups(|groups| groups.cross_cell),
             batches: checker.groups(|groups| groups.batches),
+            tickets: checker.inbox(|facts| facts.coverage),
             table_sizes: self.cluster.table_sizes(),
             faults: self.faults.counts.clone(),
             has_lost_site: self.has_lost_site,

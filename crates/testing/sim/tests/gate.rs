@@ -58,6 +58,11 @@ fn invariants_hold_under_faults_and_only_the_seed_determines_the_run() {
         let hash = summary(printed).rsplit(' ').next().unwrap();
         assert!(hashes.insert(hash), "another seed had the same run:\n{printed}");
     }
+    for case in ["private offers", "changes of owner", "waiting customers", "reported waits"] {
+        let none = format!(" 0 {case}");
+        let has_checked = |printed: &String| printed.contains(case) && !printed.contains(&none);
+        assert!(runs.iter().any(has_checked), "no seed had any {case}");
+    }
 
     // TRACE output from all libraries is hundreds of megabytes, so only its hash is kept.
     let outputs = ["--log trace", "--log trace --trace /dev/null --history /dev/null"];

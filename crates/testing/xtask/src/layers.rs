@@ -22,7 +22,7 @@ pub const TESTKITS: &[&str] = &["testkit", "service-testkit", "fake-mail"];
 pub const SERVICE_KIT: &str = "service-kit";
 /// The crates in `services` that the other services may depend on.
 pub const SERVICE_LIBRARIES: &[&str] =
-    &[SERVICE_KIT, "channel-adapter", "channel-mail", "ticket-model"];
+    &[SERVICE_KIT, "channel-adapter", "channel-mail", "ticket-model", "ticket-records"];
 
 /// Restricts a crate to fewer workspace dependencies than the layer order allows.
 pub struct AllowedImports {

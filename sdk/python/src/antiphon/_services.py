@@ -113,6 +113,8 @@ class AttachmentService(Service[C]):
     get_download = Unary("GetDownload", api.GetDownloadRequest, api.GetDownloadResponse, repeatable=True)
     get_attachment_settings = Unary("GetAttachmentSettings", api.GetAttachmentSettingsRequest, api.GetAttachmentSettingsResponse, repeatable=True)
     set_attachment_settings = Unary("SetAttachmentSettings", api.SetAttachmentSettingsRequest, api.SetAttachmentSettingsResponse)
+    list_lost_files = Unary("ListLostFiles", api.ListLostFilesRequest, api.ListLostFilesResponse, repeatable=True)
+    accept_file_loss = Unary("AcceptFileLoss", api.AcceptFileLossRequest, api.AcceptFileLossResponse)
 
 class AuditService(Service[C]):
     _name = "antiphon.audit.v1.AuditService"
@@ -235,6 +237,7 @@ class MailboxService(Service[C]):
     _name = "antiphon.channels.v1.MailboxService"
     list_mail_apps = Unary("ListMailApps", api.ListMailAppsRequest, api.ListMailAppsResponse, repeatable=True)
     list_undelivered_staff_mail = Unary("ListUndeliveredStaffMail", api.ListUndeliveredStaffMailRequest, api.ListUndeliveredStaffMailResponse, repeatable=True)
+    set_staff_mailbox = Unary("SetStaffMailbox", api.SetStaffMailboxRequest, api.SetStaffMailboxResponse)
     set_mail_app = Unary("SetMailApp", api.SetMailAppRequest, api.SetMailAppResponse)
     start_mail_sign_in = Unary("StartMailSignIn", api.StartMailSignInRequest, api.StartMailSignInResponse, repeatable=True)
     finish_mail_sign_in = Unary("FinishMailSignIn", api.FinishMailSignInRequest, api.FinishMailSignInResponse)
@@ -481,10 +484,12 @@ class TicketService(Service[C]):
     cancel_reply = Unary("CancelReply", api.CancelReplyRequest, api.CancelReplyResponse)
     pick_ticket = Unary("PickTicket", api.PickTicketRequest, api.PickTicketResponse)
     merge_tickets = Unary("MergeTickets", api.MergeTicketsRequest, api.MergeTicketsResponse)
+    change_ticket_customer = Unary("ChangeTicketCustomer", api.ChangeTicketCustomerRequest, api.ChangeTicketCustomerResponse)
     split_ticket = Unary("SplitTicket", api.SplitTicketRequest, api.SplitTicketResponse)
     get_ticket_mail = Unary("GetTicketMail", api.GetTicketMailRequest, api.GetTicketMailResponse, repeatable=True)
     get_signature = Unary("GetSignature", api.GetSignatureRequest, api.GetSignatureResponse, repeatable=True)
     set_signature = Unary("SetSignature", api.SetSignatureRequest, api.SetSignatureResponse)
+    set_absence = Unary("SetAbsence", api.SetAbsenceRequest, api.SetAbsenceResponse)
     bulk_update_tickets = Unary("BulkUpdateTickets", api.BulkUpdateTicketsRequest, api.BulkUpdateTicketsResponse)
     escalate_ticket = Unary("EscalateTicket", api.EscalateTicketRequest, api.EscalateTicketResponse)
     report_problem = Unary("ReportProblem", api.ReportProblemRequest, api.ReportProblemResponse)

@@ -47,11 +47,14 @@ ErrorReason = Literal["ERROR_REASON_UNSPECIFIED", "ERROR_REASON_CONVERSATION_NOT
     "ERROR_REASON_PERMISSION_DENIED", "ERROR_REASON_SECOND_FACTOR_REQUIRED",
     "ERROR_REASON_IDENTITY_PROVIDER_UNAVAILABLE", "ERROR_REASON_JOIN_TOKEN_INVALID",
     "ERROR_REASON_NOT_FOUND", "ERROR_REASON_ALREADY_EXISTS", "ERROR_REASON_CONFLICT",
-    "ERROR_REASON_RECORD_QUOTA_EXCEEDED", "ERROR_REASON_REQUEST_TIMEOUT"]
+    "ERROR_REASON_RECORD_QUOTA_EXCEEDED", "ERROR_REASON_REQUEST_TIMEOUT",
+    "ERROR_REASON_ALREADY_ANSWERED"]
 ConversationState = Literal["CONVERSATION_STATE_UNSPECIFIED", "CONVERSATION_STATE_BOT",
     "CONVERSATION_STATE_QUEUED", "CONVERSATION_STATE_OFFERED", "CONVERSATION_STATE_ACTIVE",
     "CONVERSATION_STATE_ON_HOLD", "CONVERSATION_STATE_WRAP_UP", "CONVERSATION_STATE_CLOSED",
     "CONVERSATION_STATE_ABANDONED"]
+Priority = Literal["PRIORITY_UNSPECIFIED", "PRIORITY_LOW", "PRIORITY_NORMAL", "PRIORITY_HIGH",
+    "PRIORITY_URGENT"]
 ServedBy = Literal["SERVED_BY_UNSPECIFIED", "SERVED_BY_BOT", "SERVED_BY_STAFF"]
 AgentAvailability = Literal["AGENT_AVAILABILITY_UNSPECIFIED", "AGENT_AVAILABILITY_READY",
     "AGENT_AVAILABILITY_NOT_READY", "AGENT_AVAILABILITY_NOT_RESPONDING",
@@ -85,6 +88,8 @@ MessageIntent = Literal["MESSAGE_INTENT_UNSPECIFIED", "MESSAGE_INTENT_QUESTION",
     "MESSAGE_INTENT_YES", "MESSAGE_INTENT_NO", "MESSAGE_INTENT_THANKS", "MESSAGE_INTENT_ORDERS"]
 HttpMethod = Literal["HTTP_METHOD_UNSPECIFIED", "HTTP_METHOD_GET", "HTTP_METHOD_POST",
     "HTTP_METHOD_PUT", "HTTP_METHOD_PATCH", "HTTP_METHOD_DELETE"]
+StaffGroup = Literal["STAFF_GROUP_UNSPECIFIED", "STAFF_GROUP_AGENTS", "STAFF_GROUP_SUPERVISORS",
+    "STAFF_GROUP_ADMINS", "STAFF_GROUP_NO_ONE"]
 RunState = Literal["RUN_STATE_UNSPECIFIED", "RUN_STATE_RUNNING", "RUN_STATE_SUCCEEDED",
     "RUN_STATE_FAILED", "RUN_STATE_UNKNOWN"]
 ChannelHealth = Literal["CHANNEL_HEALTH_UNSPECIFIED", "CHANNEL_HEALTH_UP",
@@ -92,7 +97,7 @@ ChannelHealth = Literal["CHANNEL_HEALTH_UNSPECIFIED", "CHANNEL_HEALTH_UP",
 SuspensionCause = Literal["SUSPENSION_CAUSE_UNSPECIFIED", "SUSPENSION_CAUSE_FORGED",
     "SUSPENSION_CAUSE_SPAM", "SUSPENSION_CAUSE_TOO_LARGE", "SUSPENSION_CAUSE_UNREADABLE",
     "SUSPENSION_CAUSE_AUTOMATIC", "SUSPENSION_CAUSE_REFUSED", "SUSPENSION_CAUSE_BLOCKED",
-    "SUSPENSION_CAUSE_OVER_BUDGET"]
+    "SUSPENSION_CAUSE_OVER_BUDGET", "SUSPENSION_CAUSE_CREDENTIAL"]
 RouteChangeCause = Literal["ROUTE_CHANGE_CAUSE_UNSPECIFIED", "ROUTE_CHANGE_CAUSE_FAILOVER",
     "ROUTE_CHANGE_CAUSE_FAILBACK", "ROUTE_CHANGE_CAUSE_STAFF", "ROUTE_CHANGE_CAUSE_CUSTOMER"]
 MailProvider = Literal["MAIL_PROVIDER_UNSPECIFIED", "MAIL_PROVIDER_GOOGLE",
@@ -171,10 +176,10 @@ NotificationTopic = Literal["NOTIFICATION_TOPIC_UNSPECIFIED", "NOTIFICATION_TOPI
 ConditionField = Literal["CONDITION_FIELD_UNSPECIFIED", "CONDITION_FIELD_TEXT",
     "CONDITION_FIELD_SUBJECT", "CONDITION_FIELD_SENDER", "CONDITION_FIELD_CHANNEL",
     "CONDITION_FIELD_ACCOUNT", "CONDITION_FIELD_QUEUE", "CONDITION_FIELD_STATUS",
-    "CONDITION_FIELD_PRIORITY", "CONDITION_FIELD_TYPE", "CONDITION_FIELD_DEPARTMENT",
-    "CONDITION_FIELD_ASSIGNEE", "CONDITION_FIELD_TAGS", "CONDITION_FIELD_CUSTOM",
-    "CONDITION_FIELD_CUSTOMER_LEVEL", "CONDITION_FIELD_CUSTOMER_TAGS", "CONDITION_FIELD_LANGUAGE",
-    "CONDITION_FIELD_HOURS", "CONDITION_FIELD_SOURCE", "CONDITION_FIELD_DISPOSITION"]
+    "CONDITION_FIELD_PRIORITY", "CONDITION_FIELD_TYPE", "CONDITION_FIELD_ASSIGNEE",
+    "CONDITION_FIELD_TAGS", "CONDITION_FIELD_CUSTOM", "CONDITION_FIELD_CUSTOMER_LEVEL",
+    "CONDITION_FIELD_CUSTOMER_TAGS", "CONDITION_FIELD_LANGUAGE", "CONDITION_FIELD_HOURS",
+    "CONDITION_FIELD_SOURCE", "CONDITION_FIELD_DISPOSITION"]
 Comparison = Literal["COMPARISON_UNSPECIFIED", "COMPARISON_IS", "COMPARISON_IS_NOT",
     "COMPARISON_CONTAINS", "COMPARISON_LACKS", "COMPARISON_IS_SET", "COMPARISON_IS_EMPTY",
     "COMPARISON_ABOVE", "COMPARISON_BELOW"]
@@ -190,8 +195,6 @@ FieldKind = Literal["FIELD_KIND_UNSPECIFIED", "FIELD_KIND_TEXT", "FIELD_KIND_NUM
 TicketStatus = Literal["TICKET_STATUS_UNSPECIFIED", "TICKET_STATUS_NEW", "TICKET_STATUS_OPEN",
     "TICKET_STATUS_PENDING", "TICKET_STATUS_RESOLVED", "TICKET_STATUS_SNOOZED",
     "TICKET_STATUS_MERGED"]
-TicketPriority = Literal["TICKET_PRIORITY_UNSPECIFIED", "TICKET_PRIORITY_LOW",
-    "TICKET_PRIORITY_NORMAL", "TICKET_PRIORITY_HIGH", "TICKET_PRIORITY_URGENT"]
 TicketSource = Literal["TICKET_SOURCE_UNSPECIFIED", "TICKET_SOURCE_CONVERSATION",
     "TICKET_SOURCE_MANUAL", "TICKET_SOURCE_RULE", "TICKET_SOURCE_BOT",
     "TICKET_SOURCE_OFFLINE_MESSAGE", "TICKET_SOURCE_SURVEY"]
@@ -231,7 +234,9 @@ NotificationKind = Literal["NOTIFICATION_KIND_UNSPECIFIED", "NOTIFICATION_KIND_M
     "NOTIFICATION_KIND_ESCALATED", "NOTIFICATION_KIND_APPROVAL_REQUESTED",
     "NOTIFICATION_KIND_APPROVAL_DECIDED", "NOTIFICATION_KIND_SURVEY_FOLLOW_UP",
     "NOTIFICATION_KIND_FOLLOW_UP_DUE", "NOTIFICATION_KIND_SUBTASK_RESOLVED",
-    "NOTIFICATION_KIND_PROBLEM_REPORTED", "NOTIFICATION_KIND_RULE", "NOTIFICATION_KIND_UNDELIVERED"]
+    "NOTIFICATION_KIND_PROBLEM_REPORTED", "NOTIFICATION_KIND_RULE", "NOTIFICATION_KIND_UNDELIVERED",
+    "NOTIFICATION_KIND_REASSIGNED", "NOTIFICATION_KIND_MERGED", "NOTIFICATION_KIND_STATUS_CHANGED",
+    "NOTIFICATION_KIND_MOVED", "NOTIFICATION_KIND_MARKED_AS_SPAM", "NOTIFICATION_KIND_ANSWERED"]
 CallDirection = Literal["CALL_DIRECTION_UNSPECIFIED", "CALL_DIRECTION_INBOUND",
     "CALL_DIRECTION_OUTBOUND", "CALL_DIRECTION_WEB"]
 CallState = Literal["CALL_STATE_UNSPECIFIED", "CALL_STATE_MENU", "CALL_STATE_WAITING",
@@ -290,7 +295,8 @@ ConversationChangeKind = Literal["KIND_UNSPECIFIED", "KIND_JOINED", "KIND_REQUEU
 WaitCauseKind = Literal["KIND_UNSPECIFIED", "KIND_QUARANTINED", "KIND_PAUSED_BY_SUPERVISOR",
     "KIND_PAUSED_BY_CONFIG", "KIND_PREFERRED_AGENT", "KIND_PERSONAL_QUEUE",
     "KIND_NO_ELIGIBLE_AGENTS", "KIND_NO_AGENTS_LOGGED_IN", "KIND_NO_AGENTS_AVAILABLE",
-    "KIND_BEHIND_OTHERS", "KIND_RESIDENCY", "KIND_PICK_ONLY"]
+    "KIND_BEHIND_OTHERS", "KIND_RESIDENCY", "KIND_PICK_ONLY", "KIND_UNROUTED", "KIND_ANSWERED",
+    "KIND_ASSIGNED_TO_NON_AGENT"]
 IdleCauseKind = Literal["KIND_UNSPECIFIED", "KIND_NOT_CONFIGURED", "KIND_LOGGED_OUT",
     "KIND_UNREACHABLE", "KIND_NOT_READY", "KIND_NOT_READY_NEXT", "KIND_NO_WAITING_WORK",
     "KIND_NO_MATCHING_WORK", "KIND_DAILY_LIMIT", "KIND_CONCURRENCY_CAP"]
@@ -667,6 +673,7 @@ class NodeView(Model):
     drill: DrillView = UNSET
     identity_conflict: IdentityConflict = "IDENTITY_CONFLICT_UNSPECIFIED"
     unconfirmed_wall_ms: int = 0
+    cannot_restart: bool = False
 
 class DrillView(Model):
     started_wall_ms: int = 0
@@ -714,13 +721,13 @@ class GroupView(Model):
     routing_config_version: int = 0
     checkpoint: int = 0
     checkpoint_age_ms: int = 0
-    last_command_index: int = 0
     skipped_entries: Sequence[SkippedEntry] = ()
     archive_backlog: int = 0
     archive_backlog_bytes: int = 0
     joint_voters: Sequence[VoterSet] = ()
     cell: int = 0
     last_log: int = 0
+    committed_earlier: int = 0
 
 class VoterSet(Model):
     nodes: Sequence[str] = ()
@@ -738,6 +745,14 @@ class MemberView(Model):
     reachable: bool = False
     halted: HaltView = UNSET
     unavailable: bool = False
+    problem: str = ""
+    transfer: SnapshotTransfer = UNSET
+
+class SnapshotTransfer(Model):
+    received_bytes: int = 0
+    total_bytes: int = 0
+    failures: int = 0
+    last_error: str = ""
 
 class HaltView(Model):
     index: int = 0
@@ -1121,6 +1136,7 @@ class ConversationChange(Model):
     kind: ConversationChangeKind = "KIND_UNSPECIFIED"
     by: Author = UNSET
     text: str = ""
+    to_agent: str = ""
 
 class InternalNote(Model):
     number: int = 0
@@ -1175,6 +1191,11 @@ class ConversationSummary(Model):
     served_by: ServedBy = "SERVED_BY_UNSPECIFIED"
     last_writer: str = ""
     verified: bool = False
+    unrouted: bool = False
+    route_revision: int = 0
+    routed_sequence: int = 0
+    unanswered_since_wall_ms: int = 0
+    priority: Priority = "PRIORITY_UNSPECIFIED"
 
 class Indicator(Model):
     author: Author = UNSET
@@ -1439,7 +1460,7 @@ class QueueView(Model):
     abandoned_short: int = 0
     closed: int = 0
     accepted_in_time: ServiceLevel = UNSET
-    priority: str = ""
+    priority: Priority = "PRIORITY_UNSPECIFIED"
     paused_by_config: bool = False
     supervisor_override: QueueOverride = UNSET
     out_of_hours: bool = False
@@ -1634,6 +1655,7 @@ class EndConversationRequest(Model):
     request_id: str = ""
     supervisor: str = ""
     reason: str = ""
+    unless_unread_after: int | None = None
 
 class EndConversationResponse(Model): ...
 
@@ -1999,6 +2021,31 @@ class SetAttachmentSettingsRequest(Model):
     revision: int = 0
 
 class SetAttachmentSettingsResponse(Model): ...
+
+class LostFile(Model):
+    cell: int = 0
+    file_id: str = ""
+    path: str = ""
+    size_bytes: int = 0
+    created_wall_ms: int = 0
+    ticket_ids: Sequence[str] = ()
+    accepted: bool = False
+
+class ListLostFilesRequest(Model):
+    page_token: str = ""
+
+class ListLostFilesResponse(Model):
+    files: Sequence[LostFile] = ()
+    next_page_token: str = ""
+    missing_cells: Sequence[str] = ()
+
+class AcceptFileLossRequest(Model):
+    request_id: str = ""
+    cell: int = 0
+    file_ids: Sequence[str] = ()
+
+class AcceptFileLossResponse(Model):
+    accepted: int = 0
 
 class AuditEntry(Model):
     id: str = ""
@@ -2604,6 +2651,9 @@ class Procedure(Model):
     replies: Mapping[str, str] = EMPTY
     changes: bool = False
     allow_unverified: bool = False
+    run_by: StaffGroup = "STAFF_GROUP_UNSPECIFIED"
+    vouched_by: StaffGroup = "STAFF_GROUP_UNSPECIFIED"
+    daily_limit: int = 0
 
 class ListProceduresRequest(Model): ...
 
@@ -2634,6 +2684,7 @@ class ListRunnableProceduresRequest(Model):
 class ListRunnableProceduresResponse(Model):
     procedures: Sequence[RunnableProcedure] = ()
     customer_verified: bool = False
+    awaits_customer: bool = False
 
 class RunnableProcedure(Model):
     name: str = ""
@@ -2644,6 +2695,7 @@ class RunnableProcedure(Model):
     needs_vouching: bool = False
     collected_values: Mapping[str, str] = EMPTY
     last_outcome_unknown: bool = False
+    may_vouch: bool = False
 
 class RunProcedureRequest(Model):
     request_id: str = ""
@@ -2746,6 +2798,7 @@ class ChannelSettings(Model):
     allow_private_host: bool = False
     requests_per_hour: int = 0
     acknowledgment: Acknowledgment = UNSET
+    aliases: Sequence[str] = ()
 
 class Acknowledgment(Model):
     enabled: bool = False
@@ -2771,6 +2824,7 @@ class Channel(Model):
     email: bool = False
     public_address: str = ""
     needs_sign_in: bool = False
+    sends_staff_mail: bool = False
 
 class SiteHealth(Model):
     site: str = ""
@@ -3074,6 +3128,12 @@ class PreviewAcknowledgmentRequest(Model):
 class PreviewAcknowledgmentResponse(Model):
     text: str = ""
     standard_text: str = ""
+
+class SetStaffMailboxRequest(Model):
+    request_id: str = ""
+    account: str = ""
+
+class SetStaffMailboxResponse(Model): ...
 
 class ListUndeliveredStaffMailRequest(Model): ...
 
@@ -4610,8 +4670,8 @@ class ListRisingTopicsRequest(Model):
 
 class RisingTopic(Model):
     topic: str = ""
-    handled: int = 0
-    previous_handled: int = 0
+    conversations: int = 0
+    previous_conversations: int = 0
 
 class ListRisingTopicsResponse(Model):
     topics: Sequence[RisingTopic] = ()
@@ -4640,6 +4700,7 @@ class ReportedConversation(Model):
     score: int = 0
     values: Mapping[str, float] = EMPTY
     index: int = 0
+    is_wait: bool = False
 
 class DrillDownReportResponse(Model):
     conversations: Sequence[ReportedConversation] = ()
@@ -5015,11 +5076,13 @@ class WatchInboxResponse(Model):
     topics: Sequence[InboxTopic] = ()
     presence: Presence = UNSET
     missing_cells: Sequence[str] = ()
+    chat_waits: ChatWaits = UNSET
 
 class InboxFocus(Model):
     view_ids: Sequence[str] = ()
     ids: Sequence[str] = ()
     customers: Sequence[str] = ()
+    chat_ids: Sequence[str] = ()
 
 class SetPresenceRequest(Model):
     stream_id: str = ""
@@ -5028,6 +5091,9 @@ class SetPresenceRequest(Model):
     focus: InboxFocus = UNSET
 
 class SetPresenceResponse(Model): ...
+
+class ChatWaits(Model):
+    since_wall_ms: Mapping[str, int] = EMPTY
 
 class NotificationChoice(Model):
     topic: NotificationTopic = "NOTIFICATION_TOPIC_UNSPECIFIED"
@@ -5172,7 +5238,6 @@ class ApplyMacroResponse(Model):
     failures: Sequence[BulkFailure] = ()
 
 class TicketSettings(Model):
-    departments: Sequence[Department] = ()
     types: Sequence[TicketType] = ()
     fields: Sequence[CustomField] = ()
     sla_policies: Sequence[SlaPolicy] = ()
@@ -5182,15 +5247,6 @@ class TicketSettings(Model):
     level_attribute: str = ""
     agent_visibility: AgentVisibility = "AGENT_VISIBILITY_UNSPECIFIED"
     agent_compensation_limit_minor: int = 0
-
-class Department(Model):
-    key: str = ""
-    name: str = ""
-    members: Sequence[str] = ()
-    private: bool = False
-    tier1: Sequence[str] = ()
-    tier2: Sequence[str] = ()
-    tier3: Sequence[str] = ()
 
 class TicketType(Model):
     key: str = ""
@@ -5211,6 +5267,7 @@ class SlaPolicy(Model):
     hours: str = ""
     warning_percent: int = 0
     escalation_minutes: int = 0
+    next_response_minutes: int = 0
 
 class Ticket(Model):
     ticket_id: str = ""
@@ -5222,9 +5279,8 @@ class Ticket(Model):
     customer_name: str = ""
     assignee_name: str = ""
     status: TicketStatus = "TICKET_STATUS_UNSPECIFIED"
-    priority: TicketPriority = "TICKET_PRIORITY_UNSPECIFIED"
+    priority: Priority = "PRIORITY_UNSPECIFIED"
     type: str = ""
-    department: str = ""
     tier: int = 0
     tags: Sequence[str] = ()
     fields: Mapping[str, str] = EMPTY
@@ -5264,11 +5320,13 @@ class Ticket(Model):
     undelivered: bool = False
     spam: bool = False
     customer_tags: Sequence[str] = ()
+    waiting_since_wall_ms: int = 0
+    released: bool = False
 
 class SlaTarget(Model):
     state: SlaState = "SLA_STATE_UNSPECIFIED"
     due_wall_ms: int = 0
-    minutes: int = 0
+    target_ms: int = 0
 
 class TicketSla(Model):
     policy: str = ""
@@ -5276,6 +5334,7 @@ class TicketSla(Model):
     resolution: SlaTarget = UNSET
     due_wall_ms: int = 0
     breached: bool = False
+    next_response: SlaTarget = UNSET
 
 class Compensation(Model):
     number: int = 0
@@ -5365,9 +5424,8 @@ class NewComment(Model):
 class TicketChanges(Model):
     subject: str | None = None
     status: TicketStatus = "TICKET_STATUS_UNSPECIFIED"
-    priority: TicketPriority = "TICKET_PRIORITY_UNSPECIFIED"
+    priority: Priority = "PRIORITY_UNSPECIFIED"
     type: str | None = None
-    department: str | None = None
     assignee: str | None = None
     add_tags: Sequence[str] = ()
     remove_tags: Sequence[str] = ()
@@ -5380,9 +5438,8 @@ class TicketChanges(Model):
 
 class TicketConditions(Model):
     statuses: Sequence[TicketStatus] = ()
-    priorities: Sequence[TicketPriority] = ()
+    priorities: Sequence[Priority] = ()
     types: Sequence[str] = ()
-    departments: Sequence[str] = ()
     tags: Sequence[str] = ()
     customer_levels: Sequence[str] = ()
     accounts: Sequence[str] = ()
@@ -5437,6 +5494,12 @@ class GetTicketResponse(Model):
     entries: Sequence[TicketEntry] = ()
     has_earlier_entries: bool = False
     subtasks: Sequence[Ticket] = ()
+    recipients: ProposedRecipients = UNSET
+
+class ProposedRecipients(Model):
+    to: Sequence[str] = ()
+    cc: Sequence[str] = ()
+    others: Sequence[str] = ()
 
 class ListTicketsRequest(Model):
     view_id: str = ""
@@ -5456,6 +5519,7 @@ class UpdateTicketRequest(Model):
     changes: TicketChanges = UNSET
     comment: NewComment = UNSET
     seen_conversation_sequence: int = 0
+    seen_sequence: int = 0
 
 class UpdateTicketResponse(Model):
     ticket: Ticket = UNSET
@@ -5513,8 +5577,19 @@ class MergeTicketsRequest(Model):
     request_id: str = ""
     ticket_id: str = ""
     into_ticket_id: str = ""
+    copy_sender: bool = False
 
 class MergeTicketsResponse(Model):
+    ticket: Ticket = UNSET
+
+class ChangeTicketCustomerRequest(Model):
+    request_id: str = ""
+    ticket_id: str = ""
+    customer: str = ""
+    customer_name: str = ""
+    subject: str = ""
+
+class ChangeTicketCustomerResponse(Model):
     ticket: Ticket = UNSET
 
 class SplitTicketRequest(Model):
@@ -5546,9 +5621,17 @@ class SetSignatureRequest(Model):
 
 class SetSignatureResponse(Model): ...
 
+class SetAbsenceRequest(Model):
+    request_id: str = ""
+    user: str = ""
+    away_until_wall_ms: int = 0
+
+class SetAbsenceResponse(Model): ...
+
 class TicketRevision(Model):
     ticket_id: str = ""
     revision: int = 0
+    seen_sequence: int = 0
 
 class BulkUpdateTicketsRequest(Model):
     request_id: str = ""
@@ -5691,6 +5774,7 @@ class TicketStaff(Model):
     user: str = ""
     display_name: str = ""
     supervisor: bool = False
+    away_until_wall_ms: int = 0
 
 class GetTicketSettingsRequest(Model): ...
 

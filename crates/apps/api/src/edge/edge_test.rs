@@ -220,11 +220,14 @@ fn method_table_has_exactly_the_unary_rpcs_of_the_schema() {
             "{path} has no handler; see docs/contributing/add-an-rpc.md"
         );
     }
-    // Services call this through the table. The gate admits only the RPCs of the public schemas.
-    assert!(table.get("/antiphon.raft.v1.Cell/BotAction").is_some());
+    // Services call these through the table. The gate admits only the RPCs of the public schemas.
+    let internal = ["BotAction", "RouteConversation", "AnswerConversation"];
+    for name in internal {
+        assert!(table.get(&format!("/antiphon.raft.v1.Cell/{name}")).is_some(), "{name}");
+    }
     assert_eq!(
         table.iter().count(),
-        expected.len() + 1,
+        expected.len() + internal.len(),
         "clients must not be able to call internal methods"
     );
 }

@@ -307,7 +307,7 @@ mod tests {
                     changes.fields.order.id=x=1 changes.assignee= \
                     changes.snoozed_until_wall_ms=2026-12-19T08:30";
         let changes = json!({
-            "priority": "TICKET_PRIORITY_HIGH",
+            "priority": "PRIORITY_HIGH",
             "addTags": ["a", "b", "c,d"],
             "fields": {"order.id": "x=1"},
             "assignee": "",

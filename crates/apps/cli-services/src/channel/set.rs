@@ -58,6 +58,9 @@ pub struct SetArgs {
     /// Template that asks a customer to write again when a reply is held. An empty value removes it.
     #[arg(long, value_name = "NAME")]
     reopening_template: Option<String>,
+    /// Further addresses of a mailbox, from which it also answers. An empty value removes all.
+    #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',')]
+    aliases: Option<Vec<String>>,
     /// Senders of contact forms, in whose mail Reply-To names the customer. An empty value removes all.
     #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',')]
     form_senders: Option<Vec<String>>,
@@ -121,6 +124,7 @@ fn merge(mut settings: api::ChannelSettings, args: &SetArgs) -> api::ChannelSett
     }
     for (given, stored) in [
         (&args.fallback, &mut settings.fallback_accounts),
+        (&args.aliases, &mut settings.aliases),
         (&args.form_senders, &mut settings.form_senders),
         (&args.allowed_senders, &mut settings.allowed_senders),
     ] {

@@ -158,6 +158,7 @@ async fn close(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit,
         supervisor: String::new(),
         reason: args.reason,
         request_id: args.idempotency.request_id,
+        unless_unread_after: None,
     };
     conn.submit(request, "closed the conversation").await
 }

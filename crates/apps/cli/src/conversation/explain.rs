@@ -123,6 +123,9 @@ fn describe_wait_cause(
         ),
         Kind::PausedByConfig => format!("Queue {queue} is paused in the routing configuration."),
         Kind::PickOnly => format!("Queue {queue} makes no offers. An agent must pick it."),
+        Kind::Unrouted => "Its ticket's rules have not chosen a queue that exists.".to_owned(),
+        Kind::Answered => "It is answered, and is offered again if the customer writes.".to_owned(),
+        Kind::AssignedToNonAgent => "Its ticket's assignee is not an agent.".to_owned(),
         Kind::PreferredAgent => format!(
             "It is reserved for {agent} for another {}.",
             format_duration(cause.duration_ms)
@@ -397,7 +400,13 @@ fn suggested_commands(explanation: &api::ExplainConversationResponse) -> Vec<Str
         Kind::PersonalQueue => Some(format!("antiphon conversation requeue {id} --reason TEXT")),
         Kind::NoEligibleAgents => Some("antiphon routing show".to_owned()),
         Kind::NoAgentsLoggedIn | Kind::NoAgentsAvailable => Some("antiphon agent list".to_owned()),
-        Kind::PreferredAgent | Kind::BehindOthers | Kind::Residency | Kind::Unspecified => None,
+        Kind::PreferredAgent
+        | Kind::BehindOthers
+        | Kind::Unrouted
+        | Kind::Answered
+        | Kind::AssignedToNonAgent
+        | Kind::Residency
+        | Kind::Unspecified => None,
     };
     let mut commands: Vec<String> = explanation.causes.iter().filter_map(next).collect();
     commands.dedup();

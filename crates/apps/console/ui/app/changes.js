@@ -24,6 +24,8 @@ const PRESENCE_TIMEOUT_MS = 4_000;
 export const views = signal(/** @type {tickets.TicketView[]} */ ([]));
 /** The colleagues who have the same ticket open. */
 export const viewers = signal(/** @type {tickets.Viewer[]} */ ([]));
+/** Since when the customers of the listed live chats wait, by conversation ID. 0 after a reply. */
+export const chatWaits = signal(/** @type {tickets.ChatWaits["sinceWallMs"]} */ ({}));
 /** The cells whose changes do not arrive at the moment. */
 export const missingCells = signal(/** @type {string[]} */ ([]));
 
@@ -84,6 +86,9 @@ export function onTicketUpdates(focus, listener) {
     announceFocus();
   };
 }
+
+/** Keeps `chatWaits` current for these conversations. Returns a function that stops it. @param {string[]} chatIds */
+export const followChats = (chatIds) => onTicketUpdates({ chatIds }, () => {});
 
 /** Tells the tab that holds the stream what this one shows. */
 function announceFocus() {
@@ -146,10 +151,12 @@ function apply(response) {
   if (response.streamId) {
     // Every tab that is still open tells the new stream its focus.
     focusByTab.clear();
+    chatWaits.value = {};
     announceFocus();
   }
   batch(() => {
     if (response.views.length > 0) views.value = response.views;
+    if (response.chatWaits) chatWaits.value = response.chatWaits.sinceWallMs;
     if (response.missingCells.join() !== missingCells.peek().join()) missingCells.value = response.missingCells;
     if (response.reset) for (const listener of [...resetListeners]) guarded(listener);
     if (response.updates.length > 0)

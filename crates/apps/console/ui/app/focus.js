@@ -17,6 +17,7 @@ export function mergeFocus(parts) {
     viewIds: merged("viewIds").filter((id) => VALID_ID.test(id)),
     ids: merged("ids").filter((id) => VALID_ID.test(id)),
     customers: merged("customers").filter(Boolean),
+    chatIds: merged("chatIds").slice(0, ITEMS_MAX),
   };
 }
 

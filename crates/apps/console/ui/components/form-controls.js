@@ -1,7 +1,7 @@
 // The control for each kind of field.
 
 import { stripBidiControls } from "../lib/i18n.js";
-import { html, useState } from "../lib/preact.js";
+import { html, useId, useState } from "../lib/preact.js";
 import { named } from "./draft.js";
 import { Rows } from "./editable-rows.js";
 import { Checkbox, Field } from "./field.js";
@@ -16,6 +16,8 @@ import { t } from "./messages.js";
 /** The longest side of an uploaded image, in pixels. Its encoding then fits the API's limit. */
 const IMAGE_SIZE = 128;
 const LABEL_LENGTH_MAX = 100;
+/** A list with more checkboxes than this scrolls. */
+const CHECKS_SHOWN_MAX = 21;
 
 /**
  * Adds the selected values that are not among the options, so that a form never drops them.
@@ -45,7 +47,10 @@ function Text({ spec, value, onChange }) {
 
 /** @param {ControlProps<boolean>} props */
 function Flag({ spec, value, onChange }) {
-  return html`<${Checkbox} label=${spec.label} checked=${value} onChange=${() => onChange(!value)} ...${spec.attributes} />`;
+  const hintId = useId();
+  return html`<${Checkbox} label=${spec.label} checked=${value} onChange=${() => onChange(!value)}
+      aria-describedby=${spec.hint ? hintId : undefined} ...${spec.attributes} />
+    ${spec.hint && html`<small id=${hintId} class="full muted sm">${spec.hint}</small>`}`;
 }
 
 /** @param {{spec: FieldSpec, children: Children}} props */
@@ -59,8 +64,9 @@ export function Group({ spec, children }) {
 function Checks({ spec, value, onChange }) {
   const toggle = (/** @type {string} */ item) =>
     onChange(value.includes(item) ? value.filter((other) => other !== item) : [...value, item]);
-  return html`<${Group} spec=${spec}><div class="checks">
-    ${optionsWith(spec, value).map(
+  const options = optionsWith(spec, value);
+  return html`<${Group} spec=${spec}><div class="checks ${options.length > CHECKS_SHOWN_MAX ? "scrolling" : ""}">
+    ${options.map(
       (option) => html`<${Checkbox} key=${option.value} label=${option.label}
         checked=${value.includes(option.value)} onChange=${() => toggle(option.value)} />`,
     )}

@@ -31,6 +31,8 @@ export function errorText(error, fields = []) {
     case "CONFLICT":
     case "ROUTING_CONFIG_VERSION_STALE":
       return t("errorConflict");
+    case "ALREADY_ANSWERED":
+      return t("errorAnswered");
     case "CONVERSATION_NOT_FOUND":
       return t("errorNoConversation");
     case "CONVERSATION_CLOSED":

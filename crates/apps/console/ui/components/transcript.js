@@ -7,6 +7,9 @@ import { row } from "./transcript-rows.js";
 
 export { FoldedText } from "./transcript-rows.js";
 
+/** Added to the number of a reply from the ticket's timeline, which is placed by its time. The server uses the same. */
+export const TIMELINE_OFFSET = 2 ** 52;
+
 /** @typedef {import("./transcript-rows.js").Entry} Entry */
 /** @typedef {import("../lib/preact.js").Children} Children */
 
@@ -95,11 +98,13 @@ export function Log({ label, entries, render, typing, ownId = "", first }) {
  * @param {api.TranscriptItem[]} items @param {(api.InternalNote | channels.RouteChange)[]} others @returns {Entry[]}
  */
 function interleave(items, others) {
+  const isOwn = (/** @type {{sequence: Int64}} */ item) => Number(item.sequence) < TIMELINE_OFFSET;
+  const own = items.filter(isOwn);
   /** @param {Entry} entry */
   function position(entry) {
-    if ("sequence" in entry) return Number(entry.sequence);
+    if ("sequence" in entry && isOwn(entry)) return Number(entry.sequence);
     if ("afterSequence" in entry) return Number(entry.afterSequence) + 0.5;
-    return Number(items.findLast(({ wallMs }) => Number(wallMs) <= Number(entry.wallMs))?.sequence ?? 0) + 0.5;
+    return Number(own.findLast(({ wallMs }) => Number(wallMs) <= Number(entry.wallMs))?.sequence ?? 0) + 0.5;
   }
   return [...items, ...others].sort((a, b) => position(a) - position(b) || Number(a.wallMs) - Number(b.wallMs));
 }

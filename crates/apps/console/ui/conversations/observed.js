@@ -21,7 +21,7 @@ import { Composer } from "./composer.js";
 import { Details } from "./details.js";
 import { Invitation } from "./invitation.js";
 import { t } from "./messages.js";
-import { useTranscript } from "./reader.js";
+import { useTranscript, withReplies } from "./reader.js";
 import { StateBadge, customerName, hasEnded, isLive } from "./summary.js";
 
 /** @typedef {{reading: import("./reader.js").Reading, onChange: () => void}} Props */
@@ -62,7 +62,7 @@ function Panes({ reading, error, onChange }) {
     for (const entry of entries ?? [])
       if (entry.delivery && entry.conversationId === conversationId)
         replies.set(entry.conversationSequence, entry.delivery);
-    return html`<${TranslatedTranscript} conversation=${conversation} items=${items} notes=${notes}
+    return html`<${TranslatedTranscript} conversation=${conversation} items=${withReplies(reading, entries)} notes=${notes}
       changes=${delivery?.changes} replies=${replies} />`;
   }, [items, notes, language, asynchronous, delivery, entries]);
   // An agent's access ends with the consultation.

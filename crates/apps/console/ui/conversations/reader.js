@@ -1,5 +1,6 @@
 // Follows a conversation's transcript and notes by polling from the last item and note that were read.
 
+import { TIMELINE_OFFSET } from "../components/transcript.js";
 import { toApiError } from "../lib/connect.js";
 import { connection, sleep } from "../lib/connection.js";
 import { useEffect, useRef, useState } from "../lib/preact.js";
@@ -72,4 +73,27 @@ export function useTranscript(id) {
     return () => controller.abort();
   }, [id, round]);
   return { data: state.data, error: state.error, reload: () => setRound((old) => old + 1) };
+}
+
+/**
+ * Adds the replies that only the ticket's timeline has, such as mails, until the customer writes in a later conversation.
+ * @param {Reading} reading
+ * @param {tickets.TicketEntry[]} [entries]
+ */
+export function withReplies({ conversation, items }, entries = []) {
+  if (!conversation.asynchronous) return items;
+  const endedMs = Number(conversation.endedWallMs) || Infinity;
+  const replies = [];
+  for (const entry of entries) {
+    const { conversationId, wallMs, text, attachments } = entry;
+    const isMessage = entry.kind === "ENTRY_KIND_COMMENT" && entry.public;
+    if (!isMessage || Number(wallMs) < Number(conversation.openedWallMs)) continue;
+    if (conversationId && conversationId !== conversation.conversationId && Number(wallMs) >= endedMs) break;
+    if (conversationId || entry.actorKind !== "ACTOR_KIND_STAFF") continue;
+    const author = { kind: "KIND_AGENT", name: entry.actor, displayName: entry.actorName };
+    const message = { requestId: entry.messageId, author, text, attachments, sentMs: "0" };
+    const sequence = String(TIMELINE_OFFSET + entry.sequence);
+    replies.push(/** @type {api.TranscriptItem} */ ({ sequence, atMs: "0", wallMs, message }));
+  }
+  return append(items, replies);
 }

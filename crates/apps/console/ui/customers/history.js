@@ -7,7 +7,7 @@ import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { Transcript } from "../components/transcript.js";
 import { t as conversations } from "../conversations/messages.js";
-import { useTranscript } from "../conversations/reader.js";
+import { useTranscript, withReplies } from "../conversations/reader.js";
 import { Section, sectionBody } from "../conversations/section.js";
 import { Score, StateBadge, hasEnded } from "../conversations/summary.js";
 import { channelName, channelTile } from "../inbox/channels.js";
@@ -41,11 +41,12 @@ export function useHistory({ customerId, identities }) {
   return useQuery(load, [customerId, identities.map(({ account, address }) => [account, address])]);
 }
 
-/** @param {PastProps} props */
-function FullTranscript({ past }) {
+/** @param {PastProps & {entries?: tickets.TicketEntry[]}} props */
+function FullTranscript({ past, entries }) {
   return whenLoaded(
     useTranscript(past.conversationId),
-    ({ items, notes }) => html`<${TranslatedTranscript} conversation=${past} items=${items} notes=${notes} />`,
+    (reading) =>
+      html`<${TranslatedTranscript} conversation=${past} items=${withReplies(reading, entries)} notes=${reading.notes} />`,
   );
 }
 
@@ -79,11 +80,8 @@ function Locked() {
   return html`<${Empty} icon="lock" tone="neutral" title=${t("transcriptLocked")} text=${t("transcriptLockedText")} />`;
 }
 
-/** Links to a conversation's ticket, if it has one that the user may see. @param {{conversationId: string, onClick: () => void}} props */
-function TicketLink({ conversationId, onClick }) {
-  const request = { conversationId };
-  const query = useQuery((signal) => connection.call("TicketService/GetTicket", request, { signal }), [request]);
-  const ticket = query.data?.ticket;
+/** Links to a conversation's ticket, if it has one that the user may see. @param {{ticket?: tickets.Ticket, onClick: () => void}} props */
+function TicketLink({ ticket, onClick }) {
   if (!ticket) return null;
   return html`<a class="link clip" href=${itemPath(ticket.ticketId)} onClick=${onClick}>${t("openTicket", { subject: ticket.subject })}</a>`;
 }
@@ -91,6 +89,8 @@ function TicketLink({ conversationId, onClick }) {
 /** @param {PastProps & {onClose: () => void}} props */
 function PastDialog({ onClose, ...props }) {
   const { past, current } = props;
+  const request = { conversationId: past.conversationId };
+  const page = useQuery((signal) => connection.call("TicketService/GetTicket", request, { signal }), [request]).data;
   const isSameIdentity = past.account === current?.account && past.customer === current.customer;
   const View = hasRole("ROLE_SUPERVISOR") || isSameIdentity ? FullTranscript : current ? SharedTranscript : Locked;
   const description = [channelName(past.account), queueName(past.queue), agentName(past.agent)]
@@ -98,8 +98,8 @@ function PastDialog({ onClose, ...props }) {
     .join(" · ");
   return html`<${Dialog} wide title=${conversations("conversationOf", { date: openedAt(past) })} description=${description}
     onClose=${onClose}>
-    <${TicketLink} conversationId=${past.conversationId} onClick=${onClose} />
-    <div class="profile-transcript"><${View} ...${props} /></div>
+    <${TicketLink} ticket=${page?.ticket} onClick=${onClose} />
+    <div class="profile-transcript"><${View} ...${props} entries=${page?.entries} /></div>
   <//>`;
 }
 

@@ -10,7 +10,16 @@ import { statusLabel } from "./catalog.js";
 import { t } from "./messages.js";
 import { isInboxShown, isOpenItem, minePath, viewPath } from "./paths.js";
 import { saved } from "./saved.js";
-import { customerName, excerpt, gist, isEndedByTicket, offerTitle, removalText, stageOf } from "./agent/work.js";
+import {
+  customerName,
+  excerpt,
+  gist,
+  isAnswered,
+  isEndedByTicket,
+  offerTitle,
+  removalText,
+  stageOf,
+} from "./agent/work.js";
 import { isPhoneLine } from "./voice/softphone.js";
 
 /** @typedef {import("./agent/work.js").Work} Work */
@@ -97,9 +106,13 @@ export function alertWarning(work) {
 /** @param {Work} work The conversation before its removal. @param {string} removal */
 export function alertRemoval(work, removal) {
   // A reply from the list takes the conversation for a moment, and a bulk action can end several.
-  const isExpected = stageOf(work) === "wrapUp" || saved(work.id, "isFinished") || isEndedByTicket(removal);
+  const isExpected =
+    stageOf(work) === "wrapUp" ||
+    saved(work.id, "isFinished") ||
+    isEndedByTicket(removal) ||
+    isAnswered({ ...work, removal });
   if (!isOpenItem(work.id) && !isExpected)
-    toast(t("about", { name: nameOf(work), text: removalText(work.id, removal) }), "accent");
+    toast(t("about", { name: nameOf(work), text: removalText(work, removal) }), "accent");
 }
 
 /** @param {api.AgentSummary} before @param {api.AgentSummary} after */

@@ -24,7 +24,7 @@ import { procedureAction } from "./procedures.js";
 import { useActions, useShortcuts } from "./shortcuts.js";
 import { pick, setStatus } from "./ticket/actions.js";
 import { changeTicket } from "./ticket/data.js";
-import { askForAssignee, askForMerge, askForSnooze } from "./ticket/dialogs.js";
+import { askForAssignee, askForCustomer, askForMerge, askForSnooze } from "./ticket/dialogs.js";
 import { customerOf, isActive, isMerged, isWorkable, marks, stateBadge } from "./ticket/labels.js";
 import { t as tickets } from "./ticket/messages.js";
 import { reportProblem } from "./ticket/related.js";
@@ -111,7 +111,7 @@ function conversationActions(work, isChat, run, open) {
 /** @param {Item} item @param {tickets.Ticket} ticket @param {boolean} isInChat @param {Run} run @returns {(Action | false)[]} */
 function ticketActions(item, ticket, isInChat, run) {
   const { status, assignee, problem } = ticket;
-  const mayPick = isWorkable(ticket) && !assignee && !isOpen(item.work);
+  const mayPick = isWorkable(ticket) && (!assignee || ticket.released) && !isOpen(item.work);
   const change = (/** @type {tickets.TicketStatus} */ next) => run(() => setStatus(item, next));
   const snooze = () => askForSnooze((untilMs) => setStatus(item, "TICKET_STATUS_SNOOZED", untilMs));
   const assignToMe = run(() => changeTicket(ticket, { assignee: me().name }));
@@ -146,6 +146,9 @@ function ticketActions(item, ticket, isInChat, run) {
     { label: t("assign"), icon: "user-plus", key: "a", onSelect: () => askForAssignee(ticket) },
     !mayPick && assignee !== me().name && { label: tickets("assignToMe"), icon: "user-check", onSelect: assignToMe },
     !problem && !ticket.parentId && { label: t("merge"), icon: "merge", key: "m", onSelect: () => askForMerge(ticket) },
+    isActive(ticket) &&
+      !ticket.internal &&
+      !ticket.live && { label: tickets("changeCustomer"), icon: "users", onSelect: () => askForCustomer(ticket) },
     !ticket.internal && !ticket.spam && { label: tickets("markAsSpam"), icon: "shield-alert", onSelect: markAsSpam },
   ];
 }

@@ -5,6 +5,7 @@ import { field } from "../components/draft.js";
 import { showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
+import { t as common } from "../components/messages.js";
 import { plain } from "../components/text.js";
 import { toast, toastError } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
@@ -14,7 +15,9 @@ import { html } from "../lib/preact.js";
 import { t } from "../settings/rules/messages.js";
 import { fillReply } from "../settings/rules/model.js";
 import { actionName, actionTexts } from "../settings/rules/words.js";
+import { excerpt } from "./agent/work.js";
 import { macros } from "./catalog.js";
+import { isColleaguesReply } from "./composer/crossing.js";
 import { drained } from "./composer/outbox.js";
 import { envelopeOf, offerUndo } from "./composer/undo.js";
 import { useActions } from "./shortcuts.js";
@@ -61,6 +64,15 @@ function applyToOpen(macro, item, ticket) {
     await Promise.all([drained(item.work?.id ?? ""), drained(ticketId), changesSettled()]);
     const request = { requestId, macroId: macro.macroId, tickets: [target], reply: edited };
     const { tickets: applied, failures } = await write("RuleService/ApplyMacro", request);
+    if (failures[0]?.reason === "ALREADY_ANSWERED") {
+      // The dialog covers the timeline, so it quotes the reply. Submitting it again then sends.
+      const { entries } = await connection.call("TicketService/GetTicket", { ticketId });
+      const answer = entries.findLast((entry) => entry.sequence > target.seenSequence && isColleaguesReply(entry));
+      if (answer) {
+        target.seenSequence = answer.sequence;
+        throw new ApiError({ message: `${common("errorAnswered")} “${excerpt(answer.text, 400)}”` });
+      }
+    }
     if (failures[0]) throw new ApiError(failures[0]);
     if (edited) void offerUndoOfMail(ticket);
     if (snoozeMinutes || /_(PENDING|RESOLVED)$/.test(changes?.status ?? "")) leave(item, applied[0]);

@@ -22,6 +22,8 @@ const DRAFTS = {
   html: "",
   /** What the agent has chosen for a mail, instead of what the inbox proposes. */
   envelope: /** @type {import("./composer/mail.js").Envelope | null} */ (null),
+  /** What was on the screen when the reply was begun. */
+  replyStart: /** @type {import("./composer/crossing.js").Position | null} */ (null),
   note: "",
   replyFiles: /** @type {DraftFile[] | null} */ (null),
   noteFiles: /** @type {DraftFile[] | null} */ (null),

@@ -110,7 +110,7 @@ function mediumOf(item) {
 
 /** Returns true if a colleague is in a live chat with the customer. @param {Item} item */
 function isColleaguesChat({ ticket, work }) {
-  return !!ticket?.live && !!ticket.assignee && ticket.assignee !== me().name && !isOpen(work);
+  return !!ticket?.live && !!ticket.assignee && !ticket.released && ticket.assignee !== me().name && !isOpen(work);
 }
 
 /** @param {Item} item */
@@ -144,8 +144,9 @@ function Notices({ item, query: { error, reload } }) {
   return html`${isWarned && strip("warn", "alarm-clock", t(warning))}
     ${error && !isMissing(error) && strip("warn", "unplug", work && !ticket ? t("ticketUnavailable") : errorText(error), retry)}
     ${isColleaguesChat(item) && strip("neutral", isPhone ? "phone-call" : "messages-square", isPhone ? phone("colleaguesCall", colleague) : t("colleaguesChat", colleague), monitor)}
+    ${ticket?.released && !isOpen(work) && strip("neutral", "hand", tickets("releasedText", colleague))}
     ${ticket?.withBot && strip("neutral", "bot", t("withBot"), monitor)}
-    ${work && shownStage(work) === "removed" && (canReply(item) || (isPhone && ticket)) && strip("accent", "info", removalText(work.id, work.removal ?? ""), remove)}`;
+    ${work && shownStage(work) === "removed" && (canReply(item) || (isPhone && ticket)) && strip("accent", "info", removalText(work, work.removal ?? ""), remove)}`;
 }
 
 /** The composer, or what replaces it. @param {Parameters<typeof Composer>[0]} props */

@@ -16,8 +16,9 @@ import { filterOf } from "./state.js";
 
 const COLUMNS = /** @type {const} */ (["queue", "agent", "topic"]);
 
-/** Says which segment of its conversation a row is, or which period of its ticket. @param {reporting.ReportedConversation} row */
-function partText({ isTicket, index }) {
+/** Says which segment of its conversation a row is, or which period or wait of its ticket. @param {reporting.ReportedConversation} row */
+function partText({ isTicket, isWait, index }) {
+  if (isWait) return t("waitForReply", { number: index });
   if (isTicket) return index === 0 ? t("new") : t("reopened");
   return index === 0 ? t("withBot") : t("segment", { number: index });
 }

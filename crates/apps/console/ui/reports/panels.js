@@ -135,11 +135,11 @@ export function HeatMap({ measure, report }) {
 /** @param {{topics: import("../lib/hooks.js").Query<reporting.ListRisingTopicsResponse>}} props */
 export function RisingTopics({ topics }) {
   /** @param {reporting.RisingTopic} rising */
-  const row = ({ topic, handled, previousHandled }) => html`<tr key=${topic}>
+  const row = ({ topic, conversations, previousConversations }) => html`<tr key=${topic}>
     <th scope="row"><span class="key clip">${keyText("topic", topic)}</span></th>
-    <td class="n muted">${number(previousHandled)}</td>
-    <td class="n"><button type="button" class="figure" title=${t("showConversations")} onClick=${() => drillDown("handled", { property: "topic", key: topic })}>${number(handled)}</button></td>
-    <td class="n"><span class="badge warn">${icon("trending-up")}${previousHandled ? percent(handled / previousHandled - 1) : t("new")}</span></td>
+    <td class="n muted">${number(previousConversations)}</td>
+    <td class="n"><button type="button" class="figure" title=${t("showConversations")} onClick=${() => drillDown("conversations", { property: "topic", key: topic })}>${number(conversations)}</button></td>
+    <td class="n"><span class="badge warn">${icon("trending-up")}${previousConversations ? percent(conversations / previousConversations - 1) : t("new")}</span></td>
   </tr>`;
   return html`<${Card} title=${t("risingTopics")} class="rising">
     ${whenLoaded(topics, (data) =>

@@ -8,10 +8,10 @@ import { Match, loadSheet as customerSheet } from "../customers/search.js";
 import { profilePath } from "../customers/summary.js";
 import { loadSheet as ticketSheet } from "../inbox/list/export.js";
 import { itemPath } from "../inbox/paths.js";
-import { nameIn } from "../inbox/ticket/labels.js";
 import { t as knowledge } from "../knowledge/messages.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
+import { queueName } from "../lib/names.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { ticketQuery } from "./query.js";
@@ -123,7 +123,7 @@ export function Tickets({ query }) {
           ticket.ticketId,
           html`<a class="hit" href=${itemPath(ticket.ticketId)}>
             <${Hit} title=${ticket.subject} text=${plain(ticket.preview)}
-              facts=${[ticket.ticketId, ticket.customerName, nameIn("departments", ticket.department), ticket.assigneeName]} />
+              facts=${[ticket.ticketId, ticket.customerName, queueName(ticket.queue), ticket.assigneeName]} />
           </a>`,
         ]),
     );

@@ -67,6 +67,7 @@ const TRANSLATED = /** @type {const} */ ([
   "PickTicket",
   "MergeTickets",
   "SplitTicket",
+  "ChangeTicketCustomer",
   "MarkAsSpam",
   "ApplyMacro",
   "SetMacros",

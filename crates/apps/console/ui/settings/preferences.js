@@ -13,6 +13,8 @@ import { toast, toastError } from "../components/toast.js";
 import { signature } from "../inbox/catalog.js";
 import { editSignature } from "../inbox/composer/envelope.js";
 import { t as inbox } from "../inbox/messages.js";
+import { askForAbsence } from "../inbox/ticket/absence.js";
+import { t as tickets } from "../inbox/ticket/messages.js";
 import { connection, newId } from "../lib/connection.js";
 import { LANGUAGES, staffLanguages } from "../lib/i18n.js";
 import { html, useState } from "../lib/preact.js";
@@ -117,6 +119,11 @@ export function Preferences() {
       <div class="row full">
         <button type="button" class="btn" onClick=${() => openSignature().catch(toastError)}>
           ${icon("pencil")}${inbox("editSignature")}</button>
+      </div>
+    <//>
+    <${Panel} title=${tickets("absence")} text=${tickets("absenceText")}>
+      <div class="row full">
+        <button type="button" class="btn" onClick=${askForAbsence}>${icon("calendar-x")}${tickets("setAbsence")}</button>
       </div>
     <//>
     <${Panel} title=${t("security")} text=${t("securityText")}>

@@ -91,7 +91,7 @@ export function Answers({ filter }) {
         ${
           surveys.length === 0
             ? html`<${Empty} icon="star" title=${t("empty")} text=${t("emptyText")} />`
-            : html`<ul>${surveys.map((survey) => html`<${Answer} key=${survey.surveyId} survey=${survey} />`)}</ul>`
+            : html`<ul>${surveys.map((survey) => html`<${Answer} key="${survey.surveyId} ${survey.answeredWallMs}" survey=${survey} />`)}</ul>`
         }`,
     )}
     ${

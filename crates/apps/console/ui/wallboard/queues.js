@@ -45,7 +45,7 @@ function stateOf(view, alerts, figures) {
   // Only a measured service level is on target, and not the mere absence of alerts.
   const level = figures?.serviceLevelBasisPoints;
   if (level !== undefined) return level >= goalOf(view) && overdue === 0 ? onTarget : open;
-  return view.waiting + view.waitingAsynchronous + view.offered + view.active > 0 ? open : idle;
+  return view.waiting + (figures?.waitingAsynchronous ?? 0) + view.offered + view.active > 0 ? open : idle;
 }
 
 /** @param {api.QueueView[]} views @param {wallboard.GetWallboardResponse} board @returns {QueueRow[]} */
@@ -106,6 +106,7 @@ function Row({ row, trend, wallMs, onToggle }) {
   const isAlerting = row.alerts.length > 0;
   const answered = Number(figures?.answered ?? 0);
   const leftMessage = Number(figures?.leftMessage ?? 0);
+  const messages = figures?.waitingAsynchronous ?? 0;
   return html`<tr class=${state.tone === "bad" ? "flagged bad" : ""}>
     <th scope="row"><a class="clip name" href=${queueLink(view.queue)}><b>${plain(queueName(view.queue))}</b></a></th>
     <td><span class="row tight">
@@ -114,7 +115,7 @@ function Row({ row, trend, wallMs, onToggle }) {
     </span></td>
     <td class="n">
       <b>${textOf(METRICS.waiting, figures)}</b>
-      ${view.waitingAsynchronous > 0 && html`<p class="muted xs">${t("waitingMessages", { count: view.waitingAsynchronous })}</p>`}
+      ${messages > 0 && html`<p class="muted xs">${t("waitingMessages", { count: messages })}</p>`}
     </td>
     <td class="minor"><${Sparkline} points=${points} stepMs=${Number(trend?.stepMs ?? 0)} tone=${isAlerting ? state.tone : "neutral"} /></td>
     <td class="n ${isLate ? "toned bad" : ""}">${figures?.waiting ? textOf(METRICS.longestWait, figures) : UNKNOWN}</td>

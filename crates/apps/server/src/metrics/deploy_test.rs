@@ -61,7 +61,7 @@ fn expected(tests: &str) -> BTreeSet<&str> {
         let line = line.trim().trim_start_matches("- ");
         if let Some(name) = line.strip_prefix("alertname: ") {
             referenced = Some(name);
-        } else if line.starts_with("exp_labels: ") {
+        } else if line.starts_with("exp_labels:") {
             found.extend(referenced.take());
         }
         let counted = line.split("alertname=\"").nth(1);

@@ -13,6 +13,7 @@ use crate::event_batch::EventBatch;
 use crate::fingerprint::Fingerprint;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Sent};
+use crate::ticket_routing::Assignee;
 use crate::transcript::{ItemKind, NoticeKind};
 use types::routing_config::QueueConfig;
 
@@ -48,6 +49,17 @@ pub(super) fn make_asynchronous(batch: &mut EventBatch<'_>, conversation: &Conve
         batch.count(conversation, CounterDelta::LeftMessage { wait_ms });
     }
     batch.push(Event::MadeAsynchronous { conversation: conversation.id, left_message });
+    if conversation.phase == Phase::Bot || conversation.is_call() {
+        return;
+    }
+    // A live chat that its assignee has not taken, or has lost, stays released.
+    let owner = conversation.phase.owner().filter(|_| conversation.routing.revision > 0).cloned();
+    batch.update_routing(conversation, |routing| {
+        routing.assignee = owner.map_or(Assignee::Anyone, Assignee::Agent);
+    });
+    if conversation.ends_with_reply() && conversation.pending_take_over().is_none() {
+        super::answer::await_customer(batch, conversation);
+    }
 }
 
 pub(super) fn post_notice(

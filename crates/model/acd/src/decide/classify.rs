@@ -170,7 +170,7 @@ fn wait_after_classification(
     {
         waiting.exclusivity = match before {
             Exclusivity::For { since, .. } => Exclusivity::For { since, ms },
-            Exclusivity::No | Exclusivity::PersonalQueue => Exclusivity::No,
+            Exclusivity::No | Exclusivity::PersonalQueue | Exclusivity::Withheld => Exclusivity::No,
         };
     }
     waiting

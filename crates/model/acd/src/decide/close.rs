@@ -17,6 +17,7 @@ use crate::queue_stats::OfferOutcome;
 use crate::refusal::Refusal;
 use crate::reply::CommandResult;
 use crate::routing_decisions::RoutingMethod;
+use crate::ticket_routing::ANSWERED_REASON;
 use crate::transcript::{Author, ItemKind};
 
 /// Maximum length in bytes of a close reason.
@@ -42,7 +43,8 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
         clear_missed_offers(batch, agent);
     }
     let by = author_of(&close.by);
-    let reason = Some(close.reason.as_str()).filter(|reason| !reason.is_empty());
+    let reason =
+        Some(close.reason.as_str()).filter(|reason| !matches!(*reason, "" | ANSWERED_REASON));
     match &conversation.phase {
         Phase::Queued(_) | Phase::Offered(_)
             if by == Author::Customer && !conversation.asynchronous =>
@@ -70,7 +72,7 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
 }
 
 /// Ends a waiting conversation as abandoned and counts it in the queue's statistics, with short
-/// abandons counted separately.
+/// abandons counted separately. One to which staff have replied during the wait is closed instead.
 ///
 /// If the customer has disconnected, their wait ends at the disconnect, not when the timeout
 /// expires. `closing` is the party and the reason for the closing item.
@@ -80,6 +82,9 @@ pub(super) fn abandon(
     by: Author,
     reason: Option<&str>,
 ) {
+    if conversation.has_current_reply() {
+        return end_with_reason(batch, conversation, Ending::Closed, by, reason);
+    }
     let abandoned_at = conversation.abandoned_at(batch.now());
     let channel = batch.state.pinned_channel(conversation);
     let wait_ms = abandoned_at.since_ms(conversation.entered_at);
@@ -111,7 +116,8 @@ fn closed_item(by: Author, reason: Option<&str>) -> ItemKind {
     ItemKind::Closed { by, reason: reason.map(Box::from) }
 }
 
-fn end_with_reason(
+/// Ends a conversation without wrap-up.
+pub(super) fn end_with_reason(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     how: Ending,
@@ -128,10 +134,13 @@ fn end_with_reason(
     batch.push_item(conversation, closed_item(by.clone(), reason));
     let agent = conversation.phase.owner().cloned();
     let by_owner = matches!((&by, &agent), (Author::Agent(by), Some(owner)) if by == owner);
+    let is_answered = reason == Some(ANSWERED_REASON);
     let closed = Closed { at: batch.now(), how, by, agent: agent.clone(), sealed: None };
     batch.set_phase(conversation, Phase::Closed(closed), epoch);
     if agent.is_some() {
         batch.set_owner(conversation, None, epoch);
+    }
+    if agent.is_some() || is_answered || conversation.has_current_reply() {
         batch.count(conversation, CounterDelta::Handled);
     }
     match &conversation.phase {

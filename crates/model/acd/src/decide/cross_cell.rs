@@ -57,9 +57,30 @@ pub(super) fn start_request(
         let end = ReservationOutcome::Released;
         batch.push(Event::RemoteRequestEnded { offer, outcome: end });
     }
+    if conversation.waits_for_assignee() {
+        withdraw_overtaken_requests(batch, conversation);
+    }
     let only = conversation.exclusive_agent().cloned();
     remote_request(batch, action, only)?;
     Ok(CommandResult::Nothing)
+}
+
+/// Withdraws the requests for the assignee's other work of the same queue and channel. Their cell
+/// queues only a few, and would keep refusing the one that is due first.
+fn withdraw_overtaken_requests(batch: &mut EventBatch<'_>, head: &Conversation) {
+    let state = batch.state;
+    let Some(index) = head.exclusive_agent().and_then(|name| state.indexes.agents.get(name)) else {
+        return;
+    };
+    for other in index.personal_queue.iter().filter_map(|key| state.conversations.get(&key.index)) {
+        if other.id != head.id
+            && other.waits_for_assignee()
+            && (&other.queue, &other.channel) == (&head.queue, &head.channel)
+            && let Some(offer) = state.queued_remote_request(other)
+        {
+            batch.push(Event::RemoteRequestEnded { offer, outcome: ReservationOutcome::Released });
+        }
+    }
 }
 
 /// Starts a remote agent request to another cell. Refuses if `REMOTE_REQUESTS_MAX` requests to that
@@ -198,7 +219,9 @@ fn still_needs_agent(
     // The routing configuration may have changed since the request was sent.
     let known = state.agents.get(agent);
     let may = known.is_none_or(|known| state.may_serve_at(&known.profile.site, conversation));
-    fits && may && state.needs_agent(conversation, only)
+    fits && may
+        && state.is_member(agent, &conversation.queue)
+        && state.needs_agent(conversation, only)
 }
 
 /// Uses a reservation granted by another cell: offers the conversation to the remote agent, resumes
@@ -419,6 +442,7 @@ fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest>
     let new_key = QueueSortKey {
         asynchronous: position.asynchronous,
         priority: position.priority,
+        due_wall_ms: position.due_wall_ms,
         rank: i64::try_from(since).unwrap_or(i64::MAX),
         index: state.meta.applied,
     };
@@ -464,7 +488,7 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
             state.check_can_resume(agent, needs.work()).ok()
         }),
         AgentSelector::TakeOver(name) => select_named_agent(state, name, |agent| {
-            state.check_can_take_over(agent, needs.work()).ok()
+            state.check_can_take_over(agent, needs.work(), needs.deferred).ok()
         }),
     };
     Ok(chosen.and_then(|(agent, units, others)| {

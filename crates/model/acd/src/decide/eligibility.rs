@@ -38,32 +38,38 @@ pub(super) fn is_skilled(profile: &AgentProfile, rules: Option<&QueueConfig>) ->
     requires.iter().all(|one| one.is_met_by(profile))
 }
 
-/// Refuses an agent whose site may not serve the work.
-pub(super) fn check_residency(agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
-    if work.residency.allows(&agent.profile.site) {
-        return Ok(());
-    }
-    Err(Refusal::AgentOutsideResidency {
-        agent: agent.name.clone(),
-        site: agent.profile.site.clone(),
-        residency: work.residency.clone(),
-    })
-}
-
-/// Refuses a local agent unless they are configured, at an allowed site and signed in.
-pub(super) fn check_signed_in(agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
-    let name = || agent.name.clone();
-    if agent.retired {
-        return Err(Refusal::AgentNotFound { agent: name() });
-    }
-    check_residency(agent, work)?;
-    if agent.session.is_none() {
-        return Err(Refusal::AgentNotLoggedIn { agent: name() });
-    }
-    Ok(())
-}
-
 impl State {
+    /// Checks what no path to an agent relaxes: data residency and membership of the queue.
+    pub(crate) fn check_admitted(&self, agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
+        if !work.residency.allows(&agent.profile.site) {
+            return Err(Refusal::AgentOutsideResidency {
+                agent: agent.name.clone(),
+                site: agent.profile.site.clone(),
+                residency: work.residency.clone(),
+            });
+        }
+        if !self.is_member(&agent.name, work.queue) {
+            return Err(Refusal::AgentNotSkilled {
+                agent: agent.name.clone(),
+                queue: work.queue.clone(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Refuses a local agent unless they are configured, admitted and signed in.
+    pub(crate) fn check_signed_in(&self, agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
+        let name = || agent.name.clone();
+        if agent.retired {
+            return Err(Refusal::AgentNotFound { agent: name() });
+        }
+        self.check_admitted(agent, work)?;
+        if agent.session.is_none() {
+            return Err(Refusal::AgentNotLoggedIn { agent: name() });
+        }
+        Ok(())
+    }
+
     /// Describes a conversation of this cell for the checks in this module.
     pub(crate) fn work_of<'a>(&'a self, conversation: &'a Conversation) -> Work<'a> {
         Work {
@@ -79,9 +85,9 @@ impl State {
     }
 
     /// Checks the conditions that waiting for a local agent does not change: they are configured,
-    /// at an allowed site, signed in and skilled.
+    /// admitted, signed in and skilled.
     pub(crate) fn check_qualified(&self, agent: &Agent, work: Work<'_>) -> Result<(), Refusal> {
-        check_signed_in(agent, work)?;
+        self.check_signed_in(agent, work)?;
         if !self.is_skilled_for(&agent.profile, work.queue) {
             return Err(Refusal::AgentNotSkilled {
                 agent: agent.name.clone(),
@@ -127,7 +133,7 @@ impl State {
     /// Like `check_can_take`, for an agent who asks to resume their own conversation. This is not
     /// new work, so their status and skills do not matter.
     pub(crate) fn check_can_resume(&self, agent: &Agent, work: Work<'_>) -> Result<u32, Refusal> {
-        check_residency(agent, work)?;
+        self.check_admitted(agent, work)?;
         let units = if !agent.is_reachable() {
             Err(Exclusion::Unreachable)
         } else if agent.is_off_shift() {
@@ -139,14 +145,23 @@ impl State {
     }
 
     /// Like `check_can_take`, for a supervisor's own agent who takes a conversation over. They asked
-    /// for it, so their status and skills do not matter.
+    /// for it, so their status and skills do not matter. Neither does their capacity if the work is
+    /// deferred, which means that no customer waits live.
     pub(crate) fn check_can_take_over(
         &self,
         agent: &Agent,
         work: Work<'_>,
+        is_deferred: bool,
     ) -> Result<u32, Refusal> {
-        check_signed_in(agent, work)?;
-        self.check_can_resume(agent, work)
+        self.check_signed_in(agent, work)?;
+        match self.check_can_resume(agent, work) {
+            Err(Refusal::AgentAtCapacity { .. })
+                if is_deferred && !self.is_contract_full(agent) =>
+            {
+                Ok(self.channel(work.channel).cost)
+            }
+            units => units,
+        }
     }
 
     /// Returns true if a local agent could take the work later in their current session, so that

@@ -31,6 +31,7 @@ use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Opened};
 use crate::routing_decisions::RoutingMethod;
 use crate::state::{ASYNCHRONOUS_CONVERSATIONS_MAX, CONVERSATIONS_MAX, State};
+use crate::ticket_routing::TicketRouting;
 use crate::transcript::{Author, ItemKind, Message, NoticeKind};
 use types::ids::{
     AccountId, AgentId, Body, CellTime, ChannelId, ConversationId, CustomerKey, LanguageId,
@@ -195,6 +196,9 @@ fn create_conversation(
     if let Some(to) = &open.agent {
         conversation.phase = Phase::Queued(initial_wait_for_agent(batch, &conversation, to)?);
     }
+    if open.gets_ticket && conversation.is_correspondence() && !mutant!(OfferBeforeRules) {
+        withhold_until_routed(&mut conversation);
+    }
     let conversation = Arc::new(conversation);
     batch.push(Event::Opened { conversation: conversation.clone() });
     attributes::record_unknown(batch, &conversation, open);
@@ -212,6 +216,17 @@ fn create_conversation(
     Ok(Opened { conversation: conversation.id, queue, sequence, existing: false, text })
 }
 
+/// Keeps a new conversation from all agents, and remembers the one that it was opened for.
+fn withhold_until_routed(conversation: &mut Conversation) {
+    conversation.routing.unrouted = true;
+    if let Phase::Queued(waiting) = &mut conversation.phase {
+        if waiting.exclusivity != Exclusivity::PersonalQueue {
+            waiting.prefer = None;
+        }
+        waiting.exclusivity = Exclusivity::Withheld;
+    }
+}
+
 /// Returns the agent who places a call or is consulted in it, if `open` creates such a call.
 fn outgoing_agent<'o>(open: &'o Open, channel: &ChannelId) -> Option<&'o AgentId> {
     let to = open.agent.as_ref().filter(|_| open.outgoing_call && channel.is_voice())?;
@@ -225,9 +240,13 @@ fn queue_for_outgoing_call<'p>(
     chosen: &'p QueueId,
     agent: &AgentId,
 ) -> &'p QueueId {
+    // Another queue would let an agent who is no member into a private call.
+    if config.queues.get(chosen).is_some_and(|rules| rules.staff.private) {
+        return chosen;
+    }
     let mut queues = std::iter::once(chosen).chain(config.queues.keys());
     let served = queues.find(|queue| {
-        let agent = state.agents.get(agent);
+        let agent = state.agents.get(agent).filter(|_| state.is_member(agent, queue));
         !state.is_paused(queue)
             && agent.is_some_and(|agent| state.is_skilled_for(&agent.profile, queue))
     });
@@ -545,6 +564,7 @@ fn new_conversation(
         requested_priority: route.priority,
         requested_boost_ms: route.requested_boost_ms,
         boost_ms: route.requested_boost_ms.min(rules.boost_max_ms),
+        routing: TicketRouting::default(),
         phase: first_phase(batch.state, open, channel, rules),
         owner_epoch: OwnerEpoch(1),
         quarantined: None,
@@ -597,7 +617,9 @@ pub(super) fn last_agent_wait(
     let found = served_by.and_then(|name| state.agents.get(name));
     let found = found.filter(|agent| {
         let site_allowed = state.residency_of(account).allows(&agent.profile.site);
-        !agent.retired && site_allowed && is_eligible(agent, &rules.requires)
+        let is_member =
+            state.routing_config().is_some_and(|config| config.is_member(&agent.name, rules));
+        !agent.retired && site_allowed && is_member && is_eligible(agent, &rules.requires)
     });
     let (Some(sticky), Some(agent)) = (sticky, found) else {
         return Waiting { prefer: None, exclusivity: Exclusivity::No };
@@ -679,13 +701,8 @@ pub(super) fn leave_bot(
         first: true,
         at: batch.now(),
     });
-    let waiting = last_agent_wait(
-        batch.state,
-        &conversation.account,
-        conversation.last_agent.as_ref(),
-        &conversation.channel,
-        rules,
-    );
+    let assignee = &conversation.routing.assignee;
+    let waiting = super::route::wait_for(batch.state, conversation, assignee, rules);
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
     batch.set_owner(conversation, None, epoch);
     batch.count(conversation, CounterDelta::Entered);

@@ -424,6 +424,7 @@ fn is_offered_due_to_absence(state: &State, conversation: &Conversation, name: &
     let last = newest_first.find(|one| one.chosen.is_some());
     let by_person = last.is_some_and(|last| last.method.is_by_name());
     was_owner
+        && conversation.routing.assignee.agent().is_none_or(|assignee| assignee == name)
         && !already_offered
         && !by_person
         && !is_skipped(conversation, name)

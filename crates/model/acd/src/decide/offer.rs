@@ -13,13 +13,14 @@ use crate::agent::ChannelBackoff;
 use crate::command::{Accept, Actor, Decline, OfferRef, Tick};
 use crate::conversation::{Active, Conversation, Offer, Offered, Phase, SkippedAgent};
 use crate::cross_cell::ReservationOutcome;
-use crate::event::{Alarm, CounterDelta, Event};
+use crate::event::{Alarm, Event};
 use crate::event_batch::EventBatch;
 use crate::fingerprint::Fingerprint;
 use crate::queue_stats::OfferOutcome;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, Owned};
 use crate::state::State;
+use crate::ticket_routing::Assignee;
 use crate::transcript::ItemKind;
 use types::ids::{AgentId, CellTime, ChannelId, OwnerEpoch, RequestId};
 use types::routing_config::QueueTimers;
@@ -191,11 +192,10 @@ pub(super) fn start_handling(
         display_name: profile.map_or("", |profile| &profile.display_name).into(),
     };
     batch.push_item(conversation, joined);
-    if !conversation.answered {
-        let wait_ms = batch.now().since_ms(conversation.entered_at);
-        let rules = batch.state.rules(conversation);
-        let within = rules.is_some_and(|rules| wait_ms <= rules.service_level.threshold_ms);
-        batch.count(conversation, CounterDelta::Answered { wait_ms, within });
+    super::answer::count_answered(batch, conversation);
+    if conversation.keeps_assignee() {
+        let assignee = Assignee::Agent(agent.clone());
+        batch.update_routing(conversation, |routing| routing.assignee = assignee);
     }
     Owned { conversation: conversation.id, owner_epoch: epoch }
 }

@@ -39,6 +39,7 @@ pub(super) fn pick(batch: &mut EventBatch<'_>, pick: &Pick) -> Result<CommandRes
     if conversation.phase.is_over() || conversation.phase == Phase::Bot {
         return Err(wrong_state(conversation));
     }
+    super::route::check_routed(conversation)?;
     if let Some(session) = pick.session {
         check_session_if_known(state, &pick.agent, session)?;
     }
@@ -105,7 +106,8 @@ fn take_waiting(
     let to =
         AgentTarget { cell: pick.cell, take_over: true, ..AgentTarget::new(name.clone(), false) };
     if !to.is_remote(state.meta.cell) {
-        state.check_qualified_to_pick(name, state.work_of(conversation))?;
+        let is_deferred = conversation.is_behind_live_chats();
+        state.check_qualified_to_pick(name, state.work_of(conversation), is_deferred)?;
     }
     let routing = route_to_named_agent(batch, conversation, &to)?;
     clear_missed_offers(batch, name);
@@ -179,12 +181,17 @@ pub(super) fn complete(
 
 impl State {
     /// Checks what a pick requires beyond a take-over: the queue's skills, and room within the
-    /// agent's limits on new work.
-    fn check_qualified_to_pick(&self, name: &AgentId, work: Work<'_>) -> Result<(), Refusal> {
+    /// agent's limits on new work, unless no customer waits live.
+    fn check_qualified_to_pick(
+        &self,
+        name: &AgentId,
+        work: Work<'_>,
+        is_deferred: bool,
+    ) -> Result<(), Refusal> {
         let agent = find_agent(self, name)?;
         self.check_qualified(agent, work)?;
         match agent.room_within_limits(self, &self.load_of(name), work.channel) {
-            0 => Err(capacity_refusal(self, name, work.channel)),
+            0 if !is_deferred => Err(capacity_refusal(self, name, work.channel)),
             _ => Ok(()),
         }
     }
@@ -200,11 +207,13 @@ impl State {
         session: Option<Session>,
         queue: &QueueId,
         channel: &ChannelId,
+        is_deferred: bool,
     ) -> Result<(), Refusal> {
         if let Some(session) = session {
             check_session(self, name, session)?;
         }
-        self.check_qualified_to_pick(name, Work { queue, channel, residency: Residency::ANYWHERE })
+        let work = Work { queue, channel, residency: Residency::ANYWHERE };
+        self.check_qualified_to_pick(name, work, is_deferred)
     }
 
     /// Returns the conversation of a pick if a remote agent's cell must approve it first. That is

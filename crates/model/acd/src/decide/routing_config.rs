@@ -2,8 +2,10 @@
 //! otherwise.
 //!
 //! This never fails. An agent who was removed from the configuration keeps their current work but
-//! gets no more. An agent whose site no longer satisfies a customer's residency restriction loses
-//! that conversation. The `topology` crate validates configurations, and `evolve::routing_config`
+//! gets no more. An agent whose site no longer satisfies a customer's residency restriction, or who is
+//! no longer a member of the queue, loses that conversation. A former member finishes their call.
+//!
+//! The `topology` crate validates configurations, and `evolve::routing_config`
 //! applies them.
 
 use std::borrow::Cow;
@@ -21,7 +23,7 @@ use crate::reply::CommandResult;
 use crate::state::{State, UNKNOWN_CHANNEL};
 use crate::transcript::{Author, RequeueReason};
 use types::ids::{AgentId, Body};
-use types::routing_config::{AgentProfile, RoutingConfig, VersionedRoutingConfig};
+use types::routing_config::{AgentProfile, QueueConfig, RoutingConfig, VersionedRoutingConfig};
 
 pub(super) fn adopt(
     batch: &mut EventBatch<'_>,
@@ -38,11 +40,11 @@ pub(super) fn adopt(
         release_waiting(batch, name, ReleaseScope::All);
     }
     release_unservable(batch, &versioned.config);
-    requeue_residency_violations(batch, &versioned.config);
+    requeue_excluded(batch, &versioned.config);
     batch.push(Event::RoutingConfigActivated { config: versioned.clone() });
     for (queue, rules) in &versioned.config.queues {
-        let serves = |profile: &AgentProfile| rules.is_eligible(profile);
-        if !versioned.config.agents.values().any(serves) {
+        let has_agent = versioned.config.eligible_agents(rules).next().is_some();
+        if !has_agent && !versioned.config.has_member_without_agent(rules) {
             batch.push(Event::Alarm(Alarm::NoEligibleAgents { queue: queue.clone() }));
         }
     }
@@ -84,22 +86,47 @@ fn violates_residency(
     !residency.allows(&profile.site)
 }
 
-/// Returns true if an agent's site and skills allow them to be offered a conversation under the new
+/// Returns the rules of a conversation's queue in the new routing configuration, or else its last.
+fn new_rules<'s>(
+    state: &'s State,
+    config: &'s RoutingConfig,
+    conversation: &Conversation,
+) -> Option<&'s QueueConfig> {
+    let last_rules = || state.queue_config(state.meta.config_version, &conversation.queue);
+    config.queues.get(&conversation.queue).or_else(last_rules)
+}
+
+/// Returns true if residency or membership keeps an agent from a conversation under the new routing
+/// configuration.
+fn is_excluded(
+    state: &State,
+    config: &RoutingConfig,
+    conversation: &Conversation,
+    name: &AgentId,
+    profile: &AgentProfile,
+) -> bool {
+    let has_call = conversation.is_call() && conversation.phase.owner() == Some(name);
+    let rules = new_rules(state, config, conversation);
+    violates_residency(state, config, conversation, profile)
+        || (!has_call && rules.is_some_and(|rules| !config.is_member(name, rules)))
+}
+
+/// Returns true if an agent is admitted to a conversation and skilled for it under the new
 /// routing configuration. A take-over needs no skills.
 fn may_serve(
     state: &State,
     config: &RoutingConfig,
     conversation: &Conversation,
+    name: &AgentId,
     profile: &AgentProfile,
 ) -> bool {
-    let last_rules = || state.queue_config(state.meta.config_version, &conversation.queue);
-    let rules = config.queues.get(&conversation.queue).or_else(last_rules);
+    let rules = new_rules(state, config, conversation);
     let is_qualified = is_skilled(profile, rules) || conversation.pending_take_over().is_some();
-    is_qualified && !violates_residency(state, config, conversation, profile)
+    is_qualified && !is_excluded(state, config, conversation, name, profile)
 }
 
 /// Rescinds open offers to local agents who were removed from the configuration and to any agent
-/// who would violate residency or lack the skills. The offers of one conversation are rescinded together.
+/// who is excluded or lacks the skills. The offers of one conversation are rescinded together.
 fn rescind_invalid_offers(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
     for conversation in state.all_offered() {
@@ -112,17 +139,18 @@ fn rescind_invalid_offers(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
             let profile = effective_profile(state, config, name);
             let is_removed = is_local && !config.agents.contains_key(*name);
             is_removed
-                || profile.is_some_and(|found| !may_serve(state, config, conversation, &found))
+                || profile
+                    .is_some_and(|found| !may_serve(state, config, conversation, name, &found))
         });
         let ended: Vec<&AgentId> = ended.collect();
         rescind(batch, conversation, offered, &ended);
     }
 }
 
-/// Requeues active and held conversations, and ends wrap-up, where the agent would violate
-/// residency under the new configuration. This includes remote agents and agents that the
+/// Requeues active and held conversations, and ends wrap-up, where the agent is excluded
+/// under the new configuration. This includes remote agents and agents that the
 /// configuration omits.
-fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
+fn requeue_excluded(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
     let state = batch.state;
     for (name, index) in &state.indexes.agents {
         let Some(profile) = &effective_profile(state, config, name) else {
@@ -130,18 +158,20 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConf
         };
         end_detached(batch, name, |one| {
             let found = state.conversation(one.conversation);
-            found.is_some_and(|found| violates_residency(state, config, found, profile))
+            found.is_some_and(|found| is_excluded(state, config, found, name, profile))
         });
         let has = index.conversations.iter();
         let found = has.filter_map(|index| state.conversations.get(index));
-        for conversation in found.filter(|found| violates_residency(state, config, found, profile))
-        {
+        for conversation in found.filter(|found| is_excluded(state, config, found, name, profile)) {
             match &conversation.phase {
                 Phase::Active(_) | Phase::OnHold(_) => {
                     let site = &profile.site;
-                    let text = format!(
-                        "transferred automatically: {name} is at site {site}, which may not serve this customer"
-                    );
+                    let reason = if violates_residency(state, config, conversation, profile) {
+                        format!("is at site {site}, which may not serve this customer")
+                    } else {
+                        "is no longer a member of this queue".to_owned()
+                    };
+                    let text = format!("transferred automatically: {name} {reason}");
                     batch.push_remark(conversation, Author::System, Body::plaintext(&text));
                     let waiting = Waiting { prefer: None, exclusivity: Exclusivity::No };
                     batch.requeue(conversation, RequeueReason::AgentLeft, waiting);
@@ -163,7 +193,7 @@ fn release_unservable(batch: &mut EventBatch<'_>, config: &RoutingConfig) {
         release_waiting_where(batch, name, |conversation: &Conversation| {
             let channel = config.channels.get(&conversation.channel);
             let channel = channel.unwrap_or(&UNKNOWN_CHANNEL);
-            !may_serve(state, config, conversation, profile)
+            !may_serve(state, config, conversation, name, profile)
                 || !can_ever_hold(channel, profile, &conversation.channel)
         });
     }

@@ -5,6 +5,7 @@
 
 use mutants::mutant;
 
+use super::answer::{await_customer, await_staff, count_answered};
 use super::{
     author_of, check_body, check_not_quarantined, check_ownership, clear_missed_offers, find,
     wrong_state,
@@ -39,6 +40,7 @@ pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandRes
     if let Actor::Agent { agent, .. } = &send.author {
         clear_missed_offers(batch, agent);
     }
+    let is_reply = author.is_staff();
     let message = Message {
         id: send.request_id.clone(),
         author,
@@ -47,6 +49,9 @@ pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandRes
         instance: send.instance.clone().map(Box::new),
     };
     let sent = store_message(batch, conversation, message)?;
+    if is_reply && conversation.is_correspondence() {
+        await_customer(batch, conversation);
+    }
     Ok(CommandResult::Sent(sent))
 }
 
@@ -96,10 +101,12 @@ pub(super) fn store_message(
     let customer = message.author == Author::Customer;
     let limit = if customer { CUSTOMER_LIMIT } else { STAFF_LIMIT };
     conversation.check_room(limit, message.body.size_bytes())?;
-    let is_first_response =
-        matches!(message.author, Author::Agent(_)) && conversation.first_response_at.is_none();
+    let is_reply = message.author.is_staff() && conversation.phase != Phase::Bot;
     let sequence = batch.push_item(conversation, ItemKind::Message(message));
-    if is_first_response {
+    if is_reply && !conversation.is_call() {
+        count_answered(batch, conversation);
+    }
+    if is_reply && conversation.first_response_at.is_none() {
         let ms = batch.now().since_ms(conversation.created_at);
         batch.count(conversation, CounterDelta::FirstResponse { ms });
     }
@@ -117,6 +124,8 @@ fn on_customer_message(batch: &mut EventBatch<'_>, conversation: &Conversation) 
         let gone = Some(CustomerDisconnect { at: batch.now(), ..gone });
         batch.push(Event::CustomerPresence { conversation: conversation.id, disconnect: gone });
     }
+    super::route::await_rules(batch, conversation);
+    await_staff(batch, conversation);
     let Phase::OnHold(hold) = &conversation.phase else {
         return;
     };

@@ -5,9 +5,11 @@
 //! or in exactly one queue. Each action records the supervisor and their reason. See also
 //! `transfer`, `close`, `agent` for status changes, and `handling` for release from quarantine.
 
+use super::intake::active_queue_rules;
+use super::route::{check_routed, record_transfer};
 use super::transfer::{
     DirectRouting, check_may_serve, check_not_bound, detach_from_agents, direct_match,
-    route_to_named_agent, wait_for_agent,
+    move_to_queue, route_to_named_agent, wait_for_agent,
 };
 use super::wrap_up::{self, Exit};
 use super::{cached_result, check_length, check_not_quarantined, find, request, wrong_state};
@@ -22,7 +24,7 @@ use crate::refusal::Refusal;
 use crate::reply::CommandResult;
 use crate::routing_decisions::{RoutingDirective, RoutingMethod};
 use crate::state::State;
-use crate::transcript::{Author, RequeueReason};
+use crate::transcript::{Author, ItemKind, RequeueReason};
 use types::ids::{AgentId, Body, QueueId, RequestId, StaffId};
 
 /// Maximum length in bytes of a supervisor's reason.
@@ -69,6 +71,7 @@ pub(super) fn requeue(
     check_not_quarantined(conversation)?;
     check_length("reason", action.reason.len(), SUPERVISOR_REASON_BYTES_MAX)?;
     check_has_agent(conversation)?;
+    check_routed(conversation)?;
     conversation.check_room_for_change()?;
     add_reason_remark(batch, conversation, &action.supervisor, &action.reason);
     return_to_queue(batch, conversation)?;
@@ -95,7 +98,18 @@ fn check_has_agent(conversation: &Conversation) -> Result<(), Refusal> {
 /// would often go straight back to them as the longest idle agent.
 fn return_to_queue(batch: &mut EventBatch<'_>, conversation: &Conversation) -> Result<(), Refusal> {
     let waiting = Waiting { prefer: None, exclusivity: Exclusivity::No };
+    record_transfer(batch, conversation, None);
     match &conversation.phase {
+        // A ticket gives up its assignee for a transfer, but never for a requeue.
+        phase
+            if conversation.keeps_assignee() && conversation.routing.assignee.agent().is_some() =>
+        {
+            let rules = active_queue_rules(batch.state, &conversation.queue)?;
+            move_to_queue(batch, conversation, &conversation.queue, rules, waiting);
+            if let Some(agent) = phase.holder() {
+                exclude_agent(batch, conversation, agent)?;
+            }
+        }
         Phase::Offered(offered) => {
             batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
             for offer in &offered.to {
@@ -147,10 +161,15 @@ pub(super) fn assign(
     check_not_quarantined(conversation)?;
     check_length("reason", action.reason.len(), SUPERVISOR_REASON_BYTES_MAX)?;
     check_assignable(conversation, &action.to.agent)?;
+    check_routed(conversation)?;
     check_not_bound(conversation)?;
     conversation.check_room_for_change()?;
     let ordered = supervisor_order(&action.supervisor, &action.reason, None);
     let name = &action.to.agent;
+    record_transfer(batch, conversation, Some(name));
+    if conversation.keeps_assignee() {
+        batch.push_item(conversation, ItemKind::TransferredToAgent { agent: name.clone() });
+    }
     let epoch = batch.state.next_epoch(conversation);
     match route_to_named_agent(batch, conversation, &action.to)? {
         DirectRouting::Offer { units } => {

@@ -92,6 +92,9 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
         (Timer::SilenceHold, Phase::Active(active)) => {
             super::handling::put_on_hold(batch, conversation, active, HoldReason::CustomerSilent);
         }
+        (Timer::SilenceClose, _) => {
+            super::answer::end_answered(batch, conversation, Author::System)
+        }
         (Timer::OwnerLost, Phase::Active(active)) => {
             super::lease::handle_owner_lost(batch, conversation, active)
         }

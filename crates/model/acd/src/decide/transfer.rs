@@ -4,8 +4,9 @@
 //! Remote agent requests are in `cross_cell`.
 
 use super::close::count_handled_on_hold;
-use super::eligibility::{Work, check_residency, check_signed_in};
+use super::eligibility::Work;
 use super::intake::{active_queue_rules, check_not_full, check_queue};
+use super::route::{check_routed, record_transfer};
 use super::wrap_up::{self, Exit};
 use super::{
     RETRY_MS, author_of, cached_result, check_body, check_length, check_not_quarantined,
@@ -15,6 +16,7 @@ use crate::agent::{Agent, Shift};
 use crate::capacity::{can_ever_hold, can_take};
 use crate::command::{Actor, AgentTarget, Command, Transfer, TransferTarget};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::cross_cell::ReservationOutcome;
 use crate::event::{CounterDelta, Event};
 use crate::event_batch::EventBatch;
 use crate::fingerprint::{hash_assign, hash_transfer};
@@ -26,7 +28,7 @@ use crate::routing_decisions::{Exclusion, RoutingAlternatives, RoutingDirective,
 use crate::state::State;
 use crate::transcript::ItemKind;
 use types::ids::{AgentId, ChannelId, QueueId};
-use types::routing_config::Residency;
+use types::routing_config::{QueueConfig, Residency};
 
 /// Time in milliseconds that a conversation transferred to an available remote agent waits for the
 /// reservation. This is the timeout of a remote agent request plus a margin.
@@ -57,6 +59,7 @@ pub(super) fn transfer(
     }
     match &transfer.target {
         TransferTarget::Queue(queue) => {
+            record_transfer(batch, conversation, None);
             transfer_to_queue(
                 batch,
                 conversation,
@@ -118,6 +121,7 @@ fn check_may_transfer(
     if conversation.phase.is_over() || conversation.phase == Phase::Bot {
         return Err(wrong_state(conversation));
     }
+    check_routed(conversation)?;
     check_not_bound(conversation)?;
     match by {
         Actor::Agent { agent, .. } => {
@@ -175,7 +179,21 @@ pub(super) fn transfer_to_queue(
     } else {
         check_queue(state, config, queue, conversation.asynchronous)?
     };
-    let epoch = batch.state.next_epoch(conversation);
+    move_to_queue(batch, conversation, queue, rules, waiting);
+    batch.record_decision(conversation, found, None, ordered);
+    Ok(())
+}
+
+/// Like [`transfer_to_queue`], even if the queue is paused or full. Records no routing decision.
+pub(super) fn move_to_queue(
+    batch: &mut EventBatch<'_>,
+    conversation: &Conversation,
+    queue: &QueueId,
+    rules: &QueueConfig,
+    waiting: Waiting,
+) {
+    let state = batch.state;
+    let epoch = state.next_epoch(conversation);
     detach_from_agents(batch, conversation);
     batch.push_item(conversation, ItemKind::TransferredToQueue { queue: queue.clone() });
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
@@ -190,8 +208,6 @@ pub(super) fn transfer_to_queue(
     });
     batch.set_owner(conversation, None, epoch);
     batch.count_in(queue, conversation, CounterDelta::Entered);
-    batch.record_decision(conversation, found, None, ordered);
-    Ok(())
 }
 
 /// Transfers a conversation to a specific agent: offers it immediately, or makes it wait for that
@@ -203,6 +219,7 @@ fn transfer_to_agent(
     ordered: Box<RoutingDirective>,
 ) -> Result<(), Refusal> {
     let name = &to.agent;
+    record_transfer(batch, conversation, Some(name));
     let item = ItemKind::TransferredToAgent { agent: name.clone() };
     let epoch = batch.state.next_epoch(conversation);
     match route_to_named_agent(batch, conversation, to)? {
@@ -292,7 +309,7 @@ pub(super) fn initial_wait_for_agent(
 ) -> Result<Waiting, Refusal> {
     let (state, queue) = (batch.state, &conversation.queue);
     let agent = find_agent(state, &to.agent)?;
-    check_residency(agent, state.work_of(conversation))?;
+    state.check_admitted(agent, state.work_of(conversation))?;
     if !state.is_skilled_for(&agent.profile, queue) {
         return Err(Refusal::AgentNotSkilled { agent: agent.name.clone(), queue: queue.clone() });
     }
@@ -304,7 +321,7 @@ pub(super) fn initial_wait_for_agent(
     let exclusivity = if is_working || to.is_remote(state.meta.cell) {
         Exclusivity::PersonalQueue
     } else if conversation.outgoing_call {
-        check_signed_in(agent, state.work_of(conversation))?;
+        state.check_signed_in(agent, state.work_of(conversation))?;
         if !is_placing {
             return Err(Refusal::AgentNotReady { agent: agent.name.clone() });
         }
@@ -323,6 +340,13 @@ pub(super) fn wait_for_agent(
     name: &AgentId,
     exclusivity: Exclusivity,
 ) {
+    // A request that waits in the agent's cell would keep a pick from being answered at once.
+    if exclusivity != Exclusivity::PersonalQueue
+        && conversation.exclusive_agent() == Some(name)
+        && let Some(offer) = batch.state.queued_remote_request(conversation)
+    {
+        batch.push(Event::RemoteRequestEnded { offer, outcome: ReservationOutcome::Released });
+    }
     let waiting = Waiting { prefer: Some(name.clone()), exclusivity };
     let epoch = batch.state.next_epoch(conversation);
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
@@ -393,7 +417,7 @@ fn can_wait(refusal: &Refusal) -> bool {
 }
 
 /// Checks that the target agent may serve the conversation. The agent must exist, not already have
-/// it, satisfy residency and, if local, be logged in. They also need the required skills,
+/// it, be admitted and, if local, be logged in. They also need the required skills,
 /// unless they are taking it over.
 pub(super) fn check_may_serve(
     state: &State,
@@ -415,9 +439,9 @@ pub(super) fn check_may_serve(
     let work = state.work_of(conversation);
     // A remote agent's own cell has checked the rest. A supervisor may have reassigned them there.
     if to.is_remote(state.meta.cell) {
-        check_residency(agent, work)
+        state.check_admitted(agent, work)
     } else if to.take_over {
-        check_signed_in(agent, work)
+        state.check_signed_in(agent, work)
     } else {
         state.check_qualified(agent, work)
     }
@@ -450,7 +474,7 @@ fn check_target(
         return Ok(state.channel(work.channel).cost);
     }
     if to.take_over {
-        state.check_can_take_over(agent, work)
+        state.check_can_take_over(agent, work, conversation.is_behind_live_chats())
     } else {
         state.check_can_take(agent, &load, work)
     }
@@ -509,11 +533,12 @@ impl State {
         to: &AgentTarget,
         queue: &QueueId,
         channel: &ChannelId,
+        is_deferred: bool,
     ) -> Result<(), Refusal> {
         if to.take_over {
             let work = Work { queue, channel, residency: Residency::ANYWHERE };
             let agent = find_agent(self, &to.agent)?;
-            return self.check_can_take_over(agent, work).map(drop);
+            return self.check_can_take_over(agent, work, is_deferred).map(drop);
         }
         match self.units_available_for(&to.agent, queue, channel) {
             Err(refusal) if !to.wait || !can_wait(&refusal) => Err(refusal),

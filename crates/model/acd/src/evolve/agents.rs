@@ -147,7 +147,11 @@ impl State {
             let capacity = agent.profile.capacity;
             if agent.name == *name {
                 own = LoadRatio { used: used.saturating_add(units), capacity };
-            } else if agent.is_reachable() && agent.wants_work() && is_eligible(agent, requires) {
+            } else if agent.is_reachable()
+                && agent.wants_work()
+                && is_eligible(agent, requires)
+                && self.is_member(&agent.name, queue)
+            {
                 all.used = all.used.saturating_add(used);
                 all.capacity = all.capacity.saturating_add(capacity);
             }

@@ -18,8 +18,12 @@ use crate::indexes::{ConversationEntries, QueueSortKey, by_customer_key};
 use crate::queue_stats::{CustomerRecord, OfferOutcome};
 use crate::routing_classes::WorkKind;
 use crate::state::{CustomerRecordKey, State};
+use crate::ticket_routing::{Assignee, TicketRouting};
 use crate::transcript::{Author, Item, RemarkItem};
-use types::ids::{CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, RoutingConfigVersion};
+use types::ids::{
+    CellTime, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId, RoutingConfigVersion,
+};
+use types::routing_config::Priority;
 
 impl State {
     pub(super) fn add_conversation(&mut self, conversation: &Arc<Conversation>) {
@@ -115,8 +119,9 @@ impl State {
         defects::trip(defects::InjectionPoint::Evolve, &message.body.bytes);
         record.messages += 1;
         record.has_customer_written |= message.author == Author::Customer;
-        if matches!(message.author, Author::Agent(_)) && record.first_response_at.is_none() {
-            record.first_response_at = Some(item.at);
+        if message.author.is_staff() && record.phase != Phase::Bot {
+            record.first_response_at.get_or_insert(item.at);
+            record.answered |= !record.is_call();
         }
         if let Phase::OnHold(hold) = &mut record.phase {
             hold.replied |= hold.during_call && message.author != Author::Customer;
@@ -211,6 +216,38 @@ impl State {
         // If it re-entered the same queue, its position may be unchanged. Its agent exclusions were
         // cleared, so matching must run again.
         self.schedule_matching(conversation.index);
+    }
+
+    pub(super) fn set_routing(&mut self, id: ConversationId, routing: &TicketRouting) {
+        self.update_conversation(id.index, |record| record.routing = routing.clone());
+    }
+
+    /// Sets the priority of a route, and the queue of a conversation that stays with its agent or bot.
+    pub(super) fn finish_route(
+        &mut self,
+        id: ConversationId,
+        queue: Option<&QueueId>,
+        priority: Option<Priority>,
+    ) {
+        let version = self.meta.config_version;
+        self.update_conversation(id.index, |record| {
+            record.requested_priority = priority.or(record.requested_priority);
+            record.priority = priority.unwrap_or(record.priority);
+            let Some(queue) = queue else {
+                return;
+            };
+            record.routing.routed_sequence = record.last_sequence();
+            // Intake rules must not overrule the ticket later.
+            record.unclassified &=
+                record.queue == *queue && record.routing.assignee == Assignee::Anyone;
+            if record.queue != *queue {
+                record.queue = queue.clone();
+                record.pinned = version;
+                record.class_config_version = version;
+                record.overflow_steps = 0;
+                record.carried_requirements = None;
+            }
+        });
     }
 
     pub(super) fn record_offer(&mut self, made: &OfferMade) {
@@ -384,6 +421,9 @@ impl State {
         self.update_conversation(id.index, |record| {
             record.returned_at = now;
             record.quarantined = None;
+            if let Phase::Queued(waiting) = &record.phase {
+                record.phase = Phase::Queued(record.routing.restrict(record, waiting.clone()));
+            }
             record.set_class_config(active_version, reach);
         });
     }

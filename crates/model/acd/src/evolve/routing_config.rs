@@ -38,7 +38,7 @@ impl State {
         self.indexes.staffing.config_changed();
         let names: Vec<AgentId> = self.agents.keys().cloned().collect();
         for name in names {
-            self.reindex_agent(&name);
+            self.reclassify_agent(&name);
         }
         self.refresh_contracts();
         self.indexes.classes.mark_all_dirty();

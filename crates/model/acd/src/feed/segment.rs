@@ -33,8 +33,8 @@ struct Segment {
     accepted: Option<(AgentId, CellTime)>,
     /// When an agent or a supervisor first wrote in it.
     responded_at: Option<CellTime>,
-    /// When its agent first wrote in it.
-    replied_at: Option<CellTime>,
+    /// The first agent who wrote in it.
+    responder: Option<AgentId>,
     /// The handle time before `active_since`.
     handled_ms: u64,
     active_since: Option<CellTime>,
@@ -98,6 +98,9 @@ impl Segment {
                 self.active_since = None;
             }
             ItemKind::Message(message) => self.add_message(&message.author, item.at),
+            ItemKind::Closed { by, .. } if item.replier().is_some() => {
+                self.add_message(by, item.at)
+            }
             _ => {}
         }
     }
@@ -105,17 +108,16 @@ impl Segment {
     fn add_message(&mut self, author: &Author, at: CellTime) {
         match author {
             Author::Customer => self.awaits_reply = true,
-            // A supervisor wrote while the bot had the conversation.
-            Author::Supervisor(_) if at < self.started_at => {}
+            // Staff wrote while the bot had the conversation.
+            Author::Agent(_) | Author::Supervisor(_) if at < self.started_at => {}
             Author::Agent(_) | Author::Supervisor(_) => {
                 self.awaits_reply = false;
                 self.responded_at.get_or_insert(at);
+                if let Author::Agent(agent) = author {
+                    self.responder.get_or_insert_with(|| agent.clone());
+                }
             }
             Author::Bot | Author::System => {}
-        }
-        // Only the owner can write as an agent.
-        if matches!(author, Author::Agent(_)) {
-            self.replied_at.get_or_insert(at);
         }
     }
 
@@ -232,6 +234,7 @@ impl Reporter<'_> {
     fn transfer_kind(self) -> &'static str {
         match self.cause {
             Some(Command::Classify(_)) => "classified",
+            Some(Command::Route(_)) => "routed",
             Some(Command::Transfer(transfer)) => match &transfer.target {
                 TransferTarget::Agent(to) if to.take_over => "taken_over",
                 _ => "transferred",
@@ -260,7 +263,7 @@ impl Reporter<'_> {
         let segment = Segment::current(self.found);
         let wait_ms = self.found.abandoned_at(self.state.now()).since_ms(segment.started_at);
         let facts = vec![("leftMessage", "true".to_owned()), ("waitMs", wait_ms.to_string())];
-        segment.accepted.is_none().then(|| self.report(&segment, facts))
+        self.answered_at(&segment).is_none().then(|| self.report(&segment, facts))
     }
 
     /// Reports the end of the conversation for the customer, or the end of its wrap-up.
@@ -310,7 +313,7 @@ impl Reporter<'_> {
             vec![("outcome", outcome.to_owned()), ("durationMs", duration_ms.to_string())];
         if segment.accepted.is_some() {
             facts.push(("handleMs", segment.handle_ms(now).to_string()));
-        } else if segment.index != 0 {
+        } else if segment.index != 0 && self.answered_at(segment).is_none() {
             let until = if outcome == "abandoned" { self.found.abandoned_at(now) } else { now };
             facts.push(("waitMs", until.since_ms(segment.started_at).to_string()));
         }
@@ -351,6 +354,13 @@ impl Reporter<'_> {
         build("segment.updated", subject, self.cause, facts.into_iter(), found.synthetic)
     }
 
+    /// Returns when the customer's wait in a segment ended: with an accept, or with an earlier reply.
+    fn answered_at(self, segment: &Segment) -> Option<CellTime> {
+        let accepted_at = segment.accepted.as_ref().map(|(_, at)| *at);
+        let counts_replies = segment.index != 0 && !self.found.is_call();
+        accepted_at.into_iter().chain(segment.responded_at.filter(|_| counts_replies)).min()
+    }
+
     fn add_handling(self, segment: &Segment, facts: &mut Facts) {
         // Taking a call answers it. It has no times of written replies.
         let is_written = !self.found.is_call();
@@ -362,14 +372,17 @@ impl Reporter<'_> {
                 facts.push(("firstResponseMs", first_ms.to_string()));
             }
         }
-        let Some((agent, accepted_at)) = &segment.accepted else {
+        let Some(answered_at) = self.answered_at(segment) else {
+            return;
+        };
+        facts.push(("waitMs", answered_at.since_ms(segment.started_at).to_string()));
+        let replied_at = segment.responded_at.filter(|_| is_written);
+        facts.extend(replied_at.map(|at| ("replyMs", at.since_ms(answered_at).to_string())));
+        let acceptor = segment.accepted.as_ref().map(|(agent, _)| agent);
+        let Some(agent) = acceptor.or(segment.responder.as_ref()) else {
             return;
         };
         facts.push(("agent", agent.to_string()));
-        facts.push(("waitMs", accepted_at.since_ms(segment.started_at).to_string()));
-        let reply_ms =
-            segment.replied_at.filter(|_| is_written).map(|at| at.since_ms(*accepted_at));
-        facts.extend(reply_ms.map(|ms| ("replyMs", ms.to_string())));
         if let Some(profile) = self.state.agent(agent).map(|record| &record.profile) {
             facts.push(("agentSite", profile.site.to_string()));
             facts.extend((!profile.team.is_empty()).then(|| ("team", profile.team.clone())));

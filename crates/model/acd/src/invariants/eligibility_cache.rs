@@ -25,6 +25,7 @@ impl<'s> EligibilityKey<'s> {
     fn of(found: &'s Conversation) -> Option<Self> {
         let is_cacheable = found.carried_requirements.is_none()
             && !found.outgoing_call
+            && !found.is_withheld()
             && reference::exclusive_agent(found).is_none();
         is_cacheable.then_some(Self {
             widened: found.overflow_steps,

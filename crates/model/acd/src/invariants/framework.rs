@@ -139,6 +139,8 @@ impl<'e> TouchedRecords<'e> {
             | Event::AgentSkipped { conversation, .. }
             | Event::CustomerPresence { conversation, .. }
             | Event::MadeAsynchronous { conversation, .. }
+            | Event::RoutingUpdated { conversation, .. }
+            | Event::Routed { conversation, .. }
             | Event::Unquarantined { conversation }
             | Event::Quarantined { conversation, .. } => Some(*conversation),
             Event::PhaseChanged { conversation, .. } => Some(*conversation),

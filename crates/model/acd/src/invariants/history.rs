@@ -172,6 +172,8 @@ fn label(command: &Command) -> &'static str {
         Command::HandOff(_) => "hand off",
         Command::Pick(_) => "pick",
         Command::KeepWaiting(_) => "keep waiting",
+        Command::Route(_) => "route",
+        Command::Answer(_) => "answer",
         Command::PostNotice(_) => "post notice",
         Command::LogIn(_) => "log in",
         Command::LogOut(_) => "log out",

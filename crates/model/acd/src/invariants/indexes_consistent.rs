@@ -112,7 +112,8 @@ fn check_staffing(state: &State) -> CheckResult {
                     agents.any(|agent| {
                         let has_time = !agent.no_time_queues.contains(queue);
                         let resides = sites.is_empty() || sites.contains(&agent.profile.site);
-                        let may_serve = reference::meets_requirements(agent, requires);
+                        let may_serve = reference::meets_requirements(agent, requires)
+                            && reference::is_member(state, &agent.name, queue);
                         is_there(agent) && has_time && resides && may_serve
                     })
                 });
@@ -153,7 +154,10 @@ fn availability_matches_index(whole: &FullState<'_>, class: &RoutingClass) -> bo
     let (none, state) = (AgentWorkload::new(), whole.state);
     let held = |name: &AgentId| whole.work.get(name).unwrap_or(&none);
     let serving = state.agents.values().filter(|agent| {
-        agent.session.is_some() && reference::meets_requirements(agent, &class.key.requires)
+        let is_member = |queue| reference::is_member(state, &agent.name, queue);
+        agent.session.is_some()
+            && class.key.members_of.as_ref().is_none_or(is_member)
+            && reference::meets_requirements(agent, &class.key.requires)
     });
     let (mut free, busy): (Vec<_>, Vec<_>) = serving.partition(|agent| {
         class.key.residency.allows(&agent.profile.site)

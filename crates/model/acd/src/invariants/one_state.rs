@@ -201,8 +201,10 @@ fn check_queues(state: &State) -> CheckResult {
 fn class_of_remote_request(state: &State, position: &QueuedRemoteRequest) -> ClassKey {
     let rules = state.routing_config().and_then(|config| config.queues.get(&position.queue));
     let key = match rules {
-        Some(rules) => ClassKey::for_queue(rules, &position.channel, position.overflow_steps),
-        None => ClassKey::without_rules(&position.channel),
+        Some(rules) => {
+            ClassKey::for_queue(&position.queue, rules, &position.channel, position.overflow_steps)
+        }
+        None => ClassKey::without_rules(&position.queue, &position.channel),
     };
     key.within(&position.residency)
 }
@@ -210,7 +212,9 @@ fn class_of_remote_request(state: &State, position: &QueuedRemoteRequest) -> Cla
 fn class_of(state: &State, conversation: &Conversation) -> ClassKey {
     let rules = reference::rules(state, conversation.class_config_version, conversation);
     let bound = reference::residency(state, conversation.class_config_version, conversation);
+    let is_restricted = rules.is_none_or(|rules| rules.staff.is_restricted());
     ClassKey {
+        members_of: is_restricted.then(|| conversation.queue.clone()),
         requires: reference::requires(rules, conversation).to_vec(),
         channel: conversation.channel.clone(),
         strategy: rules.map_or(Strategy::LongestIdle, |rules| rules.strategy),

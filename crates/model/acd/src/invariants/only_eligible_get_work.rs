@@ -3,6 +3,8 @@
 //! conversation over need only be configured and on shift. A hold that ends with the agent's call
 //! counts as resumed by them.
 //!
+//! No agent of any cell has, or is offered, a conversation whose ticket excludes them.
+//!
 //! Presence, capacity, residency and contracts have their own invariants.
 
 use super::InvariantKind;
@@ -14,6 +16,7 @@ use crate::command::{Actor, Command, Transfer, TransferTarget};
 use crate::conversation::{Conversation, Phase};
 use crate::event::Event;
 use crate::state::State;
+use crate::ticket_routing::Assignee;
 use crate::transcript::HoldReason;
 use types::ids::ConversationId;
 
@@ -21,6 +24,25 @@ use types::ids::ConversationId;
 pub(super) struct OnlyEligibleGetWork;
 
 impl Invariant for OnlyEligibleGetWork {
+    fn on_conversation_touched(
+        &mut self,
+        _: &ShadowState,
+        _: &AppliedEntry<'_>,
+        found: &Conversation,
+    ) -> CheckResult {
+        let routing = &found.routing;
+        let is_assigned = found.is_correspondence() && routing.assignee != Assignee::Anyone;
+        let users = found.phase.capacity_users().map(|(agent, _)| agent);
+        for name in users.chain(found.phase.owner()) {
+            if routing.unrouted || (is_assigned && routing.assignee.agent() != Some(name)) {
+                let what = format!("the ticket of conversation {} excludes agent {name}", found.id);
+                let about = ViolationSubject::ConversationAndAgent(found.id, name.clone());
+                return violated(InvariantKind::OnlyEligibleGetWork, about, what);
+            }
+        }
+        Ok(())
+    }
+
     fn on_event(
         &mut self,
         known: &ShadowState,

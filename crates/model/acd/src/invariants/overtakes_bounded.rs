@@ -89,6 +89,7 @@ fn could_take(state: &State, agent: &Agent, held: &AgentWorkload, other: &Conver
         && !reference::awaits_pick(state, other)
         && reference::fits_in_shift(agent, other)
         && reference::meets_requirements(agent, reference::requires(rules, other))
+        && reference::is_member(state, &agent.name, &other.queue)
         && reference::satisfies_residency(state, other.class_config_version, agent, other)
         && reference::is_available(state, agent, held, &other.channel)
 }

@@ -13,7 +13,7 @@ use super::super::command::{AgentStatus, LeaseState};
 use super::super::conversation::{Conversation, Exclusivity, Phase};
 use super::super::routing_classes::ClassKey;
 use super::super::state::State;
-use types::ids::{AgentId, CellTime, ChannelId, LogIndex, RoutingConfigVersion};
+use types::ids::{AgentId, CellTime, ChannelId, LogIndex, QueueId, RoutingConfigVersion};
 use types::routing_config::{
     Distribution, Priority, QueueConfig, Requirement, Residency, Strategy,
 };
@@ -281,14 +281,15 @@ pub fn is_paused_by_supervisor(state: &State, conversation: &Conversation) -> bo
 pub fn is_suspended(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
     queue.and_then(|queue| queue.parked_from).is_some_and(|from| {
-        let from = (class(from.asynchronous, from.priority), i128::from(from.rank), from.index);
+        let rank = (from.due_wall_ms, i128::from(from.rank));
+        let from = (class(from.asynchronous, from.priority), rank, from.index);
         queue_position(conversation) >= from
     })
 }
 
-/// Returns the sort key of a conversation's queue position: priority, arrival time minus any head
-/// start (boost), and log index.
-pub fn queue_position(conversation: &Conversation) -> (u8, i128, LogIndex) {
+/// Returns the sort key of a conversation's queue position: priority, deadline, arrival time minus
+/// any head start (boost), and log index.
+pub fn queue_position(conversation: &Conversation) -> (u8, (u64, i128), LogIndex) {
     let aged_from = i128::from(conversation.first_queued_at.0);
     let boost_ms = i128::from(conversation.boost_ms);
     let rank = aged_from - boost_ms;
@@ -296,26 +297,32 @@ pub fn queue_position(conversation: &Conversation) -> (u8, i128, LogIndex) {
         && conversation.attached_once
         && conversation.disconnect.is_none();
     let is_backlog = conversation.asynchronous && !is_back && !conversation.channel.is_voice();
-    (class(is_backlog, conversation.priority), rank, conversation.id.index)
+    let due_wall_ms = match conversation.routing.due_wall_ms {
+        Some(due_wall_ms) if is_backlog => due_wall_ms.saturating_sub(conversation.boost_ms),
+        _ => u64::MAX,
+    };
+    (class(is_backlog, conversation.priority), (due_wall_ms, rank), conversation.id.index)
 }
 
 /// Returns the strict class of a conversation. Lower is served first.
 fn class(is_backlog: bool, priority: Priority) -> u8 {
     let within = match priority {
-        Priority::Emergency => 0,
-        Priority::Normal => 1,
-        Priority::Background => 2,
+        Priority::Urgent => 0,
+        Priority::High => 1,
+        Priority::Normal => 2,
+        Priority::Low => 3,
     };
-    if is_backlog { 3 + within } else { within }
+    if is_backlog { 4 + within } else { within }
 }
 
 /// Returns true if a conversation gets no offer because agents pick from its queue, or because it
-/// is a call for one agent only and no longer waits for them.
+/// is withheld, or is a call for one agent only and no longer waits for them.
 pub fn awaits_pick(state: &State, conversation: &Conversation) -> bool {
     let config = state.routing_config_at(conversation.class_config_version);
     let queue = config.and_then(|config| config.queues.get(&conversation.queue));
     let is_pick_only = queue.is_some_and(|queue| queue.distribution == Distribution::Pick);
-    (is_pick_only || conversation.is_bound_to_agent()) && exclusive_agent(conversation).is_none()
+    (is_pick_only || conversation.is_withheld() || conversation.is_bound_to_agent())
+        && exclusive_agent(conversation).is_none()
 }
 
 /// Returns the capacity units that must not exceed an agent's capacity: those of interruptible work,
@@ -331,6 +338,7 @@ pub(crate) fn binding_units(state: &State, work: &AgentWorkload) -> u64 {
 /// Returns the agent that a queued conversation waits for exclusively, if any.
 pub(crate) fn exclusive_agent(conversation: &Conversation) -> Option<&AgentId> {
     match &conversation.phase {
+        Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::Withheld => None,
         Phase::Queued(waiting) if waiting.exclusivity != Exclusivity::No => waiting.prefer.as_ref(),
         _ => None,
     }
@@ -363,6 +371,18 @@ pub fn satisfies_residency(
         let mut sites = bound.sites();
         bound.is_anywhere() || sites.any(|site| *site == agent.profile.site)
     })
+}
+
+/// Returns true if a queue's latest rules list no one, or list the agent or their configured team.
+pub fn is_member(state: &State, agent: &AgentId, queue: &QueueId) -> bool {
+    let Some(record) = state.queues.get(queue) else {
+        return false;
+    };
+    let staff = &record.config.staff;
+    let profile = state.routing_config().and_then(|config| config.agents.get(agent));
+    !staff.is_restricted()
+        || staff.people().any(|person| person == agent.as_str())
+        || profile.is_some_and(|profile| staff.teams.contains(&profile.team))
 }
 
 /// Returns true if the conversation is queued and not quarantined (frozen after it caused a panic).

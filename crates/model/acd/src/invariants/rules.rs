@@ -49,6 +49,8 @@ pub enum InvariantKind {
     DeclinesRespected,
     /// A conversation is only offered to agents at sites that its residency restriction allows.
     ResidencyRespected,
+    /// Only the members of its queue are offered a conversation, or own it.
+    MembershipRespected,
     /// An ended conversation never changes once it is sealed for archiving, and is removed from the
     /// state only after it has been archived.
     SealedImmutable,
@@ -83,6 +85,7 @@ impl fmt::Display for InvariantKind {
             Self::IndexesConsistent => "indexes match the records",
             Self::PausedOffersNothing => "a paused queue makes no offers",
             Self::DeclinesRespected => "an agent who declined is temporarily excluded",
+            Self::MembershipRespected => "only members get a queue's conversations",
             Self::ResidencyRespected => "offers respect residency restrictions",
             Self::SealedImmutable => {
                 "a sealed conversation is immutable and removed only after archiving"

@@ -18,9 +18,9 @@ use types::ids::{
     AgentId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, OwnerEpoch, QueueId,
 };
 
-/// The sort key of a queue position: priority, arrival time minus any head start (boost), and log
-/// index.
-pub(super) type ShadowPosition = (u8, i128, LogIndex);
+/// The sort key of a queue position: priority, deadline, arrival time minus any head start (boost),
+/// and log index.
+pub(super) type ShadowPosition = (u8, (u64, i128), LogIndex);
 
 /// Capacity that a conversation uses: the agent, the channel and the number of units.
 pub(super) type CapacityUse = (AgentId, ChannelId, u32);
@@ -256,6 +256,8 @@ impl ShadowState {
             Event::ReservationReleased { offer, .. } => self.remove_reservation(*offer),
             Event::DetailsUpdated { conversation } => self.reposition(state, conversation.id),
             Event::MadeAsynchronous { conversation, .. }
+            | Event::RoutingUpdated { conversation, .. }
+            | Event::Routed { conversation, .. }
             | Event::CustomerPresence { conversation, .. } => self.reposition(state, *conversation),
             // A quarantined conversation is in no queue for the rest of the entry.
             Event::Quarantined { conversation, .. } => {

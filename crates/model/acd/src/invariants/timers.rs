@@ -15,7 +15,7 @@ use crate::transcript::HoldReason;
 use types::ids::CellTime;
 use types::routing_config::{OnAgentLost, QueueConfig, QueueTimers, WrapUpMode};
 
-/// The timers of an active conversation that do not apply to a call.
+/// The timers of an active conversation that apply only to a live chat.
 const CHAT_TIMERS: [Timer; 4] =
     [Timer::FirstReplyReclaim, Timer::FirstReplyWarn, Timer::SilenceHold, Timer::SilenceWarn];
 
@@ -108,7 +108,8 @@ pub(super) fn armed(
         timers.add_extendable(Timer::AbandonTimeout, since, period_ms);
     }
     if found.asynchronous {
-        timers.all.retain(|armed| runs_when_asynchronous(state, found, armed.timer));
+        timers.all.retain(|armed| runs_when_asynchronous(found, armed.timer));
+        add_silence_close(found, &rules.timers, &mut timers);
     }
     if found.is_call() {
         timers.all.retain(|armed| !CHAT_TIMERS.contains(&armed.timer));
@@ -124,15 +125,25 @@ pub(super) fn armed(
     timers.all
 }
 
+fn add_silence_close(found: &Conversation, periods: &QueueTimers, timers: &mut TimerCollector<'_>) {
+    let restarted_at = match &found.phase {
+        Phase::Active(active) => active.since,
+        Phase::Queued(_) => found.returned_at,
+        _ => return,
+    };
+    if let Some(answered_at) = found.routing.answered_at {
+        let since = answered_at.max(restarted_at);
+        timers.add_extendable(Timer::SilenceClose, since, periods.customer_idle_hold_ms);
+    }
+}
+
 /// Returns true if a timer of a live chat also applies to an asynchronous conversation.
-fn runs_when_asynchronous(state: &State, found: &Conversation, timer: Timer) -> bool {
+fn runs_when_asynchronous(found: &Conversation, timer: Timer) -> bool {
     match timer {
-        Timer::FirstReplyReclaim | Timer::FirstReplyWarn | Timer::SilenceWarn => false,
-        Timer::SilenceHold => !state.pinned_channel(found).interruptible,
         Timer::HoldTimeout => {
             matches!(&found.phase, Phase::OnHold(hold) if hold.reason == HoldReason::CustomerSilent || hold.during_call)
         }
-        _ => true,
+        _ => !CHAT_TIMERS.contains(&timer),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Invariant: no entry that reserves capacity units takes an agent over their capacity. The units
 //! equal the channel's cost at the time of reservation and stay the same until the agent is done.
-//! Only wrap-up after a hold may exceed the capacity.
+//! Only wrap-up after a hold, and asynchronous work that the agent asked for, may exceed the capacity.
 //!
 //! Capacity and cost come from the agent's own cell, which is checked when it creates a
 //! reservation. The conversation's cell may be on an older or newer routing configuration when it
@@ -109,10 +109,27 @@ fn wrap_up_units(state: &State, name: &AgentId) -> u64 {
     all.map(u64::from).sum()
 }
 
+/// Returns the units of the asynchronous work that an agent has picked or taken over.
+fn requested_units(state: &State, name: &AgentId) -> u64 {
+    let requested = state.conversations().filter(|found| {
+        let last = found.routing_decisions.iter().rfind(|decision| decision.chosen.is_some());
+        let directive = last.and_then(|decision| decision.directive.as_ref());
+        found.is_correspondence() && directive.is_some_and(|directive| directive.take_over)
+    });
+    let users = requested.flat_map(|found| found.phase.capacity_users());
+    let local = users.filter(|(agent, _)| *agent == name).map(|(_, units)| units);
+    let slots = state.cross_cell.all_reservations(state.meta.cell).map(|(_, slot)| slot);
+    let slots = slots.filter(|slot| slot.for_take_over && slot.deferred && slot.agent == *name);
+    local.chain(slots.map(|slot| slot.units)).map(u64::from).sum()
+}
+
 fn check_capacity(state: &State, name: &AgentId, units_before: u64, used: u64) -> CheckResult {
     let agent = state.agents.get(name);
     let capacity = agent.map_or(0, |agent| agent.profile.capacity);
     if used <= units_before || used <= u64::from(capacity) {
+        return Ok(());
+    }
+    if used.saturating_sub(requested_units(state, name)) <= u64::from(capacity).max(units_before) {
         return Ok(());
     }
     let what = format!("agent {name} has {used} units in use but a capacity of {capacity}");

@@ -139,6 +139,7 @@ fn could_be_offered(
     reference::is_ready(agent)
         && reference::fits_in_shift(agent, found)
         && fits()
+        && reference::is_member(state, &agent.name, &found.queue)
         && reference::is_available(state, agent, &held(), &found.channel)
         && reference::satisfies_residency(state, state.meta.config_version, agent, found)
 }

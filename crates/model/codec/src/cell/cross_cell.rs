@@ -181,6 +181,8 @@ pub fn reserve_to_wire(request: &Reserve) -> pb::ReserveAgent {
         queue_rank: criteria.queue_priority.map(|position| pb::RemoteQueueRank {
             asynchronous: position.asynchronous,
             priority: priority_to_wire(position.priority).into(),
+            due_wall_ms: position.due_wall_ms,
+            for_assignee: position.for_assignee,
             waited_ms: position.waited_ms,
         }),
         cost_budget_ms: criteria.max_cost_ms,
@@ -234,6 +236,8 @@ pub fn reserve(stored: &pb::ReserveAgent) -> DecodeResult<Reserve> {
                 Some(position) => Some(RemoteQueuePriority {
                     asynchronous: position.asynchronous,
                     priority: priority(position.priority)?,
+                    due_wall_ms: position.due_wall_ms,
+                    for_assignee: position.for_assignee,
                     waited_ms: position.waited_ms,
                 }),
             },

@@ -20,7 +20,7 @@ use types::buckets::{BucketSet, OwnedBuckets};
 use types::ids::{CellId, CellTime, LogIndex, OwnerEpoch, QueueId, RoutingConfigVersion, Session};
 use types::routing_config::VersionedRoutingConfig;
 
-use super::{assignment, cross_cell, migration};
+use super::{assignment, cross_cell, migration, ticket};
 use crate::error::{CodecError, check_machine_version};
 use crate::ids::{
     actor, attributes, bad_enum, body, checkpoint_hashes, conversation, digest, instance, name,
@@ -63,6 +63,8 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::Pick(cmd) => Command::Pick(pick(cmd)?),
         Stored::KeepWaiting(cmd) => Command::KeepWaiting(keep_waiting(cmd)?),
         Stored::PostNotice(cmd) => Command::PostNotice(post_notice(cmd)?),
+        Stored::Route(cmd) => Command::Route(ticket::route(cmd)?),
+        Stored::Answer(cmd) => Command::Answer(ticket::answer(cmd)?),
         Stored::LogIn(cmd) => Command::LogIn(log_in(cmd)?),
         Stored::SignOutAgent(cmd) => Command::SignOutAgent(sign_out_agent(cmd)?),
         Stored::LogOut(cmd) => Command::LogOut(log_out(cmd)?),
@@ -105,9 +107,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
             Command::RemoteAgentPresence(cross_cell::remote_agent_presence(away)?)
         }
         Stored::HandOverRegion(given) => Command::GiveRegion(name(&given.region, "region")?),
-        Stored::TakeOverRegion(taken) => {
-            Command::TakeRegion(Arc::new(migration::take_region(taken)?))
-        }
+        Stored::TakeOverRegion(cmd) => Command::TakeRegion(Arc::new(migration::take_region(cmd)?)),
         Stored::HandOverAgents(given) => Command::GiveAgents(migration::give_agents(given)?),
         Stored::Txn(txn) => Command::Txn(shared_txn(txn)?),
     })
@@ -221,6 +221,7 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         last_agent: optional_name(stored.last_agent.as_ref(), "open.last_agent")?,
         staffed_elsewhere: stored.staffed_elsewhere,
         joins_only: stored.joins_only,
+        gets_ticket: stored.gets_ticket,
         outgoing_call: stored.outgoing_call,
         verified: stored.verified,
         profile_attributes: stored.profile_attributes,

@@ -129,7 +129,7 @@ fn chain_hash_of_known_log_is_stable() {
     chained.apply(open("ann"));
     chained.apply(send(2, "hi"));
     chained.apply(send(99, "nobody hears this"));
-    assert_eq!(chained.chain().to_string(), "7b8dec0a6f6a40f3a3107bc8d4cf35a0");
+    assert_eq!(chained.chain().to_string(), "3de2b79350d380a89b4e9bb1b3cd866b");
 }
 
 #[test]

@@ -14,7 +14,8 @@ use types::buckets::OwnedBuckets;
 use types::ids::SiteId;
 use types::routing_config::VersionedRoutingConfig;
 
-use super::{ENTRY_FORMAT, assignment, cross_cell, migration};
+use super::assignment::reassign_agent_to_wire;
+use super::{ENTRY_FORMAT, cross_cell, migration, ticket};
 use crate::error::required_version_to_wire;
 use crate::ids::{
     actor_to_wire, attributes_to_wire, body_to_wire, checkpoint_to_wire, conversation_to_wire,
@@ -58,14 +59,14 @@ fn command(command: &Command) -> Stored {
         Command::Pick(cmd) => Stored::Pick(pick(cmd)),
         Command::KeepWaiting(cmd) => Stored::KeepWaiting(keep_waiting(cmd)),
         Command::PostNotice(cmd) => Stored::PostNotice(post_notice(cmd)),
+        Command::Route(cmd) => Stored::Route(ticket::route_to_wire(cmd)),
+        Command::Answer(cmd) => Stored::Answer(ticket::answer_to_wire(cmd)),
         Command::LogIn(cmd) => Stored::LogIn(log_in(cmd)),
         Command::SignOutAgent(cmd) => Stored::SignOutAgent(sign_out_agent(cmd)),
         Command::LogOut(cmd) => Stored::LogOut(log_out(cmd)),
         Command::SetStatus(cmd) => Stored::SetStatus(set_status(cmd)),
         Command::SetNextStatus(cmd) => Stored::SetNextStatus(set_status(cmd)),
-        Command::ReassignAgent(cmd) => {
-            Stored::ReassignAgent(assignment::reassign_agent_to_wire(cmd))
-        }
+        Command::ReassignAgent(cmd) => Stored::ReassignAgent(reassign_agent_to_wire(cmd)),
         Command::Lease(changed) => Stored::Lease(lease(changed)),
         Command::AckOffer(shown) => Stored::OfferShown(offer_ref(shown)),
         Command::Accept(cmd) => Stored::Accept(accept(cmd)),
@@ -194,6 +195,7 @@ fn open(open: &Open) -> pb::Open {
         last_agent: open.last_agent.as_ref().map(ToString::to_string),
         staffed_elsewhere: open.staffed_elsewhere,
         joins_only: open.joins_only,
+        gets_ticket: open.gets_ticket,
         outgoing_call: open.outgoing_call,
         verified: open.verified,
         profile_attributes: open.profile_attributes,

@@ -12,10 +12,10 @@ use types::ids::SiteId;
 use types::routing_config::{
     AgentCost, AgentProfile, AttributeConfig, AttributeType, ChannelAccountConfig, ChannelConfig,
     Distribution, ExpectedWaitTrigger, HoursConfig, IntakeCriteria, IntakeRule, Level, OnAgentLost,
-    OverflowStep, OverflowTrigger, Pool, Priority, QueueConfig, QueueDepthTrigger, QueueTexts,
-    QueueTimers, RecentContacts, Requirement, RoutingConfig, RoutingPolicy, ServiceLevel,
-    ServiceLevelDefinition, SiteRoutingConfig, StickyCondition, StickyRouting, Strategy,
-    StrategyWeights, WhenIsolated, WrapUpMode,
+    OverflowStep, OverflowTrigger, Pool, Priority, QueueConfig, QueueDepthTrigger, QueueStaff,
+    QueueTexts, QueueTimers, RecentContacts, Requirement, RoutingConfig, RoutingPolicy,
+    ServiceLevel, ServiceLevelDefinition, SiteRoutingConfig, StickyCondition, StickyRouting,
+    Strategy, StrategyWeights, WhenIsolated, WrapUpMode,
 };
 
 use super::check_config_format;
@@ -271,6 +271,7 @@ pub(crate) fn queue(stored: &pb::QueueConfig) -> DecodeResult<QueueConfig> {
         weights: weights(stored.weights.as_ref()),
         priority: priority(stored.priority)?,
         strategy: strategy(stored)?,
+        staff: queue_staff(stored),
         waiting_max: stored.waiting_max,
         paused: stored.paused,
         hours: optional_name(stored.hours.as_ref(), "queue.hours")?,
@@ -308,9 +309,10 @@ pub(crate) fn queue(stored: &pb::QueueConfig) -> DecodeResult<QueueConfig> {
 
 pub(crate) fn priority(stored: i32) -> DecodeResult<Priority> {
     match pb::Priority::try_from(stored) {
-        Ok(pb::Priority::Emergency) => Ok(Priority::Emergency),
+        Ok(pb::Priority::Urgent) => Ok(Priority::Urgent),
+        Ok(pb::Priority::High) => Ok(Priority::High),
         Ok(pb::Priority::Normal) => Ok(Priority::Normal),
-        Ok(pb::Priority::Background) => Ok(Priority::Background),
+        Ok(pb::Priority::Low) => Ok(Priority::Low),
         Ok(pb::Priority::Unspecified) | Err(_) => Err(bad_enum("priority", stored)),
     }
 }
@@ -332,6 +334,16 @@ fn strategy(stored: &pb::QueueConfig) -> DecodeResult<Strategy> {
         pb::Strategy::TierOrder => Ok(Strategy::TierOrder),
         pb::Strategy::Weighted => Ok(Strategy::Weighted),
         pb::Strategy::Unspecified => Err(bad_enum("queue.strategy", stored.strategy)),
+    }
+}
+
+fn queue_staff(stored: &pb::QueueConfig) -> QueueStaff {
+    let tiers = [&stored.tier1, &stored.tier2, &stored.tier3];
+    QueueStaff {
+        members: stored.members.iter().cloned().collect(),
+        teams: stored.teams.iter().cloned().collect(),
+        private: stored.private,
+        tiers: tiers.map(|people| people.iter().cloned().collect()),
     }
 }
 

@@ -196,6 +196,12 @@ pub(crate) fn queue(id: String, queue: &QueueConfig) -> pb::QueueConfig {
         }),
         priority: priority(queue.priority).into(),
         strategy: strategy(queue.strategy).into(),
+        members: queue.staff.members.iter().cloned().collect(),
+        teams: queue.staff.teams.iter().cloned().collect(),
+        private: queue.staff.private,
+        tier1: queue.staff.tier(1).cloned().collect(),
+        tier2: queue.staff.tier(2).cloned().collect(),
+        tier3: queue.staff.tier(3).cloned().collect(),
         waiting_max: queue.waiting_max,
         paused: queue.paused,
         hours: queue.hours.as_ref().map(ToString::to_string),
@@ -227,9 +233,10 @@ pub(crate) fn queue(id: String, queue: &QueueConfig) -> pb::QueueConfig {
 
 pub(crate) fn priority(priority: Priority) -> pb::Priority {
     match priority {
-        Priority::Emergency => pb::Priority::Emergency,
+        Priority::Urgent => pb::Priority::Urgent,
+        Priority::High => pb::Priority::High,
         Priority::Normal => pb::Priority::Normal,
-        Priority::Background => pb::Priority::Background,
+        Priority::Low => pb::Priority::Low,
     }
 }
 

@@ -9,9 +9,10 @@ use types::routing_config::{
 
 /// The keywords for a queue's priority.
 pub const PRIORITY: &[(&str, Priority)] = &[
-    ("emergency", Priority::Emergency),
+    ("urgent", Priority::Urgent),
+    ("high", Priority::High),
     ("normal", Priority::Normal),
-    ("background", Priority::Background),
+    ("low", Priority::Low),
 ];
 
 pub(super) const ATTRIBUTE_TYPE: &[(&str, AttributeType)] = &[

@@ -3,9 +3,11 @@
 //! Omitted keys take their default values. Overflow can only make more agents eligible. Other
 //! overflow actions are not implemented yet and are rejected.
 
+use std::collections::BTreeSet;
+
 use types::routing_config::{
-    AgentCost, QueueConfig, QueueTexts, QueueTimers, ServiceLevel, StickyCondition, StickyRouting,
-    StrategyWeights,
+    AgentCost, QueueConfig, QueueStaff, QueueTexts, QueueTimers, ServiceLevel, StickyCondition,
+    StickyRouting, StrategyWeights, TIER_KEYS,
 };
 
 use super::eligibility::{KEYS, condition, overflow_steps, requires};
@@ -26,6 +28,8 @@ pub(super) fn queue<'d>(
     table: &TomlSection<'d>,
 ) -> Option<QueueConfig> {
     let mut known = KEYS.to_vec();
+    known.extend(["members", "teams", "private"]);
+    known.extend(TIER_KEYS);
     known.extend([
         "overflow",
         "priority",
@@ -52,6 +56,7 @@ pub(super) fn queue<'d>(
     let requires = requires(reader, table);
     let defaults = QueueConfig::default();
     Some(QueueConfig {
+        staff: staff(reader, table),
         overflow: overflow_steps(reader, table, &requires),
         requires,
         weights: weights(reader, table),
@@ -82,6 +87,14 @@ pub(super) fn queue<'d>(
         costs: costs(reader, table),
         texts: texts(reader, table),
     })
+}
+
+fn staff<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> QueueStaff {
+    let private = reader.flag(queue, "private").unwrap_or(false);
+    let mut read = |key: &str| BTreeSet::from_iter(reader.texts(queue, key).unwrap_or_default());
+    let members = read("members");
+    let teams = read("teams");
+    QueueStaff { members, teams, private, tiers: TIER_KEYS.map(read) }
 }
 
 /// Parses the routing penalties, expressed as waiting time, for using agents of other cells who

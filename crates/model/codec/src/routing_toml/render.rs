@@ -8,8 +8,8 @@ use std::fmt::{Display, Write as _};
 
 use types::ids::{IntentId, SiteId};
 use types::routing_config::{
-    AgentProfile, AttributeConfig, ChannelConfig, IntakeRule, QueueConfig, QueueTimers,
-    RecentContacts, RoutingConfig, RoutingPolicy, StickyRouting, StrategyWeights,
+    AgentProfile, AttributeConfig, ChannelConfig, IntakeRule, QueueConfig, QueueStaff, QueueTimers,
+    RecentContacts, RoutingConfig, RoutingPolicy, StickyRouting, StrategyWeights, TIER_KEYS,
 };
 
 use super::eligibility;
@@ -202,7 +202,20 @@ fn sticky_values(sticky: &StickyRouting) -> [(String, String); 3] {
     values.map(|(key, value)| (key.to_owned(), quoted(&value)))
 }
 
+fn staff(builder: &mut TomlBuilder, staff: &QueueStaff) {
+    let lists = [("members", &staff.members), ("teams", &staff.teams)];
+    for (key, names) in lists.into_iter().chain(TIER_KEYS.into_iter().zip(&staff.tiers)) {
+        if !names.is_empty() {
+            builder.plain(key, texts(names.iter()));
+        }
+    }
+    if staff.private {
+        builder.plain("private", true);
+    }
+}
+
 fn queue(builder: &mut TomlBuilder, queue: &QueueConfig) {
+    staff(builder, &queue.staff);
     eligibility::render(builder, &queue.requires);
     if !queue.overflow.is_empty() {
         let steps = eligibility::render_steps(&queue.requires, &queue.overflow);

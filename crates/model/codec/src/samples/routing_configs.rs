@@ -14,8 +14,8 @@ use types::routing_config::{
     AgentAttribute, AgentCost, AgentProfile, AttributeConfig, AttributeType, ChannelAccountConfig,
     ChannelConfig, ContactAttribute, Distribution, ExpectedWaitTrigger, HoursConfig,
     IntakeCriteria, IntakeRule, Level, OnAgentLost, OverflowStep, OverflowTrigger, Pool, Priority,
-    QueueConfig, QueueDepthTrigger, QueueTexts, QueueTimers, RecentContacts, Requirement,
-    Residency, RoutingConfig, RoutingPolicy, ServiceLevel, ServiceLevelDefinition,
+    QueueConfig, QueueDepthTrigger, QueueStaff, QueueTexts, QueueTimers, RecentContacts,
+    Requirement, Residency, RoutingConfig, RoutingPolicy, ServiceLevel, ServiceLevelDefinition,
     SiteRoutingConfig, StickyCondition, StickyRouting, Strategy as Pick, StrategyWeights,
     WhenIsolated, WrapUpMode,
 };
@@ -168,7 +168,7 @@ fn sticky() -> impl Strategy<Value = StickyRouting> {
 }
 
 pub(super) fn priorities() -> impl Strategy<Value = Priority> {
-    select(vec![Priority::Emergency, Priority::Normal, Priority::Background])
+    select(vec![Priority::Urgent, Priority::High, Priority::Normal, Priority::Low])
 }
 
 fn wrap_ups() -> impl Strategy<Value = WrapUpMode> {
@@ -215,6 +215,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
         milliseconds(),
         btree_map(names(), milliseconds(), 0..3),
         agent_costs(),
+        queue_staffs(),
     );
     (behavior, objective, [(); 5].map(|()| texts())).prop_map(|(behavior, objective, texts)| {
         let [load_ms, skill_ms, tier_ms] = behavior.7.0;
@@ -239,6 +240,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
             local_wait_ms: objective.3 / 2,
             local_wait_by_site_ms: objective.4,
             costs: objective.5,
+            staff: objective.6,
             simultaneous_offers: 1 + (behavior.4 % 5) as u8,
             texts: QueueTexts {
                 greeting: greeting.into(),
@@ -249,6 +251,12 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
             },
         }
     })
+}
+
+fn queue_staffs() -> impl Strategy<Value = QueueStaff> {
+    let people = || btree_set(texts(), 0..2);
+    (people(), people(), any::<bool>(), [people(), people(), people()])
+        .prop_map(|(members, teams, private, tiers)| QueueStaff { members, teams, private, tiers })
 }
 
 fn agents() -> impl Strategy<Value = AgentProfile> {

@@ -223,6 +223,7 @@ pub(crate) fn queue_sort_key(stored: &pb::QueueSortKey) -> DecodeResult<QueueSor
     Ok(QueueSortKey {
         asynchronous: stored.asynchronous,
         priority: priority(stored.priority)?,
+        due_wall_ms: stored.due_wall_ms,
         rank: stored.rank_ms,
         index: LogIndex(stored.index),
     })

@@ -164,6 +164,7 @@ pub(crate) fn queue_sort_key(key: QueueSortKey) -> pb::QueueSortKey {
     pb::QueueSortKey {
         asynchronous: key.asynchronous,
         priority: priority(key.priority).into(),
+        due_wall_ms: key.due_wall_ms,
         rank_ms: key.rank,
         index: key.index.0,
     }

@@ -61,6 +61,7 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         overflow_steps: narrow_u8(stored.overflow_level, "conversation.overflow_level")?,
         carried_requirements: inherited_requirements(&stored.inherited_requirements)?,
         last_agent: optional_name(stored.last_agent.as_ref(), "conversation.last_agent")?,
+        routing: crate::cell::ticket::routing(stored.routing.as_ref())?,
         requested_priority: optional_priority(stored.requested_priority)?,
         priority: priority(stored.priority)?,
         requested_boost_ms: stored.requested_boost_ms,
@@ -159,6 +160,7 @@ fn exclusivity(stored: Option<&pb::phase_queued::Restriction>) -> Exclusivity {
             Exclusivity::For { since: CellTime(exclusivity.since_ms), ms: exclusivity.period_ms }
         }
         Some(Stored::PersonalQueue(_)) => Exclusivity::PersonalQueue,
+        Some(Stored::Withheld(_)) => Exclusivity::Withheld,
     }
 }
 

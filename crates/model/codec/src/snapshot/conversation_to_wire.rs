@@ -58,6 +58,7 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
             value.carried_requirements.as_deref().unwrap_or_default(),
         ),
         last_agent: value.last_agent.as_ref().map(ToString::to_string),
+        routing: crate::cell::ticket::routing_to_wire(&value.routing),
         requested_priority: optional_priority(value.requested_priority).into(),
         priority: priority(value.priority).into(),
         boost_ms: value.boost_ms,
@@ -124,6 +125,7 @@ fn exclusivity(exclusivity: Exclusivity) -> Option<pb::phase_queued::Restriction
     use pb::phase_queued::Restriction as Stored;
     match exclusivity {
         Exclusivity::No => None,
+        Exclusivity::Withheld => Some(Stored::Withheld(pb::Withheld {})),
         Exclusivity::For { since, ms } => {
             Some(Stored::PreferredWait(pb::PreferredAgentWait { since_ms: since.0, period_ms: ms }))
         }

@@ -187,6 +187,8 @@ impl History {
                     asynchronous: found.asynchronous,
                     priority: found.priority,
                     waited_ms: pick,
+                    due_wall_ms: pick,
+                    for_assignee: false,
                 }),
                 max_cost_ms: None,
                 deferred: true,

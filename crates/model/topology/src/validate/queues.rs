@@ -2,7 +2,8 @@
 //! (combinations of requirements, strategy and channel).
 //!
 //! A valid queue has at least one eligible agent for every channel that routes to it. Only profiles
-//! are considered; the `acd` crate tracks which agents are signed in.
+//! are considered; the `acd` crate tracks which agents are signed in. A queue with a member who is no
+//! agent needs no agent.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +11,17 @@ use super::reachability::ReachableQueues;
 use super::requirements;
 use super::timers::{check_queue as check_timers, check_sticky};
 use super::{
-    BOOST_MS_MAX, CLASSES_MAX, ErrorCollector, RoutingKeyPath, TEXT_BYTES_MAX, TIMER_MS_MAX,
-    UNITS_MAX, ValidationProblem,
+    BOOST_MS_MAX, CLASSES_MAX, ErrorCollector, LABEL_BYTES_MAX, RoutingKeyPath, TEXT_BYTES_MAX,
+    TIMER_MS_MAX, UNITS_MAX, ValidationProblem,
 };
 use types::ids::{ChannelId, HoursId, QueueId, SiteId};
 use types::routing_config::{
     AgentProfile, QueueConfig, RoutingConfig, SIMULTANEOUS_OFFERS_MAX, Strategy, StrategyWeights,
+    TIER_KEYS,
 };
+
+/// Maximum number of names in one of a queue's lists. Larger groups are teams.
+const PEOPLE_MAX: u64 = 1_000;
 
 pub(super) fn check(
     config: &RoutingConfig,
@@ -28,6 +33,7 @@ pub(super) fn check(
         requirements::check(config, &path, queue, errors);
         requirements::check_costs(config, &path, queue, errors);
         check_numbers(&path, queue, errors);
+        check_people(&path, queue, errors);
         if let Some(hours) = &queue.hours {
             let known = config.hours.keys().map(HoursId::as_str);
             errors.require_known(path.key("hours"), "hours", hours.as_str(), known);
@@ -49,6 +55,19 @@ pub(super) fn check(
         check_staffing(config, reach, &path, id, queue, errors);
     }
     check_classes(config, errors);
+}
+
+/// Checks the lists of people and teams. A name need not be an agent's: it can be a user's, or that
+/// of a removed person who may be restored.
+fn check_people(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
+    let staff = &queue.staff;
+    let lists = [("members", &staff.members), ("teams", &staff.teams)];
+    for (key, names) in lists.into_iter().chain(TIER_KEYS.into_iter().zip(&staff.tiers)) {
+        errors.require_range(path.key(key), names.len() as u64, 0, PEOPLE_MAX);
+        for name in names {
+            errors.require_text(path.key(key), name, 1, LABEL_BYTES_MAX);
+        }
+    }
 }
 
 fn check_numbers(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
@@ -87,10 +106,12 @@ fn check_staffing(
     queue: &QueueConfig,
     errors: &mut ErrorCollector,
 ) {
-    let eligible = || config.agents.values().filter(|agent| queue.is_eligible(agent));
+    let eligible = || config.eligible_agents(queue);
     if eligible().next().is_none() {
-        let nearest = requirements::nearest_agent(config, queue);
-        errors.add(path.clone(), ValidationProblem::NoEligibleAgent { nearest });
+        if !config.has_member_without_agent(queue) {
+            let nearest = requirements::nearest_agent(config, queue);
+            errors.add(path.clone(), ValidationProblem::NoEligibleAgent { nearest });
+        }
         return;
     }
     requirements::check_catch_all(config, path, queue, errors);

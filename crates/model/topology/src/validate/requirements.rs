@@ -39,7 +39,7 @@ pub(super) fn check(
     }
 }
 
-/// Checks that the last overflow step admits every frontline agent who speaks the language, so that
+/// Checks that the last overflow step admits every frontline member who speaks the language, so that
 /// no conversation waits indefinitely. Language requirements may remain, because an agent cannot
 /// help a customer without understanding them.
 pub(super) fn check_catch_all(
@@ -50,7 +50,7 @@ pub(super) fn check_catch_all(
 ) {
     let last = queue.final_requirements();
     let languages = last.iter().filter(|one| matches!(one, Requirement::Language(..)));
-    let mut frontline = config.agents.iter().filter(|(_, agent)| {
+    let mut frontline = config.members_of(queue).filter(|(_, agent)| {
         agent.pool == Pool::Frontline && languages.clone().all(|one| one.is_met_by(agent))
     });
     let Some((id, agent)) = frontline.find(|(_, agent)| !queue.is_eligible(agent)) else {
@@ -211,10 +211,11 @@ pub(super) fn nearest_agent(config: &RoutingConfig, queue: &QueueConfig) -> Stri
     let gap = |agent: &AgentProfile, unmet: &[&Requirement]| -> u32 {
         unmet.iter().map(|one| u32::from(levels_short(agent, one))).sum()
     };
-    let candidates = config.agents.iter().map(|(id, agent)| (id, agent, unmet(agent)));
+    let scope = if queue.staff.is_restricted() { "queue" } else { "routing configuration" };
+    let candidates = config.members_of(queue).map(|(id, agent)| (id, agent, unmet(agent)));
     let nearest = candidates.min_by_key(|(_, agent, unmet)| (unmet.len(), gap(agent, unmet)));
     nearest.map_or_else(
-        || "the routing configuration has no agents".to_owned(),
+        || format!("the {scope} has no agents"),
         |(id, agent, unmet)| format!("the closest match, {id}, {}", shortfalls(agent, &unmet)),
     )
 }

@@ -62,7 +62,7 @@ fn check_account(
         let Some(rules) = config.queues.get(queue) else {
             continue;
         };
-        let mut eligible = config.agents.values().filter(|agent| rules.is_eligible(agent));
+        let mut eligible = config.eligible_agents(rules);
         // A queue without any eligible agent is reported separately.
         let has_any = eligible.clone().next().is_some();
         if has_any && !eligible.any(|agent| residency.allows(&agent.site)) {

@@ -6,22 +6,26 @@
 use std::str::FromStr;
 
 use acd::command::{
-    Accept, Actor, AgentStatus, AgentTarget, ClientInstance, Close, Command, Decline, HandOff,
-    KeepWaiting, LogIn, LogOut, Note, OfferRef, Open, OwnerAction, Pick, PostNotice, Rate, Send,
-    SetStatus, Transfer, TransferTarget,
+    Accept, Actor, AgentStatus, AgentTarget, Answer, ClientInstance, Close, Command, Decline,
+    HandOff, KeepWaiting, LogIn, LogOut, Note, OfferRef, Open, OwnerAction, Pick, PostNotice, Rate,
+    Route, Send, SetStatus, Transfer, TransferTarget,
 };
+use acd::ticket_routing::Assignee;
 use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::{
     CloseRequest, EndConversationRequest, KeepWaitingRequest, LogInRequest, OpenRequest,
     PickConversationRequest, PostNoticeRequest, RateRequest, Refusal, SendRequest,
     TransferConversationRequest, transfer_conversation_request,
 };
-use proto_internal::raft::v1::{BotActionRequest, bot_action_request};
+use proto_internal::raft::v1::{
+    AnswerConversationRequest, BotActionRequest, RouteConversationRequest, bot_action_request,
+    route_conversation_request,
+};
 use requests::errors::field_invalid;
 use requests::{link_tokens, validate};
 use types::ids::{
-    AgentId, Attachment, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Session,
-    SiteId, StaffId,
+    AgentId, Attachment, Body, ConversationId, DeviceId, IdError, LogIndex, OwnerEpoch, Sequence,
+    Session, SiteId, StaffId,
 };
 use types::routing_config::{CustomerAttribute, RoutingConfig};
 
@@ -85,6 +89,43 @@ pub fn bot_action(request: &BotActionRequest) -> Result<Command, Refusal> {
     })
 }
 
+/// Builds the command that makes a conversation follow its ticket.
+pub fn route(request: &RouteConversationRequest) -> Result<Route, Refusal> {
+    use route_conversation_request::Assignee as Named;
+    Ok(Route {
+        conversation: validate::conversation(&request.conversation_id)?,
+        revision: request.revision,
+        assignment_revision: request.assignment_revision,
+        queue: parse_optional("queue", &request.queue)?,
+        priority: super::priority_from_api(request.priority()),
+        due_wall_ms: (request.due_wall_ms != 0).then_some(request.due_wall_ms),
+        assignee: match &request.assignee {
+            None => Assignee::Anyone,
+            Some(Named::Agent(agent)) => Assignee::Agent(agent_name(agent)?),
+            Some(Named::NonAgent(_)) => Assignee::NonAgent,
+        },
+    })
+}
+
+/// Builds the command that records a staff author's reply.
+pub fn answer(request: &AnswerConversationRequest) -> Result<Command, Refusal> {
+    let has_message = !request.text.is_empty() || !request.attachments.is_empty();
+    if has_message {
+        validate::message(&request.text, &request.attachments)?;
+    }
+    let author = match parse_optional("agent", &request.agent)? {
+        Some(agent) => Actor::Agent { agent, session: Session(0), owner_epoch: OwnerEpoch(0) },
+        None => Actor::Supervisor { supervisor: parse_field("author", &request.author)? },
+    };
+    Ok(Command::Answer(Answer {
+        conversation: validate::conversation(&request.conversation_id)?,
+        request_id: validate::parse_request_id(&request.request_id)?,
+        author,
+        body: has_message.then(|| message_body(&request.text, &request.attachments)),
+        unless_unread_after: request.unless_unread_after.map(Sequence),
+    }))
+}
+
 pub(crate) fn message_body(text: &str, attachments: &[proto_api::v1::Attachment]) -> Body {
     let attachments = attachments.iter().map(|file| Attachment {
         id: file.id.as_str().into(),
@@ -131,6 +172,7 @@ pub fn open(request: OpenRequest, site: &str) -> Result<Open, Refusal> {
         profile_attributes: 0,
         staffed_elsewhere: false,
         joins_only: false,
+        gets_ticket: !request.synthetic,
         outgoing_call: request.outgoing_call,
         verified: request.verified,
         cleared_by_cell: None,

@@ -111,7 +111,11 @@ mod tests {
     fn only_a_notice_keeps_its_text() {
         use ChangeKind::{Held, Notice, Requeued, Transferred};
         for kind in [Held, Notice, Requeued, Transferred] {
-            let change = ConversationChange { kind: kind.into(), by: None, text: "marker".into() };
+            let change = ConversationChange {
+                kind: kind.into(),
+                text: "marker".into(),
+                ..Default::default()
+            };
             let item = customer_item(TranscriptItem {
                 content: Some(transcript_item::Content::Change(change)),
                 ..TranscriptItem::default()

@@ -101,6 +101,9 @@ fn wait_cause(state: StateAt<'_>, cause: &WaitCause<'_>) -> api::WaitCause {
         },
         WaitCause::PausedByConfig => of(Kind::PausedByConfig),
         WaitCause::PickOnly => of(Kind::PickOnly),
+        WaitCause::Unrouted => of(Kind::Unrouted),
+        WaitCause::Answered => of(Kind::Answered),
+        WaitCause::AssignedToNonAgent => of(Kind::AssignedToNonAgent),
         WaitCause::ExclusiveTo(agent, until) => api::WaitCause {
             duration_ms: until.since_ms(state.now()),
             ..about(Kind::PreferredAgent, agent)

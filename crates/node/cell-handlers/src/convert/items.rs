@@ -179,7 +179,10 @@ fn change(
         }
         ItemKind::TransferredToAgent { agent } => {
             let by = speakers.author(&By::Agent(agent.clone()), look_up);
-            change(ChangeKind::Transferred, by.display_name)
+            ConversationChange {
+                to_agent: by.name,
+                ..change(ChangeKind::Transferred, by.display_name)
+            }
         }
         ItemKind::Notice { text, .. } => change(ChangeKind::Notice, text.to_string()),
         ItemKind::Closed { by, .. } => ConversationChange {

@@ -17,11 +17,12 @@ use proto_api::v1::{
 };
 use router::EwtSource;
 use types::ids::{LogIndex, QueueId, SiteId};
-use types::routing_config::{Priority, ServiceLevelDefinition as Definition};
+use types::routing_config::ServiceLevelDefinition as Definition;
 
 use super::StateAt;
 use super::agents::merge_agents;
 use super::kpis::{KpiTotals, load, longer_wait, merge_kpis, sum_load};
+use super::priorities::priority_to_api;
 use super::recent::{merge_recent, recent};
 
 /// Returns the statistics of a queue, or `None` if it does not exist. `waits` supplies the service
@@ -71,7 +72,7 @@ fn queue_stats(
         asynchronous_opened: totals.asynchronous_entered,
         asynchronous_closed: totals.asynchronous_handled,
         accepted_in_time: Some(service_level(&totals, &queue_config.service_level)),
-        priority: priority_name(queue_config.priority).to_owned(),
+        priority: priority_to_api(queue_config.priority).into(),
         paused_by_config: view.paused_by_config,
         supervisor_override: view.supervisor_override.map(|steered| QueueOverride {
             paused: steered.paused,
@@ -373,14 +374,6 @@ fn site_totals(state: StateAt<'_>, views: &[QueueView]) -> BTreeMap<SiteId, (Sit
         }
     }
     sites
-}
-
-fn priority_name(urgency: Priority) -> &'static str {
-    match urgency {
-        Priority::Emergency => "emergency",
-        Priority::Normal => "normal",
-        Priority::Background => "background",
-    }
 }
 
 fn count(of: u64) -> u32 {

@@ -140,9 +140,30 @@ pub(crate) fn summary_at(
         left_message: found.left_message,
         outbound: is_outbound(found),
         verified: found.verified,
+        unanswered_since_wall_ms: unanswered_since_wall_ms(found),
+        unrouted: found.awaits_route(),
+        priority: super::priorities::priority_to_api(found.priority).into(),
+        route_revision: found.routing.revision,
+        routed_sequence: found.routing.routed_sequence.0,
         served_by: served_by(found).into(),
         last_writer: last_writer(found).unwrap_or_default(),
     }
+}
+
+/// Returns since when an agent's customer has been waiting for a person's reply, or 0.
+fn unanswered_since_wall_ms(found: &Conversation) -> u64 {
+    if !matches!(found.phase, Phase::Active(_) | Phase::OnHold(_)) {
+        return 0;
+    }
+    let mut since_ms = 0;
+    for item in found.items.iter().rev() {
+        match item.message().map(|message| &message.author) {
+            Some(Author::Customer) => since_ms = item.wall_ms,
+            Some(Author::Agent(_) | Author::Supervisor(_)) => break,
+            Some(Author::Bot | Author::System) | None => {}
+        }
+    }
+    since_ms
 }
 
 /// Returns the last agent who wrote or spoke in a conversation that has ended.
@@ -150,13 +171,7 @@ fn last_writer(found: &Conversation) -> Option<String> {
     if !found.phase.is_over() {
         return None;
     }
-    if let Some(agent) = found.last_speaker() {
-        return Some(agent.to_string());
-    }
-    found.items.iter().rev().find_map(|item| match &item.message()?.author {
-        Author::Agent(agent) => Some(agent.to_string()),
-        _ => None,
-    })
+    found.last_writer().map(|agent| agent.to_string())
 }
 
 /// Returns who served a conversation that has ended.
@@ -171,7 +186,7 @@ pub(crate) fn served_by(found: &Conversation) -> api::ServedBy {
     let mut served_by = api::ServedBy::Unspecified;
     for item in &found.items {
         match item.message().map(|message| &message.author) {
-            Some(Author::Supervisor(_)) => return api::ServedBy::Staff,
+            _ if item.replier().is_some() => return api::ServedBy::Staff,
             Some(Author::Bot) => served_by = api::ServedBy::Bot,
             _ => {}
         }
@@ -215,6 +230,7 @@ pub(crate) fn request_facts(found: &Conversation) -> RequestFacts<'_> {
         queue: found.queue.as_str(),
         site: found.site.as_str(),
         agent: phase_agent(&found.phase).map_or("", AgentId::as_str),
+        is_unrouted: found.routing.unrouted && !found.phase.is_over(),
         ..RequestFacts::default()
     }
 }

@@ -50,7 +50,8 @@ fn class_without_hint(reason: R) -> Class {
             Class::Blocked
         }
         // The call may succeed after the caller has read the current state.
-        R::AlreadyExists
+        R::AlreadyAnswered
+        | R::AlreadyExists
         | R::Conflict
         | R::LayoutVersionStale
         | R::NotOwner

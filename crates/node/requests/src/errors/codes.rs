@@ -23,6 +23,7 @@ pub fn code(reason: R) -> Code {
         R::ConversationClosed
         | R::ConversationFull
         | R::WrongState
+        | R::AlreadyAnswered
         | R::NotAllowed
         | R::QueuePaused
         | R::QueueClosed

@@ -146,7 +146,12 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
     let id = || "c1-7".to_owned();
     let to = Some(Target::ToAgent("ana".into()));
     [
-        action!("end", supervisor::end, reason, EndConversationRequest { conversation_id: id() }),
+        action!(
+            "end",
+            supervisor::end,
+            reason,
+            EndConversationRequest { conversation_id: id(), unless_unread_after: None }
+        ),
         action!(
             "transfer",
             supervisor::transfer,

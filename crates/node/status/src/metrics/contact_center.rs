@@ -38,6 +38,8 @@ macro_rules! cell_metrics {
 cell_metrics! {
     OPEN, "antiphon_conversations_open", Gauge, ["cell"],
         "Conversations that are still open for the customer.";
+    UNROUTED, "antiphon_unrouted_oldest_seconds", Gauge, ["cell"],
+        "Wait time of the oldest conversation that its ticket has not routed, or 0 if there is none.";
     OFFERED, "antiphon_conversations_offered_total", Counter, ["cell", "queue", "site"],
         "Conversations that entered a queue, by the customer's site.";
     ANSWERED, "antiphon_conversations_answered_total", Counter, ["cell", "queue", "site"],
@@ -107,6 +109,7 @@ const AGENT_STATES: [&str; 5] = ["ready", "not_ready", "suspect", "not_respondin
 pub(super) struct CellMetrics {
     name: String,
     open: u64,
+    unrouted_ms: u64,
     queues: Vec<QueueMetrics>,
     /// The number of reservations that conversations in other cells hold on this cell's agents, by
     /// the name of the other cell.
@@ -138,6 +141,7 @@ impl CellMetrics {
         view.with(|state, _| Self {
             name: cell.to_owned(),
             open: state.state().meta().open,
+            unrouted_ms: state.state().unrouted_since().map_or(0, |since| now.since_ms(since)),
             queues: queues(state, now),
             reservations: reservations(state, &name),
             unreachable_ms,
@@ -213,6 +217,10 @@ pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
     let mut open = page.metric(&OPEN);
     for cell in cells {
         open.sample(&[&cell.name], cell.open);
+    }
+    let mut unrouted = page.metric(&UNROUTED);
+    for cell in cells {
+        unrouted.sample(&[&cell.name], cell.unrouted_ms as f64 / SECOND_MS);
     }
     write_by_site(page, &OFFERED, cells, |totals| totals.entered);
     write_by_site(page, &ANSWERED, cells, |totals| totals.answered);

@@ -19,6 +19,7 @@ fn work(index: u64, queue: &str) -> RoutingCandidate {
     RoutingCandidate {
         conversation: ConversationId { cell: CellId(1), index: LogIndex(index) },
         kind: kind(queue),
+        asynchronous: false,
         priority: Priority::Normal,
         cost_budget_ms: u64::MAX,
         waited_ms: 0,
@@ -148,7 +149,7 @@ fn queued_requests_exhaustive(context: &mut SelectionContext<'_>) -> Vec<(u64, u
     for work in context.waiting {
         let (query, samples) = (context.agent_query(work, true), context.load_samples(work));
         if let Some(cell) = query.best(&samples) {
-            let line = (cell, &work.kind.queue, work.priority);
+            let line = (cell, &work.kind.queue, work.asynchronous, work.priority);
             *context.queued_remotely.entry(line).or_default() += 1;
             found.push((work.conversation.index.0, cell.0));
         }
@@ -158,12 +159,12 @@ fn queued_requests_exhaustive(context: &mut SelectionContext<'_>) -> Vec<(u64, u
 
 #[test]
 fn skipping_exhausted_categories_matches_exhaustive_search() {
-    let urgencies = [Priority::Emergency, Priority::Normal, Priority::Background];
+    let urgencies = [Priority::Urgent, Priority::High, Priority::Normal, Priority::Low];
     for round in 0..200_u64 {
         let drawn = |nth: u64, bound: u64| (round * 7_919 + nth * 104_729) % 1_009 % bound;
         let mut waiting: Vec<RoutingCandidate> = (0..40)
             .map(|nth| RoutingCandidate {
-                priority: urgencies[drawn(nth, 3) as usize],
+                priority: urgencies[drawn(nth, 4) as usize],
                 waited_ms: drawn(nth, 120) * 1_000,
                 cost_budget_ms: drawn(nth + 40, 120) * 1_000,
                 ..work(nth, ["sales", "billing"][drawn(nth + 80, 2) as usize])
@@ -183,17 +184,36 @@ fn skipping_exhausted_categories_matches_exhaustive_search() {
 }
 
 #[test]
-fn emergency_is_queued_despite_four_lower_priority_requests() {
+fn urgent_work_is_queued_despite_four_lower_priority_requests() {
     let mut waiting = [work(1, "sales")];
-    waiting[0].priority = Priority::Emergency;
+    waiting[0].priority = Priority::Urgent;
     let reports = BTreeMap::from([(CellId(2), line(60_000, Some(0)))]);
     let queued_count = |urgency| {
         let mut context = selection_context(&waiting, &reports);
-        let line = (CellId(2), &waiting[0].kind.queue, urgency);
+        let line = (CellId(2), &waiting[0].kind.queue, false, urgency);
         context.queued_remotely = BTreeMap::from([(line, 4)]);
         queued_requests(&mut context, &[]).len()
     };
-    assert_eq!([Priority::Normal, Priority::Emergency].map(queued_count), [1, 0]);
+    assert_eq!([Priority::Normal, Priority::Urgent].map(queued_count), [1, 0]);
+}
+
+#[test]
+fn urgent_mail_displaces_queued_mail_but_no_live_chat() {
+    let waiting = [RoutingCandidate {
+        asynchronous: true,
+        priority: Priority::Urgent,
+        waited_ms: 60_000,
+        ..work(1, "sales")
+    }];
+    let reports = BTreeMap::from([(CellId(2), line(0, Some(0)))]);
+    for (asynchronous, priority, expected) in
+        [(true, Priority::Normal, 1), (true, Priority::Urgent, 0), (false, Priority::Low, 0)]
+    {
+        let mut context = selection_context(&waiting, &reports);
+        let line = (CellId(2), &waiting[0].kind.queue, asynchronous, priority);
+        context.queued_remotely = BTreeMap::from([(line, 4)]);
+        assert_eq!(queued_requests(&mut context, &[]).len(), expected);
+    }
 }
 
 #[test]

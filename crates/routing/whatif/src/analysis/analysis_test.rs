@@ -23,6 +23,7 @@ use crate::workload::{
 use erlang::QueueModel;
 
 mod accuracy_test;
+mod deadlines_test;
 mod last_agent_test;
 mod nodes_test;
 
@@ -177,7 +178,7 @@ fn priority_from_intake_rule_or_hook_is_reproduced() {
         vary_every_third_contact(setup, |contact| {
             contact.hook_decision = Some(RoutingHookResult {
                 queue: None,
-                priority: Some(Priority::Emergency),
+                priority: Some(Priority::Urgent),
                 boost_ms: 0,
             });
         });

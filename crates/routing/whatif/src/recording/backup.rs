@@ -14,6 +14,7 @@ use acd::{Cell, State};
 use types::ids::{AgentId, CellId, QueueId, RequestId, Sequence};
 
 use super::cell_history::{CellHistory, ContactRecord, RecordedAgent, RoutingInputs, boost_ms};
+use super::tickets::RecordedTicket;
 use super::timeline::ConversationTimeline;
 use super::{Recorder, intake_matcher};
 use crate::visits::visits;
@@ -146,6 +147,7 @@ fn contact(state: &State, conversation: &Conversation, arrived_ms: u64) -> Conta
     let queued_at = conversation.first_queued_at;
     let mut record = ContactRecord::new(inputs, Some(arrived_ms), queued_at);
     record.timeline = ConversationTimeline::from_transcript(conversation);
+    record.ticket = RecordedTicket::of(conversation);
     record.visits = visits(conversation, Sequence(0));
     if let Some((agent, waited_ms)) = record.timeline.first_answer() {
         (record.agent, record.waited_ms) = (Some(agent.clone()), Some(waited_ms));

@@ -25,7 +25,9 @@ use types::routing_config::{CustomerAttribute, Priority, RoutingConfig};
 use super::ReplayedDecisions;
 use super::customer_history::CustomerHistory;
 use super::merge::PeerLogProgress;
+use super::tickets::RecordedTicket;
 use super::timeline::{ConversationTimeline, EventSource};
+use super::waits::TicketWaits;
 use crate::visits::{Visit, visits};
 use crate::workload::{DutyStatus, PreviousAgent};
 
@@ -103,6 +105,8 @@ pub(super) struct ContactRecord {
     pub(super) first_message: Option<Body>,
     /// The customer's earlier conversations.
     pub(super) earlier: Vec<EarlierConversation>,
+    /// The ticket of an asynchronous conversation.
+    pub(super) ticket: Option<RecordedTicket>,
 }
 
 impl ContactRecord {
@@ -122,6 +126,7 @@ impl ContactRecord {
             previous_agent: None,
             first_message: None,
             earlier: Vec::new(),
+            ticket: None,
         }
     }
 }
@@ -167,6 +172,7 @@ pub(super) struct CellHistory {
     /// What this cell's log reveals about the progress of other cells' logs.
     pub(super) peer_progress: PeerLogProgress,
     pub(super) contacts: BTreeMap<ConversationId, ContactRecord>,
+    pub(super) waits: TicketWaits,
     /// Customers who were refused and have not returned since.
     pub(super) refused: BTreeMap<(AccountId, CustomerKey), ContactRecord>,
     /// Each customer's last agent and when that conversation ended, in Unix milliseconds.
@@ -208,6 +214,7 @@ impl CellHistory {
             applied: LogIndex(0),
             peer_progress: PeerLogProgress::default(),
             contacts: BTreeMap::new(),
+            waits: TicketWaits::default(),
             refused: BTreeMap::new(),
             last_agents: BTreeMap::new(),
             customer_history: CustomerHistory::default(),
@@ -236,6 +243,7 @@ impl CellHistory {
         let wall_ms = self.wall_ms;
         self.applied = state.meta().applied;
         self.peer_progress.observe(&entry.command, wall_ms);
+        self.waits.follow(state.records(), &self.recorded_period);
         let is_first = !std::mem::replace(&mut self.is_started, true);
         if is_first {
             self.record_initial_state(state, &entry.command);
@@ -426,7 +434,11 @@ impl CellHistory {
                     _ => drop(self.contacts.remove(conversation)),
                 }
             }
-            Event::ItemAdded { conversation, .. } => self.on_item_added(state, *conversation),
+            Event::ItemAdded { conversation, .. } => {
+                self.on_item_added(state, *conversation);
+                self.update_ticket(state, *conversation);
+            }
+            Event::Routed { conversation, .. } => self.update_ticket(state, *conversation),
             Event::DetailsUpdated { conversation } => {
                 self.on_described(state, conversation.id, &entry.command);
             }
@@ -436,6 +448,24 @@ impl CellHistory {
             }
             _ => {}
         }
+    }
+
+    /// Follows a conversation's ticket. The customer has arrived in the queue that its rules chose.
+    fn update_ticket(&mut self, state: &State, id: ConversationId) {
+        let (Some(record), Some(found)) = (self.contacts.get_mut(&id), state.conversation(id))
+        else {
+            return;
+        };
+        let Some(ticket) = &mut record.ticket else {
+            return;
+        };
+        let is_first_route = ticket.route.is_none() && found.routing.revision != 0;
+        if is_first_route && record.inputs.queue != found.queue {
+            record.classified = found.last_sequence();
+            record.inputs.queue = found.queue.clone();
+            record.inputs.requested_queue = Some(found.queue.clone());
+        }
+        ticket.update(found);
     }
 
     /// Remembers an ended conversation and its agent, for routing the customer if they return.
@@ -499,7 +529,8 @@ impl CellHistory {
             ..RoutingInputs::from_open(state, open, conversation.queue.clone())
         };
         let record = self.new_record(state, open, inputs, arrived_ms);
-        self.contacts.insert(conversation.id, record);
+        let ticket = RecordedTicket::of(conversation);
+        self.contacts.insert(conversation.id, ContactRecord { ticket, ..record });
     }
 
     /// Creates a contact record that includes the customer's history.
@@ -589,6 +620,8 @@ impl CellHistory {
                     let closed_explicitly = matches!(command, Command::Close(_));
                     record.abandoned_silently = found.disconnect.is_some() && !closed_explicitly;
                 }
+                // Its deadline counts, although it is not replayed.
+                _ if record.ticket.is_some() => {}
                 // The contact center ended the conversation, so it counts as neither answered nor
                 // abandoned.
                 _ => drop(self.contacts.remove(&id)),

@@ -58,6 +58,9 @@ pub enum CoverageError {
     /// The journals come from different clusters.
     #[error("the data directories belong to different clusters")]
     ClusterMismatch,
+    /// The events of the tickets could not be read, so their results would be missing.
+    #[error("cannot read the tickets' clocks: {0}")]
+    UnreadableClocks(String),
     /// Some cells were not read. Their customers and agents would be missing, and customers served
     /// by those agents would appear to have abandoned.
     #[error("the data directories do not contain these cells: {}", .cells.join(", "))]
@@ -153,6 +156,9 @@ impl Recorder {
 
     /// Checks that every running cell was read.
     pub(crate) fn check_complete(&self) -> Result<(), CoverageError> {
+        if let Some(failure) = self.cells.values().find_map(|cell| cell.waits.failure.clone()) {
+            return Err(CoverageError::UnreadableClocks(failure));
+        }
         let Some(state) = self.control.as_ref().map(ControlStateMachine::state) else {
             return Ok(());
         };

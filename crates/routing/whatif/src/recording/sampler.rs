@@ -41,8 +41,9 @@ impl BehaviorSampler {
     /// Fits the distributions to customers whose first wait has ended.
     pub(super) fn fit(records: &[&ContactRecord], seed: u64) -> Self {
         let all = || records.iter();
-        let waited = all().filter_map(|record| record.waited_ms).sum::<u64>() as f64;
-        let abandoned = all().filter(|record| record.agent.is_none()).count();
+        let live = || all().filter(|record| record.ticket.is_none());
+        let waited = live().filter_map(|record| record.waited_ms).sum::<u64>() as f64;
+        let abandoned = live().filter(|record| record.agent.is_none()).count();
         let served = || all().filter(|record| record.agent.is_some() && record.handle_ms > 0);
         let mut work_ms = Vec::new();
         let mut queue_work_ms = BTreeMap::<QueueId, Vec<_>>::new();
@@ -71,7 +72,9 @@ impl BehaviorSampler {
         // customer's outcome.
         let extra_patience_ms =
             self.patience_ms.map(|mean| exponential_ms(&self.random, mean) as u64);
-        let extra_patience_ms = extra_patience_ms.unwrap_or(PATIENCE_MS_MAX);
+        // The sender of a mail does not abandon it.
+        let extra_patience_ms =
+            extra_patience_ms.filter(|_| record.ticket.is_none()).unwrap_or(PATIENCE_MS_MAX);
         let samples = self.queue_work_ms.get(&record.inputs.queue).unwrap_or(&self.work_ms);
         let work_ms = choose(&self.random, samples).unwrap_or(DEFAULT_WORK_MS);
         let accept_ms = choose(&self.random, &self.accept_ms).unwrap_or(DEFAULT_ACCEPT_MS);
@@ -97,6 +100,7 @@ impl BehaviorSampler {
         let script = ConversationScript {
             abandons_silently: record.abandoned_silently,
             previous_agent: record.previous_agent.clone(),
+            ticket: record.ticket.as_ref().map(|ticket| ticket.route.clone().unwrap_or_default()),
             ..record.timeline.to_script(&defaults)
         };
         (customer, script)

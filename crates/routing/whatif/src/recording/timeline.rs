@@ -277,6 +277,7 @@ impl ConversationTimeline {
                 .collect(),
             abandons_silently: false,
             previous_agent: None,
+            ticket: None,
         }
     }
 }

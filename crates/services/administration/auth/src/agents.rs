@@ -11,8 +11,8 @@ use proto_api::v1::{
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, internal};
 use service_kit::{agent_profile, not_allowed, queue_config, retry_on_conflict};
-use toml_edit::{DocumentMut, InlineTable, Item, Table, Value, value};
-use types::routing_config::{AgentProfile, QueueConfig, Requirement, RoutingConfig};
+use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, Value, value};
+use types::routing_config::{AgentProfile, QueueConfig, Requirement, RoutingConfig, TIER_KEYS};
 
 use crate::Auth;
 use crate::stored::User;
@@ -170,6 +170,10 @@ fn edit(toml: &str, edits: &[AgentEdit], sites: &Sites) -> Result<String, Refusa
             }
             (_, Some(_)) => update(entry(root, "agent", &change.agent), &config, change, profile)?,
         }
+        if change.presence == Presence::Required || profile.is_some() {
+            join_members(root, &config, change)?;
+            leave_members(root, &config, change)?;
+        }
     }
     Ok(document.to_string())
 }
@@ -235,15 +239,64 @@ fn remove(
     profile: &AgentProfile,
 ) -> Result<(), Refusal> {
     for (name, queue) in &config.queues {
-        let mut others = config.agents.iter().filter(|(id, _)| id.as_str() != agent);
-        if queue.is_eligible(profile) && !others.any(|(_, other)| queue.is_eligible(other)) {
-            let person = &profile.display_name;
-            let message = format!("only {person} answers the queue {name}; add another person");
-            return Err(not_allowed(message).with("cause", "lastAgent").with("queue", name));
+        let mut others = config.members_of(queue).filter(|(id, _)| id.as_str() != agent);
+        let serves = queue.staff.admits(agent, Some(profile)) && queue.is_eligible(profile);
+        if serves && !others.any(|(_, other)| queue.is_eligible(other)) {
+            return Err(last_agent(&profile.display_name, name.as_str()));
         }
     }
     if let Some(agents) = root["agent"].as_table_like_mut() {
         agents.remove(agent);
+    }
+    Ok(())
+}
+
+fn last_agent(person: &str, queue: &str) -> Refusal {
+    let message = format!("only {person} answers the queue {queue}; add another person");
+    not_allowed(message).with("cause", "lastAgent").with("queue", queue)
+}
+
+/// Adds an agent to the members of the queues that they join, unless they are a member already.
+fn join_members(
+    root: &mut Item,
+    config: &RoutingConfig,
+    change: &AgentEdit,
+) -> Result<(), Refusal> {
+    let joined = queues(config, "join_queues", &change.join_queues)?;
+    for (name, queue) in change.join_queues.iter().zip(joined) {
+        if !queue.staff.admits(&change.agent, agent_profile(config, &change.agent)) {
+            let members = entry(root, "queue", name)["members"].or_insert(value(Array::new()));
+            members.as_array_mut().ok_or_else(unreadable)?.push(change.agent.as_str());
+        }
+    }
+    Ok(())
+}
+
+/// Removes an agent from the members and the tiers of the queues that they leave.
+fn leave_members(
+    root: &mut Item,
+    config: &RoutingConfig,
+    change: &AgentEdit,
+) -> Result<(), Refusal> {
+    let agent = change.agent.as_str();
+    let left = queues(config, "leave_queues", &change.leave_queues)?;
+    for (name, queue) in change.leave_queues.iter().zip(left) {
+        let mut staff = queue.staff.clone();
+        if agent_profile(config, agent).is_some_and(|profile| staff.teams.contains(&profile.team)) {
+            let message =
+                format!("{agent} is in the queue {name} with their team; change the team");
+            return Err(not_allowed(message).with("cause", "queueHasTeam").with("queue", name));
+        }
+        // A queue without members would be open to everyone.
+        if staff.members.remove(agent) && !staff.is_restricted() {
+            return Err(last_agent(&change.display_name, name));
+        }
+        let table = entry(root, "queue", name).as_table_like_mut().ok_or_else(unreadable)?;
+        for key in std::iter::once("members").chain(TIER_KEYS) {
+            if let Some(people) = table.get_mut(key).and_then(Item::as_array_mut) {
+                people.retain(|person| person.as_str() != Some(agent));
+            }
+        }
     }
     Ok(())
 }
@@ -274,8 +327,8 @@ fn update(
     Ok(())
 }
 
-/// Takes from an agent, for each queue that they leave, one ability that their other queues do not
-/// need.
+/// Takes from an agent, for each queue without listed members that they leave, one ability that their
+/// other queues do not need.
 fn leave(
     table: &mut Item,
     config: &RoutingConfig,
@@ -292,7 +345,7 @@ fn leave(
     }
     let left = queues(config, "leave_queues", &change.leave_queues)?;
     for (queue_name, queue) in change.leave_queues.iter().zip(left) {
-        if !has_abilities(profile, queue) {
+        if queue.staff.is_restricted() || !has_abilities(profile, queue) {
             continue;
         }
         let mut required = abilities(queue).into_iter();
@@ -342,4 +395,28 @@ fn has_abilities(profile: &AgentProfile, queue: &QueueConfig) -> bool {
         Requirement::Skill(..) | Requirement::Language(..) => requirement.is_met_by(profile),
         _ => true,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROUTING: &str = r#"
+queue.hr = { members = ["ann"] }
+agent.ann = { name = "Ann", site = "fra" }
+agent.bob = { name = "Bob", site = "fra" }
+"#;
+
+    #[test]
+    fn people_join_and_leave_a_queue_but_the_last_member_stays() {
+        let sites = Sites { own: "fra".to_owned(), all: Vec::new() };
+        let person = |agent: &str| AgentEdit { agent: agent.to_owned(), ..AgentEdit::default() };
+        let bob_joins = [AgentEdit { join_queues: vec!["hr".to_owned()], ..person("bob") }];
+        let ann_leaves = [AgentEdit { leave_queues: vec!["hr".to_owned()], ..person("ann") }];
+        assert_eq!(edit(ROUTING, &ann_leaves, &sites).unwrap_err().metadata["cause"], "lastAgent");
+
+        let joined = edit(ROUTING, &bob_joins, &sites).unwrap();
+        let config = parse(&edit(&joined, &ann_leaves, &sites).unwrap()).unwrap();
+        assert_eq!(Vec::from_iter(queue_config(&config, "hr").unwrap().staff.people()), ["bob"]);
+    }
 }

@@ -79,6 +79,11 @@ impl StaffDirectory for LocalUsers {
         Ok(user.and_then(|user| self.if_enabled(user.value)))
     }
 
+    fn is_disabled(&self, name: &str) -> Result<bool, Refusal> {
+        let user = self.0.store.local_control().get::<User>(name)?;
+        Ok(user.is_some_and(|user| user.value.disabled && !user.value.imported))
+    }
+
     fn find_by_agent(&self, agent: &str) -> Result<Option<StaffUser>, Refusal> {
         let scan = Scan::index_key(User::KIND, &users::agent_key(agent));
         let users = self.0.store.local_control().scan_values::<User>(scan)?;

@@ -107,8 +107,7 @@ async fn first_admin_gets_a_queue_to_answer_and_signs_in_by_address() {
 
     assert_eq!(node.call(request).await.unwrap().user.unwrap().agent, "ada.lovelace");
     let config = codec::routing_toml::parse(&routing(&node)).unwrap();
-    let admin = service_kit::agent_profile(&config, "ada.lovelace").unwrap();
-    assert!(service_kit::staffs(&config, admin, "support"));
+    assert!(service_kit::staffs(&config, "ada.lovelace", "support"));
     assert_eq!(node.context.company_name(), "Acme");
     node.sign_in("ADA.lovelace@example.com", PASSWORD, "").await.unwrap();
 }
@@ -123,8 +122,7 @@ async fn invitation_adds_a_user_and_an_agent_and_its_link_works_once() {
     let toml = routing(&node);
     assert!(toml.starts_with("# The operator's comment."), "{toml}");
     let config = codec::routing_toml::parse(&toml).unwrap();
-    let second = service_kit::agent_profile(&config, "grace2").unwrap();
-    assert!(service_kit::staffs(&config, second, "billing"));
+    assert!(service_kit::staffs(&config, "grace2", "billing"));
 
     let mail = node.memory.outbox().remove(0);
     assert_eq!(mail.to, "grace@example.com");

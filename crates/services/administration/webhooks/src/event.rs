@@ -191,7 +191,7 @@ mod tests {
         assert!(selects(&["message.*".into()], MESSAGE_CREATED));
         assert!(!selects(&["message.*".into()], "conversation.opened"));
         assert!(!selects(&[], "segment.updated"));
-        assert!(!selects(&[], "report.ticket_restated"));
+        assert!(!selects(&[], "report.ticket_clock"));
         assert!(selects(&["segment.*".into()], "segment.updated"));
     }
 

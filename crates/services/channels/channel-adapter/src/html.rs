@@ -46,6 +46,24 @@ pub fn sanitize_mail(html: &str, new_bytes: usize) -> String {
     }
 }
 
+/// Joins documents, each on a new line. The result is not sanitized.
+///
+/// A comment, a tag or an element that one document leaves open does not reach into the next.
+pub fn join(documents: &[String]) -> String {
+    let Some((last, earlier)) = documents.split_last() else {
+        return String::new();
+    };
+    let mut joined = String::new();
+    for html in earlier {
+        let closed = balance::balance(html, History::AsMarked)
+            .unwrap_or_else(|| from_mail_text(&to_text(html), usize::MAX));
+        // An empty block ends the line, and adds no space if the document has ended it already.
+        joined.extend([closed.as_str(), "<div></div>"]);
+    }
+    joined.push_str(last);
+    joined
+}
+
 /// Returns the tags and the text of `html`, without the elements whose content is never shown.
 fn tokens(html: &str) -> impl Iterator<Item = Token> {
     let (head, rest) = html.split_at(end_of_open_title(html).unwrap_or(html.len()));

@@ -82,6 +82,9 @@ pub struct InboundMail {
     pub message_id: String,
     /// The IDs in `References` and `In-Reply-To`, oldest first: the first and the latest nine.
     pub references: Vec<String>,
+    /// The [`OutboundMail::ticket_reference`]s in the body, from the top and at most 8. They are not
+    /// verified yet.
+    pub ticket_references: Vec<String>,
     /// The whole body from [`crate::html::sanitize`], with the quoted history inside
     /// `<div class="quoted">`. Empty if [`InboundMessage::text`] has all of it.
     pub html: String,
@@ -250,6 +253,11 @@ pub struct OutboundMessage {
 /// What a mail to a customer has beyond a message. Every field may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OutboundMail {
+    /// The address in `From`, instead of the mailbox's main one.
+    pub alias: String,
+    /// A signed reference to the ticket, which the body shows so that an answer quotes it. It has at
+    /// most 128 lowercase letters, digits and hyphens.
+    pub ticket_reference: String,
     /// The complete subject. If empty, the adapter derives one from the text.
     pub subject: String,
     /// The recipients. If empty, the mail goes to [`OutboundMessage::recipient`].

@@ -76,13 +76,15 @@ pub fn compose_mail(
     let envelope = Envelope::new(Some(from.clone()), recipients.clone())
         .map_err(|_| refused("the mail has no recipient"))?;
 
+    // Bounces still go to the main address, whose domain the Message-ID has.
+    let from = if mail.alias.is_empty() { from } else { address(&mail.alias)? };
     let bodies = Bodies::of(message);
     let mut builder = headers(origin, message)
         .envelope(envelope)
         .date(UNIX_EPOCH + Duration::from_millis(now_ms))
         .from(Mailbox::new(display_name(origin, message), from))
         .header(header::To::from(Mailboxes::from(to)))
-        .subject(subject(origin, message, &bodies.text))
+        .subject(subject(origin, message, &bodies.text[..bodies.written_bytes]))
         .message_id(Some(format!("<{message_id}>")));
     if !cc.is_empty() {
         builder = builder.header(header::Cc::from(Mailboxes::from(cc)));
@@ -169,6 +171,8 @@ fn headers(origin: &Origin, message: &OutboundMessage) -> MessageBuilder {
 struct Bodies {
     text: String,
     html: String,
+    /// The length of the start of `text` that the author wrote.
+    written_bytes: usize,
 }
 
 impl Bodies {
@@ -182,7 +186,12 @@ impl Bodies {
         } else {
             (html::to_text(&mail.html), mail.html.clone())
         };
+        let written_bytes = text.len();
         let mut body = format!("<div dir=\"auto\">{body}</div>\n");
+        if let Some(line) = thread::reference_line(&mail.ticket_reference) {
+            text = format!("{text}\n\n{line}");
+            body = format!("{body}<p style=\"color:#767676;font-size:11px\">{line}</p>\n");
+        }
         if !mail.quoted_html.is_empty() {
             // Clients hide a quotation, so a forwarded mail must not be one.
             let quote = if thread::is_forward(&mail.subject) {
@@ -197,6 +206,7 @@ impl Bodies {
         }
         Self {
             text,
+            written_bytes,
             html: with_newlines(&format!("<!DOCTYPE html><html><body>\n{body}</body></html>")),
         }
     }

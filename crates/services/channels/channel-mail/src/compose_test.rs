@@ -134,3 +134,28 @@ fn answer_has_the_token_although_a_relay_has_replaced_the_message_id() {
     let forwarded = crate::release_mail(&composed.bytes.clone().into(), "billing@acme.test");
     assert!(forwarded.unwrap().reply_tokens.is_empty());
 }
+
+#[test]
+fn alias_is_the_sender_and_answers_are_still_recognized() {
+    let mail = OutboundMail { alias: "billing@shop.test".into(), ..OutboundMail::default() };
+    let composed = compose(&reply(mail)).unwrap();
+    let from = Part::parse(&composed.bytes).unwrap().field("From").unwrap();
+    assert!(from.ends_with("<billing@shop.test>"), "{from}");
+    assert!(composed.message_id.ends_with("@acme.test"));
+}
+
+#[test]
+fn reference_comes_back_in_either_quoted_body_even_if_it_is_wrapped() {
+    let mail = OutboundMail { ticket_reference: "t1-7-1-abc".into(), ..OutboundMail::default() };
+    let composed = compose(&reply(mail)).unwrap();
+    let sent = Part::parse(&composed.bytes).unwrap();
+    assert_eq!(sent.headers.subject(), Some("Hello <Ann>"));
+    let plain = body(&sent, 0).replace("7-", "7-\n").replace('\n', "\n> ");
+    for rest in [
+        format!("\nThanks\n\n> {plain}"),
+        format!("Content-Type: text/html\n\nThanks<blockquote>{}</blockquote>", body(&sent, 1)),
+    ] {
+        let answer = crate::inbound_test::message(format!("Subject: RE: Parcel\n{rest}"));
+        assert_eq!(answer.mail.unwrap().ticket_references, ["t1-7-1-abc"]);
+    }
+}

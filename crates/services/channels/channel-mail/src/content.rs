@@ -7,7 +7,7 @@ use mail_parser::MimeHeaders;
 use regex::Regex;
 
 use crate::mime::Part;
-use crate::{charset, one_line, pattern, quotes};
+use crate::{charset, one_line, pattern, quotes, thread};
 
 /// How much of a mail's bodies is read. A body that exceeds it is also attached as a file.
 const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -27,6 +27,8 @@ pub(crate) struct Content {
     /// The whole body, sanitized. Empty if `text` has all of it.
     pub html: String,
     pub files: Vec<InboundFile>,
+    /// The references to tickets in the whole body.
+    pub ticket_references: Vec<String>,
 }
 
 /// Reads a mail's parts. Only a reply has a history: in other mail, quoted text is the content.
@@ -42,8 +44,7 @@ pub(crate) fn read(mail: &Part<'_>, is_reply: bool) -> Content {
                 format!("<p>{}</p>", html::from_mail_text(&body.source, usize::MAX))
             }
         });
-        // An empty block ends the line, and adds no space after a part that has ended it already.
-        Vec::from_iter(parts).join("<div></div>")
+        html::join(&Vec::from_iter(parts))
     });
     let text = match &source {
         Some(source) => html::to_text(source),
@@ -61,7 +62,8 @@ pub(crate) fn read(mail: &Part<'_>, is_reply: bool) -> Content {
             file.content_id.clear();
         }
     }
-    Content { text: text[..new_bytes].trim().to_owned(), html, files }
+    let ticket_references = thread::ticket_references(&text);
+    Content { text: text[..new_bytes].trim().to_owned(), html, files, ticket_references }
 }
 
 /// One of the texts that a mail shows in a row.
@@ -134,7 +136,7 @@ impl Parts {
 
     fn add_file(&mut self, part: &Part<'_>) {
         let content = part.content();
-        let path = part.headers.attachment_name().unwrap_or_default();
+        let path = part.file_name().unwrap_or_default();
         let is_redundant = REDUNDANT_TYPES.iter().any(|end| part.media_type.ends_with(end));
         // The sender meant to attach an empty file that has a name, so staff must learn of it.
         if is_redundant || (content.is_empty() && path.is_empty()) {

@@ -186,3 +186,56 @@ fn each_html_part_starts_a_new_line() {
     );
     assert_eq!(mail.text, "alpha\nomega");
 }
+
+#[test]
+fn unfinished_html_part_does_not_hide_the_next() {
+    for end in ["<!-- cut", "<style>", "<script>", "<a href=\"", "<textarea>", "<blockquote>"] {
+        let mail = message(format!(
+            "Content-Type: multipart/mixed; boundary=a\n\n\
+             --a\nContent-Type: text/html\n\nHello{end}\n\
+             --a\nContent-Type: text/html\n\n<p>Cancel my order</p>\n--a--\n"
+        ));
+        assert_eq!(mail.text, "Hello\n\nCancel my order", "{end}");
+    }
+}
+
+#[test]
+fn encoded_words_are_joined_and_decoded_under_any_common_name() {
+    for (words, expected) in [
+        ("=?cp932?B?kL+LgY+Rh0A=?=", "請求書①"),
+        ("=?SJIS-win?B?kL+LgY+R?=", "請求書"),
+        ("=?CP949?B?wda5rg==?=", "주문"),
+        ("=?x-windows-950?B?tW+yvA==?=", "發票"),
+        ("=?EUC-CN?B?t6LGsQ==?=", "发票"),
+        ("=?eucJP-ms?B?wMG14b3x?=", "請求書"),
+        ("=?win-1251?B?0fe48g==?=", "Счёт"),
+        ("=?cp874?B?5LfC?=", "ไทย"),
+        ("=?cp932?B?kL+L?=\r\n =?CP932*ja?B?gY+R?=", "請求書"),
+        ("=?iso-2022-jp?B?GyRCQEEbKEI=?= =?iso-2022-jp?B?GyRCNWEbKEI=?=", "請求"),
+        ("Re: =?utf-8?Q?Gr=C3?= =?utf-8?B?vA?= =?latin1?Q?=DFe_an?= Ann", "Re: Grüße an Ann"),
+    ] {
+        assert_eq!(mail_of(&message(format!("Subject: {words}\n\nHello"))).subject, expected);
+    }
+}
+
+#[test]
+fn encoded_name_adds_no_recipient() {
+    let read = message("Cc: =?utf-8?Q?e=40x.test=2C_J=C3?=\n =?utf-8?Q?=B6rg?= <j@x.test>\n\nHi");
+    let copies = &mail_of(&read).cc;
+    assert_eq!(copies.len(), 1);
+    assert_eq!((&*copies[0].address, &*copies[0].name), ("j@x.test", "e@x.test, Jörg"));
+}
+
+#[test]
+fn character_of_a_file_name_can_span_two_parts() {
+    for parameters in [
+        "filename*0*=utf-8''%E8%AB;\n filename*1*=%8B%E6%B1%82.pdf",
+        "filename=x.pdf; filename*2=\".pdf\"; filename*1*=%BF%8B%81; FILENAME*0*=cp932'ja'%90",
+        "filename*=cp932''%90%bf%8b%81.pdf",
+        "filename=\"=?utf-8?Q?=E8=AB?=\n =?utf-8?Q?=8B=E6=B1=82.pdf?=\"",
+        "filename*0=\"=?utf-8?Q?=E8=AB\"; filename*1=\"=8B=E6=B1=82.pdf?=\"",
+    ] {
+        let read = message(format!("Content-Disposition: attachment; {parameters}\n\ndata"));
+        assert_eq!(read.files[0].name, "請求.pdf", "{parameters}");
+    }
+}

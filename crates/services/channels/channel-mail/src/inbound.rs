@@ -138,7 +138,7 @@ fn subject(mail: &Part<'_>) -> String {
 pub(crate) fn is_reply(mail: &Part<'_>) -> bool {
     let subject = subject(mail);
     let refers = mail.has("In-Reply-To") || mail.has("References");
-    (refers || thread::is_reply(&subject)) && !thread::is_forward(&subject)
+    (refers || thread::is_reply_subject(&subject)) && !thread::is_forward(&subject)
 }
 
 /// Combines a mail's headers with its content. Returns `None` if it has no author.
@@ -175,6 +175,7 @@ pub(crate) fn message(
             other_reply_to: reply_to.collect(),
             message_id: thread::safe_ids(headers.message_id().into_iter()).concat(),
             references: thread::safe_ids(references.iter().copied()),
+            ticket_references: content.ticket_references,
             html: content.html,
             original: original.clone(),
             received_ms: received_ms(mail).unwrap_or(0),

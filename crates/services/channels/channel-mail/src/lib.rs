@@ -1,7 +1,8 @@
 //! The `email` adapter: IMAP in and SMTP out, or Microsoft Graph for both.
 //!
-//! `mailbox` finds new mail and keeps the cursor. `inbound` turns each mail into an event: `mime`
-//! and `charset` decode it, `classify`, `checks` and `sender` read its headers, and `content` and
+//! `mailbox` finds new mail and keeps the cursor. `inbound` turns each mail into an event: `mime`,
+//! `header_text` and `charset` decode it.
+//! `classify`, `checks` and `sender` read its headers, and `content` and
 //! `quotes` read its body. `compose` builds a mail, and `smtp` submits it. `thread` defines the
 //! headers that tie a reply to its ticket. Reading and composing need no server, so the simulated
 //! mailbox uses them too. `graph` replaces `mailbox` and `smtp` for Microsoft 365, and `client` chooses
@@ -20,6 +21,7 @@ mod consent;
 mod content;
 mod credentials;
 mod graph;
+mod header_text;
 mod imap;
 mod inbound;
 mod mailbox;
@@ -64,7 +66,8 @@ pub use inbound::{STAFF_TOKEN, read_mail, release_mail};
 pub use mailbox::DOWNLOAD_BYTES_MAX;
 pub use searchable::{SearchableMail, searchable};
 pub use settings::SPEC;
-pub use suggest::{SuggestedServer, Suggestion, suggest_servers};
+pub use suggest::{SuggestedServer, Suggestion, is_public_provider, suggest_servers};
+pub use thread::is_reply_subject;
 
 /// What a mailbox allows. One mail carries any text with all of its files, so none is ever split.
 pub const CAPABILITIES: Capabilities = Capabilities {

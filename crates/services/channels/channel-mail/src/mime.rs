@@ -8,10 +8,9 @@
 use std::borrow::Cow;
 
 use mail_parser::decoders::base64::base64_decode;
-use mail_parser::decoders::quoted_printable::quoted_printable_decode_char;
 use mail_parser::{Message, MessageParser, MimeHeaders};
 
-use crate::charset;
+use crate::{charset, header_text};
 
 const DEPTH_MAX: usize = 12;
 const PARTS_MAX: usize = 200;
@@ -76,7 +75,7 @@ impl<'r> Part<'r> {
 
     fn new(head: &[u8], body: &'r [u8]) -> Self {
         // Old clients write headers in the body's encoding without marking them.
-        let head = charset::decode(head, None) + "\n\n";
+        let head = header_text::with_utf8_words(&charset::decode(head, None)) + "\n\n";
         let headers = MessageParser::default().parse_headers(head.as_bytes());
         let headers = headers.map(Message::into_owned).unwrap_or_else(|| Message {
             parts: vec![mail_parser::MessagePart::default()],
@@ -112,6 +111,16 @@ impl<'r> Part<'r> {
     /// Returns a parameter of `Content-Type`.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         self.headers.content_type()?.attribute(name)
+    }
+
+    /// Returns the name of the file that the part contains.
+    pub fn file_name(&self) -> Option<String> {
+        let extended = |header: &str, name: &str| {
+            header_text::extended_parameter(self.fields(header).next()?, name)
+        };
+        extended("Content-Disposition", "filename")
+            .or_else(|| extended("Content-Type", "name"))
+            .or_else(|| self.headers.attachment_name().map(str::to_owned))
     }
 
     /// Returns the parts that have no children, in order.
@@ -184,15 +193,8 @@ fn sections<'r>(body: &'r [u8], boundary: &[u8]) -> Vec<&'r [u8]> {
 fn decode_quoted_printable(body: &[u8]) -> Vec<u8> {
     let mut decoded = Vec::with_capacity(body.len());
     for line in lines(body) {
-        let mut rest = line.trim_ascii_end().strip_suffix(b"=").unwrap_or(line);
-        while let [byte, tail @ ..] = rest {
-            let escaped = match rest {
-                [b'=', high, low, ..] => quoted_printable_decode_char(*high, *low),
-                _ => None,
-            };
-            decoded.push(escaped.unwrap_or(*byte));
-            rest = if escaped.is_some() { &tail[2..] } else { tail };
-        }
+        let line = line.trim_ascii_end().strip_suffix(b"=").unwrap_or(line);
+        header_text::unescape(line, b'=', &mut decoded);
     }
     decoded
 }

@@ -2,7 +2,6 @@
 
 use std::sync::LazyLock;
 
-use mail_parser::MimeHeaders as _;
 use regex::Regex;
 
 use crate::mime::Part;
@@ -28,7 +27,7 @@ fn searchable_part(part: &Part<'_>, depth: usize) -> String {
         let html = String::from_utf8_lossy(&content);
         text.push_str(&searchable(MARKUP.replace_all(&html, "").as_bytes()));
     }
-    let name = part.headers.attachment_name().unwrap_or_default().to_ascii_lowercase();
+    let name = part.file_name().unwrap_or_default().to_ascii_lowercase();
     let is_mail = part.media_type.starts_with("message/") || name.ends_with(".eml");
     if is_mail && depth < NESTED_MAILS_MAX {
         text.push_str(&searchable_content(&content, depth + 1));

@@ -189,3 +189,8 @@ fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
     let (_, rest) = xml.split_once(format!("<{name}>").as_str())?;
     Some(rest.split_once('<')?.0.trim())
 }
+
+/// Returns true for a lowercase domain of a known provider at which anyone can have an address.
+pub fn is_public_provider(domain: &str) -> bool {
+    PROVIDERS.iter().any(|(domains, ..)| domains.contains(&domain))
+}

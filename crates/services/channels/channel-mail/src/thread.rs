@@ -5,6 +5,9 @@
 //!
 //! Some relays, such as Amazon SES, replace the Message-ID. The mail therefore also refers to an
 //! anchor: an ID of the same form that has the token and belongs to no mail.
+//!
+//! Some gateways strip all of these headers. The body therefore has a line with the ticket's
+//! reference, which an answer quotes.
 
 use std::sync::LazyLock;
 
@@ -17,6 +20,7 @@ use crate::pattern;
 pub(crate) const MAILBOX_HEADER: &str = "X-Antiphon-Mailbox";
 pub(crate) const SUBJECT_CHARS_MAX: usize = 250;
 const REFERENCES_MAX: usize = 10;
+const TICKET_REFERENCES_MAX: usize = 8;
 const ID_BYTES_MAX: usize = 250;
 const ANCHOR_KEY: &str = "00000000000000000000000000000000";
 
@@ -27,6 +31,28 @@ static REPLY_SUBJECT: LazyLock<Regex> =
 static OWN_ID: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"antiphon\.[0-9a-f]{32}(?:\.([a-z0-9-]{1,128}))?@([A-Za-z0-9.-]*[A-Za-z0-9])")
 });
+/// A client can wrap the line and quote its parts.
+static REFERENCE_LINE: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"(?i-u)\[ref:([a-z0-9\s>-]{1,128})\]"));
+
+/// Returns the line that shows a ticket's reference, or `None` if that is empty or malformed.
+pub(crate) fn reference_line(reference: &str) -> Option<String> {
+    let line = format!("[ref:{reference}]");
+    (ticket_references(&line) == [reference]).then_some(line)
+}
+
+/// Returns the first distinct ticket references in a text.
+pub(crate) fn ticket_references(text: &str) -> Vec<String> {
+    let mut references = Vec::new();
+    for found in REFERENCE_LINE.captures_iter(text).take(TICKET_REFERENCES_MAX) {
+        let mut reference = found[1].to_ascii_lowercase();
+        reference.retain(|c| c != '>' && !c.is_whitespace());
+        if !references.contains(&reference) {
+            references.push(reference);
+        }
+    }
+    references
+}
 
 /// Returns the Message-ID of an outbound mail, without angle brackets, or `None` if the key or the
 /// token is malformed.
@@ -82,7 +108,7 @@ pub(crate) fn is_forward(subject: &str) -> bool {
 }
 
 /// Returns true if a subject says that its mail answers another.
-pub(crate) fn is_reply(subject: &str) -> bool {
+pub fn is_reply_subject(subject: &str) -> bool {
     REPLY_SUBJECT.is_match(subject)
 }
 

@@ -86,6 +86,7 @@ fn to_incoming_mail(mail: &InboundMail) -> IncomingMail {
         reply_to: mail.reply_to.as_ref().map(to_mailbox),
         message_id: shortened(&mail.message_id, ID_BYTES_MAX),
         references: identifiers(&mail.references, REFERENCES_MAX),
+        ticket_references: identifiers(&mail.ticket_references, TOKENS_MAX),
         fails_checks: mail.fails_checks,
         is_bulk: mail.is_bulk,
         ..IncomingMail::default()
@@ -189,6 +190,7 @@ impl Incoming {
             mail.is_form = true;
             mail.reply_to = None;
             mail.references.clear();
+            mail.ticket_references.clear();
         }
     }
 

@@ -382,9 +382,6 @@ impl World {
         call: &ForwardCall,
     ) -> Result<api::OpenResponse, Refusal> {
         self.refusals.lock().pop().map_or(Ok(()), Err)?;
-        if request.agent == "gone" {
-            return Err(refusal(ErrorReason::AgentNotFound, "no such agent"));
-        }
         let is_theirs = |known: &Conversation| known.summary.customer == request.customer;
         if !self.conversations.lock().iter().any(is_theirs) {
             self.queue_refusal.lock().clone().map_or(Ok(()), Err)?;

@@ -19,15 +19,16 @@ use requests::errors::{
 };
 use requests::{normalize, validate};
 use service_kit::{
-    Envelope, Headroom, Thread, Transaction, UnverifiedAccess, locate_conversation, not_allowed,
+    Channels as _, Envelope, Headroom, Thread, Transaction, UnverifiedAccess, locate_conversation,
+    not_allowed,
 };
 
 use crate::screening::Screening;
 use crate::senders::form_user;
 use crate::service::Service;
-use crate::stored::{DedupMarker, Incoming, LastInbound, MailThread, OutboxTask, RelationKind};
+use crate::stored::{DedupMarker, Incoming, LastInbound, OutboxTask, RelationKind};
 use crate::suspended_room::no_room;
-use crate::threads::mail_thread_id;
+use crate::threads::mail_threads;
 use crate::tokens::answers_staff_mail;
 
 /// The lanes of one poll or webhook whose events are stored concurrently.
@@ -39,23 +40,6 @@ const MAIL_LANES_IN_FLIGHT: usize = 64;
 /// unknown or abandoned reports its conversations as gone, and a later attempt can use another cell.
 pub(crate) fn is_undeliverable(refused: &Refusal) -> bool {
     (is_permanent(refused) || is_conversation_over(refused)) && !is_conversation_gone(refused)
-}
-
-/// Returns true if `Open` may succeed without the ticket's agent or queue.
-fn is_about_preference(refused: &Refusal) -> bool {
-    use ErrorReason as R;
-    matches!(
-        refused.reason(),
-        R::AgentAtCapacity
-            | R::AgentNotEligible
-            | R::AgentNotFound
-            | R::AgentNotLoggedIn
-            | R::AgentNotReady
-            | R::AgentUnreachable
-            | R::FieldInvalid
-            | R::NotAllowed
-            | R::QueueNotFound
-    )
 }
 
 /// Returns the keys that a message shares with those that must be stored before it: a messenger's
@@ -109,8 +93,9 @@ impl Service {
     pub(crate) async fn accept_all(
         &self,
         account: &str,
-        events: Vec<Event>,
+        mut events: Vec<Event>,
     ) -> Result<(), Refusal> {
+        self.local(account).loops.lock().mark(&mut events, self.context.now_ms());
         let lanes = into_lanes(events, &self.settings(account).form_senders);
         let in_flight =
             if self.is_mailbox(account) { MAIL_LANES_IN_FLIGHT } else { LANES_IN_FLIGHT };
@@ -258,6 +243,11 @@ impl Service {
         incoming: &Incoming,
         thread: Option<&Thread>,
     ) -> Result<(), Refusal> {
+        // An automatic mail without a ticket is suspended, so it must not displace another copy.
+        let is_deliverable = thread.is_some() || !incoming.is_automatic;
+        if is_deliverable && !Box::pin(self.claim_mail(incoming)).await? {
+            return self.mark_seen(incoming).await;
+        }
         let envelope = incoming.envelope(self.earlier_message(incoming, thread).await);
         let contact_ms = self.last_contact_ms(incoming, thread).await;
         let arrival = Arrival { incoming, thread, envelope, contact_ms };
@@ -325,7 +315,7 @@ impl Service {
         }
     }
 
-    /// Returns an `Open` for a message, without the thread, queue or agent of its ticket.
+    /// Returns an `Open` for a message, without the thread of its ticket.
     fn open_request(&self, incoming: &Incoming) -> OpenRequest {
         let owner = incoming.owner();
         OpenRequest {
@@ -354,8 +344,7 @@ impl Service {
         }
         if let Some(thread) = arrival.thread {
             request.thread.clone_from(&thread.key);
-            request.queue.clone_from(&thread.queue);
-            request.agent.clone_from(&thread.agent);
+            request.skip_bot |= thread.skips_bot;
             let earlier = self.inherited(thread).await;
             request.attributes = earlier.attributes;
             for language in [&earlier.language, &thread.language] {
@@ -369,18 +358,7 @@ impl Service {
             request.language.clear();
         }
         let records = self.records_of(arrival, cell, Headroom::Traffic)?;
-        loop {
-            let submitted = self.submit(&request, None, incoming, cell, records.clone()).await;
-            let Err(refused) = submitted else {
-                return Ok(cell);
-            };
-            let preference =
-                if request.agent.is_empty() { &mut request.queue } else { &mut request.agent };
-            if preference.is_empty() || !is_about_preference(&refused) {
-                return Err(refused);
-            }
-            preference.clear();
-        }
+        self.submit(&request, None, incoming, cell, records).await.map(|()| cell)
     }
 
     /// Returns true if a messenger has authenticated the sender as the customer.
@@ -466,13 +444,8 @@ impl Service {
         writes.create(&DedupMarker { id: incoming.id.clone(), wall_ms });
         let tickets = self.context.links.tickets.get()?;
         tickets.attach_envelope(&mut writes, &incoming.owner(), &arrival.envelope);
-        if let Some(mail) = &incoming.mail
-            && arrival.thread.is_none()
-            && !mail.message_id.is_empty()
-            && !mail.is_form
-        {
-            let id = mail_thread_id(incoming, &mail.message_id);
-            writes.put(&MailThread { id, thread_key: incoming.thread_key.clone(), wall_ms });
+        for thread in mail_threads(incoming, arrival.thread, || self.own_addresses(), wall_ms) {
+            writes.put(&thread);
         }
         self.record_sender_activity(
             &mut writes,

@@ -11,6 +11,7 @@
 //! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
 //! | `webhook`, `inbound`, `inbound_files` | Storing what providers send. |
 //! | `senders`, `threads` | The customer and the ticket of an inbound message. |
+//! | `mail_copies`, `mail_loops` | One mail to several mailboxes, and programs that answer our answers. |
 //! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
 //! | `screening`, `budget` | Blocked senders, and senders who write too much. |
 //! | `suspended`, `suspended_room`, `release` | Messages that wait for a person's decision. |
@@ -48,6 +49,10 @@ mod inbound;
 mod inbound_files;
 mod inbound_health;
 mod links;
+#[cfg(test)]
+mod mail_addresses_test;
+mod mail_copies;
+mod mail_loops;
 mod mail_problems;
 mod mail_sign_in;
 #[cfg(test)]

@@ -52,6 +52,7 @@ impl Channels for Service {
             has_forgeable_webhooks: self.has_forgeable_webhooks(account),
             display_name: self.display_name(account),
             public_address: settings.public_address_or_own(),
+            aliases: settings.aliases,
             hotline: settings.hotline,
             fallback_accounts: settings.fallback_accounts,
             is_down: !self.is_usable(account),
@@ -71,6 +72,13 @@ impl Channels for Service {
         let mut fallbacks = self.settings(account).fallback_accounts.into_iter();
         let fallback = fallbacks.find(|fallback| mailboxes.contains(fallback));
         fallback.or_else(|| mailboxes.into_iter().next())
+    }
+
+    fn own_addresses(&self) -> Vec<String> {
+        let accounts = self.context.store.local_control().all::<Account>().unwrap_or_default();
+        let settings = accounts.into_iter().filter_map(|stored| stored.value.settings);
+        let mailboxes = settings.filter(|settings| self.exchanges_mail(settings.clone()));
+        mailboxes.flat_map(|settings| settings.addresses()).collect()
     }
 
     fn always_allows(&self, sender: &Address) -> bool {

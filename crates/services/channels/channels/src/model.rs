@@ -8,7 +8,7 @@ use service_kit::block_list::without_alias;
 use service_kit::{Address, DAY_MS, DataClass, hex};
 
 use crate::stored::{
-    Account, Alias, Contact, DedupMarker, Health, InboundBacklog, Incoming, LastInbound,
+    Account, Alias, Contact, DedupMarker, Health, InboundBacklog, Incoming, LastInbound, MailClaim,
     MailThread, OptOut, OutboxTask, PollCursor, Queued, RedeemedLink, Report, Routing, Sent,
     SiteState, SuspendedBody, SweepState, Synonym, Usage,
 };
@@ -91,6 +91,12 @@ impl Account {
 }
 
 impl ChannelSettings {
+    /// Returns every address that leads to a mailbox.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let main = self.options.get("address").into_iter().chain([&self.public_address]);
+        main.chain(&self.aliases).filter(|address| !address.is_empty()).cloned().collect()
+    }
+
     /// Returns how customers reach the account. The default is a mailbox's own address.
     pub(crate) fn public_address_or_own(&self) -> String {
         match self.options.get("address") {
@@ -310,7 +316,13 @@ service_kit::entity!(|thread| MailThread {
     kind: "channel_mail_thread",
     reserved: true,
     id: thread.id.clone(),
-    expires_at_ms: thread.wall_ms + WEEK_MS,
+    expires_at_ms: thread.wall_ms + RETENTION_MS,
+});
+service_kit::entity!(|claim| MailClaim {
+    kind: "channel_mail_claim",
+    reserved: true,
+    id: claim.id.clone(),
+    expires_at_ms: claim.wall_ms + WEEK_MS,
 });
 service_kit::entity!(|contact| Contact {
     kind: "channel_contact",

@@ -58,6 +58,8 @@ impl Queued {
 
 fn to_outgoing_mail(mail: &OutboxMail, quoted_bytes_max: usize) -> OutgoingMail {
     OutgoingMail {
+        alias: mail.alias.clone(),
+        ticket_reference: String::new(),
         subject: mail.subject.clone(),
         to: mail.to.clone(),
         cc: mail.cc.clone(),

@@ -224,6 +224,8 @@ impl Service {
             quoted_html = self.context.env.compute.run(convert).await;
         }
         Ok(OutboundMail {
+            alias: mail.alias,
+            ticket_reference: mail.ticket_reference,
             subject: mail.subject,
             to: mail.to,
             cc: mail.cc,

@@ -54,6 +54,15 @@ impl Service {
         if let Some(mail) = &message.mail {
             self.silence_old_mail(&mut incoming, mail.received_ms);
         }
+        let claim = self.claim_for(&incoming, message).await;
+        if let Some(mail) = &mut incoming.mail {
+            mail.claim = claim;
+            mail.is_bulk |= self.is_own_address(&incoming.sender);
+            // An address that equals the sender's only says that the author is unknown.
+            mail.reply_to.take_if(|named| {
+                named.address != message.sender && self.is_own_address(&named.address)
+            });
+        }
         if let Some(user) = user {
             incoming.attribute_to_form_user(&user.name);
         } else if is_listed(&form_senders, &message.sender) {

@@ -201,6 +201,9 @@ impl<'a> Sending<'a> {
             let reason = format!("the channel account {} is down or disabled", route.account);
             return Ok(self.wait_for(WaitReason::Channel, reason));
         }
+        if self.is_to_own_mailbox(route) {
+            return Ok(Outcome::Ended(self.message.unsent("the recipient is your own mailbox")));
+        }
         let route_id = identity_id(&route.identity());
         if self.message.route_id != route_id {
             self.message.route_id = route_id;
@@ -218,6 +221,7 @@ impl<'a> Sending<'a> {
         if parts.is_empty() {
             return Ok(Outcome::Ended(self.message.unsent("the message is empty")));
         }
+        let started = self.service.started_thread(&self.message).await?;
         let count = parts.len();
         let first = self.message.parts_sent as usize;
         for (index, part) in parts.into_iter().enumerate().skip(first) {
@@ -248,7 +252,15 @@ impl<'a> Sending<'a> {
                 }
             }
         }
+        if let Some(thread) = &started {
+            self.writes.put(thread);
+        }
         Ok(Outcome::Ended(Delivery::Sent))
+    }
+
+    /// Returns true if a message for a customer would come back to one of the cluster's mailboxes.
+    fn is_to_own_mailbox(&self, route: &Route) -> bool {
+        !self.message.is_for_staff() && self.service.is_own_address(&route.address)
     }
 
     /// Returns the messages that the provider receives. A mail is always one.
@@ -270,6 +282,14 @@ impl<'a> Sending<'a> {
         }
         if !self.service.is_mailbox(&route.account) {
             return rules::split(whole, &allowance.limits);
+        }
+        let mail = whole.mail.get_or_insert_default();
+        // The alias may have been removed, or belong to the mailbox before a failover.
+        if !self.service.settings(&route.account).aliases.contains(&mail.alias) {
+            mail.alias.clear();
+        }
+        if let Some(ticket_id) = self.message.continued_ticket() {
+            mail.ticket_reference = tokens::ticket_reference(&self.service.context, ticket_id);
         }
         if !self.message.credential_reference.is_empty() {
             whole.add_reference(&self.message.credential_reference, &self.message.language);

@@ -9,6 +9,7 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
 use requests::errors::internal;
+use service_kit::mail_fields::is_own;
 use service_kit::{
     Address, Entity, SealedValue, ServiceContext, Snapshot, Stored, Transaction, contended,
     not_allowed,
@@ -19,6 +20,7 @@ use crate::budget::Budget;
 use crate::grants::StoredTokens;
 use crate::health::Monitor;
 use crate::inbound_health::Waiting;
+use crate::mail_loops::LoopDetector;
 use crate::metrics::Metrics;
 use crate::model::{Timestamped, identity_id, secret_name};
 use crate::rules::{self, Allowance};
@@ -46,6 +48,7 @@ pub(crate) struct Local {
     pub(crate) webhooks: Arc<Semaphore>,
     pub(crate) monitor: Monitor,
     pub(crate) budget: Mutex<Budget>,
+    pub(crate) loops: Mutex<LoopDetector>,
     /// Why the last inbound events could be neither stored nor held, and when that happened.
     pub(crate) inbound_refusal: Mutex<Option<(String, tokio::time::Instant)>>,
 }
@@ -84,6 +87,7 @@ impl Service {
                 webhooks: Arc::new(Semaphore::new(WEBHOOKS_MAX)),
                 monitor: Monitor::default(),
                 budget: Mutex::default(),
+                loops: Mutex::default(),
                 inbound_refusal: Mutex::default(),
             })
         };
@@ -127,13 +131,9 @@ impl Service {
         self.control::<Account>(account).is_some_and(|account| account.has_forgeable_webhooks)
     }
 
-    /// Returns true if an address is that of one of the cluster's mailboxes.
+    /// Returns true if a normalized address leads to one of the cluster's mailboxes.
     pub(crate) fn is_own_address(&self, address: &str) -> bool {
-        let all = self.context.store.local_control().all::<Account>().unwrap_or_default();
-        all.iter().any(|stored| {
-            let settings = stored.value.settings();
-            settings.options.get("address").is_some_and(|own| own.eq_ignore_ascii_case(address))
-        })
+        is_own(address, &service_kit::Channels::own_addresses(self))
     }
 
     /// Returns the other mailboxes that have an account's residency, sorted by name.

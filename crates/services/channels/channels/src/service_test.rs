@@ -303,7 +303,7 @@ async fn reaction_stays_out_of_an_open_conversation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reaction_reopens_nothing_but_a_message_does_even_if_the_assignee_is_gone() {
+async fn reaction_reopens_nothing_but_a_message_does_and_leaves_routing_to_the_ticket() {
     let node = Fixture::start().await;
     node.write(CHAT, "ann", "hello").await;
     node.world.close("c1-1");
@@ -311,10 +311,9 @@ async fn reaction_reopens_nothing_but_a_message_does_even_if_the_assignee_is_gon
     assert_eq!(node.world.ticket("T1-1", |ticket| ticket.quiet.clone()), ["👍"]);
     assert_eq!(node.world.conversations.lock().len(), 1);
 
-    node.world.ticket("T1-1", |ticket| ticket.agent = "gone".to_owned());
     node.write(CHAT, "ann", "again").await;
     let reopened = node.world.summary("c1-2");
-    assert_eq!((&*reopened.agent, &*reopened.queue), ("", "city-zh"));
+    assert_eq!((&*reopened.agent, &*reopened.queue), ("", ""));
     assert_eq!(node.world.tickets.lock().len(), 1);
 }
 

@@ -9,6 +9,7 @@ use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::{CONTROL_GROUP, normalize, validate};
+use service_kit::mail_fields::is_address;
 use service_kit::{
     Entity as _, Scan, SealedValue, Stored, Transaction, authorize_private_host, check_revision,
     not_allowed, principal, require,
@@ -223,6 +224,8 @@ fn check_settings(
     for name in BTreeSet::from_iter(settings.options.keys()) {
         validate::name("options", name)?;
     }
+    let are_addresses = settings.aliases.iter().all(|alias| alias.is_ascii() && is_address(alias));
+    require(are_addresses, "aliases", "must have addresses like billing@example.com")?;
     if !settings.reopening_template.is_empty() {
         let is_usable = settings.templates.iter().any(|template| {
             template.name == settings.reopening_template && !template.text.contains("{{")

@@ -1,8 +1,8 @@
 //! Finds the ticket that an inbound message belongs to.
 //!
-//! A genuine reply token decides. Otherwise a mail joins a thread that it refers to, if its sender
-//! takes part in it, and a messenger's message joins its sender's latest ticket. Nothing in a subject
-//! ever finds a ticket.
+//! A genuine reply token decides. Otherwise a mail joins a thread that its headers or its body refer
+//! to, if its sender takes part in it. An answer that has lost all of these continues its sender's own
+//! thread with that subject. A messenger's message joins its sender's latest ticket.
 //!
 //! Invariant: a lookup that fails never becomes a guess. Only a messenger's own message continues
 //! without its ticket, because a new conversation joins the same one.
@@ -13,13 +13,14 @@ use futures::future::try_join_all;
 use proto_api::v1::{ConversationSummary, Refusal};
 use requests::errors::read_timed_out;
 use requests::normalize;
-use service_kit::{Address, EarlierMessage, Thread};
+use service_kit::mail_fields::{bare_subject, is_own};
+use service_kit::{Address, Channels as _, EarlierMessage, Thread};
 use tokio::time::timeout;
 
 use crate::compose::message_id;
-use crate::model::hash;
+use crate::model::{hash, identity};
 use crate::service::Service;
-use crate::stored::{Incoming, IncomingMail, MailThread, SenderRole, Sent};
+use crate::stored::{Incoming, IncomingMail, MailThread, Queued, SenderRole, Sent};
 use crate::tokens;
 
 /// How long a messenger's message waits for a lookup that it can do without.
@@ -30,20 +31,82 @@ type Found = Option<(Thread, SenderRole)>;
 
 /// Returns the ID of the `MailThread` for a Message-ID. It includes the sender, so no one else's
 /// mail can refer to it or replace it.
-pub(crate) fn mail_thread_id(incoming: &Incoming, message_id: &str) -> String {
+fn mail_thread_id(incoming: &Incoming, message_id: &str) -> String {
     hash(&[&incoming.account, &incoming.sender, message_id])
+}
+
+/// Returns a subject in lowercase, without its prefixes and a gateway's tags such as `[EXTERNAL]`.
+fn topic(subject: &str) -> String {
+    let mut rest = bare_subject(subject);
+    while let Some((tag, after)) = rest.strip_prefix('[').and_then(|rest| rest.split_once(']'))
+        && !tag.contains(char::is_numeric)
+    {
+        rest = bare_subject(after);
+    }
+    rest.to_lowercase()
+}
+
+/// Returns the ID of the `MailThread` for a subject that a customer shares with `others`.
+fn subject_thread_id(customer: &Address, subject: &str, others: &str) -> Option<String> {
+    let topic = topic(subject);
+    (!topic.is_empty()).then(|| hash(&[&customer.account, &customer.customer, &topic, others]))
+}
+
+/// Returns a mail's recipients besides our `own` addresses, or `None` if the mail may not be its
+/// sender's. A subject can be guessed, so it finds only a thread that has had the same recipients.
+fn other_recipients(mail: &IncomingMail, own: &[String]) -> Option<String> {
+    let all = mail.to.iter().chain(&mail.cc).map(|recipient| recipient.address.as_str());
+    let mut others = Vec::from_iter(all.filter(|address| !is_own(address, own)));
+    others.sort_unstable();
+    let is_certain = !mail.fails_checks && !mail.is_form && mail.reply_to.is_none();
+    is_certain.then(|| others.join(","))
+}
+
+/// Returns the records by which the sender's later mails find the thread that a mail starts or joins.
+pub(crate) fn mail_threads(
+    incoming: &Incoming,
+    joined: Option<&Thread>,
+    own: impl FnOnce() -> Vec<String>,
+    wall_ms: u64,
+) -> Vec<MailThread> {
+    let mut ids = Vec::new();
+    let sender = incoming.identity();
+    if let Some(mail) = &incoming.mail
+        && incoming.owner() == sender
+        && let Some(others) = other_recipients(mail, &own())
+    {
+        ids.extend(subject_thread_id(&sender, &mail.subject, ""));
+        ids.extend(subject_thread_id(&sender, &mail.subject, &others));
+        ids.dedup();
+    }
+    if let Some(mail) = &incoming.mail
+        && joined.is_none()
+        && !mail.message_id.is_empty()
+        && !mail.is_form
+    {
+        ids.push(mail_thread_id(incoming, &mail.message_id));
+    }
+    let key = joined.map_or(&incoming.thread_key, |thread| &thread.key);
+    ids.into_iter().map(|id| MailThread { id, thread_key: key.clone(), wall_ms }).collect()
 }
 
 impl Service {
     /// Returns the ticket that a message joins, and notes it in the message. A message that has been
     /// placed before keeps its ticket. Afterward, the message's files belong to the right customer.
     pub(crate) async fn place(&self, incoming: &mut Incoming) -> Result<Option<Thread>, Refusal> {
-        let found = Box::pin(self.find_thread(incoming)).await?;
+        let mut found = Box::pin(self.find_thread(incoming)).await?;
+        if found.is_none() {
+            match self.earlier_key(incoming).await? {
+                Some(key) => incoming.thread_key = key,
+                None => found = Box::pin(self.find_sibling_thread(incoming)).await?,
+            }
+        }
         let (thread, role) = found.unzip();
         if thread.is_none()
-            && let Some(key) = self.earlier_key(incoming).await?
+            && let Some(mail) = &mut incoming.mail
         {
-            incoming.thread_key = key;
+            // A new request that quotes our mail to someone else may be a program's answer to it.
+            mail.is_bulk |= !tokens::referenced_tickets(&self.context, mail).is_empty();
         }
         let owner =
             thread.as_ref().map_or_else(|| incoming.identity(), |found| found.customer.clone());
@@ -116,6 +179,14 @@ impl Service {
         {
             return Ok(Some((thread, role)));
         }
+        for id in tokens::referenced_tickets(&self.context, mail) {
+            if let Some(thread) = tickets.thread(&id).await?
+                && let Some(role) = self.role_in(&thread, sender).await?
+                && role != SenderRole::Stranger
+            {
+                return Ok(Some((thread, role)));
+            }
+        }
         // A mail with a subject of its own is a new request, even during a failover to its sender.
         if !mail.subject.is_empty() || mail.is_form || mail.fails_checks {
             return Ok(None);
@@ -180,6 +251,58 @@ impl Service {
         Ok(None)
     }
 
+    /// Returns the record by which an answer finds a mail of ours that answers none of the customer's.
+    pub(crate) async fn started_thread(
+        &self,
+        message: &Queued,
+    ) -> Result<Option<MailThread>, Refusal> {
+        let customer = message.customer();
+        let mail = message.content.as_ref().and_then(|content| content.mail.as_ref());
+        let id = mail
+            .filter(|mail| message.is_entry() && mail.references.is_empty())
+            .filter(|mail| mail.to.is_empty() || mail.to.contains(&customer.customer))
+            .and_then(|mail| subject_thread_id(&customer, &mail.subject, ""));
+        let Some(id) = id.filter(|_| self.is_mailbox(&customer.account)) else {
+            return Ok(None);
+        };
+        let thread = self.context.links.tickets.get()?.thread(&message.thread).await?;
+        let wall_ms = self.context.now_ms();
+        Ok(thread.map(|thread| MailThread { id, thread_key: thread.key, wall_ms }))
+    }
+
+    /// Returns the ID of the `MailThread` that an answer continues if it refers to nothing.
+    fn bare_answer_id(&self, incoming: &Incoming, sender: &Address) -> Option<String> {
+        let mail = incoming.mail.as_ref().filter(|mail| {
+            incoming.reply_tokens.is_empty()
+                && mail.references.is_empty()
+                && mail.ticket_references.is_empty()
+                && channel_mail::is_reply_subject(&mail.subject)
+        })?;
+        let others = other_recipients(mail, &self.own_addresses())?;
+        subject_thread_id(sender, &mail.subject, &others)
+    }
+
+    /// Returns the ticket that another mailbox's copy of a mail would join by its subject, so that
+    /// it does not matter which copy is delivered.
+    async fn find_sibling_thread(&self, incoming: &Incoming) -> Result<Found, Refusal> {
+        let Some(mail) = &incoming.mail else {
+            return Ok(None);
+        };
+        let tickets = self.context.links.tickets.get()?;
+        for mailbox in self.sibling_mailboxes(&incoming.account) {
+            let customer = identity(&mailbox, &incoming.sender);
+            if let Some(id) = self.bare_answer_id(incoming, &customer)
+                && self.is_addressed(&mailbox, mail)
+                && let Some(earlier) = self.get_near::<MailThread>(&customer, &id).await?
+                && let Some(thread) = tickets.thread_of_key(&customer, &earlier.thread_key).await?
+                && let Some(role) = self.role_in(&thread, &incoming.identity()).await?
+            {
+                return Ok(Some((thread, role)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns the thread key of the sender's own mail that a mail refers to, whose ticket may not
     /// exist yet.
     async fn earlier_key(&self, incoming: &Incoming) -> Result<Option<String>, Refusal> {
@@ -187,7 +310,8 @@ impl Service {
             return Ok(None);
         };
         let sender = incoming.identity();
-        let ids = Vec::from_iter(mail.references.iter().map(|id| mail_thread_id(incoming, id)));
+        let mut ids = Vec::from_iter(mail.references.iter().map(|id| mail_thread_id(incoming, id)));
+        ids.extend(self.bare_answer_id(incoming, &sender));
         let mut lookups = Vec::new();
         for id in &ids {
             lookups.push(self.get_near::<MailThread>(&sender, id));

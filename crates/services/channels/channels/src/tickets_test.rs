@@ -19,7 +19,6 @@ pub(crate) struct Ticket {
     pub(crate) customer: Address,
     pub(crate) key: String,
     conversation_id: String,
-    pub(crate) agent: String,
     last_sequence: u32,
     /// The latest reported state of each entry.
     pub(crate) states: BTreeMap<u32, Delivery>,
@@ -74,7 +73,6 @@ impl World {
             conversation_id: ticket.conversation_id.clone(),
             is_conversation_open: is_open,
             queue: "city-zh".to_owned(),
-            agent: ticket.agent.clone(),
             is_active: is_open,
             ..Thread::default()
         }))
@@ -101,6 +99,14 @@ impl Tickets for World {
 
     async fn thread_of_conversation(&self, id: &str) -> Result<Option<Thread>, Refusal> {
         self.find_thread(|ticket| ticket.conversation_id == id)
+    }
+
+    async fn thread_of_key(
+        &self,
+        customer: &Address,
+        key: &str,
+    ) -> Result<Option<Thread>, Refusal> {
+        self.find_thread(|ticket| ticket.customer == *customer && ticket.key == key)
     }
 
     async fn latest_thread(&self, customer: &Address) -> Result<Option<Thread>, Refusal> {

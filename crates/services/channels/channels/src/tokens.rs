@@ -11,11 +11,13 @@ use ring::hmac;
 use service_kit::{Credential, HOUR_MS, ServiceContext, hex, locate_conversation};
 
 use crate::model::hash;
+use crate::stored::IncomingMail;
 
 /// Joins a reply token and the reference of the credential that the same mail carries.
 pub(crate) const REFERENCE_SEPARATOR: &str = "--";
 const MAC_BYTES: usize = 12;
 const REPLY: &str = "channel reply token";
+const REFERENCE: &str = "channel ticket reference";
 const RESUME: &str = "channel resume link";
 pub(crate) const RESUME_TTL_MS: u64 = HOUR_MS;
 
@@ -50,6 +52,19 @@ pub(crate) fn reply_token(context: &ServiceContext, ticket_id: &str) -> String {
 pub(crate) fn replied_to(context: &ServiceContext, token: &str) -> Option<String> {
     let token = token.split_once(REFERENCE_SEPARATOR).map_or(token, |(token, _reference)| token);
     verify(context, REPLY, token).map(|(payload, _)| payload.to_ascii_uppercase())
+}
+
+/// Returns the reference that a mail's body shows. Text is passed on more freely than headers, so the
+/// reference has its own key, and is no reply token.
+pub(crate) fn ticket_reference(context: &ServiceContext, ticket_id: &str) -> String {
+    sign(context, REFERENCE, &ticket_id.to_ascii_lowercase())
+}
+
+/// Returns the tickets of the genuine references in a mail's body.
+pub(crate) fn referenced_tickets(context: &ServiceContext, mail: &IncomingMail) -> Vec<String> {
+    let references = mail.ticket_references.iter();
+    let genuine = references.filter_map(|reference| verify(context, REFERENCE, reference));
+    genuine.map(|(payload, _)| payload.to_ascii_uppercase()).collect()
 }
 
 /// Returns true if a mail answers a mail to staff, and none of a ticket.

@@ -255,6 +255,7 @@ impl Service {
             request_id: self.context.env.random.uuid(),
             supervisor: "system".to_owned(),
             reason: "The customer's data was erased.".to_owned(),
+            unless_unread_after: None,
         };
         match self.context.api.call_as_system(&request).await {
             Err(refused) if refused.reason() != ErrorReason::ConversationClosed => Err(refused),

@@ -104,7 +104,14 @@ async fn list(
     });
     conversations.dedup_by(|a, b| a.conversation_id == b.conversation_id);
     conversations.truncate(HISTORY_MAX);
-    if principal(call)?.role() == Role::Agent {
+    let caller = principal(call)?;
+    let mut checks = Vec::new();
+    for conversation in &conversations {
+        checks.push(service.context.is_private_from(caller, conversation));
+    }
+    let mut verdicts = try_join_all(checks).await?.into_iter();
+    conversations.retain(|_| verdicts.next() == Some(false));
+    if caller.role() == Role::Agent {
         // An agent may see that a conversation took place, but not what was written in it.
         for conversation in &mut conversations {
             conversation.rating_comment.clear();
@@ -144,7 +151,7 @@ async fn transcript(
         ..Default::default()
     };
     let mut current = None;
-    let page = if caller.role() == Role::Agent {
+    let mut page = if caller.role() == Role::Agent {
         let conversation_id = request.current_conversation_id.clone();
         let own = GetConversationRequest { conversation_id };
         current = api.call_as_caller(&own, call).await?.conversation;
@@ -162,8 +169,10 @@ async fn transcript(
     } else {
         api.call_as_caller(&read, call).await?
     };
-    let past = page.conversation.unwrap_or_default();
-    if profile.member(&Address::of(&past)).is_none() {
+    let past = page.conversation.clone().unwrap_or_default();
+    if profile.member(&Address::of(&past)).is_none()
+        || service.context.is_private_from(caller, &past).await?
+    {
         return Err(not_found("conversation", &request.conversation_id));
     }
     if current.is_some_and(|current| !is_same_person(&profile, &current, &past)) {
@@ -171,5 +180,6 @@ async fn transcript(
             "the two conversations are not proven to be the same person's; verify the identity first",
         ));
     }
+    service.context.links.tickets.get()?.add_replies(&mut page).await?;
     Ok(v1::GetCustomerTranscriptResponse { items: page.items, has_more: page.has_more })
 }

@@ -57,7 +57,7 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    service_kit::use_links!(registry, context.links, [channels, customer_requests]);
+    service_kit::use_links!(registry, context.links, [channels, customer_requests, tickets]);
     let service = Arc::new(Service { context: context.clone(), crm: crm::Caller::default() });
     let link: Arc<dyn Customers> = service.clone();
     context.links.customers.set(&link);

@@ -65,6 +65,11 @@ fn canonical(text: &str) -> String {
     (UMLAUTS.iter()).fold(text, |text, [umlaut, pair]| text.replace(umlaut, pair))
 }
 
+/// Returns the [canonical] form of a folded text without its remaining accents.
+fn plain(text: &str) -> String {
+    canonical(text).chars().map(unaccented).collect()
+}
+
 /// Returns sorted prefixes of index keys that together cover every spelling of a folded word.
 fn spelling_keys(word: &str) -> BTreeSet<String> {
     let word = canonical(word);
@@ -138,9 +143,9 @@ pub(crate) fn index_keys(profile: &Profile) -> Vec<String> {
 
 /// Returns true if the query starts one of the profile's words, or each of its own words does.
 fn is_match(profile: &Profile, query: &str) -> bool {
-    let words = Vec::from_iter(words(profile).iter().map(|word| canonical(word)));
+    let words = Vec::from_iter(words(profile).iter().map(|word| plain(word)));
     let starts = |part: &str| words.iter().any(|word| word.starts_with(part));
-    let query = canonical(query);
+    let query = plain(query);
     starts(&query) || query.split(' ').all(starts)
 }
 
@@ -197,7 +202,9 @@ impl Service {
             token => serde_json::from_str(token).map_err(|_| invalid_page_token())?,
         };
         cells.retain(|cell| cursors.contains_key(cell));
-        let keys = spelling_keys(query.split(' ').next().unwrap_or_default());
+        let first_word = query.split(' ').next().unwrap_or_default();
+        let mut keys = spelling_keys(first_word);
+        keys.extend(spelling_keys(&plain(first_word)));
         let limit = (PAGE_SIZE / cells.len().max(1)).max(1);
         // The keys are sorted, so one cursor serves all scans of a cell.
         let read = |cell: u32| {

@@ -207,6 +207,7 @@ impl Fixture {
         node.cluster.place_accounts("-de", &[2]);
         let others = Arc::new(Others::default());
         provide!(node, others, [customer_requests, channels]);
+        provide!(node, Arc::<service_kit::testing::MemoryTickets>::default(), [tickets]);
         let data = Arc::downgrade(&(others.clone() as Arc<dyn PersonalData>));
         node.context.links.personal_data.lock().push(data);
         crate::register(&node.context, &mut node.registry);
@@ -660,6 +661,8 @@ async fn spellings_of_a_name_find_each_other_across_pages() {
         ("muller", 30),
         ("jose garcia", 15),
         ("josé", 15),
+        ("múller", 30),
+        ("josè gárcia", 15),
         ("m", 45),
     ] {
         let query = query.to_owned();

@@ -79,8 +79,11 @@ async fn get(
         (caller.role() == Role::Integration || colleague.user != caller.name)
             && entry.names.contains(&query)
             && (request.site.is_empty() || colleague.site == request.site)
-            && queue
-                .is_none_or(|(_, queue)| profile.is_some_and(|profile| queue.is_eligible(profile)))
+            && queue.is_none_or(|(_, queue)| {
+                let configured = service_kit::agent_profile(&directory.config, &colleague.agent);
+                queue.staff.admits(&colleague.agent, configured)
+                    && profile.is_some_and(|profile| queue.is_eligible(profile))
+            })
     };
     let matches = directory.entries.iter().filter(is_match).take(COLLEAGUES_MAX);
     Ok(v1::GetDirectoryResponse {

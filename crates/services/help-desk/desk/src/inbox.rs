@@ -7,9 +7,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
-use proto_api::v1::Refusal;
+use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found};
+use requests::errors::{RefusalExt as _, field_invalid, not_found};
+use requests::visibility::is_subject_to_privacy;
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use service_kit::{
     ChatMention, DAY_MS, Entity as _, Order, RequestFacts, Scan, Transaction, locate_conversation,
@@ -162,6 +163,10 @@ async fn invite(
                 "{name} works at a site that the channel account's residency excludes"
             )));
         }
+        if desk.context.is_private_from(&user.principal(), &conversation).await? {
+            let message = format!("{name} is not a member of this private queue");
+            return Err(not_allowed(message).with("cause", "notMember"));
+        }
         let mut grant = Grant {
             conversation_id: id.to_owned(),
             account: conversation.account.clone(),
@@ -219,6 +224,23 @@ async fn end_consultation(
     store.write(call, cell, &request.request_id, rule).await
 }
 
+/// Returns a grant's items, unless a private queue has hidden its conversation's ticket since.
+async fn visible_items(
+    desk: &Desk,
+    caller: &Principal,
+    grant: &Grant,
+    now_ms: u64,
+) -> Result<Vec<InboxItem>, Refusal> {
+    let config = desk.context.cluster.routing_config();
+    if config.is_some_and(|config| is_subject_to_privacy(&config, caller)) {
+        let tickets = desk.context.links.conversation_privacy.get()?;
+        if tickets.is_private_from(caller, &grant.conversation_id).await? {
+            return Ok(Vec::new());
+        }
+    }
+    Ok(Vec::from_iter(grant.items(now_ms)))
+}
+
 async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, Refusal> {
     let caller = principal(call)?;
     let prefix = format!("{}/", caller.name);
@@ -234,7 +256,11 @@ async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, 
     let grants = grants.filter(|grant| {
         desk.context.may_see(caller, &RequestFacts::given_on(&grant.value.account))
     });
-    let mut items = Vec::from_iter(grants.flat_map(|grant| grant.value.items(now_ms)));
+    let mut reads = Vec::new();
+    for grant in grants {
+        reads.push(visible_items(desk, caller, &grant.value, now_ms));
+    }
+    let mut items = try_join_all(reads).await?.concat();
     items.sort_by_key(|item| Reverse(item.wall_ms));
     items.truncate(INBOX_ITEMS_MAX as usize);
     Ok(v1::ListInboxResponse { items, missing_cells: answers.missing_cells })

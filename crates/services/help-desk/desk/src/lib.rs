@@ -50,7 +50,11 @@ struct Desk {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    service_kit::use_links!(registry, context.links, [conversation_tags, tickets]);
+    service_kit::use_links!(
+        registry,
+        context.links,
+        [conversation_privacy, conversation_tags, tickets]
+    );
     let personal_data: Arc<dyn PersonalData> =
         Arc::new(personal_data::DeskData(context.store.clone()));
     let link = Arc::downgrade(&personal_data);

@@ -311,7 +311,12 @@ async fn get(
 
 /// Returns true if an agent is at a site in scope, or serves a queue in scope without overflow or
 /// through the incident's playbook. An account stands for its default queue.
-fn includes_agent(record: &IncidentRecord, config: &RoutingConfig, agent: &AgentProfile) -> bool {
+fn includes_agent(
+    record: &IncidentRecord,
+    config: &RoutingConfig,
+    id: &str,
+    agent: &AgentProfile,
+) -> bool {
     let Some(scope) = record.scope() else {
         return true;
     };
@@ -319,7 +324,8 @@ fn includes_agent(record: &IncidentRecord, config: &RoutingConfig, agent: &Agent
         queue_config(config, queue).is_some_and(|rules| {
             let step = Option::and_then(pool, |pool| rules.step_admitting(pool));
             let mut requires = rules.requirements_at(step.unwrap_or(0)).iter();
-            requires.all(|requirement| requirement.is_met_by(agent))
+            rules.staff.admits(id, Some(agent))
+                && requires.all(|requirement| requirement.is_met_by(agent))
         })
     };
     let accounts = scope.accounts.iter();
@@ -342,8 +348,11 @@ fn list_for_desk(
     let is_shown = |record: &IncidentRecord| {
         let team = record.details.as_ref().map_or(&[][..], |details| &details.responders);
         let responds = contains(team, &caller.name) || (team.is_empty() && supervises);
-        let is_in_scope =
-            || agent.is_some_and(|(config, profile)| includes_agent(record, config, profile));
+        let is_in_scope = || {
+            agent.is_some_and(|(config, profile)| {
+                includes_agent(record, config, &caller.agent, profile)
+            })
+        };
         match record.state() {
             IncidentState::Reported => supervises,
             IncidentState::Open => responds || is_in_scope(),

@@ -7,7 +7,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{RefusalExt as _, is_conversation_gone, not_found, refusal};
 use requests::limits::RETRY_BUSY_MS;
-use service_kit::{Entity as _, Stored, Transaction, has_ended};
+use service_kit::{Entity as _, Stored, Transaction, has_ended, not_allowed};
 
 use crate::model::{self, OPEN_MS};
 use crate::stored::{Handover, Survey};
@@ -212,7 +212,13 @@ impl Surveys {
     async fn show(&self, claim: &Claim<'_>) -> Result<CustomerSurvey, Refusal> {
         let survey = self.claimed(claim).await?.survey;
         let is_invited = matches!(claim.proof, Proof::Link(_));
-        if !is_invited && !survey.is_answered() && !self.is_due(&survey.id).await? {
+        let is_shown = is_invited
+            || if survey.is_answered() {
+                !self.is_outdated(&survey).await?
+            } else {
+                self.is_due(&survey.id).await?
+            };
+        if !is_shown {
             return Err(not_found(Survey::KIND, &claim.id));
         }
         Ok(survey.for_customer(self.context.now_ms()))
@@ -233,6 +239,9 @@ impl Surveys {
             let mut current = self.claimed(claim).await?;
             let survey = &mut current.survey;
             survey.admit(&given, self.context.now_ms())?;
+            if self.is_rated_elsewhere(survey).await? {
+                return Err(not_allowed("the resolution was already rated at the end of its chat"));
+            }
             let is_first_score = survey.score == 0 && given.score != 0;
             survey.fill(&given, &self.settings(&survey.account)?);
             if is_first_score && !model::is_ticket(&survey.id) {

@@ -1,12 +1,12 @@
 //! Decides whether a customer is asked, and adds invitations and thanks to the outbox.
 //!
-//! Invariant: a ticket has at most one invitation, however often it is resolved.
+//! Invariant: each resolution of a ticket has at most one invitation, and one survey.
 
 use proto_api::v1::{ConversationSummary, Refusal};
 use requests::errors::is_transient;
 use service_kit::{
-    DAY_MS, HOUR_MS, OutboxMessage, Purpose, TicketSummary, Transaction, has_ended, is_built_in,
-    locales,
+    DAY_MS, DataClass, Entity as _, HOUR_MS, OutboxMessage, Purpose, TicketSummary, Transaction,
+    contended, has_ended, is_built_in, locales,
 };
 
 use crate::model::{self, OPEN_MS};
@@ -20,10 +20,14 @@ pub(crate) const UNDO_MS: u64 = 10_000;
 /// How many of a ticket's latest conversations are searched for the one with its last reply.
 const CONVERSATIONS_MAX: usize = 5;
 
-/// Returns true if an agent wrote last in a conversation, or has one that is about to end with its
-/// ticket.
+/// Returns true if an agent wrote last in a conversation, or it is about to end with their reply. A
+/// reply to a mail or a message does not need an accept.
 fn is_written_by(found: &ConversationSummary, agent: &str) -> bool {
-    if has_ended(found.state()) { found.last_writer == agent } else { found.agent == agent }
+    if has_ended(found.state()) {
+        found.last_writer == agent
+    } else {
+        found.agent == agent || found.asynchronous
+    }
 }
 
 /// Returns true if a ticket has a survey of its own.
@@ -32,14 +36,39 @@ fn has_survey(ticket: &TicketSummary) -> bool {
 }
 
 impl Surveys {
-    /// Returns true if a survey about a ticket or one of its conversations has an answer.
+    /// Returns true if a ticket's latest resolution has an answer, in its own survey or in a chat's.
     async fn is_rated(&self, ticket_id: &str, ticket: &TicketSummary) -> Result<bool, Refusal> {
         let store = &self.context.store;
         let (cell, _) = model::locate(ticket_id)?;
         let own = store.get::<Survey>(cell, ticket_id).await?;
         let others = store.get_by_conversation::<Survey>(&ticket.conversation_ids).await?;
+        let own = own.filter(|own| own.value.resolved_wall_ms == ticket.resolved_wall_ms);
+        let is_since_resolution =
+            |other: &Survey| other.answered_wall_ms >= ticket.resolved_wall_ms;
         Ok(own.is_some_and(|own| own.value.is_answered())
-            || others.iter().any(|(_, other)| other.is_answered()))
+            || others.iter().any(|(_, other)| other.is_answered() && is_since_resolution(other)))
+    }
+
+    /// Returns true if a ticket was resolved again since its survey was opened.
+    pub(crate) async fn is_outdated(&self, survey: &Survey) -> Result<bool, Refusal> {
+        if !model::is_ticket(&survey.id) {
+            return Ok(false);
+        }
+        let ticket = self.context.links.tickets.get()?.get(&survey.id).await?;
+        Ok(ticket.is_some_and(|ticket| ticket.resolved_wall_ms > survey.resolved_wall_ms))
+    }
+
+    /// Returns true if a ticket's survey has no answer, but its resolution was rated in a chat.
+    pub(crate) async fn is_rated_elsewhere(&self, survey: &Survey) -> Result<bool, Refusal> {
+        if !model::is_ticket(&survey.id) || survey.is_answered() {
+            return Ok(false);
+        }
+        match self.context.links.tickets.get()?.get(&survey.id).await? {
+            Some(ticket) if ticket.resolved_wall_ms == survey.resolved_wall_ms => {
+                self.is_rated(&survey.id, &ticket).await
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Returns true if the customer should be asked for a survey that has no answer yet.
@@ -58,12 +87,12 @@ impl Surveys {
             return Ok(false);
         };
         // The widget also asks about a chat that only a bot has answered.
-        let is_over = if is_about_ticket { has_survey(&ticket) } else { ticket.is_resolved };
+        let is_chat_over = ticket.is_resolved || ticket.is_kept_for_reading;
+        let is_over = if is_about_ticket { has_survey(&ticket) } else { is_chat_over };
         Ok(is_over && !self.is_rated(&ticket_id, &ticket).await?)
     }
 
-    /// Opens a ticket's survey. A ticket that is resolved again before its survey has an answer starts
-    /// the 14 days again.
+    /// Opens the survey of a ticket's resolution. It replaces an earlier one that has no answer.
     pub(crate) async fn open(&self, cell: u32, task: &Task) -> Result<Transaction, Refusal> {
         let id = &task.survey_id;
         let mut writes = Transaction::default();
@@ -80,7 +109,23 @@ impl Surveys {
         };
         survey.closes_wall_ms = task.created_wall_ms + OPEN_MS;
         survey.expires_wall_ms = survey.closes_wall_ms;
-        survey.is_invited = stored.as_ref().is_some_and(|stored| stored.value.is_invited);
+        if let Some(earlier) = stored.as_ref().map(|stored| &stored.value) {
+            // A task finds only the latest survey, so the earlier one's follow-up must come first.
+            let follow_up = Task::new(id, Step::FollowUp, 0).id();
+            if self.context.store.get::<Task>(cell, &follow_up).await?.is_some() {
+                return Err(contended());
+            }
+            survey.is_invited =
+                earlier.is_invited && earlier.resolved_wall_ms == survey.resolved_wall_ms;
+            survey.earlier_surveys = earlier.earlier_surveys + u32::from(earlier.is_answered());
+            if earlier.is_answered() {
+                writes.put(&Survey { is_superseded: true, ..earlier.clone() });
+            }
+            // The count of the earlier surveys must last as long as they do.
+            if survey.earlier_surveys != 0 {
+                survey.expires_wall_ms = DataClass::Transcripts.expiry(survey.closes_wall_ms);
+            }
+        }
         writes.create_or_update(stored.as_ref(), &survey);
         if !survey.is_invited && self.settings(&survey.account)?.invitations {
             let channel = self.context.links.channels.get()?.info(&survey.account);
@@ -123,6 +168,7 @@ impl Surveys {
             agent,
             conversation_id,
             started_wall_ms: ticket.created_wall_ms,
+            resolved_wall_ms: ticket.resolved_wall_ms,
             ..Survey::default()
         }))
     }
@@ -189,7 +235,7 @@ impl Surveys {
             language = customers.find(&customer).await?.unwrap_or_default().language;
         }
         Ok(OutboxMessage {
-            thread: format!("survey/{}", survey.id),
+            thread: format!("survey/{}/{}", survey.id, survey.resolved_wall_ms),
             sequence: step as u32,
             recipient: Some(customer.clone()),
             customer,

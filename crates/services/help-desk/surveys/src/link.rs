@@ -20,7 +20,7 @@ const CUSTOMER_BYTES: usize = 6;
 
 const _: () = assert!(OPEN_MS <= Credential::LIFETIME_MS_MAX);
 
-/// Identifies the link of a survey in `cell`. A survey has only one invitation.
+/// Identifies the links of a survey in `cell`. All invitations of a ticket share it.
 pub(crate) fn credential(cell: u32, survey_id: &str) -> Credential {
     Credential::new(cell, &[PURPOSE, survey_id])
 }

@@ -47,6 +47,11 @@ pub(crate) fn is_ticket(id: &str) -> bool {
     id.starts_with('T')
 }
 
+/// Returns the ID under which a ticket's survey is kept once a later resolution has one.
+pub(crate) fn superseded_id(ticket_id: &str, earlier_surveys: u32) -> String {
+    format!("{ticket_id}#{earlier_surveys}")
+}
+
 /// Validates a request's answers, and returns them with a trimmed comment.
 pub(crate) fn checked(given: Option<&SurveyAnswers>) -> Result<SurveyAnswers, Refusal> {
     let mut given = given.cloned().unwrap_or_default();
@@ -69,6 +74,14 @@ pub(crate) fn trimmed(comment: &str) -> String {
 }
 
 impl Survey {
+    /// Returns a name that differs between the surveys of a ticket, and never changes.
+    pub(crate) fn unique_name(&self) -> String {
+        match self.earlier_surveys {
+            0 => self.id.clone(),
+            earlier => superseded_id(&self.id, earlier),
+        }
+    }
+
     pub(crate) fn address(&self) -> Address {
         Address { account: self.account.clone(), customer: self.customer.clone() }
     }
@@ -95,7 +108,7 @@ impl Survey {
     /// [`ANSWERED`] or [`STARTED`].
     pub(crate) fn position(&self, index: &str) -> String {
         let wall_ms = if index == STARTED { self.started_wall_ms } else { self.answered_wall_ms };
-        format!("{index}{wall_ms:013}/{}", self.id)
+        format!("{index}{wall_ms:013}/{}", self.unique_name())
     }
 
     pub(crate) fn for_customer(&self, now_ms: u64) -> CustomerSurvey {
@@ -194,6 +207,7 @@ impl Survey {
         ];
         let facts = facts.into_iter().filter(|fact| !fact.1.is_empty());
         let scores = QUESTIONS.into_iter().zip(self.scores());
+        let scores = scores.chain([("earlierSurveys", self.earlier_surveys)]);
         let scores = scores.filter(|score| score.1 != 0);
         let data = (facts.map(|(name, value)| (name.to_owned(), value.to_owned())))
             .chain(scores.map(|(name, score)| (name.to_owned(), score.to_string())));
@@ -208,7 +222,11 @@ impl Survey {
 
 service_kit::entity!(|survey| Survey {
     kind: "survey",
-    id: survey.id.clone(),
+    id: if survey.is_superseded {
+        superseded_id(&survey.id, survey.earlier_surveys)
+    } else {
+        survey.id.clone()
+    },
     index_keys: {
         // An erased survey has no customer.
         let has_customer = !survey.customer.is_empty();

@@ -18,7 +18,7 @@ fn erase_survey(survey: &Survey, writes: &mut Transaction) {
         writes.delete::<Task>(&Task::new(&survey.id, step, 0).id());
     }
     if survey.score == 0 {
-        writes.delete::<Survey>(&survey.id);
+        writes.delete::<Survey>(&survey.id());
         return;
     }
     writes.put(&Survey {

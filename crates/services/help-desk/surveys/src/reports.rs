@@ -62,7 +62,9 @@ impl<'a> Selection<'a> {
         if !filter.survey_id.is_empty() {
             let (cell, id) = model::locate(&filter.survey_id)?;
             cells.retain(|other| *other == cell);
-            scan = Scan { order: Order::Id, ..Scan::index_key(Survey::KIND, &id) };
+            // The range includes the surveys of a ticket's earlier resolutions.
+            let end = format!("{id}#{}", char::MAX);
+            scan = Scan { order: Order::Id, end, ..Scan::index_key(Survey::KIND, &id) };
         }
         Ok(Self {
             service,

@@ -608,3 +608,23 @@ async fn only_a_conversation_that_staff_served_can_cause_a_follow_up() {
     let stored = fixture.context.store.get::<Survey>(1, "c1-2").await.unwrap().unwrap();
     assert!(!stored.value.needs_follow_up);
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_resolution_is_rated_once_and_has_its_own_follow_up() {
+    let fixture = Fixture::start();
+    fixture.enable_invitations(ACCOUNT).await.unwrap();
+    for score in [1, 2] {
+        fixture.put_ticket(TICKET, |ticket| ticket.resolved_wall_ms = fixture.clock.now_ms());
+        assert!(!fixture.is_shown(TICKET).await);
+        fixture.emit("ticket.resolved", TICKET, "staffReplied").await;
+        fixture.pass(DAY_MS).await;
+        fixture.answer(TICKET, answers([score, 0], "")).await.unwrap();
+        let again = fixture.answer(TICKET, answers([5, 0], "")).await;
+        assert_eq!(again, Err(ErrorReason::NotAllowed));
+        fixture.pass(3 * DAY_MS).await;
+    }
+    assert_eq!(fixture.memory.outbox().len(), 2);
+    assert_eq!(fixture.in_period(0, 0).await, format!("{TICKET} {TICKET}"));
+    let follow_ups = fixture.tickets.0.lock().created.clone();
+    assert_ne!(follow_ups[0].key, follow_ups[1].key);
+}

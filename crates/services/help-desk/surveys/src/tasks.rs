@@ -101,8 +101,11 @@ fn note_spam(
     let event = &entry.event;
     let is_spam = service_kit::event_fact(event, "spam") == "true";
     let conversations = service_kit::event_fact(event, "conversations").split(',');
-    for id in conversations.chain([event.subject.as_str()]) {
-        if let Some(stored) = records.get::<Survey>(id)? {
+    let latest = records.get::<Survey>(&event.subject)?;
+    let earlier = 0..latest.map_or(0, |latest| latest.value.earlier_surveys);
+    let earlier = earlier.map(|number| model::superseded_id(&event.subject, number));
+    for id in conversations.chain([event.subject.as_str()]).map(str::to_owned).chain(earlier) {
+        if let Some(stored) = records.get::<Survey>(&id)? {
             let survey = Survey { is_spam, ..stored.value.clone() };
             writes.require_unchanged(&stored).overwrite(&survey);
         }
@@ -181,7 +184,7 @@ impl Surveys {
         if survey.follow_up_ticket_id.is_empty() {
             let ticket = NewTicket {
                 // The ticket service finds a surveyed ticket by this key.
-                key: format!("survey/{id}"),
+                key: format!("survey/{}", survey.unique_name()),
                 origin: TicketOrigin::Survey,
                 customer: survey.address(),
                 customer_name: survey.customer_name.clone(),

@@ -6,8 +6,8 @@ use service_kit::one_line;
 use text::is_blank;
 
 use crate::v1::{
-    self, ActorKind, EntryKind, FieldChange, MailHeaders, NewMail, SenderWarning, TicketAttachment,
-    TicketEntry,
+    self, ActorKind, EntryKind, FieldChange, MailHeaders, NewMail, NotificationKind, SenderWarning,
+    TicketAttachment, TicketEntry,
 };
 
 const EXCERPT_BYTES_MAX: usize = 160;
@@ -42,6 +42,27 @@ impl TicketEntry {
     pub fn public_author(&self) -> &str {
         let is_login = self.actor.trim_start_matches("key:") == self.actor_name;
         if is_login || self.actor_kind() == ActorKind::Rule { "" } else { &self.actor_name }
+    }
+
+    /// Returns the assignee's notification if a colleague has caused this entry.
+    pub fn news_for_assignee(&self) -> Option<NotificationKind> {
+        let changed = |field: &str| self.changes.iter().find(|change| change.field == field);
+        let is_start = |change: &FieldChange| change.from == "new" && change.to == "open";
+        match self.kind() {
+            EntryKind::Merged => Some(NotificationKind::Merged),
+            // The assignee reads a live chat as it happens.
+            EntryKind::Comment if self.is_answer() && !self.live => {
+                Some(NotificationKind::Answered)
+            }
+            _ if changed("spam").is_some_and(|change| change.to == "true") => {
+                Some(NotificationKind::MarkedAsSpam)
+            }
+            _ if changed("queue").is_some() => Some(NotificationKind::Moved),
+            _ if changed("status").is_some_and(|change| !is_start(change)) => {
+                Some(NotificationKind::StatusChanged)
+            }
+            _ => None,
+        }
     }
 
     /// Converts an entry that the customer sees.
@@ -98,8 +119,8 @@ impl TicketAttachment {
 }
 
 impl NewMail {
-    /// Validates the recipients, and leaves out the mailbox's `own` address.
-    pub fn recipients(&self, own: &str) -> Result<Recipients, Refusal> {
+    /// Validates the recipients, and leaves out the company's `own` addresses.
+    pub fn recipients(&self, own: &[String]) -> Result<Recipients, Refusal> {
         Recipients::parse(&self.to, &self.cc, &self.bcc, own)
     }
 }

@@ -3,12 +3,17 @@
 //! The `tickets` service stores them and serves their RPCs. Nothing here reads a store or a clock.
 
 mod entry;
+mod recipients;
 mod rules;
 mod settings;
+mod targets;
 mod ticket;
+pub mod transcript;
 mod variables;
 
+pub use recipients::Correspondents;
 pub use settings::TIER_MAX;
+pub use targets::Targets;
 pub use ticket::{ACTIVE, NO_WRITTEN_REPLY, allows};
 pub use variables::{RULE_VARIABLES, fill_variables};
 

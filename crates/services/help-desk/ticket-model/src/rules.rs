@@ -4,8 +4,8 @@ use service_kit::MINUTE_MS;
 use text::is_blank;
 
 use crate::v1::{
-    ConditionField, Rule, RuleActions, RuleCondition, RuleConditions, RuleTrigger, TicketChanges,
-    TicketStatus,
+    Comparison, ConditionField, Rule, RuleActions, RuleCondition, RuleConditions, RuleTrigger,
+    TicketChanges, TicketStatus,
 };
 
 impl RuleTrigger {
@@ -39,6 +39,17 @@ impl Rule {
         !matches!(status, None | Some(TicketStatus::Unspecified | TicketStatus::Open))
     }
 
+    /// Returns true if the rule runs only when one of `fields` has a value that the rule names.
+    pub fn selects_by(&self, fields: &[ConditionField]) -> bool {
+        let selects = |condition: &RuleCondition| {
+            fields.contains(&condition.field())
+                && matches!(condition.comparison(), Comparison::Is | Comparison::Contains)
+        };
+        self.conditions.as_ref().is_some_and(|RuleConditions { all, any }| {
+            all.iter().any(selects) || (!any.is_empty() && any.iter().all(selects))
+        })
+    }
+
     /// Returns true if one of its conditions examines `field`.
     pub fn tests(&self, field: ConditionField) -> bool {
         let mut conditions = self.conditions.iter().flat_map(RuleConditions::each);
@@ -63,7 +74,6 @@ impl TicketChanges {
     pub fn yield_to(&mut self, given: &Self) {
         for (own, given) in [
             (&mut self.r#type, &given.r#type),
-            (&mut self.department, &given.department),
             (&mut self.assignee, &given.assignee),
             (&mut self.customer_level, &given.customer_level),
             (&mut self.queue, &given.queue),

@@ -1,8 +1,8 @@
-//! Departments, compensation limits and the entries of the block list.
+//! Compensation limits and the entries of the block list.
 
-use crate::v1::{Block, Department, TicketSettings};
+use crate::v1::{Block, TicketSettings};
 
-/// The highest tier of a department.
+/// The highest tier of a queue.
 pub const TIER_MAX: u32 = 3;
 /// The default limit, as a multiple of one customer's limit, so that it suits any currency.
 const DEFAULT_LIMIT_FACTOR: u64 = 4;
@@ -14,22 +14,6 @@ impl TicketSettings {
             0 => self.compensation_limit_minor.saturating_mul(DEFAULT_LIMIT_FACTOR),
             given => given,
         }
-    }
-}
-
-impl Department {
-    /// Returns the users of a tier from 1 to [`TIER_MAX`].
-    pub fn tier(&self, tier: u32) -> &[String] {
-        match tier {
-            1 => &self.tier1,
-            2 => &self.tier2,
-            _ => &self.tier3,
-        }
-    }
-
-    /// Returns true if a user is a member, or belongs to any tier.
-    pub fn has(&self, user: &String) -> bool {
-        self.members.contains(user) || (1..=TIER_MAX).any(|tier| self.tier(tier).contains(user))
     }
 }
 

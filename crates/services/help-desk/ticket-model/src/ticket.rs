@@ -38,6 +38,11 @@ impl Ticket {
         matches!(self.status(), TicketStatus::New | TicketStatus::Open)
     }
 
+    /// Returns true if anyone may take the ticket: it has no assignee, or is released.
+    pub fn is_unassigned(&self) -> bool {
+        self.assignee.is_empty() || self.released
+    }
+
     /// Sets how the customer is reached: through the account's adapter, or else as `otherwise`.
     pub fn connect(&mut self, adapter: Option<&ChannelInfo>, otherwise: TicketChannel) {
         self.set_channel(match adapter {
@@ -78,13 +83,24 @@ impl Ticket {
         self.sla.as_ref().map_or(0, |sla| sla.due_wall_ms)
     }
 
+    /// Returns when a reply is due in Unix milliseconds, or 0 if none has a deadline.
+    pub fn reply_due_ms(&self) -> u64 {
+        let latest = self.sla.as_ref().and_then(|sla| sla.next_response.or(sla.first_response));
+        latest.map_or(0, |target| target.due_wall_ms)
+    }
+
+    /// Sets since when the customer waits for a reply, in Unix milliseconds. 0 ends the wait.
+    pub fn wait_since(&mut self, wall_ms: u64) {
+        self.awaits_reply = wall_ms != 0;
+        self.waiting_since_wall_ms = wall_ms;
+    }
+
     /// Returns true if all of the conditions hold, or if there are none.
     pub fn meets(&self, conditions: &Option<TicketConditions>) -> bool {
         conditions.as_ref().is_none_or(|conditions| {
             allows(&conditions.statuses, &self.status)
                 && allows(&conditions.priorities, &self.priority)
                 && allows(&conditions.types, &self.r#type)
-                && allows(&conditions.departments, &self.department)
                 && allows(&conditions.customer_levels, &self.customer_level)
                 && allows(&conditions.accounts, &self.account)
                 && allows(&conditions.sources, &self.source)

@@ -1,54 +1,78 @@
 //! Finds the tickets that a caller may see, and the customers that they see through them.
 //!
-//! Invariant: a ticket shows its customer only to staff that its [`CustomerAccess`] covers. Work that
+//! Invariant: a ticket shows its customer only to staff that its `CustomerAccess` covers. Work that
 //! staff create for themselves therefore neither gives nor prolongs any access.
 
+use futures::future::try_join_all;
 use proto_api::v1::{Principal, Refusal, Role};
-use requests::errors::{not_found, permission_denied, quorum_lost};
+use requests::errors::{is_conversation_gone, not_found, permission_denied, quorum_lost};
+use requests::visibility::is_subject_to_privacy;
 use service_kit::{
-    Address, AgentVisibility, CELL_WAIT, CustomerAccess, CustomerRequests, Entity as _, Order,
+    Address, AgentVisibility, CELL_WAIT, ConversationPrivacy, CustomerRequests, Entity as _, Order,
     RequestFacts, RequestVisibility, Scan, sees_everything,
 };
+use ticket_records::entities::{Dimension, alias_key, base_of, customer_key};
 use tokio::time::timeout;
 
 use crate::Service;
-use crate::entities::{Dimension, alias_key, base_of, customer_key};
-use crate::link::Located;
+use crate::link::{Located, REDIRECTS_MAX};
 use crate::stored::TicketRecord;
 use crate::v1::{NewMail, TicketChannel};
 
 const OUTSIDE: &str =
     "this customer is outside your queues or sites; ask a supervisor to contact them";
 
-impl TicketRecord {
-    /// Returns who may see the ticket's customer and act for them.
-    pub(crate) fn customer_access(&self) -> CustomerAccess {
-        if !self.shows_customer {
-            CustomerAccess::None
-        } else if self.staff_creator.is_empty() {
-            CustomerAccess::FromCustomer
-        } else {
-            CustomerAccess::FromStaff(self.staff_creator.clone())
-        }
-    }
-
-    /// Notes that the customer has made the request, or has written in it.
-    pub(crate) fn mark_requested(&mut self) {
-        self.shows_customer = true;
-        self.staff_creator.clear();
-    }
-}
-
 impl Service {
     /// Returns a ticket that the caller may see, and its cell.
     pub(crate) async fn visible(&self, id: &str, caller: &Principal) -> Result<Located, Refusal> {
         let (cell, found) = self.read(id).await?;
-        let is_shown = self.policy()?.shows(caller, &found.value);
-        if is_shown || Box::pin(self.has_overflowed_to(caller, &found.value)).await? {
+        let is_shown = self.policy()?.shows(caller, &found.value)
+            || Box::pin(self.has_overflowed_to(caller, &found.value)).await?;
+        let merged_into = &found.value.ticket().merged_into;
+        if is_shown && !Box::pin(self.leads_to_private(merged_into, caller)).await? {
             Ok((cell, found))
         } else {
             Err(not_found(TicketRecord::KIND, &found.value.id()))
         }
+    }
+
+    /// Removes the tickets that were merged into one that a private queue hides from the caller.
+    pub(crate) async fn without_private_merges(
+        &self,
+        records: Vec<TicketRecord>,
+        caller: &Principal,
+    ) -> Result<Vec<TicketRecord>, Refusal> {
+        let mut checks = Vec::new();
+        for record in &records {
+            checks.push(self.leads_to_private(&record.ticket().merged_into, caller));
+        }
+        let verdicts = try_join_all(checks).await?;
+        let shown = records.into_iter().zip(verdicts).filter(|(_, is_hidden)| !is_hidden);
+        Ok(shown.map(|(record, _)| record).collect())
+    }
+
+    /// Returns true if a private queue hides a ticket from a staff user, or hides one into which it
+    /// was merged. An empty ID names no ticket.
+    async fn leads_to_private(&self, id: &str, caller: &Principal) -> Result<bool, Refusal> {
+        if id.is_empty() || caller.role() == Role::Customer {
+            return Ok(false);
+        }
+        let policy = self.policy()?;
+        if !policy.routing.as_deref().is_some_and(|config| is_subject_to_privacy(config, caller)) {
+            return Ok(false);
+        }
+        let mut next = id.to_owned();
+        for _ in 0..REDIRECTS_MAX {
+            let Some((_, found)) = self.find(&next).await? else {
+                return Ok(false);
+            };
+            let ticket = found.value.ticket();
+            if policy.is_private(&ticket.queue) && !policy.shows(caller, &found.value) {
+                break;
+            }
+            next.clone_from(&ticket.merged_into);
+        }
+        Ok(true)
     }
 
     /// Returns true if routing has given a ticket's conversation to an agent who does not browse its
@@ -187,12 +211,13 @@ impl Service {
             return Ok(());
         }
         let thread = record.mail();
-        let recipients = mail.recipients(&self.own_address(&ticket.account)?)?;
+        let recipients = mail.recipients(&self.own_addresses()?)?;
         let addresses = Vec::from_iter(recipients.all().cloned());
         for customer in addresses {
             if customer == ticket.customer
                 || customer == thread.reply_to
                 || thread.participants.contains(&customer)
+                || thread.merged_senders.contains(&customer)
                 || thread.third_parties.contains(&customer)
             {
                 continue;
@@ -203,6 +228,16 @@ impl Service {
             }
         }
         Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl ConversationPrivacy for Service {
+    async fn is_private_from(&self, caller: &Principal, id: &str) -> Result<bool, Refusal> {
+        match self.known_ticket_of(id).await {
+            Err(refused) if is_conversation_gone(&refused) => Ok(false),
+            found => self.leads_to_private(&found?.unwrap_or_default(), caller).await,
+        }
     }
 }
 

@@ -15,9 +15,9 @@ use service_kit::{
     Address, CELL_WAIT, CONTROL_GROUP, Entity as _, Order, Scan, Transaction, check_time_token,
     is_unlimited, not_allowed, principal, require,
 };
+use ticket_records::model::{is_supervisor, user_of};
 use tokio::time::timeout;
 
-use crate::model::{is_supervisor, user_of};
 use crate::stored::{BlockRecord, BlockSweep};
 use crate::v1::{self, Block, BlockKind};
 use crate::{Service, Shared};
@@ -30,20 +30,6 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::AddBlockRequest => add(service, request, call).await,
     v1::ListBlocksRequest => list(service, request, call).await,
     v1::RemoveBlockRequest => remove(service, request, call).await,
-});
-
-impl BlockRecord {
-    pub(crate) fn block(&self) -> Block {
-        self.block.clone().unwrap_or_default()
-    }
-}
-
-service_kit::entity!(|record| BlockRecord {
-    kind: BLOCK_KIND,
-    reserved: true,
-    id: record.block().id,
-    index_keys: vec![record.block().position()],
-    expires_at_ms: record.block().expires_wall_ms,
 });
 
 impl Service {

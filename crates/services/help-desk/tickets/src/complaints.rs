@@ -7,16 +7,17 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{Address, CELL_WAIT, DAY_MS, Stored, not_allowed, principal, require};
+use ticket_records::entities::{PAYOUT_WINDOW_MS, customer_key};
+use ticket_records::model::{TIER_MAX, label};
+use ticket_records::{agent_payouts, check};
 use tokio::time::{Instant, timeout_at};
 
 use crate::edit::{Actor, Edit};
-use crate::entities::{PAYOUT_WINDOW_MS, customer_key};
-use crate::model::{TIER_MAX, label};
 use crate::stored::{AgentPayout, Job, JobKind, Payout, Payouts};
 use crate::v1::{
     self, CompensationState, EntryKind, FieldChange, NotificationKind, TicketFollowUpState,
 };
-use crate::{Service, Shared, agent_payouts, check};
+use crate::{Service, Shared};
 
 /// Maximum number of compensations, and of follow-ups, of one ticket.
 const ITEMS_MAX: usize = 20;
@@ -316,15 +317,30 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
         ..v1::TicketFollowUp::default()
     });
     move_follow_up(edit, number, TicketFollowUpState::Scheduled);
-    let job = Job {
-        id: follow_up_job_id(edit, number),
-        due_wall_ms: request.due_wall_ms,
-        created_wall_ms: request.due_wall_ms,
-        number,
-        ..edit.job(JobKind::FollowUp)
-    };
-    edit.writes.put(&job);
+    plan_follow_ups(edit);
     Ok(())
+}
+
+/// Writes the job of each scheduled follow-up.
+pub(crate) fn plan_follow_ups(edit: &mut Edit) {
+    for follow_up in &edit.ticket.follow_ups {
+        if follow_up.state() == TicketFollowUpState::Scheduled {
+            let job = Job {
+                id: follow_up_job_id(edit, follow_up.number),
+                due_wall_ms: follow_up.due_wall_ms,
+                created_wall_ms: follow_up.due_wall_ms,
+                number: follow_up.number,
+                ..edit.job(JobKind::FollowUp)
+            };
+            edit.writes.put(&job);
+        }
+    }
+}
+
+/// Moves a ticket's compensations and follow-ups to a new ticket. The former jobs then do nothing.
+pub(crate) fn move_commitments(former: &mut Edit, successor: &mut Edit) {
+    successor.ticket.compensations = std::mem::take(&mut former.ticket.compensations);
+    successor.ticket.follow_ups = std::mem::take(&mut former.ticket.follow_ups);
 }
 
 fn cancel(edit: &mut Edit, request: &v1::CancelFollowUpRequest) -> Result<(), Refusal> {

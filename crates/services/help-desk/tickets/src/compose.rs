@@ -11,19 +11,21 @@ use service_kit::{
     not_allowed, principal, require, truncate,
 };
 use text::is_blank;
+use ticket_model::Correspondents;
+use ticket_records::entities::newest_entries;
+use ticket_records::mail::{ComposedMail, prefixed};
+use ticket_records::model::{Policy, user_of};
 
 use crate::create::from_identity;
 use crate::edit::{Actor, Edit};
-use crate::entities::newest_entries;
 use crate::files::PATH_MS;
-use crate::mail::{ComposedMail, company_zone, mailboxes, prefixed, quote_heading, quoted_mail};
+use crate::mail::{company_zone, mailboxes, quote_heading, quoted_mail};
 use crate::messages::{Comment, UNDO_MS};
-use crate::model::{Policy, user_of};
-use crate::stored::{EntryRecord, MailParts, RoutingState, Signature, TicketRecord};
+use crate::stored::{EntryRecord, MailParts, MailThread, RoutingState, Signature, TicketRecord};
 use crate::update::public_comment;
 use crate::v1::{
-    self, EntryKind, MailHeaders, Mailbox, NewComment, NewMail, Ticket, TicketChanges,
-    TicketChannel, TicketSource, TicketStatus,
+    self, EntryKind, MailHeaders, NewComment, NewMail, Ticket, TicketChanges, TicketChannel,
+    TicketSource, TicketStatus,
 };
 use crate::{Service, Shared};
 
@@ -69,6 +71,47 @@ fn quote(comment: &mut Comment, mail: &mut ComposedMail, earlier: &EntryRecord) 
     } else {
         files.retain(|file| !file.content_id.is_empty());
         mail.quoted_images = files;
+    }
+}
+
+fn propose<'a>(
+    thread: &MailThread,
+    customer: &str,
+    entries: impl ExactSizeIterator<Item = &'a v1::TicketEntry>,
+    own: &[String],
+) -> v1::ProposedRecipients {
+    let author = (!thread.needs_recipient).then(|| thread.author(customer));
+    let people = Correspondents { customer, author, merged_senders: &thread.merged_senders };
+    let older = entries.len().saturating_sub(QUOTABLE_ENTRIES as usize);
+    people.propose(entries.skip(older), |address| is_own(address, own))
+}
+
+impl Edit<'_> {
+    /// Addresses a reply that was written in a mail's conversation. `earlier` has the stored entries,
+    /// the latest first. Returns `None` if no one but the customer is proposed.
+    pub(crate) fn address_reply(&self, earlier: &[EntryRecord]) -> Option<ComposedMail> {
+        let ticket = &self.ticket;
+        if ticket.channel() != TicketChannel::Email {
+            return None;
+        }
+        let own = self.policy.channels.as_ref()?.own_addresses();
+        let entries = Vec::from_iter(earlier.iter().rev().chain(&self.entries));
+        let entries = entries.into_iter().map(EntryRecord::entry);
+        let v1::ProposedRecipients { to, cc, .. } =
+            propose(&self.mail, &ticket.customer, entries, &own);
+        if to.is_empty() || to.iter().chain(&cc).all(|address| *address == ticket.customer) {
+            return None;
+        }
+        let subject = self.mail.reply_subject(&ticket.subject);
+        let headers = MailHeaders {
+            to: mailboxes(&to),
+            cc: mailboxes(&cc),
+            subject: subject.clone(),
+            ..MailHeaders::default()
+        };
+        let references = self.mail.references.clone();
+        let outbox = OutboxMail { subject, to, cc, references, ..OutboxMail::default() };
+        Some(ComposedMail { headers, outbox, ..ComposedMail::default() })
     }
 }
 
@@ -131,27 +174,28 @@ impl Service {
     ) -> Result<ComposedMail, Refusal> {
         let ticket = record.ticket();
         let thread = record.mail();
-        let own = self.own_address(&ticket.account)?;
+        let own = self.own_addresses()?;
         let is_forward = mail.forward_sequence != 0;
         let mut recipients = mail.recipients(&own)?;
-        let author = thread.author(&ticket.customer);
+        let latest = self.latest_entries(record).await?;
         if recipients.to.is_empty() {
             require(!is_forward, "mail.to", "is required to forward a mail")?;
+            let proposed =
+                self.proposed_recipients(record, latest.iter().rev().map(EntryRecord::entry))?;
             let problem = "is required, because the customer's address may not reach the author";
-            require(!thread.needs_recipient, "mail.to", problem)?;
-            let problem = "is required, because the mail came from the mailbox's own address";
-            require(!is_own(author, &own), "mail.to", problem)?;
+            require(!proposed.to.is_empty(), "mail.to", problem)?;
+            recipients.default_to(proposed.to, proposed.cc);
         }
-        recipients.default_to(author);
         let is_private = is_forward || thread.is_private(&ticket.customer, &recipients);
         let earlier = if is_forward {
             Some(self.forwarded(record, mail.forward_sequence).await?)
         } else {
-            self.quoted(record, &recipients).await?
+            quoted_mail(latest.into_iter(), &ticket.customer, &recipients)
+                .filter(|earlier| !thread.would_disclose(earlier, &recipients))
         };
         let subject = subject_of(record, mail, earlier.as_ref());
         let headers = MailHeaders {
-            from: (!own.is_empty()).then(|| Mailbox { address: own, name: String::new() }),
+            from: self.sender_address(record),
             to: mailboxes(&recipients.to),
             cc: mailboxes(&recipients.cc),
             bcc: mailboxes(&recipients.bcc),
@@ -225,20 +269,27 @@ impl Service {
         found.ok_or_else(|| field_invalid("mail.forward_sequence", problem))
     }
 
-    /// Returns the latest mail that a reply to these recipients may quote.
-    async fn quoted(
+    /// Returns the entries that decide what a reply quotes and who receives it, the latest first.
+    pub(crate) async fn latest_entries(
         &self,
         record: &TicketRecord,
-        recipients: &Recipients,
-    ) -> Result<Option<EntryRecord>, Refusal> {
+    ) -> Result<Vec<EntryRecord>, Refusal> {
         if record.last_sequence == 0 {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         let (cell, id) = self.locate(&record.id())?;
         let scan = newest_entries(&id, QUOTABLE_ENTRIES);
         let page = self.context.store.scan::<EntryRecord>(cell, scan).await?;
-        let customer = &record.ticket().customer;
-        Ok(quoted_mail(page.items.into_iter().map(|stored| stored.value), customer, recipients))
+        Ok(page.items.into_iter().map(|stored| stored.value).collect())
+    }
+
+    /// Returns who receives a reply that names no recipients. `entries` end with the latest.
+    pub(crate) fn proposed_recipients<'a>(
+        &self,
+        record: &TicketRecord,
+        entries: impl ExactSizeIterator<Item = &'a v1::TicketEntry>,
+    ) -> Result<v1::ProposedRecipients, Refusal> {
+        Ok(propose(record.mail(), &record.ticket().customer, entries, &self.own_addresses()?))
     }
 
     /// Returns a user's signature. An API key has none.
@@ -285,7 +336,7 @@ async fn send_new(
     let mail = request.mail.clone().unwrap_or_default();
     require(!is_blank(&mail.subject), "mail.subject", "is required")?;
     require(mail.forward_sequence == 0, "mail.forward_sequence", "must be 0 for a new mail")?;
-    let recipients = mail.recipients(&service.own_address(&request.account)?)?;
+    let recipients = mail.recipients(&service.own_addresses()?)?;
     let others = Vec::from_iter(recipients.all().skip(1).cloned());
     let customer = recipients.to.into_iter().next();
     let customer = customer.ok_or_else(|| field_invalid("mail.to", "is required"))?;

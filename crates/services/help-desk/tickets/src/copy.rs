@@ -1,7 +1,7 @@
 //! The pure core of Sync: copies a part of a transcript into its ticket.
 //!
 //! Invariant: a copy is never refused, and a conversation's end resolves its ticket only after a
-//! person's decision or a bot's answer.
+//! person's decision or a bot's answer. Only a person's act in the transcript changes the assignee.
 
 use std::collections::BTreeMap;
 
@@ -16,23 +16,26 @@ use proto_api::v1::{
 };
 use service_kit::{CallFacts, Purpose, has_ended};
 use text::is_blank;
+use ticket_records::check::SUBJECT_BYTES_MAX;
+use ticket_records::model::one_line;
 
-use crate::check::SUBJECT_BYTES_MAX;
 use crate::edit::{Actor, Edit};
-use crate::model::one_line;
 use crate::stored::{CopyCursor, EntryRecord, Observed, OpenConversation};
-use crate::v1::{ActorKind, TicketAttachment, TicketChannel, TicketSource, TicketStatus};
+use crate::v1::{
+    ActorKind, NotificationKind, TicketAttachment, TicketChanges, TicketChannel, TicketSource,
+    TicketStatus,
+};
 
 /// The supervisor's name under which services act on conversations.
 pub(crate) const SYSTEM: &str = "system";
-/// The reason with which a ticket ends or transfers its conversation.
+/// The reason with which a ticket ends its conversation.
 pub(crate) const FOLLOW_REASON: &str = "The ticket has changed.";
+/// The reason with which the engine ends a conversation after its reply.
+pub(crate) const ANSWERED_REASON: &str = "Staff have replied.";
 /// The subject of a ticket until its customer has written.
 pub(crate) const DEFAULT_SUBJECT: &str = "Request";
 /// The length of a subject that is taken from a message.
 const DERIVED_SUBJECT_BYTES: usize = 120;
-/// A message that arrives this shortly before staff close its conversation counts as unseen.
-const REACTION_MS: u64 = 2_000;
 /// The size of the entries in one transaction, whose outbox messages repeat their text.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 const _: () = assert!(2 * BATCH_BYTES_MAX < records::limits::TXN_BYTES_MAX as usize);
@@ -47,8 +50,10 @@ enum PieceKind {
     Notice,
     Joined,
     Resumed,
-    /// The agent has stopped working on the conversation, at least for now.
-    Left,
+    Held,
+    /// The conversation has lost its agent.
+    Requeued,
+    Transferred,
     Ended,
     Ignored,
 }
@@ -63,6 +68,8 @@ pub(crate) struct Piece {
     note: u64,
     wall_ms: u64,
     author: Author,
+    /// The agent who receives a transfer. Otherwise empty.
+    to_agent: String,
     /// The entry to add. An envelope can replace it.
     pub(crate) content: EntryRecord,
     pub(crate) has_envelope: bool,
@@ -74,6 +81,7 @@ impl Piece {
     fn from_item(item: TranscriptItem) -> Self {
         let mut content = EntryRecord::comment("", true);
         let entry = content.entry_mut();
+        let mut to_agent = String::new();
         let (kind, author) = match item.content {
             Some(Content::Message(message)) => {
                 entry.text = message.text;
@@ -87,13 +95,14 @@ impl Piece {
                     ChangeKind::Notice => PieceKind::Notice,
                     ChangeKind::Joined => PieceKind::Joined,
                     ChangeKind::Resumed => PieceKind::Resumed,
-                    ChangeKind::Held | ChangeKind::Requeued | ChangeKind::Transferred => {
-                        PieceKind::Left
-                    }
+                    ChangeKind::Held => PieceKind::Held,
+                    ChangeKind::Requeued => PieceKind::Requeued,
+                    ChangeKind::Transferred => PieceKind::Transferred,
                     ChangeKind::Closed | ChangeKind::Abandoned => PieceKind::Ended,
                     ChangeKind::Unspecified => PieceKind::Ignored,
                 };
                 entry.text = change.text;
+                to_agent = change.to_agent;
                 (kind, change.by)
             }
             None => (PieceKind::Ignored, None),
@@ -104,6 +113,7 @@ impl Piece {
             note: 0,
             wall_ms: item.wall_ms,
             author: author.unwrap_or_default(),
+            to_agent,
             content,
             has_envelope: false,
             is_repeat: false,
@@ -111,15 +121,13 @@ impl Piece {
     }
 
     fn from_note(note: InternalNote) -> Self {
-        let author = note.author.unwrap_or_default();
-        // The engine records the reason of a transfer as a note.
-        let is_own = is_service(&author) && note.text == FOLLOW_REASON;
         Self {
-            kind: if is_own { PieceKind::Ignored } else { PieceKind::Note },
+            kind: PieceKind::Note,
             sequence: note.after_sequence,
             note: note.number,
             wall_ms: note.wall_ms,
-            author,
+            author: note.author.unwrap_or_default(),
+            to_agent: String::new(),
             content: EntryRecord::comment(&note.text, false),
             has_envelope: false,
             is_repeat: false,
@@ -152,6 +160,11 @@ pub(crate) fn is_service(author: &Author) -> bool {
     author.kind() == AuthorKind::Supervisor && author.name == SYSTEM
 }
 
+/// Returns true if staff have opened a conversation outside any ticket, and its customer is silent.
+pub(crate) fn is_started_by_staff(conversation: &ConversationSummary) -> bool {
+    conversation.outbound && conversation.thread.is_empty()
+}
+
 /// Returns the agent who handles a conversation, or an empty string.
 pub(crate) fn owner(conversation: &ConversationSummary) -> &str {
     match conversation.state() {
@@ -181,6 +194,8 @@ pub(crate) struct Batch {
     pub(crate) is_complete: bool,
     /// The conversation's latest call. `None` unless its account is a phone line.
     pub(crate) call: Option<CallFacts>,
+    /// The ticket's latest entries, the latest first. Empty unless a piece is a reply by mail.
+    pub(crate) earlier: Vec<EntryRecord>,
 }
 
 impl Batch {
@@ -199,6 +214,7 @@ impl Batch {
             pieces: items,
             is_complete: !page.has_more && !page.has_more_notes,
             call: None,
+            earlier: Vec::new(),
         }
     }
 
@@ -274,7 +290,7 @@ pub(crate) fn copy(edit: &mut Edit, cursor: &mut CopyCursor, batch: &Batch) {
     copier.track();
     for piece in &batch.pieces {
         copier.take_answer(if piece.kind == PieceKind::Ended { u64::MAX } else { piece.wall_ms });
-        copier.take(piece);
+        copier.take(piece, &batch.earlier);
     }
     if batch.is_complete {
         copier.take_answer(u64::MAX);
@@ -305,19 +321,36 @@ impl Copier<'_, '_> {
         if self.cursor.is_ended || routing.open.iter().any(|open| open.conversation_id == *id) {
             return;
         }
+        // A call that an agent places must not be given to the ticket's assignee.
+        let is_for_ticket = self.call.is_none() || routing.needs_conversation(&self.edit.ticket);
+        let needs_route = self.conversation.unrouted || (is_for_ticket && !self.cursor.is_first);
+        self.edit.reassigns |= needs_route && routing.open.is_empty();
         routing.latest_conversation_id.clone_from(id);
-        routing.open.push(OpenConversation { conversation_id: id.clone(), ..Default::default() });
+        routing.open.push(OpenConversation {
+            conversation_id: id.clone(),
+            revision: self.conversation.route_revision,
+            priority: self.conversation.priority,
+            is_empty: !self.cursor.is_first,
+            ..OpenConversation::default()
+        });
         self.edit.link(id);
     }
 
-    /// Returns true if the ticket takes its assignee and its queue from this conversation.
-    fn leads(&self) -> bool {
-        let routing = &self.edit.routing;
-        let first = routing.open.first().map(|open| &open.conversation_id);
-        *first.unwrap_or(&routing.latest_conversation_id) == self.conversation.conversation_id
+    fn tracked(&mut self) -> Option<&mut OpenConversation> {
+        let id = &self.conversation.conversation_id;
+        self.edit.routing.open.iter_mut().find(|open| open.conversation_id == *id)
     }
 
-    fn take(&mut self, piece: &Piece) {
+    /// Returns true if this is the ticket's conversation, and has its latest assignee and queue.
+    fn is_current(&self) -> bool {
+        self.edit.routing.open.first().is_some_and(|open| {
+            open.conversation_id == self.conversation.conversation_id
+                && open.assignment_revision <= self.conversation.route_revision
+                && !self.conversation.unrouted
+        })
+    }
+
+    fn take(&mut self, piece: &Piece, earlier: &[EntryRecord]) {
         match piece.note {
             0 => self.cursor.sequence = piece.sequence,
             note => self.cursor.note = note,
@@ -330,7 +363,7 @@ impl Copier<'_, '_> {
             (PieceKind::Message, AuthorKind::Customer) if piece.is_repeat => {}
             (PieceKind::Message, AuthorKind::Customer) => self.take_customer_message(piece),
             (PieceKind::Message, AuthorKind::Agent | AuthorKind::Supervisor) => {
-                self.take_staff_message(piece);
+                self.take_staff_message(piece, earlier);
             }
             (PieceKind::Message, AuthorKind::Bot) => {
                 let content = self.entry(piece);
@@ -343,16 +376,22 @@ impl Copier<'_, '_> {
             }
             (PieceKind::Joined, _) => {
                 self.edit.advance_to(piece.wall_ms);
-                self.edit.exchange.unseen_wall_ms = 0;
+                self.edit.mark_seen();
                 self.cursor.has_agent_present = true;
                 self.cursor.has_left_bot = true;
-                self.follow_agent(&piece.author.name);
+                self.cursor.agent.clone_from(&piece.author.name);
             }
             (PieceKind::Resumed, _) => self.cursor.has_agent_present = true,
-            (PieceKind::Left, _) => self.cursor.has_agent_present = false,
+            (PieceKind::Held | PieceKind::Requeued | PieceKind::Transferred, _) => {
+                self.cursor.has_agent_present = false;
+            }
             (PieceKind::Ended, _) => self.end(piece),
             (PieceKind::Ignored, _) => {}
         }
+        if let Some(open) = self.tracked() {
+            open.is_empty &= piece.kind != PieceKind::Message || piece.is_repeat;
+        }
+        self.take_act(piece);
         self.mark_read(piece);
     }
 
@@ -365,16 +404,20 @@ impl Copier<'_, '_> {
         }
     }
 
+    fn was_live(&self, piece: &Piece) -> bool {
+        let is_before_leaving =
+            self.conversation.left_message && piece.wall_ms <= self.observed.left_wall_ms;
+        self.observed.is_live || is_before_leaving
+    }
+
     /// Returns a piece's entry with its origin and its own time.
     fn entry(&self, piece: &Piece) -> EntryRecord {
-        let was_live =
-            self.conversation.left_message && piece.wall_ms <= self.observed.left_wall_ms;
         let mut content = piece.content.clone();
         let entry = content.entry_mut();
         entry.wall_ms = piece.wall_ms;
         entry.conversation_id.clone_from(&self.conversation.conversation_id);
         entry.conversation_sequence = if piece.note == 0 { piece.sequence } else { 0 };
-        entry.live = self.observed.is_live || was_live;
+        entry.live = self.was_live(piece);
         content
     }
 
@@ -390,11 +433,10 @@ impl Copier<'_, '_> {
         {
             edit.ticket.subject = subject;
         }
-        let unseen_wall_ms = edit.exchange.unseen_wall_ms;
-        edit.receive(content);
-        // Staff learn of a waiting conversation together with its first message.
-        if !self.cursor.has_customer_message && !self.cursor.has_agent_present {
-            edit.exchange.unseen_wall_ms = unseen_wall_ms;
+        if self.cursor.has_customer_message || self.cursor.has_agent_present {
+            edit.receive(content);
+        } else {
+            edit.receive_first(content);
         }
         if self.cursor.is_first && !self.cursor.has_customer_message {
             self.acknowledge(piece);
@@ -430,23 +472,16 @@ impl Copier<'_, '_> {
         self.edit.actor = customer;
     }
 
-    fn take_staff_message(&mut self, piece: &Piece) {
-        let content = self.entry(piece);
+    fn take_staff_message(&mut self, piece: &Piece, earlier: &[EntryRecord]) {
+        let mut content = self.entry(piece);
         let edit = &mut *self.edit;
-        let message_id = &content.entry().message_id;
-        let echoes = &mut edit.routing.echoes;
-        if let Some(position) = echoes.iter().position(|echo| echo.message_id == *message_id) {
-            echoes.remove(position);
-            return;
-        }
         if piece.is_repeat {
             return;
         }
-        if !edit.clock.responded {
-            edit.advance_to(piece.wall_ms);
-        }
+        let mail = edit.address_reply(earlier);
+        content.entry_mut().mail = mail.as_ref().map(|mail| mail.headers.clone());
         edit.respond(content);
-        edit.send_last(Purpose::Reply, None);
+        edit.send_last(Purpose::Reply, mail.as_ref());
     }
 
     /// Copies a notice, unless the customer would find it out of place: in a conversation that they
@@ -475,36 +510,83 @@ impl Copier<'_, '_> {
         }
     }
 
-    /// Makes the assignee follow the conversation's agent, who is empty while it waits.
-    fn follow_agent(&mut self, agent: &str) {
-        let earlier = std::mem::replace(&mut self.cursor.agent, agent.to_owned());
-        // A person's choice that the conversation has not followed yet comes first.
-        let routing = &self.edit.routing;
-        let is_overruled = routing.moves_assignee && routing.is_assigned_by_hand;
-        if earlier == agent || !self.leads() || is_overruled {
+    /// Applies an accept, a pick or a transfer, unless the ticket has overruled it since.
+    fn take_act(&mut self, piece: &Piece) {
+        if !self.is_current() || piece.sequence <= self.conversation.routed_sequence {
             return;
         }
+        let was_live = self.was_live(piece);
         let edit = &mut *self.edit;
-        if !agent.is_empty() || edit.policy.agent_of(&edit.ticket.assignee) == earlier {
-            edit.follow_agent(agent);
+        let former = edit.ticket.assignee.clone();
+        match piece.kind {
+            PieceKind::Joined => {
+                // An agent has started this conversation, which takes the latest request up again.
+                if self.cursor.observed.is_none() && is_started_by_staff(self.conversation) {
+                    edit.reopen();
+                }
+                edit.follow_agent(&piece.author.name);
+                edit.tell_former_assignee(&former);
+            }
+            PieceKind::Transferred => {
+                edit.follow_agent(&piece.to_agent);
+                // An agent who has the conversation sees it go.
+                if self.cursor.agent.is_empty() {
+                    edit.tell_former_assignee(&former);
+                }
+                if !was_live {
+                    let assignee = [edit.ticket.assignee.clone()];
+                    edit.notify(NotificationKind::Assigned, &assignee);
+                }
+            }
+            PieceKind::Requeued if was_live => {
+                edit.ticket.released = !edit.ticket.assignee.is_empty()
+            }
+            PieceKind::Requeued if mutant!(LostSessionUnassigns) => edit.follow_agent(""),
+            _ => {}
         }
+    }
+
+    /// Takes over the queue and the priority that intake rules, a bot or a transfer have chosen.
+    fn take_placement(&mut self) {
+        if !self.is_current() || self.edit.reassigns {
+            return;
+        }
+        let conversation = self.conversation;
+        let mut changes =
+            TicketChanges { queue: Some(conversation.queue.clone()), ..TicketChanges::default() };
+        // A priority that is still on its way to the conversation comes first.
+        if let Some(open) =
+            self.tracked().filter(|open| open.revision <= conversation.route_revision)
+            && !has_ended(conversation.state())
+        {
+            open.priority = conversation.priority;
+            changes.priority = conversation.priority;
+        }
+        let actor = std::mem::replace(&mut self.edit.actor, Actor::system());
+        self.edit.followed_queue.clone_from(&conversation.queue);
+        self.edit.apply(&changes);
+        self.edit.actor = actor;
     }
 
     fn end(&mut self, piece: &Piece) {
         self.edit.advance_to(piece.wall_ms);
-        let status = self.status_after_end(piece);
+        self.take_placement();
+        let reason = self.conversation.close_reason.as_str();
+        let is_mail = self.edit.ticket.channel() == TicketChannel::Email;
+        let is_by_ticket = reason == FOLLOW_REASON || (is_mail && reason == ANSWERED_REASON);
+        let status = if is_by_ticket { None } else { self.status_after_end(piece) };
         self.cursor.is_ended = true;
         let edit = &mut *self.edit;
         edit.forget(&self.conversation.conversation_id);
-        if is_service(&piece.author) && self.conversation.close_reason != FOLLOW_REASON {
+        if is_service(&piece.author) && !is_by_ticket {
             // An erasure ends a conversation like this, and must not be answered with a new one.
             edit.routing.is_routed = false;
         }
         if edit.routing.open.is_empty() {
             edit.routing.is_kept = false;
             // An open ticket stays with its agent, because a new conversation would ring at once.
-            let stays = self.call.is_some() && self.conversation.close_reason != FOLLOW_REASON;
-            edit.routing.is_assigned_by_hand |= stays && !edit.ticket.assignee.is_empty();
+            let stays = self.call.is_some() && !is_by_ticket;
+            edit.routing.is_dormant |= stays && !edit.ticket.assignee.is_empty();
             if let Some(status) = status.filter(|_| edit.ticket.is_workable()) {
                 edit.move_to(status);
             }
@@ -512,11 +594,11 @@ impl Copier<'_, '_> {
     }
 
     /// Returns the status that follows from the conversation's end, or `None` to keep the status.
-    fn status_after_end(&self, piece: &Piece) -> Option<TicketStatus> {
-        let edit = &*self.edit;
+    /// Marks what the end has dealt with as seen.
+    fn status_after_end(&mut self, piece: &Piece) -> Option<TicketStatus> {
+        let edit = &mut *self.edit;
         if let Some(call) = self.call {
-            let is_own = self.conversation.close_reason == FOLLOW_REASON;
-            return edit.status_after_call(self.conversation, call).filter(|_| !is_own);
+            return edit.status_after_call(self.conversation, call);
         }
         let cursor = &*self.cursor;
         let is_by_staff = matches!(piece.author.kind(), AuthorKind::Agent | AuthorKind::Supervisor);
@@ -527,26 +609,30 @@ impl Copier<'_, '_> {
         if edit.routing.awaits_call && !is_by_staff && !stops_waiting {
             return None;
         }
-        let unseen_ms = edit.exchange.unseen_wall_ms;
-        if is_service(&piece.author) || edit.routing.is_kept || piece.wall_ms < unseen_ms {
+        if is_service(&piece.author) || edit.routing.is_kept {
             return None;
         }
         let last_author = edit.exchange.last_author();
-        let has_left_bot = cursor.has_left_bot
-            || edit.routing.is_assigned_by_hand
-            || self.conversation.state() == ConversationState::Abandoned;
-        let is_answered_by_bot = last_author == ActorKind::Bot && !has_left_bot;
-        let is_resolved = match piece.author.kind() {
-            AuthorKind::Agent | AuthorKind::Supervisor => {
-                let is_seen = unseen_ms == 0 || unseen_ms + REACTION_MS <= piece.wall_ms;
-                is_seen || mutant!(ResolveBuriesUnseen)
+        let has_left_bot =
+            cursor.has_left_bot || self.conversation.state() == ConversationState::Abandoned;
+        match piece.author.kind() {
+            _ if is_by_staff => edit.mark_seen_before_close(piece.wall_ms),
+            AuthorKind::Customer if last_author == ActorKind::Bot && !has_left_bot => {
+                edit.mark_seen_until(piece.wall_ms);
             }
-            // This is always an explicit `Close`, which withdraws an unanswered request.
-            AuthorKind::Customer => true,
-            _ if last_author == ActorKind::Staff => return Some(TicketStatus::Pending),
-            _ => is_answered_by_bot || edit.exchange.customer_sequence == 0,
-        };
-        is_resolved.then_some(TicketStatus::Resolved)
+            AuthorKind::Customer => edit.keep_for_reading(cursor.has_agent_present),
+            _ if edit.routing.is_left_open => return None,
+            // Only in a live chat do staff reply without choosing a status.
+            _ if last_author == ActorKind::Staff => {
+                return self.observed.is_live.then_some(TicketStatus::Pending);
+            }
+            _ if last_author == ActorKind::Bot && !has_left_bot => {
+                edit.mark_seen_until(piece.wall_ms);
+            }
+            _ if edit.exchange.customer_sequence != 0 => return None,
+            _ => {}
+        }
+        Some(TicketStatus::Resolved)
     }
 
     /// Takes over the conversation's state, once all that led to it is copied.
@@ -557,16 +643,19 @@ impl Copier<'_, '_> {
         self.edit.advance_to(self.edit.policy.now_ms);
         if !observed.has_ended {
             self.cursor.has_left_bot |= !observed.is_with_bot;
-            self.follow_agent(&observed.agent);
+            self.cursor.agent.clone_from(&observed.agent);
         }
-        if self.leads() {
-            let edit = &mut *self.edit;
-            edit.routing.is_attended = observed.is_live && observed.left_wall_ms == 0;
-            if observed.queue != earlier.queue && !edit.routing.moves_queue {
-                edit.follow_queue(&observed.queue);
-            }
-        }
+        self.take_placement();
         let edit = &mut *self.edit;
+        let first = edit.routing.open.first().map(|open| &open.conversation_id);
+        if *first.unwrap_or(&edit.routing.latest_conversation_id)
+            == self.conversation.conversation_id
+        {
+            edit.routing.is_attended = observed.is_live && observed.left_wall_ms == 0;
+            // From now on, a chat waits for its assignee. A caller who was cut off does not.
+            let is_left = earlier.is_live && !observed.is_live && self.call.is_none();
+            edit.reassigns |= is_left && !edit.ticket.is_unassigned();
+        }
         // A status that staff chose during a call must not bury the callback that follows it.
         if self.call.is_some() && earlier.is_live && !observed.is_live && !observed.has_ended {
             edit.reopen();
@@ -585,9 +674,13 @@ impl Copier<'_, '_> {
         let id = &self.conversation.conversation_id;
         let mut open = self.edit.routing.open.iter_mut();
         if let Some(open) = open.find(|open| open.conversation_id == *id) {
+            // A first message has made the conversation wait for another route.
+            self.edit.reassigns |=
+                self.conversation.unrouted && open.revision <= self.conversation.route_revision;
             open.sequence = self.cursor.sequence;
             open.is_live = self.observed.is_live;
             open.is_with_bot = self.observed.is_with_bot;
+            open.awaits_callback = self.call.is_some() && self.observed.agent.is_empty();
         }
     }
 }

@@ -8,11 +8,11 @@ use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState};
 use service_kit::testing::{FixedStaff, MemoryCluster};
 use service_kit::{DAY_MS, Era, MINUTE_MS};
+use ticket_records::model::Policy;
 
 use crate::copy::{Batch, copy};
 use crate::edit::{Actor, Edit};
 use crate::engine_test::author;
-use crate::model::Policy;
 use crate::stored::{CopyCursor, RoutingState, TicketRecord};
 use crate::v1::{SlaState, Ticket, TicketChanges, TicketChannel, TicketStatus as Status};
 
@@ -25,7 +25,7 @@ fn message(by: By) -> Content {
 
 fn change(kind: Change, by: By) -> Content {
     let by = Some(author(by, "someone"));
-    Content::Change(api::ConversationChange { kind: kind.into(), by, text: String::new() })
+    Content::Change(api::ConversationChange { kind: kind.into(), by, ..Default::default() })
 }
 
 /// Returns a page of an ended chat whose items are `gap_ms` apart.
@@ -54,7 +54,7 @@ fn copied(contents: Vec<Content>, gap_ms: u64) -> Ticket {
 
 fn with_copy<T>(page: api::SupervisorServiceGetTranscriptResponse, then: fn(Edit) -> T) -> T {
     let policy = Policy {
-        settings: crate::settings::defaults(),
+        settings: ticket_records::settings::defaults(),
         routing: None,
         cluster: Arc::new(MemoryCluster::default()),
         control: service_kit::Snapshot::default(),
@@ -82,7 +82,10 @@ fn first_reply_is_the_first_answer_by_staff_outside_a_live_chat() {
     let first_reply_ms = |authors: &[By], is_asynchronous: bool| {
         let mut page = page(authors.iter().copied().map(message).collect(), MINUTE_MS);
         page.conversation.as_mut().unwrap().asynchronous = is_asynchronous;
-        with_copy(page, |edit| edit.exchange.first_reply_wall_ms)
+        with_copy(page, |edit| {
+            let first = edit.clock.wait.filter(|wait| wait.is_first && wait.number != 0);
+            first.map_or(0, |wait| wait.ended_wall_ms)
+        })
     };
     let answered = [By::Customer, By::Bot, By::Agent, By::Agent];
     assert_eq!(first_reply_ms(&answered, true), START_MS + 3 * MINUTE_MS);
@@ -100,7 +103,9 @@ fn end_resolves_only_after_a_decision_or_an_answer_of_the_bot() {
         (vec![question(), joined(), message(By::Agent), closed(By::Customer)], Status::Resolved),
         (vec![question(), message(By::Bot), closed(By::System)], Status::Resolved),
         (vec![question(), joined(), message(By::Agent), closed(By::System)], Status::Pending),
-        (vec![question(), closed(By::Customer)], Status::Resolved),
+        (vec![question(), closed(By::Customer)], Status::New),
+        (vec![question(), joined(), question(), closed(By::Customer)], Status::New),
+        (vec![question(), message(By::Bot), closed(By::Customer)], Status::Resolved),
         (vec![question(), closed(By::Bot)], Status::New),
         (vec![question(), message(By::Bot), joined(), closed(By::System)], Status::New),
     ];
@@ -125,10 +130,25 @@ fn message_just_before_the_agent_closes_keeps_the_ticket_open() {
 }
 
 #[test]
+fn message_just_before_the_last_reply_still_awaits_one() {
+    let outcome = |authors: &[By], gap_ms| {
+        let mut chat = vec![message(By::Customer), change(Change::Joined, By::Agent)];
+        chat.extend(authors.iter().copied().map(message));
+        chat.push(change(Change::Closed, By::Agent));
+        let ticket = copied(chat, gap_ms);
+        (ticket.status(), ticket.awaits_reply)
+    };
+    assert_eq!(outcome(&[By::Customer, By::Agent], 500), (Status::Open, true));
+    assert_eq!(outcome(&[By::Customer, By::Agent], 5_000), (Status::Resolved, false));
+    assert_eq!(outcome(&[By::Agent], 1), (Status::Resolved, false));
+}
+
+#[test]
 fn targets_count_the_time_at_which_items_were_written() {
     let chat = vec![message(By::Customer), message(By::Agent), change(Change::Closed, By::Agent)];
     let sla = copied(chat, MINUTE_MS).sla.unwrap();
-    assert_eq!(sla.first_response.unwrap().state(), SlaState::Met);
+    assert_eq!(sla.first_response, None);
+    assert_eq!(sla.resolution.unwrap().state(), SlaState::Met);
     assert!(!sla.breached);
 }
 

@@ -1,6 +1,6 @@
 //! Creates tickets for clients and other services. Sync creates those of conversations.
 
-use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
+use proto_api::v1::{ConversationSummary, ErrorReason, Priority, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use requests::{limits, normalize, validate};
@@ -9,20 +9,17 @@ use service_kit::{
     principal, require, retry_on_conflict, truncate,
 };
 use text::is_blank;
+use ticket_records::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX};
+use ticket_records::entities::cause_key;
+use ticket_records::model::{self, Policy, one_line};
 use tokio::time::timeout;
 
-use crate::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX};
 use crate::copy::DEFAULT_SUBJECT;
 use crate::edit::{Actor, Edit};
-use crate::entities::cause_key;
 use crate::messages::Comment;
-use crate::model::{self, Policy, one_line};
 use crate::stored::TicketRecord;
-use crate::update;
-use crate::v1::{
-    self, NotificationKind, Ticket, TicketChanges, TicketChannel, TicketPriority, TicketSource,
-};
-use crate::{Service, Shared};
+use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketChannel, TicketSource};
+use crate::{Service, Shared, update};
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::CreateTicketRequest => create(service, request, call).await,
@@ -119,7 +116,6 @@ async fn origin(
             queue: parent.queue,
             site: parent.site,
             parent_id: parent.ticket_id,
-            department: parent.department,
             ..ticket
         };
         cell
@@ -144,9 +140,12 @@ async fn create(
     let (home, mut ticket) = origin(service, &policy, request, call).await?;
     let cell =
         service.context.cell_for_request(call, &request.request_id, &ticket.account, home).await?;
-    // A sub-task stays in its parent's private department, unless the caller names another.
-    if (policy.department(&ticket.department)).is_some_and(|department| department.private) {
-        changes.department.get_or_insert(ticket.department.clone());
+    if ticket.queue.is_empty() {
+        ticket.queue = policy.default_queue(&ticket.account);
+    }
+    // A sub-task stays in its parent's private queue, unless the caller names another.
+    if policy.is_private(&ticket.queue) {
+        changes.queue.get_or_insert(ticket.queue.clone());
     }
     ticket.subject.clone_from(&request.subject);
     ticket.internal |= request.internal;
@@ -172,6 +171,9 @@ async fn create(
         }
         let actor = Actor::of(caller, &policy);
         let mut edit = Edit::create(&policy, record, &changes, actor);
+        if let Some(given) = description {
+            policy.check_mentions(given, &edit.ticket.queue)?;
+        }
         comment.iter().for_each(|comment| edit.describe(comment));
         let (writes, ticket) = service.finish(edit)?;
         Ok((writes, v1::CreateTicketResponse { ticket: Some(ticket) }))
@@ -277,8 +279,9 @@ impl Service {
         match new.origin {
             TicketOrigin::Bot => ticket.set_source(TicketSource::Bot),
             TicketOrigin::Survey => {
-                // The key `survey/ID` can name the ticket that the survey is about.
-                if let Some(id) = new.key.strip_prefix("survey/")
+                // The key `survey/ID` or `survey/ID#N` can name the ticket that the survey is about.
+                if let Some(id) =
+                    new.key.strip_prefix("survey/").and_then(|name| name.split('#').next())
                     && let Some((_, surveyed)) = self.find(id).await?
                 {
                     ticket.site.clone_from(&surveyed.value.ticket().site);
@@ -286,7 +289,7 @@ impl Service {
                 ticket.queue.clone_from(&new.queue);
                 ticket.set_source(TicketSource::Survey);
                 (ticket.internal, ticket.with_supervisor) = (true, true);
-                changes.set_priority(TicketPriority::High);
+                changes.set_priority(Priority::High);
                 changes.r#type = Some("complaint".to_owned());
                 changes.r#type.take_if(|key| check::type_key(&policy, key).is_err());
             }

@@ -153,7 +153,8 @@ async fn closing_withdraws_a_request_that_has_no_answer_and_its_callback() {
         }
         fixture.engine.close(&conversation, author(By::Customer, "ann"), "").unwrap();
         fixture.pass(DAY).await;
-        assert_eq!(fixture.ticket(&id).await.status(), Status::Resolved);
+        let ticket = fixture.ticket(&id).await;
+        assert!(ticket.is_workable() && !ticket.awaits_reply);
         assert_eq!(fixture.engine.list(false), []);
     }
 }

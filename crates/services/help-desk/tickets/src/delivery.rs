@@ -11,10 +11,10 @@ use service_kit::{
     CELL_WAIT, Delivery, Entity as _, Stored, Transaction, not_allowed, principal,
     retry_on_conflict,
 };
+use ticket_records::model::one_line;
 
 use crate::bulk::CONCURRENT_UPDATES;
 use crate::edit::{Actor, Edit};
-use crate::model::one_line;
 use crate::stored::{EntryRecord, TicketRecord, Undo};
 use crate::v1::{
     self, ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, TicketChannel,
@@ -67,19 +67,6 @@ fn join_remarks(earlier: &str, remark: &str) -> String {
     }
 }
 
-impl EntryRecord {
-    pub(crate) fn reply_state(&self) -> ReplyState {
-        self.entry().delivery.as_ref().map_or(ReplyState::Unspecified, ReplyDelivery::state)
-    }
-}
-
-/// What a ticket goes back to when its latest reply stops counting.
-struct Rollback {
-    undo: Undo,
-    /// The time of the reply that still stands, in Unix milliseconds, or 0.
-    reply_wall_ms: u64,
-}
-
 impl Edit<'_> {
     /// Records a report about an entry and the `others` in its mail. Returns false if it is not new.
     fn report(
@@ -129,53 +116,53 @@ impl Edit<'_> {
             && self.exchange.last_author() == ActorKind::Customer;
         let is_lost = matches!(state, ReplyState::Failed | ReplyState::Skipped);
         if is_lost && (is_reply || is_last_answer || has_replaced_answer) {
-            self.exchange.unseen_wall_ms = self.policy.now_ms;
+            self.mark_unseen(self.policy.now_ms);
             self.exchange.set_last_author(ActorKind::Customer);
-            self.ticket.awaits_reply = self.exchange.customer_sequence != 0;
-            self.reopen();
+            if self.exchange.customer_sequence != 0 {
+                self.resume_wait();
+            }
+            self.reopen_without(&read.value);
         }
         true
     }
 
+    /// Reopens the ticket because a message never arrives. If that was a reply, the reports drop
+    /// the resolution that followed it.
+    fn reopen_without(&mut self, message: &EntryRecord) {
+        let clock = message.undo.as_ref().and_then(|undo| undo.clock.as_ref());
+        self.retracted_wall_ms = clock.map(|clock| clock.replied_wall_ms);
+        self.reopen();
+    }
+
     /// Stops counting the latest reply as a response.
     fn discount_reply(&mut self, undo: &Undo) {
-        self.clock.responded = undo.responded;
         self.exchange.reply_sequence = undo.reply_sequence;
-        if undo.reply_sequence == 0 {
-            self.exchange.first_reply_wall_ms = 0;
-            self.exchange.first_replier.clear();
+        if let Some(clock) = &undo.clock {
+            self.restore_wait(clock);
         }
     }
 
     /// Marks a reply as canceled, and gives the ticket back to its author. `undo` is `None` if a
     /// later reply exists.
     fn withdraw(&mut self, read: &Stored<EntryRecord>, undo: Option<Undo>) {
+        self.notify(NotificationKind::Undelivered, std::slice::from_ref(&read.value.entry().actor));
         let mut changed = read.value.clone();
         let entry = changed.entry_mut();
         entry.public = false;
         entry.delivery =
             Some(ReplyDelivery { state: ReplyState::Canceled.into(), ..ReplyDelivery::default() });
-        let sequence = entry.sequence;
         self.writes.update(read, &changed);
         if let Some(undo) = undo {
             self.discount_reply(&undo);
             if self.exchange.last_author() == ActorKind::Staff {
                 self.ticket.preview = undo.preview;
             }
-            if undo.awaits_reply {
-                self.ticket.awaits_reply = true;
+            if self.ticket.awaits_reply {
                 self.exchange.set_last_author(ActorKind::Customer);
             }
             self.ticket.undelivered = false;
         }
-        // The author is still editing the reply, so the ticket is not offered again. It is offered
-        // if the customer has written since, or if this cancellation has ended its conversation.
-        let needs_conversation =
-            self.ticket.channel() == TicketChannel::Messenger && self.ticket.is_workable();
-        self.routing.is_assigned_by_hand |= !needs_conversation
-            && self.ticket.assignee == self.actor.user
-            && self.exchange.customer_sequence < sequence;
-        self.reopen();
+        self.reopen_without(&read.value);
     }
 }
 
@@ -216,7 +203,7 @@ impl Service {
         cell: u32,
         record: &TicketRecord,
         reply: &EntryRecord,
-    ) -> Result<Option<Rollback>, Refusal> {
+    ) -> Result<Option<Undo>, Refusal> {
         let is_latest = reply.entry().sequence == record.exchange().reply_sequence;
         let Some(mut undo) = reply.undo.clone().filter(|_| is_latest) else {
             return Ok(None);
@@ -225,15 +212,15 @@ impl Service {
             && let Some(previous) = self.entry(cell, &reply.ticket_id, undo.reply_sequence).await?
         {
             let previous = previous.value;
-            let reply_wall_ms = previous.entry().wall_ms;
             let is_lost =
                 matches!(previous.reply_state(), ReplyState::Failed | ReplyState::Canceled);
-            match previous.undo.filter(|_| is_lost) {
-                Some(earlier) => undo = earlier,
-                None => return Ok(Some(Rollback { undo, reply_wall_ms })),
-            }
+            let Some(earlier) = previous.undo.filter(|_| is_lost) else {
+                break;
+            };
+            let later = std::mem::replace(&mut undo, earlier);
+            undo.clock.get_or_insert_default().include(later.clock.unwrap_or_default());
         }
-        Ok(Some(Rollback { undo, reply_wall_ms: 0 }))
+        Ok(Some(undo))
     }
 
     pub(crate) async fn record_delivery(
@@ -261,14 +248,11 @@ impl Service {
             };
             let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, Actor::system());
-            if let Some(rollback) = &rollback {
-                edit.note_undo(&read.value, rollback.reply_wall_ms);
-            }
             if !edit.report(&read, &others, delivery) {
                 return Ok(());
             }
-            if let Some(rollback) = &rollback {
-                edit.discount_reply(&rollback.undo);
+            if let Some(undo) = &rollback {
+                edit.discount_reply(undo);
             }
             let (mut writes, _) = self.finish(edit)?;
             writes.use_reserve();
@@ -313,10 +297,7 @@ async fn cancel(
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
         edit.writes = writes;
-        if let Some(rollback) = &rollback {
-            edit.note_undo(&read.value, rollback.reply_wall_ms);
-        }
-        edit.withdraw(&read, rollback.map(|rollback| rollback.undo));
+        edit.withdraw(&read, rollback);
         let (mut writes, ticket) = service.finish(edit)?;
         writes.use_reserve();
         Ok((writes, v1::CancelReplyResponse { ticket: Some(ticket) }))

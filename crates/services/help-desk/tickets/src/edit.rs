@@ -8,23 +8,24 @@ use std::collections::BTreeSet;
 
 use mutants::mutant;
 use proto_api::v1::author::Kind as AuthorKind;
-use proto_api::v1::{Author, Principal, Refusal, Role};
+use proto_api::v1::{Author, Principal, Priority, Refusal, Role};
 use service_kit::{
-    Event, Headroom, OutboxMessage, Purpose, Stored, Transaction, locales, not_allowed,
+    Event, Headroom, OutboxMessage, Purpose, ReplyWait, Stored, Transaction, locales, not_allowed,
 };
+use ticket_records::check;
+use ticket_records::entities::{customer_key, part_id, parts_prefix};
+use ticket_records::model::{Policy, label, push_recent, user_of};
 
-use crate::check;
 use crate::copy::is_service;
-use crate::entities::{customer_key, part_id, parts_prefix};
 use crate::event_facts;
-use crate::model::{Policy, label, user_of};
+use crate::follow::seems_answered;
 use crate::stored::{
     EntryRecord, Exchange, Job, JobKind, LatestTicket, MailThread, Notification, RoutingState,
     RuleState, SlaClock, TicketRecord,
 };
 use crate::v1::{
     ActorKind, EntryKind, FieldChange, NotificationKind, RuleTrigger, Ticket, TicketChanges,
-    TicketChannel, TicketEntry, TicketNotification, TicketPriority, TicketSource, TicketStatus,
+    TicketChannel, TicketEntry, TicketNotification, TicketSource, TicketStatus,
 };
 
 pub(crate) const CONVERSATIONS_MAX: usize = 20;
@@ -112,6 +113,10 @@ pub(crate) struct Edit<'a> {
     pub(crate) actor: Actor,
     pub(crate) ticket: Ticket,
     pub(crate) clock: SlaClock,
+    /// The waits that this edit has changed, and that the clock no longer holds.
+    pub(crate) past_waits: Vec<ReplyWait>,
+    /// The time of the reply that this edit has retracted, in Unix milliseconds.
+    pub(crate) retracted_wall_ms: Option<u64>,
     pub(crate) routing: RoutingState,
     pub(crate) exchange: Exchange,
     pub(crate) mail: MailThread,
@@ -128,16 +133,22 @@ pub(crate) struct Edit<'a> {
     pub(crate) given: TicketChanges,
     /// True if staff have answered the customer in this edit.
     pub(crate) has_responded: bool,
+    /// True if a person makes this edit with the customer's latest message before them.
+    pub(crate) is_informed: bool,
+    /// True if the message that this edit adds is not the only unseen one.
+    pub(crate) has_several_unseen: bool,
     pub(crate) writes: Transaction,
     /// The new entries.
     pub(crate) entries: Vec<EntryRecord>,
     pub(crate) outgoing: Vec<OutboxMessage>,
-    /// The assignee and the queue that need no transfer of the conversation.
-    followed_assignee: String,
-    followed_queue: String,
+    /// The assignee and the queue that the conversation's route already has.
+    pub(crate) followed_assignee: String,
+    pub(crate) followed_queue: String,
+    /// True if the conversation must be given the assignee and the queue even so.
+    pub(crate) reassigns: bool,
     /// The record as it was read, or `None` for a new ticket.
     read: Option<Stored<TicketRecord>>,
-    notifications: Vec<Notification>,
+    pub(crate) notifications: Vec<Notification>,
     events: Vec<Event>,
 }
 
@@ -164,11 +175,11 @@ impl<'a> Edit<'a> {
     pub(crate) fn resume(policy: &'a Policy, read: Stored<TicketRecord>, actor: Actor) -> Self {
         let mut edit = Self::start(policy, read.value.clone(), actor);
         edit.read = Some(read);
-        edit.now_ms = match edit.clock.since_wall_ms {
+        edit.now_ms = match edit.clock.planned_wall_ms {
             // The time before an import does not count against an SLA.
             0 if edit.record.imported.is_some() => policy.now_ms,
             0 => edit.ticket.created_wall_ms,
-            since_ms => since_ms,
+            planned_ms => planned_ms,
         };
         edit
     }
@@ -192,12 +203,14 @@ impl<'a> Edit<'a> {
         let settings = &policy.settings;
         let ticket = &mut edit.ticket;
         ticket.set_status(TicketStatus::New);
-        ticket.set_priority(TicketPriority::Normal);
+        if ticket.priority() == Priority::Unspecified {
+            ticket.set_priority(Priority::Normal);
+        }
         ticket.r#type = (settings.types.first())
             .map_or_else(String::new, |ticket_type| ticket_type.key.clone());
-        let department = settings.departments.first();
-        ticket.department =
-            department.map_or_else(String::new, |department| department.key.clone());
+        if ticket.queue.is_empty() {
+            ticket.queue = policy.default_queue(&ticket.account);
+        }
         ticket.tier = 1;
         if !(1..=policy.now_ms).contains(&ticket.created_wall_ms) {
             ticket.created_wall_ms = policy.now_ms;
@@ -208,7 +221,6 @@ impl<'a> Edit<'a> {
         edit.log(EntryKind::Created, "");
         edit.set(given);
         edit.given = given.clone();
-        edit.note_moves();
         edit
     }
 
@@ -219,8 +231,11 @@ impl<'a> Edit<'a> {
             actor,
             followed_assignee: ticket.assignee.clone(),
             followed_queue: ticket.queue.clone(),
+            reassigns: false,
             ticket,
             clock: record.clock.take().unwrap_or_default(),
+            past_waits: Vec::new(),
+            retracted_wall_ms: None,
             routing: record.routing.take().unwrap_or_default(),
             exchange: record.exchange.take().unwrap_or_default(),
             mail: record.mail.take().unwrap_or_default(),
@@ -231,6 +246,8 @@ impl<'a> Edit<'a> {
             disposition: String::new(),
             given: TicketChanges::default(),
             has_responded: false,
+            is_informed: false,
+            has_several_unseen: false,
             writes: Transaction::default(),
             entries: Vec::new(),
             outgoing: Vec::new(),
@@ -289,11 +306,7 @@ impl<'a> Edit<'a> {
             let sequence = sequence.to_string();
             let public = is_public.to_string();
             let mut facts = vec![("sequence", &*sequence), ("public", &*public)];
-            let open = self.routing.open.first().map(|open| &open.conversation_id);
-            // A reply that is undone and sent again answers the conversation that it had ended.
-            let undone = Some(&self.exchange.undone_conversation_id).filter(|id| !id.is_empty());
-            let waiting =
-                open.or(undone).or(self.exchange.unanswered_conversation_ids.last()).cloned();
+            let waiting = self.routing.open.first().map(|open| open.conversation_id.clone());
             let is_reply = is_public && self.actor.kind == ActorKind::Staff;
             let replier =
                 if is_reply { self.reported_name(&self.actor.user) } else { String::new() };
@@ -341,7 +354,16 @@ impl<'a> Edit<'a> {
     pub(crate) fn notify_responsible(&mut self, kind: NotificationKind) {
         let assignee = self.policy.user(&self.ticket.assignee);
         let users = assignee.map_or_else(|| self.tier_staff(), |user| vec![user.name]);
+        let at = self.notifications.len();
         self.notify_or_supervisors(kind, &users);
+        // Supervisors step in if the assignee is absent, or is no agent and so is never replaced.
+        if kind == NotificationKind::SlaBreached
+            && !self.ticket.assignee.is_empty()
+            && (self.ticket.released || self.policy.agent_of(&self.ticket.assignee).is_empty())
+            && let Some(added) = self.notifications.get_mut(at)
+        {
+            added.to_supervisors = true;
+        }
     }
 
     /// Notifies users, or else the supervisors. Those are also notified if a user is a supervisor
@@ -384,7 +406,7 @@ impl<'a> Edit<'a> {
         });
     }
 
-    fn involve(&mut self, user: &str) {
+    pub(crate) fn involve(&mut self, user: &str) {
         if !user.is_empty() {
             push_recent(&mut self.record.involved, user, INVOLVED_MAX);
         }
@@ -393,11 +415,11 @@ impl<'a> Edit<'a> {
     /// Returns the eligible staff of the ticket's tier. A survey follow-up has none.
     fn tier_staff(&self) -> Vec<String> {
         let ticket = &self.ticket;
-        let department = self.policy.department(&ticket.department);
-        let department = department.filter(|_| ticket.source() != TicketSource::Survey);
-        let users = department.map_or(&[][..], |department| department.tier(ticket.tier));
-        let is_eligible = |user: &&String| self.policy.eligible(user, &ticket.account).is_some();
-        users.iter().filter(is_eligible).cloned().collect()
+        let policy = self.policy;
+        let queue = policy.queue(&ticket.queue).filter(|_| ticket.source() != TicketSource::Survey);
+        let people = queue.into_iter().flat_map(|queue| queue.staff.tier(ticket.tier));
+        let users = people.map(|person| policy.names_of_agent(person).0);
+        users.filter(|user| policy.eligible(user, &ticket.account).is_some()).collect()
     }
 
     /// Assigns one of the tier's staff, if there are any. The serial ID spreads the tickets evenly.
@@ -408,17 +430,6 @@ impl<'a> Edit<'a> {
         let chosen = number.and_then(|number| staff.get(number.checked_rem(staff.len())?));
         if let Some(user) = chosen.filter(|_| !staff.contains(&self.ticket.assignee)) {
             self.assign(user);
-            self.routing.is_assigned_by_hand &= self.actor.kind == ActorKind::Staff;
-        }
-    }
-
-    /// Assigns a user if they are eligible. An empty name unassigns the ticket.
-    fn assign(&mut self, name: &str) {
-        let ticket = &mut self.ticket;
-        if name.is_empty() {
-            (ticket.assignee, ticket.assignee_name) = Default::default();
-        } else if let Some(user) = self.policy.eligible(name, &ticket.account) {
-            (ticket.assignee, ticket.assignee_name) = (user.name, user.display_name);
         }
     }
 
@@ -461,26 +472,28 @@ impl<'a> Edit<'a> {
     }
 
     pub(crate) fn set(&mut self, changes: &TicketChanges) {
-        if let Some(assignee) = &changes.assignee {
-            self.assign(assignee);
-            self.routing.is_assigned_by_hand =
-                self.actor.kind == ActorKind::Staff && !self.ticket.assignee.is_empty();
+        let new_queue = changes.queue.as_ref().filter(|queue| **queue != self.ticket.queue);
+        if let Some(queue) = new_queue {
+            self.ticket.queue.clone_from(queue);
+            // Earlier involvement gives no access to a ticket that has become private.
+            if self.policy.is_private(queue) {
+                self.record.involved.retain(|user| *user == self.actor.user);
+            }
         }
         if !changes.link_conversation_id.is_empty() {
             self.link(&changes.link_conversation_id);
         }
+        let sets_status = changes.status != 0 && !self.would_bury(changes.status());
         let ticket = &mut self.ticket;
         for (value, given) in [
             (&mut ticket.subject, &changes.subject),
             (&mut ticket.r#type, &changes.r#type),
-            (&mut ticket.department, &changes.department),
             (&mut ticket.customer_level, &changes.customer_level),
             (&mut ticket.problem_id, &changes.problem_id),
-            (&mut ticket.queue, &changes.queue),
         ] {
             *value = given.clone().unwrap_or(std::mem::take(value));
         }
-        if changes.status != 0 {
+        if sets_status {
             ticket.status = changes.status;
             ticket.snoozed_until_wall_ms = changes.snoozed_until_wall_ms;
         }
@@ -496,6 +509,15 @@ impl<'a> Edit<'a> {
         ticket.tags.sort();
         ticket.fields.extend(changes.fields.clone());
         ticket.fields.retain(|_, value| !value.is_empty());
+        // This comes last, because the queue decides who may have the ticket.
+        if let Some(assignee) = &changes.assignee {
+            self.assign(assignee);
+        } else if new_queue.is_some()
+            && self.ticket.is_active()
+            && self.policy.is_assigned_outside_queue(&self.ticket)
+        {
+            self.assign("");
+        }
     }
 
     pub(crate) fn link(&mut self, conversation_id: &str) {
@@ -505,35 +527,13 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Takes the assignee from the conversation's agent, who is empty if it waits.
-    pub(crate) fn follow_agent(&mut self, agent: &str) {
-        let before = self.ticket.clone();
-        (self.ticket.assignee, self.ticket.assignee_name) = self.policy.names_of_agent(agent);
-        self.followed_assignee.clone_from(&self.ticket.assignee);
-        self.routing.moves_assignee = false;
-        self.routing.is_assigned_by_hand &= before.assignee == self.ticket.assignee;
-        self.involve(&self.followed_assignee.clone());
-        self.log_changes(&before);
-    }
-
-    /// Takes the queue from the conversation.
-    pub(crate) fn follow_queue(&mut self, queue: &str) {
-        queue.clone_into(&mut self.followed_queue);
-        self.apply(&TicketChanges { queue: Some(queue.to_owned()), ..TicketChanges::default() });
-    }
-
-    /// Notes the changes of the assignee and the queue that the conversation must follow.
-    fn note_moves(&mut self) {
-        self.routing.moves_assignee |= self.ticket.assignee != self.followed_assignee;
-        self.routing.moves_queue |= self.ticket.queue != self.followed_queue;
-    }
-
     /// Removes a conversation from the open ones, and returns true if it was among them.
     pub(crate) fn forget(&mut self, conversation_id: &str) -> bool {
         let routing = &mut self.routing;
         let count = routing.open.len();
+        // The next conversation takes the place of the first, and has no route yet.
+        self.reassigns |= count > 1 && routing.open[0].conversation_id == conversation_id;
         routing.open.retain(|open| open.conversation_id != conversation_id);
-        routing.echoes.retain(|echo| echo.conversation_id != conversation_id);
         routing.open.len() < count
     }
 
@@ -566,7 +566,9 @@ impl<'a> Edit<'a> {
         if self.ticket.is_active() {
             self.restore_from_spam();
             let is_reopened = before.as_ref().is_some_and(|before| !before.is_active());
-            self.ticket.awaits_reply |= is_reopened && self.exchange.is_unanswered();
+            if is_reopened && self.exchange.is_unanswered() {
+                self.resume_wait();
+            }
         }
         if self.has_responded && self.ticket.status() == TicketStatus::New {
             self.move_to(TicketStatus::Open);
@@ -578,31 +580,35 @@ impl<'a> Edit<'a> {
         }
         let rules = self.policy.rules();
         self.automate(&rules, before.as_ref());
-        self.conclude(before.as_ref());
-        self.inform_customer(before.as_ref());
-        self.plan_conversations();
-        if let Some(earlier) = self.read.as_ref().map(|read| event_facts::Stage::of(&read.value)) {
-            self.note_handoff(earlier);
+        // Other edits leave this to the timer, because this node may not know a new user yet.
+        if before.as_ref().is_none_or(|old| !old.is_active() || old.queue != self.ticket.queue) {
+            self.drop_lost_assignee();
         }
-        let earlier = self.read.as_ref().map(|read| read.value.exchange());
-        let earlier_id = earlier.map(|exchange| exchange.customer_conversation_id.clone());
-        self.note_unanswered(earlier_id);
+        self.conclude(before.as_ref());
+        self.inform_assignee(before.as_ref());
+        self.inform_customer(before.as_ref());
+        self.conclude_privacy(before.as_ref());
+        self.settle_clock();
+        let release_ms = self.plan_release(before.as_ref());
+        self.plan_conversations();
         self.plan_mail();
         let wake_ms = if mutant!(SnoozeNeverWakes) { 0 } else { self.ticket.snoozed_until_wall_ms };
         let rule_ms = self.rule_state.next_due_ms(self.policy, &self.ticket, &rules);
-        let due =
-            [self.plan_sla(), wake_ms, rule_ms].into_iter().filter(|due_ms| *due_ms != 0).min();
+        let due = [self.sla_due_ms(), wake_ms, rule_ms, release_ms]
+            .into_iter()
+            .filter(|due_ms| *due_ms != 0)
+            .min();
         self.record.due_wall_ms = due.filter(|_| self.ticket.is_active()).unwrap_or(0);
         self.into_writes()
     }
 
     /// Shows the open conversation in the ticket, and adds the jobs that continue the edit elsewhere.
     fn plan_conversations(&mut self) {
-        self.note_moves();
+        self.note_replier();
+        let has_new_route = self.revise_route();
         let routing = &mut self.routing;
         if routing.open.is_empty() {
-            routing.moves_assignee = false;
-            routing.moves_queue = false;
+            routing.is_left_open = false;
             routing.is_attended = false;
         }
         routing.is_kept &= self.ticket.is_workable();
@@ -612,7 +618,9 @@ impl<'a> Edit<'a> {
         self.ticket.live = open.is_live;
         self.ticket.with_bot = open.is_with_bot;
         let prefix = parts_prefix(&self.ticket.ticket_id);
-        if self.routing.lags(&self.ticket) {
+        let may_be_withheld =
+            self.routing.open.iter().any(|open| seems_answered(open, &self.ticket, &self.exchange));
+        if has_new_route || may_be_withheld || self.routing.lags(&self.ticket) {
             let job = Job { id: format!("{prefix}follow"), ..self.job(JobKind::FollowTicket) };
             self.writes.put(&job);
         }
@@ -636,6 +644,7 @@ impl<'a> Edit<'a> {
             self.involve(&assignee[0]);
             if assignee[0] != self.followed_assignee {
                 self.notify(NotificationKind::Assigned, &assignee);
+                self.tell_former_assignee(&self.followed_assignee.clone());
             }
         }
         let changed = before.map(|before| differences(before, &self.ticket));
@@ -676,7 +685,7 @@ impl<'a> Edit<'a> {
     fn conclude_resolution(&mut self) {
         self.ticket.resolved_wall_ms = self.policy.now_ms;
         self.ticket.with_supervisor = false;
-        self.ticket.awaits_reply = false;
+        self.resolve_clock();
         self.routing.awaits_call = false;
         let flag = |is_set: bool| if is_set { "true" } else { "" };
         let conversation_id = self.routing.latest_conversation_id.clone();
@@ -736,6 +745,9 @@ impl<'a> Edit<'a> {
             self.ticket.updated_wall_ms = self.policy.now_ms;
         }
         self.ticket.last_sequence = self.record.last_sequence;
+        for message in &mut self.outgoing {
+            message.mail.alias.clone_from(&self.mail.alias);
+        }
         let ticket = self.ticket;
         let mut record = self.record;
         let mut writes = self.writes;
@@ -764,22 +776,16 @@ impl<'a> Edit<'a> {
             notification.audience = Some(record.audience());
             crate::notifications::put(&mut writes, &notification, &self.actor.user);
         }
-        let mut facts = event_facts::common(&record);
-        facts.extend(self.read.iter().flat_map(|read| event_facts::moved(&read.value, &record)));
-        for mut event in self.events {
-            let facts = facts.iter().filter(|fact| !fact.1.is_empty());
-            (event.data).extend(facts.map(|(name, value)| ((*name).to_owned(), value.clone())));
+        let before = self.read.as_ref().map(|read| &read.value);
+        let clock_events =
+            event_facts::clock_events(before, &record, self.past_waits, self.retracted_wall_ms);
+        let facts = event_facts::common(&record);
+        for mut event in self.events.into_iter().chain(clock_events) {
+            event.data.extend(facts.iter().cloned());
             writes.event(event);
         }
         Finished { writes, ticket, outgoing: self.outgoing }
     }
-}
-
-/// Moves or adds a value to the end of a list, and drops the oldest beyond `limit`.
-pub(crate) fn push_recent(list: &mut Vec<String>, value: &str, limit: usize) {
-    list.retain(|existing| existing != value);
-    list.push(value.to_owned());
-    list.drain(..list.len().saturating_sub(limit));
 }
 
 /// Returns the editable values in which two versions of a ticket differ.
@@ -791,7 +797,6 @@ pub(crate) fn differences(before: &Ticket, after: &Ticket) -> Vec<FieldChange> {
             ("status", label(ticket.status().as_str_name())),
             ("priority", label(ticket.priority().as_str_name())),
             ("type", ticket.r#type.clone()),
-            ("department", ticket.department.clone()),
             ("assignee", ticket.assignee.clone()),
             ("tags", ticket.tags.join(",")),
             ("customer_level", ticket.customer_level.clone()),

@@ -7,13 +7,17 @@ use parking_lot::Mutex;
 use platform::WallClock;
 use proto_api::v1::author::Kind as By;
 use proto_api::v1::conversation_change::Kind as Change;
-use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState as State, ErrorReason, Refusal};
+use proto_internal::raft::v1::route_conversation_request::Assignee;
+use proto_internal::raft::v1::{AnswerConversationRequest, RouteConversationRequest};
 use requests::errors::refusal;
 use requests::methods::Handlers;
 use service_kit::testing::MemoryStore;
-use service_kit::{Event, has_ended, locate_conversation};
+use service_kit::{Event, contended, has_ended, locate_conversation};
+
+use crate::copy::ANSWERED_REASON;
+use crate::fixture_test::LINE;
 
 /// A queue that every agent can serve.
 pub(crate) const QUEUE: &str = "account-en";
@@ -28,6 +32,8 @@ pub(crate) struct Conversation {
     pub(crate) items: Vec<api::TranscriptItem>,
     /// The agent for which it waits. May be empty.
     pub(crate) preferred: String,
+    /// The latest route that it has taken.
+    pub(crate) route: RouteConversationRequest,
 }
 
 pub(crate) struct Engine {
@@ -45,6 +51,7 @@ fn change(kind: Change, by: api::Author, text: &str) -> Content {
         kind: kind.into(),
         by: Some(by),
         text: text.to_owned(),
+        ..Default::default()
     })
 }
 
@@ -130,11 +137,13 @@ impl Engine {
             asynchronous: request.asynchronous,
             outbound: request.asynchronous,
             synthetic: request.synthetic,
+            unrouted: request.asynchronous && !request.synthetic && request.account != LINE,
+            priority: api::Priority::Normal.into(),
             opened_wall_ms: self.clock.now_ms(),
             ..Default::default()
         };
         let preferred = request.agent.clone();
-        let conversation = Conversation { summary, items: Vec::new(), preferred };
+        let conversation = Conversation { summary, preferred, ..Conversation::default() };
         self.conversations.lock().insert(id.clone(), conversation);
         self.emit(&id, "conversation.opened", &[]);
         id
@@ -149,7 +158,13 @@ impl Engine {
         text: &str,
     ) -> Result<u64, Refusal> {
         if by.kind() == By::Customer {
-            self.edit(id, |found| found.summary.outbound = false);
+            self.edit(id, |found| {
+                let summary = &mut found.summary;
+                let is_for_anyone = summary.agent.is_empty() && found.route.assignee.is_none();
+                let is_routed = summary.route_revision > 0 && summary.account != LINE;
+                summary.unrouted |= summary.outbound && is_routed && is_for_anyone;
+                summary.outbound = false;
+            });
         }
         let message = api::Message {
             request_id: message_id.to_owned(),
@@ -175,7 +190,9 @@ impl Engine {
     }
 
     pub(crate) fn pick(&self, id: &str, agent: &str) -> Result<(), Refusal> {
-        match self.get(id).summary.agent.as_str() {
+        let summary = self.get(id).summary;
+        match summary.agent.as_str() {
+            "" if summary.unrouted => return Err(refusal(ErrorReason::WrongState, "unrouted")),
             "" if agent == OFFLINE_AGENT => {
                 return Err(refusal(ErrorReason::AgentNotLoggedIn, "offline"));
             }
@@ -204,19 +221,82 @@ impl Engine {
         Ok(())
     }
 
-    fn transfer(&self, id: &str, target: Option<Target>) -> Result<(), Refusal> {
-        self.append(id, change(Change::Transferred, api::Author::default(), ""))?;
+    /// Takes a conversation from its agent, by a transfer or because their session is lost.
+    pub(crate) fn requeue(&self, id: &str, kind: Change, to_agent: &str) {
+        let to_agent = to_agent.to_owned();
+        let item = api::ConversationChange { kind: kind.into(), to_agent, ..Default::default() };
+        self.append(id, Content::Change(item)).unwrap();
         self.edit(id, |found| {
             found.summary.set_state(State::Queued);
             found.summary.agent.clear();
-            match target {
-                Some(Target::ToQueue(queue)) => found.summary.queue = queue,
-                Some(Target::ToAgent(agent)) => found.preferred = agent,
-                _ => {}
+        });
+        self.emit(id, "conversation.queued", &[]);
+    }
+
+    fn route(&self, request: &RouteConversationRequest) -> Result<(), Refusal> {
+        let id = &request.conversation_id;
+        let before = self.find(id)?.summary;
+        let is_retry = request.revision == before.route_revision && before.unrouted;
+        if (request.revision <= before.route_revision && !is_retry) || has_ended(before.state()) {
+            return Ok(());
+        }
+        let assigns = before.unrouted || request.assignment_revision > before.route_revision;
+        let agent = match &request.assignee {
+            Some(Assignee::Agent(agent)) => agent.as_str(),
+            _ => "",
+        };
+        if assigns && !before.agent.is_empty() && before.agent != agent {
+            self.requeue(id, Change::Transferred, agent);
+        }
+        self.edit(id, |found| {
+            found.route = request.clone();
+            let summary = &mut found.summary;
+            summary.unrouted = false;
+            summary.route_revision = request.revision;
+            if request.priority != 0 {
+                summary.priority = request.priority;
+            }
+            if assigns && !request.queue.is_empty() {
+                summary.queue.clone_from(&request.queue);
+                summary.routed_sequence = summary.last_sequence;
+                agent.clone_into(&mut found.preferred);
             }
         });
-        self.emit(id, "conversation.transferred", &[]);
         Ok(())
+    }
+
+    fn has_unread(&self, id: &str, after: Option<u64>) -> bool {
+        let items = self.get(id).items;
+        let mut later = items.iter().filter(|item| after.is_some_and(|seen| seen < item.sequence));
+        later.any(|item| match &item.content {
+            Some(Content::Message(sent)) => sent.author.iter().any(|by| by.kind() == By::Customer),
+            _ => false,
+        })
+    }
+
+    fn answer(&self, request: &AnswerConversationRequest) -> Result<(), Refusal> {
+        let id = &request.conversation_id;
+        let by = match request.agent.as_str() {
+            "" => author(By::Supervisor, &request.author),
+            agent => author(By::Agent, agent),
+        };
+        if !request.text.is_empty() || !request.attachments.is_empty() {
+            self.write(id, by, &request.request_id, &request.text).map(drop)
+        } else if has_ended(self.get(id).summary.state())
+            || self.has_unread(id, request.unless_unread_after)
+        {
+            Ok(())
+        } else {
+            self.close(id, by, ANSWERED_REASON)
+        }
+    }
+
+    fn end(&self, request: &api::EndConversationRequest) -> Result<(), Refusal> {
+        let id = &request.conversation_id;
+        if self.has_unread(id, request.unless_unread_after) {
+            return Err(contended());
+        }
+        self.close(id, author(By::Supervisor, &request.supervisor), &request.reason)
     }
 
     fn find(&self, id: &str) -> Result<Conversation, Refusal> {
@@ -280,14 +360,6 @@ pub(crate) fn declare_writes(handlers: &mut Handlers<Arc<Engine>>) {
         let by = author(By::Customer, "");
         answer!(empty engine.write(&request.conversation_id, by, &request.request_id, &request.text))
     });
-    handlers.add::<api::ReplyRequest>(|engine, request, _| {
-        let by = author(By::Agent, &request.agent);
-        answer!(empty engine.write(&request.conversation_id, by, &request.request_id, &request.text))
-    });
-    handlers.add::<api::BargeRequest>(|engine, request, call| {
-        let by = author(By::Supervisor, &call.principal.as_ref().unwrap().name);
-        answer!(empty engine.write(&request.conversation_id, by, &request.request_id, &request.text))
-    });
     handlers.add::<api::PostNoticeRequest>(|engine, request, _| {
         engine.notice(&request.conversation_id, &request.text);
         answer!(Ok(api::PostNoticeResponse::default()))
@@ -295,11 +367,12 @@ pub(crate) fn declare_writes(handlers: &mut Handlers<Arc<Engine>>) {
     handlers.add::<api::PickConversationRequest>(
         |engine, request, _| answer!(empty engine.pick(&request.conversation_id, &request.agent)),
     );
-    handlers.add::<api::EndConversationRequest>(|engine, request, _| {
-        let by = author(By::Supervisor, &request.supervisor);
-        answer!(empty engine.close(&request.conversation_id, by, &request.reason))
-    });
-    handlers.add::<api::SupervisorServiceTransferConversationRequest>(|engine, request, _| {
-        answer!(empty engine.transfer(&request.conversation_id, request.target.clone()))
-    });
+    handlers.add::<api::EndConversationRequest>(
+        |engine, request, _| answer!(empty engine.end(request)),
+    );
+    handlers.add::<AnswerConversationRequest>(
+        |engine, request, _| answer!(empty engine.answer(request)),
+    );
+    handlers
+        .add::<RouteConversationRequest>(|engine, request, _| answer!(empty engine.route(request)));
 }

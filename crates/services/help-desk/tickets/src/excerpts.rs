@@ -3,18 +3,44 @@
 use std::collections::BTreeMap;
 
 use proto_api::v1::author::Kind as AuthorKind;
-use proto_api::v1::{Author, Message, Principal, Refusal};
+use proto_api::v1::{Author, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse};
 use requests::validate;
 use service_kit::{ConversationTags, Dialogue, Dialogues, Entity as _, not_allowed};
+use ticket_records::check;
+use ticket_records::entities::{newest_entries, parts};
 
+use crate::Service;
 use crate::edit::{Actor, Edit};
-use crate::entities::newest_entries;
 use crate::list::ENTRIES_PER_PAGE;
 use crate::stored::EntryRecord;
 use crate::v1::{ActorKind, EntryKind, GetTicketRequest, TicketChanges};
-use crate::{Service, check};
 
 impl Service {
+    /// Implements [`service_kit::Tickets::add_replies`].
+    pub(crate) async fn complete_transcript(
+        &self,
+        page: &mut SupervisorServiceGetTranscriptResponse,
+    ) -> Result<(), Refusal> {
+        let is_last = !page.has_more && !page.has_more_notes;
+        let conversation = page.conversation.as_ref().filter(|found| found.asynchronous && is_last);
+        let Some(conversation) = conversation else {
+            return Ok(());
+        };
+        let Some(id) = self.known_ticket_of(&conversation.conversation_id).await? else {
+            return Ok(());
+        };
+        let Some((cell, _)) = self.find(&id).await? else {
+            return Ok(());
+        };
+        let scan = parts::<EntryRecord>(&id);
+        let timeline = self.context.store.scan_values::<EntryRecord>(cell, scan).await?;
+        let own = timeline.iter().filter(|content| content.owner.is_none()).map(EntryRecord::entry);
+        let policy = self.policy()?;
+        let agent_of = |user: &str| policy.agent_of(user);
+        ticket_model::transcript::add_replies(conversation, own, agent_of, &mut page.items);
+        Ok(())
+    }
+
     /// Returns the tags of the ticket in which a ticket's customer continues.
     async fn tags_of(&self, ticket_id: &str) -> Result<Vec<String>, Refusal> {
         let Some(found) = self.find(ticket_id).await? else {

@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::{ErrorReason, Priority, Refusal};
 use service_kit::portable::{
-    Author, Exported, File, Identity, Item, Mail, Mailbox, Message, Priority, Staff, Status, Thread,
+    self, Author, Exported, File, Identity, Item, Mail, Mailbox, Message, Staff, Status, Thread,
 };
 use service_kit::{Address, Entity as _, Order, Page, Scan, invalid_page_token};
+use ticket_records::entities::entries_from;
 
 use crate::Service;
-use crate::entities::entries_from;
 use crate::stored::{EntryRecord, TicketRecord};
-use crate::v1::{self, ActorKind, EntryKind, TicketPriority, TicketSource, TicketStatus};
+use crate::v1::{self, ActorKind, EntryKind, TicketSource, TicketStatus};
 
 const PAGE_TICKETS: u32 = 50;
 /// The weight at which a part of a thread ends, and a page too. Weights are about bytes.
@@ -79,10 +79,10 @@ fn thread_of(record: &TicketRecord, prefix: &str) -> Thread {
             TicketStatus::Resolved | TicketStatus::Merged => Status::Resolved,
         },
         priority: match ticket.priority() {
-            TicketPriority::Low => Priority::Low,
-            TicketPriority::Unspecified | TicketPriority::Normal => Priority::Normal,
-            TicketPriority::High => Priority::High,
-            TicketPriority::Urgent => Priority::Urgent,
+            Priority::Low => portable::Priority::Low,
+            Priority::Unspecified | Priority::Normal => portable::Priority::Normal,
+            Priority::High => portable::Priority::High,
+            Priority::Urgent => portable::Priority::Urgent,
         },
         for_supervisors: ticket.source() == TicketSource::Survey,
         assignee: staff(&ticket.assignee, &ticket.assignee_name),
@@ -92,7 +92,6 @@ fn thread_of(record: &TicketRecord, prefix: &str) -> Thread {
         subject: ticket.subject,
         queue: ticket.queue,
         type_key: ticket.r#type,
-        department: ticket.department,
         tags: ticket.tags,
         fields: ticket.fields.into_iter().collect(),
         internal: ticket.internal,

@@ -51,18 +51,6 @@ fn owner(ticket: &Ticket) -> Result<Address, Refusal> {
     Ok(ticket.identity())
 }
 
-impl EntryRecord {
-    /// Returns the IDs of the entry's files, including a mail's HTML and its original.
-    pub(crate) fn file_ids(&self) -> BTreeSet<&String> {
-        let mut ids = BTreeSet::from_iter(self.entry().attachments.iter().map(|file| &file.id));
-        if let Some(mail) = &self.mail {
-            ids.extend([&mail.html_file_id, &mail.original_file_id]);
-        }
-        ids.retain(|id| !id.is_empty());
-        ids
-    }
-}
-
 #[async_trait::async_trait]
 impl FileKeepers for Service {
     async fn ticket_exists(&self, ticket_id: &str) -> Result<bool, Refusal> {
@@ -131,7 +119,7 @@ async fn create_upload(
     };
     if request.ticket_id.is_empty() && !request.account.is_empty() {
         let mail = v1::NewMail { to: vec![request.customer.clone()], ..v1::NewMail::default() };
-        let recipients = mail.recipients(&service.own_address(&request.account)?)?;
+        let recipients = mail.recipients(&service.own_addresses()?)?;
         let recipient =
             Address { account: request.account.clone(), customer: recipients.to.concat() };
         service.new_mail_record(&service.policy()?, &recipient, caller).await?;

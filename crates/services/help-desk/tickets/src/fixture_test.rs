@@ -12,7 +12,8 @@ use requests::methods::Handlers;
 use service_kit::testing::{FixedStaff, WithoutAccount};
 use service_kit::{
     Address, AssetKind, CallFacts, Calls, ChannelInfo, Channels, CustomerProfile, Customers, Event,
-    Files, KeptFiles, MINUTE_MS, OutboxMessage, Snapshot, Transaction,
+    Files, KeptFiles, MINUTE_MS, OutboxMessage, ReplyWait, Snapshot, TicketClock, Transaction,
+    WaitState,
 };
 pub(crate) use service_testkit::customer_principal as customer;
 use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
@@ -79,12 +80,16 @@ impl Channels for Others {
             is_email,
             sends_staff_mail: account == "mail-de",
             public_address,
+            aliases: vec!["billing@acme.example".to_owned()],
             ..ChannelInfo::default()
         };
         (is_email || account == MESSENGER).then_some(info)
     }
     fn acknowledgment(&self, request: &service_kit::NewRequest<'_>) -> Option<String> {
         (request.account == "mail-de").then(|| format!("Your number is {}.", request.number))
+    }
+    fn own_addresses(&self) -> Vec<String> {
+        ["help", "billing", "sales"].map(|name| format!("{name}@acme.example")).into()
     }
     fn mailbox_for(&self, _: &str) -> Option<String> {
         Some("mail-us".to_owned())
@@ -239,6 +244,11 @@ impl Fixture {
             handlers: Handlers::new(crate::HANDLERS),
             others,
         }
+    }
+
+    /// See [`Node::set_queue_staff`].
+    pub(crate) fn set_queue_staff(&self, queue: &str, staff: types::routing_config::QueueStaff) {
+        self.node.set_queue_staff(queue, staff);
     }
 
     /// Removes a channel account from the configuration that later calls see.
@@ -396,22 +406,25 @@ impl Fixture {
         self.records(1).0.events_after(0).filter(|stored| stored.event.kind == kind).count()
     }
 
-    /// Returns a fact of cell 1's latest event of a kind.
-    pub(crate) fn latest_fact(&self, kind: &str, name: &str) -> String {
-        let events = Vec::from_iter(self.records(1).0.events_after(0));
-        let found = events.iter().rfind(|stored| stored.event.kind == kind).unwrap();
-        service_kit::event_fact(&found.event, name).to_owned()
+    /// Returns what a ticket in cell 1 has told the reports, oldest first.
+    pub(crate) fn clocks(&self, id: &str) -> Vec<TicketClock> {
+        let mut events = Vec::from_iter(self.records(1).0.events_after(0));
+        events
+            .retain(|stored| stored.event.kind == TicketClock::EVENT && stored.event.subject == id);
+        events.iter().map(|stored| TicketClock::from_event(&stored.event).unwrap()).collect()
     }
 
-    /// Returns each change of a wait in cell 1, as its conversations and its new state.
-    pub(crate) fn waits(&self) -> Vec<String> {
-        let events = Vec::from_iter(self.records(1).0.events_after(0));
-        let waits = events.iter().filter(|stored| stored.event.kind == "report.wait_changed");
-        Vec::from_iter(waits.map(|stored| {
-            ["unanswered", "wait"]
-                .map(|name| service_kit::event_fact(&stored.event, name))
-                .join(" ")
-        }))
+    /// Returns the waits of a ticket in cell 1, as the reports know them.
+    pub(crate) fn waits(&self, id: &str) -> Vec<ReplyWait> {
+        let mut latest = BTreeMap::new();
+        for clock in self.clocks(id) {
+            latest.extend(clock.waits.into_iter().map(|wait| (wait.number, wait)));
+        }
+        latest.into_values().collect()
+    }
+
+    pub(crate) fn wait_states(&self, id: &str) -> Vec<WaitState> {
+        self.waits(id).iter().map(|wait| wait.state).collect()
     }
 
     /// Appends an event about a conversation on `mail-us`, and lets the service handle it.

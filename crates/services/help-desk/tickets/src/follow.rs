@@ -1,60 +1,97 @@
 //! Makes a ticket's conversations follow it, and writes into them.
 //!
-//! Invariant: a new or open ticket that is routed has exactly one open conversation, unless a person
-//! has assigned it by hand, or it was imported, and the customer has not written since. Other tickets
-//! have none. An edit that breaks this adds a job that restores it.
+//! The ticket owns the assignee, the queue, the priority and the deadline, and passes them to the
+//! engine as a route with a revision.
+//!
+//! Invariant: a ticket that [needs a conversation](RoutingState::needs_conversation) has exactly one,
+//! and every conversation is routed or ended. An edit that breaks this adds a job that restores it.
 
-use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
 use proto_api::v1::{
-    Attachment, BargeRequest, ConversationSummary, EndConversationRequest, ErrorReason,
-    OpenRequest, PickConversationRequest, Refusal, ReplyRequest, Role, SendRequest,
-    SupervisorServiceTransferConversationRequest,
+    Attachment, ConversationSummary, EndConversationRequest, ErrorReason, OpenRequest,
+    PickConversationRequest, Principal, Refusal, Role, SendRequest,
 };
-use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, is_target_unavailable, is_transient, refusal};
+use proto_internal::raft::v1::route_conversation_request::Assignee;
+use proto_internal::raft::v1::{AnswerConversationRequest, RouteConversationRequest};
+use requests::errors::{is_conversation_over, is_target_unavailable, is_transient, refusal};
 use requests::validate;
 use service_kit::{
     CELL_WAIT, Entity as _, Transaction, UnverifiedAccess, contended, locate_conversation,
-    not_allowed, principal,
+    not_allowed,
 };
-use types::ids::ATTACHMENTS_MAX;
+use ticket_records::model::user_of;
 
 use crate::Service;
 use crate::copy::{FOLLOW_REASON, SYSTEM, owner};
 use crate::edit::{Actor, Edit};
 use crate::messages::Comment;
-use crate::stored::{Echo, RoutingState, TicketRecord};
-use crate::v1::{ActorKind, Ticket, TicketAttachment, TicketChannel};
+use crate::stored::{EntryRecord, Exchange, OpenConversation, TicketRecord};
+use crate::v1::{ActorKind, Ticket, TicketAttachment, TicketChanges, TicketChannel};
 
 /// The number of replies that a customer can write to a ticket before staff answer.
 const CUSTOMER_STREAK_MAX: u32 = 50;
+/// How long an unknown queue counts as a new one that has not reached this node yet.
+const NEW_QUEUE_MS: u64 = 10_000;
 
-impl RoutingState {
-    /// Returns true if the ticket's conversations do not match it.
-    pub(crate) fn lags(&self, ticket: &Ticket) -> bool {
-        match self.open.as_slice() {
-            [] => ticket.is_workable() && self.is_routed && !self.is_assigned_by_hand,
-            [only] => {
-                let moves = (self.moves_assignee || self.moves_queue) && !only.is_with_bot;
-                !ticket.is_workable() || moves || !self.echoes.is_empty()
-            }
-            _ => true,
+impl Edit<'_> {
+    /// Notes whose mail has answered the open conversation. The engine knows the replies that were
+    /// written into it.
+    pub(crate) fn note_replier(&mut self) {
+        let Some(open) = self.routing.open.first_mut() else {
+            return;
+        };
+        let mut entries = self.entries.iter().map(EntryRecord::entry);
+        let reply = entries.find(|entry| entry.sequence == self.exchange.reply_sequence);
+        if self.ticket.awaits_reply || self.ticket.channel() != TicketChannel::Email {
+            open.replier.clear();
+        } else if let Some(reply) = reply.filter(|reply| reply.conversation_id.is_empty()) {
+            open.replier.clone_from(&reply.actor);
         }
     }
+
+    /// Gives the open conversation's route a new revision if it has changed, and then returns true.
+    pub(crate) fn revise_route(&mut self) -> bool {
+        let Some(open) = self.routing.open.first_mut() else {
+            return false;
+        };
+        let ticket = &self.ticket;
+        let reassigns = self.reassigns
+            || ticket.assignee != self.followed_assignee
+            || ticket.queue != self.followed_queue;
+        let due_wall_ms = ticket.reply_due_ms();
+        let has_new_deadline = due_wall_ms != 0 && due_wall_ms != open.due_wall_ms;
+        if !reassigns && !has_new_deadline && ticket.priority == open.priority {
+            return false;
+        }
+        // The time keeps revisions increasing after a restore has taken the ticket back.
+        open.revision = self.policy.now_ms.max(open.revision + 1);
+        open.priority = ticket.priority;
+        open.due_wall_ms = due_wall_ms;
+        if reassigns {
+            open.assignment_revision = open.revision;
+        }
+        true
+    }
+}
+
+/// Returns true if the customer waits although a conversation ends with a reply, as after a failed
+/// delivery or a merge. The engine offers that conversation to no one.
+pub(crate) fn seems_answered(
+    open: &OpenConversation,
+    ticket: &Ticket,
+    exchange: &Exchange,
+) -> bool {
+    let id = &open.conversation_id;
+    let ends_with_reply = exchange.latest_reply.as_ref().is_some_and(|reply| {
+        let has_later_message = exchange.customer_conversation_id == *id
+            && (reply.item..=open.sequence).contains(&exchange.customer_item);
+        reply.conversation_id == *id && !has_later_message
+    });
+    ends_with_reply && ticket.awaits_reply && !open.is_live && !open.is_with_bot
 }
 
 /// Returns true if the engine has decided against a request, as opposed to not answering it.
-fn is_declined(refused: &Refusal) -> bool {
+pub(crate) fn is_declined(refused: &Refusal) -> bool {
     is_target_unavailable(refused) || !is_transient(refused)
-}
-
-/// Returns whether the engine has accepted a request, or the failure to ask it.
-fn is_accepted<T>(result: Result<T, Refusal>) -> Result<bool, Refusal> {
-    match result {
-        Ok(_) => Ok(true),
-        Err(refused) if is_declined(&refused) => Ok(false),
-        Err(refused) => Err(refused),
-    }
 }
 
 /// Returns `NOT_OWNER` for a ticket that a colleague handles.
@@ -70,30 +107,27 @@ struct Line {
 }
 
 impl Line {
-    fn new(message_id: &str, text: &str, files: &[TicketAttachment]) -> Self {
-        Self {
-            message_id: message_id.to_owned(),
-            text: text.to_owned(),
-            files: files.iter().map(TicketAttachment::to_file).collect(),
-        }
-    }
-
     /// Returns the line of a comment, if a transcript can hold it.
     fn of(comment: &Comment) -> Result<Self, Refusal> {
-        let line = Self::new(&comment.message_id, &comment.text, &comment.attachments);
+        let line = Self {
+            message_id: comment.message_id.clone(),
+            text: comment.text.clone(),
+            files: comment.attachments.iter().map(TicketAttachment::to_file).collect(),
+        };
         validate::message(&line.text, &line.files).map(|()| line)
     }
 }
 
 impl Service {
-    /// Opens, closes and transfers conversations until they match their ticket.
+    /// Opens, routes and ends conversations until they match their ticket.
     pub(crate) async fn follow(&self, id: &str) -> Result<(), Refusal> {
-        let mut record = self.read(id).await?.1.value;
-        if !record.routing().lags(record.ticket()) {
+        let record = self.read(id).await?.1.value;
+        if record.routing().open.is_empty() {
+            if record.routing().needs_conversation(record.ticket()) {
+                let opened = self.open_conversation(&record, None).await?;
+                self.sync(&opened).await?;
+            }
             return Ok(());
-        }
-        for echo in &record.routing().echoes {
-            self.echo(&record, echo).await?;
         }
         // This is read first, because the end of a call can leave a request for a callback.
         let is_in_call = self.is_in_call(&record).await?;
@@ -102,64 +136,97 @@ impl Service {
         for open in &record.routing().open {
             conversations.extend(self.sync_open(id, &open.conversation_id).await?);
         }
-        if !record.routing().open.is_empty() {
-            record = self.read(id).await?.1.value;
-        }
+        let record = self.read(id).await?.1.value;
         let routing = record.routing();
-        let Some((first, extra)) = routing.open.split_first() else {
-            if routing.lags(record.ticket()) {
-                let opened = self.open_conversation(&record, None).await?;
-                self.sync(&opened).await?;
-            }
-            return Ok(());
-        };
-        // Only a caller who still waits is moved. Everything else is tried again after the call.
+        // Only a caller who still waits is routed. Everything else is tried again after the call.
         let is_waiting =
             conversations.iter().all(|found| !found.asynchronous && owner(found).is_empty());
-        if is_in_call && !(is_waiting && extra.is_empty() && record.ticket().is_workable()) {
+        if is_in_call && (!is_waiting || routing.lags(record.ticket())) {
             return Err(contended());
         }
-        for open in extra {
-            self.end_conversation(&open.conversation_id).await?;
-        }
-        let is_first =
-            |found: &&ConversationSummary| found.conversation_id == first.conversation_id;
-        // An edit since the sync has added the job again.
-        let Some(conversation) = conversations.iter().find(is_first) else {
-            return Ok(());
-        };
-        if !record.ticket().is_workable() && routing.echoes.is_empty() {
-            self.end_conversation(&first.conversation_id).await?;
-        } else if (routing.moves_assignee || routing.moves_queue) && !first.is_with_bot {
-            self.transfer(&record, conversation).await?;
+        for (position, open) in routing.open.iter().enumerate().rev() {
+            let is_same =
+                |found: &&ConversationSummary| found.conversation_id == open.conversation_id;
+            let conversation = conversations.iter().find(is_same);
+            let needs_replacement = seems_answered(open, record.ticket(), record.exchange())
+                && conversation.is_some_and(|found| owner(found).is_empty());
+            if position > 0 || needs_replacement || routing.ends(open, record.ticket()) {
+                self.end_copied(record.ticket(), open).await?;
+            } else if let Some(conversation) = conversation {
+                self.route(&record, conversation).await?;
+            }
         }
         Ok(())
     }
 
-    /// Repeats a mail in the transcript, so that it counts as its agent's response. Sync removes the
-    /// echo when it meets the message.
-    async fn echo(&self, record: &TicketRecord, echo: &Echo) -> Result<(), Refusal> {
-        let id = record.id();
-        let (cell, _) = self.locate(&id)?;
-        if let Some(found) = self.entry(cell, &id, echo.sequence).await? {
-            let entry = found.value.entry();
-            let mut line = Line::new(&echo.message_id, &entry.text, &entry.attachments);
-            line.files.truncate(ATTACHMENTS_MAX);
-            // A mail that was undone is no longer public.
-            if entry.public
-                && is_accepted(self.reply_as(&echo.agent, &echo.conversation_id, &line).await)?
-            {
-                return Ok(());
-            }
-        }
-        // An earlier attempt may have succeeded, and its message must not be copied as a new one.
-        self.sync_open(&id, &echo.conversation_id).await?;
-        let give_up = |edit: &mut Edit| {
-            let count = edit.routing.echoes.len();
-            edit.routing.echoes.retain(|other| other != echo);
-            Ok(edit.routing.echoes.len() < count)
+    /// Sends a ticket's route to its conversation, unless that has it.
+    pub(crate) async fn route(
+        &self,
+        record: &TicketRecord,
+        conversation: &ConversationSummary,
+    ) -> Result<(), Refusal> {
+        let is_behind = |open: &&OpenConversation| {
+            open.conversation_id == conversation.conversation_id
+                && (conversation.unrouted || conversation.route_revision < open.revision)
         };
-        self.change_as(Actor::system(), &id, give_up).await
+        let Some(open) = record.routing().open.first().filter(is_behind) else {
+            return Ok(());
+        };
+        let ticket = record.ticket();
+        let agent = self.policy()?.agent_of(&ticket.assignee);
+        let assignee =
+            if agent.is_empty() { Assignee::NonAgent(true) } else { Assignee::Agent(agent) };
+        let request = RouteConversationRequest {
+            conversation_id: open.conversation_id.clone(),
+            revision: open.revision,
+            assignment_revision: open.assignment_revision,
+            queue: ticket.queue.clone(),
+            priority: open.priority,
+            due_wall_ms: open.due_wall_ms,
+            assignee: (!ticket.is_unassigned()).then_some(assignee),
+        };
+        if self.context.api.call_as_system(&request).await?.unrouted {
+            self.leave_deleted_queue(&ticket.ticket_id, &conversation.queue).await?;
+            return Err(contended());
+        }
+        Ok(())
+    }
+
+    /// Moves a ticket to `queue` if its own was deleted. A private queue cannot be deleted.
+    async fn leave_deleted_queue(&self, id: &str, queue: &str) -> Result<(), Refusal> {
+        let leave = |edit: &mut Edit| {
+            let policy = edit.policy;
+            let is_deleted = policy.routing.is_some()
+                && policy.queue(&edit.ticket.queue).is_none()
+                && edit.ticket.updated_wall_ms + NEW_QUEUE_MS <= policy.now_ms;
+            edit.apply(&TicketChanges {
+                queue: Some(queue.to_owned()),
+                ..TicketChanges::default()
+            });
+            Ok(is_deleted)
+        };
+        self.change_as(Actor::system(), id, leave).await
+    }
+
+    /// Routes an unrouted conversation that has nothing to copy. Without a ticket, it keeps the queue
+    /// and the agent with which it was opened. Its first message makes it unrouted again.
+    pub(crate) async fn route_uncopied(
+        &self,
+        conversation: &ConversationSummary,
+        ticket_id: Option<&str>,
+    ) -> Result<(), Refusal> {
+        if let Some(id) = ticket_id {
+            return match self.find(id).await? {
+                Some(_) => self.follow(id).await,
+                None => self.end_conversation(&conversation.conversation_id).await,
+            };
+        }
+        let request = RouteConversationRequest {
+            conversation_id: conversation.conversation_id.clone(),
+            revision: conversation.route_revision + 1,
+            ..RouteConversationRequest::default()
+        };
+        self.context.api.call_as_system(&request).await.map(drop)
     }
 
     /// Returns the conversation whose attributes and language a ticket's next one takes. It is
@@ -180,7 +247,7 @@ impl Service {
     }
 
     /// Opens an asynchronous conversation in a ticket's thread, or finds the open one, and returns
-    /// its ID. It prefers the ticket's assignee and queue.
+    /// its ID. It is routed after Sync has copied it.
     ///
     /// `message` is what the customer has written, and whether they have proved their identity.
     async fn open_conversation(
@@ -189,8 +256,7 @@ impl Service {
         message: Option<(&Line, bool)>,
     ) -> Result<String, Refusal> {
         let ticket = record.ticket();
-        let agent = self.policy()?.agent_of(&ticket.assignee);
-        let queue = ticket.queue.as_str();
+        let has_queue = self.policy()?.queue(&ticket.queue).is_some();
         let earlier = Box::pin(self.inherited(record)).await;
         let (line, verified) = match message {
             Some((line, is_verified)) => (Some(line), is_verified),
@@ -204,43 +270,65 @@ impl Service {
         let language = [&earlier.language, &ticket.language]
             .into_iter()
             .find(|language| validate::name("language", language).is_ok());
-        // The agent may not be eligible for the queue, and the queue may no longer exist.
-        let mut targets = vec![(agent.as_str(), queue), ("", queue), ("", "")];
-        targets.dedup();
-        for (agent, queue) in targets {
-            let random_id = || self.context.env.random.uuid();
-            let request = OpenRequest {
-                request_id: line.map_or_else(random_id, |line| line.message_id.clone()),
-                account: ticket.account.clone(),
-                customer: ticket.customer.clone(),
-                display_name: ticket.customer_name.clone(),
-                language: language.cloned().unwrap_or_default(),
-                attributes: earlier.attributes.clone(),
-                thread: record.thread_key(),
-                queue: queue.to_owned(),
-                agent: agent.to_owned(),
-                text: line.map(|line| line.text.clone()).unwrap_or_default(),
-                attachments: line.map(|line| line.files.clone()).unwrap_or_default(),
-                asynchronous: true,
-                skip_bot: true,
-                verified,
-                ..OpenRequest::default()
-            };
-            let result = self.context.api.call_as_system(&request).await;
-            let is_last = agent.is_empty() && queue.is_empty();
-            if is_last || !result.as_ref().is_err_and(is_declined) {
-                return result.map(|opened| opened.conversation_id);
-            }
+        let random_id = || self.context.env.random.uuid();
+        let request = OpenRequest {
+            request_id: line.map_or_else(random_id, |line| line.message_id.clone()),
+            account: ticket.account.clone(),
+            customer: ticket.customer.clone(),
+            display_name: ticket.customer_name.clone(),
+            language: language.cloned().unwrap_or_default(),
+            attributes: earlier.attributes.clone(),
+            thread: record.thread_key(),
+            // A callback does not wait for its route. Intake rules would give an empty conversation
+            // another queue and priority at its first message.
+            queue: if has_queue && (ticket.is_phone() || line.is_none()) {
+                ticket.queue.clone()
+            } else {
+                String::new()
+            },
+            text: line.map(|line| line.text.clone()).unwrap_or_default(),
+            attachments: line.map(|line| line.files.clone()).unwrap_or_default(),
+            asynchronous: true,
+            skip_bot: true,
+            verified,
+            ..OpenRequest::default()
+        };
+        Ok(self.context.api.call_as_system(&request).await?.conversation_id)
+    }
+
+    /// Ends a conversation, unless it has a customer's message that the ticket lacks.
+    async fn end_copied(&self, ticket: &Ticket, open: &OpenConversation) -> Result<(), Refusal> {
+        // A sender of spam could otherwise keep it open by writing.
+        let unless_unread_after = (!ticket.spam).then_some(open.sequence);
+        if open.replier.is_empty() {
+            return self.end_unless_unread(&open.conversation_id, unless_unread_after).await;
         }
-        Err(internal("no attempt was made to open a conversation"))
+        let request = AnswerConversationRequest {
+            conversation_id: open.conversation_id.clone(),
+            request_id: self.context.env.random.uuid(),
+            agent: self.policy()?.agent_of(&open.replier),
+            author: open.replier.clone(),
+            unless_unread_after,
+            ..AnswerConversationRequest::default()
+        };
+        self.context.api.call_as_system(&request).await.map(drop)
     }
 
     pub(crate) async fn end_conversation(&self, conversation_id: &str) -> Result<(), Refusal> {
+        self.end_unless_unread(conversation_id, None).await
+    }
+
+    async fn end_unless_unread(
+        &self,
+        conversation_id: &str,
+        unless_unread_after: Option<u64>,
+    ) -> Result<(), Refusal> {
         let request = EndConversationRequest {
             conversation_id: conversation_id.to_owned(),
             request_id: self.context.env.random.uuid(),
             supervisor: SYSTEM.to_owned(),
             reason: FOLLOW_REASON.to_owned(),
+            unless_unread_after,
         };
         match self.context.api.call_as_system(&request).await {
             Err(refused) if refused.reason() != ErrorReason::ConversationClosed => Err(refused),
@@ -248,164 +336,77 @@ impl Service {
         }
     }
 
-    /// Transfers a conversation, and returns false if the engine declines.
-    async fn transfer_to(&self, conversation_id: &str, target: Target) -> Result<bool, Refusal> {
-        let request = SupervisorServiceTransferConversationRequest {
-            conversation_id: conversation_id.to_owned(),
-            request_id: self.context.env.random.uuid(),
-            supervisor: SYSTEM.to_owned(),
-            target: Some(target),
-            wait: true,
-            reason: FOLLOW_REASON.to_owned(),
-        };
-        is_accepted(self.context.api.call_as_system(&request).await)
-    }
-
-    /// Moves a conversation to its ticket's assignee, and returns false if it cannot or should not go.
-    async fn transfer_to_assignee(
-        &self,
-        record: &TicketRecord,
-        conversation: &ConversationSummary,
-    ) -> Result<bool, Refusal> {
-        let ticket = record.ticket();
-        let id = &conversation.conversation_id;
-        let agent = self.policy()?.agent_of(&ticket.assignee);
-        let is_by_hand = record.routing().is_assigned_by_hand;
-        if ticket.assignee.is_empty() {
-            return self.transfer_to(id, Target::ToQueue(ticket.queue.clone())).await;
-        }
-        let is_worthwhile = if conversation.asynchronous {
-            // An agent who has already answered needs no offer.
-            ticket.awaits_reply || !is_by_hand
-        } else {
-            // Only a person takes a live chat out of its routing.
-            is_by_hand
-        };
-        if agent.is_empty() {
-            Ok(false)
-        } else if agent == conversation.agent && !record.routing().moves_queue {
-            Ok(true)
-        } else {
-            Ok(is_worthwhile && self.transfer_to(id, Target::ToAgent(agent)).await?)
-        }
-    }
-
-    /// Moves a conversation after a change of its ticket's queue or assignee. If it cannot go there,
-    /// an asynchronous one ends, and the ticket of a live chat takes the chat's values again.
-    async fn transfer(
-        &self,
-        record: &TicketRecord,
-        conversation: &ConversationSummary,
-    ) -> Result<(), Refusal> {
-        let ticket = record.ticket();
-        let routing = record.routing();
-        let id = &conversation.conversation_id;
-        let is_in_queue = !routing.moves_queue
-            || ticket.queue == conversation.queue
-            || self.transfer_to(id, Target::ToQueue(ticket.queue.clone())).await?;
-        let is_with_assignee =
-            !routing.moves_assignee || self.transfer_to_assignee(record, conversation).await?;
-        let is_stranded = !is_in_queue || (!is_with_assignee && routing.is_assigned_by_hand);
-        let ends = is_stranded && conversation.asynchronous;
-        if ends {
-            self.end_conversation(id).await?;
-        }
-        let conclude = |edit: &mut Edit| {
-            if edit.ticket.assignee != ticket.assignee || edit.ticket.queue != ticket.queue {
-                return Ok(false);
-            }
-            edit.routing.moves_assignee = false;
-            edit.routing.moves_queue = false;
-            if !ends && !is_in_queue {
-                edit.follow_queue(&conversation.queue);
-            }
-            if !is_with_assignee && !conversation.asynchronous && !owner(conversation).is_empty() {
-                edit.follow_agent(owner(conversation));
-            }
-            Ok(true)
-        };
-        self.change_as(Actor::system(), &ticket.ticket_id, conclude).await
-    }
-
-    /// Assigns a waiting conversation to an agent, unless they have it, and returns the owner epoch.
-    pub(crate) async fn pick(&self, agent: &str, conversation_id: &str) -> Result<u64, Refusal> {
+    /// Assigns a waiting conversation to an agent, unless they have it.
+    pub(crate) async fn pick(&self, agent: &str, conversation_id: &str) -> Result<(), Refusal> {
         let request = PickConversationRequest {
             agent: agent.to_owned(),
             session: 0,
             request_id: self.context.env.random.uuid(),
             conversation_id: conversation_id.to_owned(),
         };
-        Ok(self.context.api.call_as_system(&request).await?.owner_epoch)
-    }
-
-    async fn reply_as(
-        &self,
-        agent: &str,
-        conversation_id: &str,
-        line: &Line,
-    ) -> Result<(), Refusal> {
-        let owner_epoch = self.pick(agent, conversation_id).await?;
-        let request = ReplyRequest {
-            agent: agent.to_owned(),
-            request_id: line.message_id.clone(),
-            conversation_id: conversation_id.to_owned(),
-            owner_epoch,
-            text: line.text.clone(),
-            attachments: line.files.clone(),
-            ..ReplyRequest::default()
-        };
         self.context.api.call_as_system(&request).await.map(drop)
     }
 
-    /// Writes the caller's reply into an open conversation: as its agent if they have it or `picks`
-    /// it, and otherwise next to its agent. Nothing is written if the conversation takes no more.
+    /// Gives a waiting conversation to the author of a reply if `picks` is set and they can take it.
     ///
     /// # Errors
     /// An agent who cannot take a live chat gets `NOT_OWNER`, or the refusal of `PickConversation`.
-    /// Other staff are refused only if they would take the chat but have no session.
+    async fn pick_for_reply(
+        &self,
+        conversation: &ConversationSummary,
+        picks: bool,
+        caller: &Principal,
+    ) -> Result<(), Refusal> {
+        let must_own = !conversation.asynchronous && caller.role() == Role::Agent;
+        let holder = owner(conversation);
+        if must_own && !holder.is_empty() && holder != caller.agent {
+            return Err(taken());
+        }
+        if !holder.is_empty() || caller.agent.is_empty() || !(picks || must_own) {
+            return Ok(());
+        }
+        let Err(refused) = self.pick(&caller.agent, &conversation.conversation_id).await else {
+            return Ok(());
+        };
+        match refused.reason() {
+            ErrorReason::AgentNotLoggedIn | ErrorReason::AgentUnreachable if must_own => {
+                let message = "open the inbox in the console to answer a live chat".to_owned();
+                Err(Refusal { message, ..refused })
+            }
+            ErrorReason::ConversationClosed
+            | ErrorReason::ConversationFull
+            | ErrorReason::WrongState => Ok(()),
+            _ if must_own || !is_declined(&refused) => Err(refused),
+            _ => Ok(()),
+        }
+    }
+
+    /// Writes the caller's reply into an open conversation, where it answers the items up to
+    /// `seen_item`. Nothing is written if the conversation takes no more.
     pub(crate) async fn write_into(
         &self,
         conversation: &ConversationSummary,
         comment: &Comment,
+        seen_item: u64,
         picks: bool,
-        call: &ForwardCall,
+        caller: &Principal,
     ) -> Result<(), Refusal> {
-        let caller = principal(call)?;
         let line = Line::of(comment)?;
-        let id = &conversation.conversation_id;
-        let must_own = !conversation.asynchronous && caller.role() == Role::Agent;
-        let may_own = match owner(conversation) {
-            "" => picks || must_own,
-            agent => agent == caller.agent,
-        };
-        if may_own && !caller.agent.is_empty() {
-            let Err(refused) = self.reply_as(&caller.agent, id, &line).await else {
-                return Ok(());
-            };
-            use ErrorReason::{
-                AgentNotLoggedIn, AgentUnreachable, ConversationClosed, ConversationFull,
-                WrongState,
-            };
-            let lacks_session = matches!(refused.reason(), AgentNotLoggedIn | AgentUnreachable);
-            if lacks_session && !conversation.asynchronous {
-                let message = "open the inbox in the console to answer a live chat".to_owned();
-                return Err(Refusal { message, ..refused });
-            }
-            let has_no_owner =
-                matches!(refused.reason(), ConversationClosed | ConversationFull | WrongState);
-            if !is_declined(&refused) || (must_own && !has_no_owner) {
-                return Err(refused);
-            }
-        } else if must_own {
-            return Err(taken());
-        }
-        let request = BargeRequest {
-            conversation_id: id.clone(),
+        self.pick_for_reply(conversation, picks, caller).await?;
+        let request = AnswerConversationRequest {
+            conversation_id: conversation.conversation_id.clone(),
             request_id: line.message_id,
+            agent: caller.agent.clone(),
+            author: user_of(caller),
             text: line.text,
             attachments: line.files,
+            unless_unread_after: Some(seen_item),
         };
-        is_accepted(self.context.api.call_as_caller(&request, call).await).map(drop)
+        match self.context.api.call_as_system(&request).await {
+            Err(refused) if is_conversation_over(&refused) => Ok(()),
+            Err(refused) if refused.reason() == ErrorReason::ConversationFull => Ok(()),
+            written => written.map(drop),
+        }
     }
 
     /// Sends a customer's message through the conversation of their ticket, or of the one that it

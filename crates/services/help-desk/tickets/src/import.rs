@@ -1,6 +1,6 @@
 //! Writes threads from another help desk as tickets, by the rules in `imported`.
 //!
-//! Invariant: this is the one writer that does not use an [`Edit`](crate::edit::Edit). It emits no
+//! Invariant: this is the one writer that does not finish an [`Edit`](crate::edit::Edit). It emits no
 //! event and stores no notification, job or outgoing message, so no rule, SLA, survey, webhook or
 //! report sees the history. Only an unresolved ticket is restated, so that it joins the backlog.
 
@@ -22,13 +22,14 @@ use service_kit::{
     Address, ChannelInfo, DAY_MS, DataClass, Entity as _, Retention, Scan, Stored, Transaction,
     contended, truncate,
 };
+use ticket_records::entities::{mail_key, parts};
+use ticket_records::model::Policy;
 use tokio::sync::Semaphore;
 
 use crate::Service;
-use crate::entities::{mail_key, parts};
-use crate::imported::{comment, creation, first_record, import_key};
+use crate::imported::{comment, creation, first_record, import_key, take_values};
 use crate::link::{FILES_MAX, Located, MAIL_ID_BYTES_MAX, NAMESAKES_MAX};
-use crate::model::Policy;
+use crate::sla::plan_import;
 use crate::stored::{EntryRecord, Restatement, TicketRecord};
 use crate::v1::{EntryKind, Ticket, TicketAttachment, TicketChannel, TicketStatus};
 
@@ -369,6 +370,7 @@ impl Service {
             record.append(policy, &mut content, is_latest);
             writes.put(&content);
         }
+        plan_import(&mut record, policy);
         writes.create_or_update(read.as_ref(), &record);
         writes.require_absent::<Tombstone>(&tombstone);
         Ok(writes)
@@ -403,7 +405,7 @@ impl Service {
             return Ok((Outcome::of(Verdict::Invalid(problem)), None));
         }
         if record.is_untouched_import() {
-            outcome.omissions = record.take_values(policy, thread);
+            outcome.omissions = take_values(&mut record, policy, thread);
         }
         outcome.messages = missing.len() as u64;
         if batch.run.is_dry() {

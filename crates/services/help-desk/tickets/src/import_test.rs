@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::portable::{
-    Author, File, Identity, ImportRun, Item, Mail, Mailbox, Message, Outcome, Portable, Status,
-    Thread, Verdict,
+    Author, File, Identity, ImportRun, Item, Mail, Mailbox, Message, Outcome, Portable, Staff,
+    Status, Thread, Verdict,
 };
 use service_kit::testing::set_retention;
 use service_kit::{DAY_MS, Entity as _, Retention, Tickets as _};
+use types::routing_config::QueueStaff;
 
-use crate::fixture_test::{Fixture, address};
+use crate::engine_test::QUEUE;
+use crate::fixture_test::{Fixture, GRACE, address};
 use crate::stored::{Job, Notification, TicketRecord};
 use crate::sync_test::answer;
 use crate::v1::{NewComment, NewMail, ReplyToTicketRequest, TicketSource, TicketStatus};
@@ -82,7 +84,10 @@ async fn import_keeps_the_times_causes_nothing_and_adds_nothing_when_repeated() 
 
     assert_eq!(import(&fixture, old).await, Outcome::of(Verdict::Existing));
     fixture.pass(30 * 24 * 60).await;
-    assert_eq!(fixture.ticket(TICKET).await, imported);
+    let mut late = fixture.ticket(TICKET).await;
+    assert!(late.is_breached() && fixture.waits(TICKET)[0].is_breached);
+    late.sla.clone_from(&imported.sla);
+    assert_eq!(late, imported);
     let records = fixture.records(1).0;
     assert_eq!(records.usage_of(TicketRecord::KIND).records, 1);
     assert_eq!(records.usage_of(Job::KIND).records, 0);
@@ -97,12 +102,12 @@ async fn reports_learn_of_open_tickets_at_their_import_and_after_lost_events() {
         let fixture = Fixture::start();
         import(&fixture, thread(&fixture, status, 2, &["first"])).await;
         fixture.pass(1).await;
-        assert_eq!(fixture.events("report.ticket_restated"), events);
+        assert_eq!(fixture.events(service_kit::TicketClock::EVENT), events);
 
         let now_ms = fixture.service.context.now_ms().to_string();
         fixture.happen("report.events_lost", "", &[("fromWallMs", &now_ms)]).await;
         fixture.pass(1).await;
-        assert_eq!(fixture.events("report.ticket_restated"), 2 * events);
+        assert_eq!(fixture.events(service_kit::TicketClock::EVENT), 2 * events);
     }
 }
 
@@ -239,4 +244,49 @@ async fn long_thread_spans_transactions_and_is_exported_in_parts() {
     }
     assert_eq!(parts.len(), 2);
     assert!(parts.concat() == long.messages);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_counts_from_the_import_until_a_repeat_resolves_the_ticket() {
+    let fixture = Fixture::start();
+    let now_ms = fixture.service.context.now_ms();
+    import(&fixture, thread(&fixture, Status::Open, 10, &["first"])).await;
+    assert_eq!((fixture.ticket(TICKET).await.reply_due_ms() - now_ms) / DAY_MS, 1);
+    fixture.pass(2 * 24 * 60).await;
+    import(&fixture, thread(&fixture, Status::Resolved, 0, &["first"])).await;
+    fixture.pass(1).await;
+    assert_eq!(fixture.ticket(TICKET).await.status(), TicketStatus::Resolved);
+    assert_eq!(fixture.wait_states(TICKET), [service_kit::WaitState::Dropped]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn import_that_loses_its_assignee_rings_no_one_and_can_still_be_updated() {
+    let fixture = Fixture::start();
+    let mut old = thread(&fixture, Status::Open, 2, &["first"]);
+    old.assignee = Some(Staff { user: GRACE.to_owned(), ..Staff::default() });
+    import(&fixture, old.clone()).await;
+    assert_eq!(fixture.ticket(TICKET).await.assignee, GRACE);
+    fixture.set_queue_staff(QUEUE, QueueStaff { private: true, ..QueueStaff::default() });
+    fixture.pass(1).await;
+    assert_eq!(fixture.ticket(TICKET).await.assignee, "");
+    assert_eq!(fixture.engine.list(false), []);
+
+    old.status = Status::Pending;
+    import(&fixture, old).await;
+    let ticket = fixture.ticket(TICKET).await;
+    assert_eq!((ticket.status(), &*ticket.assignee), (TicketStatus::Pending, ""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn import_whose_customer_waits_is_released_and_rings_no_one() {
+    let fixture = Fixture::start();
+    let mut old = thread(&fixture, Status::Open, 400, &["first"]);
+    old.assignee = Some(Staff { user: GRACE.to_owned(), ..Staff::default() });
+    import(&fixture, old).await;
+    for (hours, is_released) in [(11, false), (2, true), (48, true)] {
+        fixture.pass(hours * 60).await;
+        assert_eq!(fixture.ticket(TICKET).await.released, is_released);
+    }
+    assert_eq!(fixture.node.list("sam", "unassigned").await, [1001]);
+    assert_eq!(fixture.engine.list(false), []);
 }

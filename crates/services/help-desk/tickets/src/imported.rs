@@ -3,20 +3,21 @@
 //! Invariant: an import changes a ticket's values only while no one has changed the ticket here.
 //! Afterward it adds messages, and reopens the ticket for one that the customer wrote later.
 
+use proto_api::v1::Priority;
 use requests::limits::{SHORT_BYTES_MAX, TEXT_BYTES_MAX};
 use requests::{normalize, validate};
-use service_kit::portable::{Author, MBOX_ID_PREFIX, Mailbox, Message, Priority, Status, Thread};
+use service_kit::portable::{self, Author, MBOX_ID_PREFIX, Mailbox, Message, Status, Thread};
 use service_kit::{MailAddress, MailEnvelope, queue_config, truncate};
 use text::is_blank;
+use ticket_records::check::{self, SUBJECT_BYTES_MAX, TAGS_MAX};
+use ticket_records::entities::cause_key;
+use ticket_records::model::{Policy, one_line};
 
-use crate::check::{self, SUBJECT_BYTES_MAX, TAGS_MAX};
 use crate::copy::{DEFAULT_SUBJECT, subject_of};
 use crate::create::from_identity;
-use crate::entities::cause_key;
 use crate::link::mail_of;
-use crate::model::{Policy, one_line};
 use crate::stored::{EntryRecord, Imported, RoutingState, TicketRecord};
-use crate::v1::{ActorKind, EntryKind, Ticket, TicketPriority, TicketSource, TicketStatus};
+use crate::v1::{ActorKind, EntryKind, Ticket, TicketSource, TicketStatus};
 
 /// The limits of `TicketChanges.fields`.
 const FIELDS_MAX: usize = 50;
@@ -41,11 +42,10 @@ pub(crate) fn first_record(policy: &Policy, thread: &Thread) -> TicketRecord {
     } else {
         TicketSource::Conversation
     });
-    // Like a ticket that was assigned by hand, it gets a conversation when its customer writes, and
-    // sends no notices about its status.
+    // It gets a conversation when its customer writes, and sends no notices about its status.
     let routing = RoutingState {
         is_routed: !ticket.internal,
-        is_assigned_by_hand: !ticket.internal,
+        is_dormant: !ticket.internal,
         ..RoutingState::default()
     };
     TicketRecord {
@@ -150,7 +150,7 @@ fn set_fields(ticket: &mut Ticket, thread: &Thread, omissions: &mut Vec<String>)
     }
 }
 
-/// Takes over a thread's assignee, queue, type and department, as far as the cluster has them.
+/// Takes over a thread's assignee, queue and type, as far as the cluster has them.
 fn set_responsible(
     ticket: &mut Ticket,
     policy: &Policy,
@@ -171,12 +171,11 @@ fn set_responsible(
     };
     ticket.assignee = assignee.user;
     let queue = policy.routing.as_deref().and_then(|config| queue_config(config, &thread.queue));
-    ticket.queue = queue.map(|_| thread.queue.clone()).unwrap_or_default();
+    ticket.queue =
+        queue.map_or_else(|| policy.default_queue(&ticket.account), |_| thread.queue.clone());
     let types = &policy.settings.types;
     let known = types.iter().find(|known| known.key == thread.type_key).or(types.first());
     ticket.r#type = known.map(|known| known.key.clone()).unwrap_or_default();
-    let known = policy.department(&thread.department).or(policy.settings.departments.first());
-    ticket.department = known.map(|known| known.key.clone()).unwrap_or_default();
 }
 
 fn set_status(ticket: &mut Ticket, thread: &Thread, now_ms: u64) {
@@ -193,129 +192,57 @@ fn set_status(ticket: &mut Ticket, thread: &Thread, now_ms: u64) {
     ticket.snoozed_until_wall_ms =
         if status == TicketStatus::Snoozed { thread.snoozed_until_ms } else { 0 };
     ticket.set_priority(match thread.priority {
-        Priority::Low => TicketPriority::Low,
-        Priority::Normal => TicketPriority::Normal,
-        Priority::High => TicketPriority::High,
-        Priority::Urgent => TicketPriority::Urgent,
+        portable::Priority::Low => Priority::Low,
+        portable::Priority::Normal => Priority::Normal,
+        portable::Priority::High => Priority::High,
+        portable::Priority::Urgent => Priority::Urgent,
     });
 }
 
-impl TicketRecord {
-    /// Returns true for an imported ticket that no person, customer or rule has changed since.
-    pub(crate) fn is_untouched_import(&self) -> bool {
-        self.imported.as_ref().is_some_and(|imported| imported.sequence == self.last_sequence)
+/// Takes over the values for which a part of a thread is the earliest or the latest so far.
+/// Returns what was left out.
+pub(crate) fn take_values(
+    record: &mut TicketRecord,
+    policy: &Policy,
+    thread: &Thread,
+) -> Vec<String> {
+    let mut omissions = Vec::new();
+    let ticket = record.ticket.get_or_insert_default();
+    if thread.created_ms <= ticket.created_wall_ms {
+        ticket.created_wall_ms = thread.created_ms;
+        if !is_blank(&thread.subject) {
+            ticket.subject = one_line(&thread.subject, SUBJECT_BYTES_MAX);
+        }
     }
-
-    /// Returns the number that an imported ticket had in the other help desk.
-    pub(crate) fn source_number(&self) -> Option<&str> {
-        let last = self.imported.as_ref()?.source_id.rsplit('/').next();
-        last.filter(|last| last.parse::<u64>().is_ok())
+    if ticket.subject.is_empty() {
+        let first = thread.messages.iter().find(|message| !message.internal);
+        let derived = first.and_then(|first| subject_of(&comment(first, "")));
+        ticket.subject = derived.unwrap_or_else(|| DEFAULT_SUBJECT.to_owned());
     }
-
-    /// Takes over the values for which a part of a thread is the earliest or the latest so far.
-    /// Returns what was left out.
-    pub(crate) fn take_values(&mut self, policy: &Policy, thread: &Thread) -> Vec<String> {
-        let mut omissions = Vec::new();
-        let ticket = self.ticket.get_or_insert_default();
-        if thread.created_ms <= ticket.created_wall_ms {
-            ticket.created_wall_ms = thread.created_ms;
-            if !is_blank(&thread.subject) {
-                ticket.subject = one_line(&thread.subject, SUBJECT_BYTES_MAX);
-            }
+    for (value, given) in [
+        (&mut ticket.customer_name, &thread.customer_name),
+        (&mut ticket.language, &thread.language),
+    ] {
+        if value.is_empty() {
+            *value = one_line(given, SHORT_BYTES_MAX);
         }
-        if ticket.subject.is_empty() {
-            let first = thread.messages.iter().find(|message| !message.internal);
-            let derived = first.and_then(|first| subject_of(&comment(first, "")));
-            ticket.subject = derived.unwrap_or_else(|| DEFAULT_SUBJECT.to_owned());
-        }
-        for (value, given) in [
-            (&mut ticket.customer_name, &thread.customer_name),
-            (&mut ticket.language, &thread.language),
-        ] {
-            if value.is_empty() {
-                *value = one_line(given, SHORT_BYTES_MAX);
-            }
-        }
-        // In a mailbox file, each mail has its own labels.
-        if thread.id.starts_with(MBOX_ID_PREFIX) {
-            ticket.tags = tags(std::mem::take(&mut ticket.tags), thread, &mut omissions);
-        } else if thread.updated_ms >= ticket.updated_wall_ms {
-            ticket.tags = tags(Vec::new(), thread, &mut omissions);
-        }
-        if thread.updated_ms >= ticket.updated_wall_ms {
-            ticket.updated_wall_ms = thread.updated_ms;
-            set_fields(ticket, thread, &mut omissions);
-            set_responsible(ticket, policy, thread, &mut omissions);
-            set_status(ticket, thread, policy.now_ms);
-            ticket.awaits_reply &= ticket.is_active();
-            self.public_wall_ms = thread.updated_ms;
-            self.due_wall_ms = ticket.snoozed_until_wall_ms;
-        }
-        omissions
     }
-
-    /// Empties the timeline of an untouched import, so that its entries can be added in a new order.
-    pub(crate) fn restart_timeline(&mut self) {
-        self.last_sequence = 0;
-        self.imported.get_or_insert_default().sequence = 0;
-        self.exchange = None;
-        self.mail = None;
+    // In a mailbox file, each mail has its own labels.
+    if thread.id.starts_with(MBOX_ID_PREFIX) {
+        ticket.tags = tags(std::mem::take(&mut ticket.tags), thread, &mut omissions);
+    } else if thread.updated_ms >= ticket.updated_wall_ms {
+        ticket.tags = tags(Vec::new(), thread, &mut omissions);
     }
-
-    /// Gives an entry the next position. `is_latest` is false if the timeline has a later message.
-    pub(crate) fn append(&mut self, policy: &Policy, content: &mut EntryRecord, is_latest: bool) {
-        let is_untouched = self.is_untouched_import();
-        let ticket = self.ticket.get_or_insert_default();
-        let sequence = if is_untouched {
-            self.last_sequence + 1
-        } else {
-            policy.era.within_created_at(ticket.created_wall_ms).next_u32(self.last_sequence)
-        };
-        self.skipped_sequences += sequence - self.last_sequence - 1;
-        self.last_sequence = sequence;
-        ticket.last_sequence = sequence;
-        content.ticket_id.clone_from(&ticket.ticket_id);
-        content.entry_mut().sequence = sequence;
-        if is_untouched {
-            self.imported.get_or_insert_default().sequence = sequence;
-            ticket.customer_read_sequence = sequence;
+    if thread.updated_ms >= ticket.updated_wall_ms {
+        ticket.updated_wall_ms = thread.updated_ms;
+        set_fields(ticket, thread, &mut omissions);
+        set_responsible(ticket, policy, thread, &mut omissions);
+        set_status(ticket, thread, policy.now_ms);
+        policy.unassign_import(ticket);
+        if !ticket.is_active() {
+            ticket.wait_since(0);
         }
-        let entry = content.entry();
-        if !is_latest || !entry.public {
-            return;
-        }
-        if !is_untouched && entry.actor_kind() == ActorKind::Customer && !ticket.spam {
-            if !ticket.is_workable() {
-                ticket.set_status(TicketStatus::Open);
-                ticket.resolved_wall_ms = 0;
-                ticket.snoozed_until_wall_ms = 0;
-            }
-            ticket.updated_wall_ms = ticket.updated_wall_ms.max(entry.wall_ms);
-        }
-        self.note_message(content);
+        record.public_wall_ms = thread.updated_ms;
     }
-
-    /// Records the latest public message, on which an answer builds.
-    fn note_message(&mut self, content: &EntryRecord) {
-        let entry = content.entry();
-        let ticket = self.ticket.get_or_insert_default();
-        let exchange = self.exchange.get_or_insert_default();
-        if entry.mail.is_some() {
-            self.mail.get_or_insert_default().admit(&ticket.customer, &mut content.clone());
-        }
-        match entry.actor_kind() {
-            ActorKind::Customer => {
-                ticket.awaits_reply = ticket.is_active();
-                exchange.customer_sequence = entry.sequence;
-            }
-            ActorKind::Staff => {
-                ticket.awaits_reply = false;
-                exchange.reply_sequence = entry.sequence;
-                self.clock.get_or_insert_default().responded = true;
-            }
-            _ => return,
-        }
-        exchange.set_last_author(entry.actor_kind());
-        ticket.preview = entry.excerpt();
-    }
+    omissions
 }

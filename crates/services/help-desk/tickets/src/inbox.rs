@@ -9,6 +9,7 @@
 //! see the ticket, or could until this change. Following changes needs no quorum.
 
 mod changes;
+mod chats;
 mod focus;
 mod follower;
 mod presence;
@@ -32,6 +33,7 @@ use requests::methods::Handlers;
 use service_kit::{
     CELL_WAIT, NodeList as _, PeerHandler, Registry, RemoteLists, Responses, principal,
 };
+use ticket_records::model::user_of;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -39,7 +41,6 @@ use self::changes::ChangeReader;
 use self::focus::RecentChanges;
 use self::presence::OpenTicket;
 use self::subscriber::Subscriber;
-use crate::model::user_of;
 use crate::stored::replica_query::Kind;
 use crate::stored::{NodePresence, ReplicaQuery};
 use crate::v1::{self, WatchInboxResponse};

@@ -78,13 +78,17 @@ async fn only_those_who_could_see_a_ticket_learn_that_it_is_gone() {
 #[tokio::test(start_paused = true)]
 async fn idle_stream_sends_keepalives_and_needs_no_quorum_read() {
     let first = Node::start();
+    // A new leader checks its tickets twice.
+    tokio::time::sleep(2 * crate::replan::PASS_INTERVAL).await;
+    let reads = || first.memory.groups.iter().map(|group| group.quorum_reads()).sum::<usize>();
+    let reads_before = reads();
     for node in [&first, &first.start_second()] {
         let mut grace = node.watch(GRACE).await;
         let responses = grace.responses(60).await;
         assert!((4..=6).contains(&responses.len()));
         assert!(responses.iter().all(is_silent));
     }
-    assert!(first.memory.groups.iter().all(|group| group.quorum_reads() == 0));
+    assert_eq!(reads(), reads_before);
 }
 
 #[tokio::test(start_paused = true)]
@@ -112,10 +116,9 @@ async fn changed_rights_reset_the_stream() {
     let node = Node::start();
     node.put(1, [ticket(1, TRAVEL, |_| {})]).await;
     let mut grace = node.watch(GRACE).await;
-    node.set_departments(&[("support", true, FELIX)]).await;
+    node.set_queue_staff(TRAVEL, crate::node_test::private(&[FELIX]));
     let response = grace.read(4).await;
     assert!(response.reset);
-    assert_eq!(response.topics, [InboxTopic::Settings as i32]);
     assert_eq!(count(&response, "active"), 0);
 
     node.put(1, [ticket(2, TRAVEL, |_| {})]).await;
@@ -295,6 +298,7 @@ async fn set_focus(node: &Node, watch: &Watch, view_id: &str, ids: &[&str]) {
         view_ids: vec![view_id.to_owned()],
         ids: ids.iter().map(|id| (*id).to_owned()).collect(),
         customers: vec!["zoe".to_owned()],
+        chat_ids: Vec::new(),
     });
     node.call(GRACE, SetPresenceRequest { focus, ..presence(watch, "", false) }).await.unwrap();
 }
@@ -448,5 +452,21 @@ async fn edit_of_the_shown_view_resets_the_stream() {
             vec![TicketView { view_id: "shared-1".to_owned(), filter, ..Default::default() }];
         node.put(CONTROL_GROUP, [SavedViews { owner: "shared".to_owned(), views }]).await;
         assert_eq!(grace.read(6).await.reset, is_reset);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn listed_chat_shows_its_wait_without_a_write() {
+    let fixture = Fixture::start();
+    let (conversation, _) = ask(&fixture, "web-us").await;
+    let mut sam = fixture.node.watch("sam").await;
+    let focus = Some(InboxFocus { chat_ids: vec![conversation.clone()], ..Default::default() });
+    let request = SetPresenceRequest { focus, ..presence(&sam, "", false) };
+    fixture.node.call("sam", request).await.unwrap();
+    for since_ms in [0, 5_000, 0] {
+        fixture.engine.edit(&conversation, |chat| chat.summary.unanswered_since_wall_ms = since_ms);
+        let response = sam.read(4).await;
+        assert_eq!(response.chat_waits.unwrap().since_wall_ms[&conversation], since_ms);
+        assert!(response.updates.is_empty());
     }
 }

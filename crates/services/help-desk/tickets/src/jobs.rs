@@ -7,16 +7,16 @@ use proto_api::v1::Refusal;
 use records::Record;
 use requests::errors::is_permanent;
 use service_kit::{
-    CONTROL_GROUP, Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, RetryPolicy, Scan, Snapshot,
-    Stored, Timer, Transaction, Worker, event_fact,
+    CONTROL_GROUP, Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, Purpose, RetryPolicy, Scan,
+    Snapshot, Stored, Timer, Transaction, Worker, event_fact,
 };
+use ticket_records::entities::Dimension;
+use ticket_records::model::ACTIVE;
 
 use crate::complaints::move_follow_up;
 use crate::edit::{Actor, Edit};
-use crate::entities::Dimension;
 use crate::messages::Comment;
-use crate::model::ACTIVE;
-use crate::stored::{Job, JobKind, TicketRecord};
+use crate::stored::{CopyCursor, EntryRecord, Job, JobKind, TicketRecord};
 use crate::sync::sync_task_for;
 use crate::v1::{
     EntryKind, NotificationKind, RuleTrigger, TicketChanges, TicketFollowUp, TicketFollowUpState,
@@ -27,6 +27,15 @@ use crate::{Shared, bulk, rescan, restate};
 pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
 
 pub(crate) struct Jobs(pub(crate) Shared);
+
+/// Returns true if this cell has a conversation's ticket, and that is no longer active.
+fn is_resolved(records: &Snapshot, conversation_id: &str) -> Result<bool, Refusal> {
+    let Some(cursor) = records.get::<CopyCursor>(conversation_id)? else {
+        return Ok(false);
+    };
+    let found = records.get::<TicketRecord>(&cursor.value.ticket_id)?;
+    Ok(found.is_some_and(|found| !found.value.ticket().is_active()))
+}
 
 impl Worker for Jobs {
     fn name(&self) -> &'static str {
@@ -65,6 +74,14 @@ impl Worker for Jobs {
                 writes.overwrite(&Job { id, ..job(JobKind::AwaitCall) });
                 RuleTrigger::CallbackRequested
             }
+            "segment.wrapped_up" => {
+                if let Some(agent) = entry.event.principal.strip_prefix("agent:")
+                    && !is_resolved(records, &entry.event.subject)?
+                {
+                    writes.put(&Job { text: agent.to_owned(), ..job(JobKind::ApplyRule) });
+                }
+                return Ok(());
+            }
             "conversation.disposition_set" => RuleTrigger::DispositionSet,
             "conversation.abandoned" => RuleTrigger::Abandoned,
             _ => return Ok(()),
@@ -91,22 +108,26 @@ impl Timer for Jobs {
         // An edit can add the job again while it runs.
         writes.require_unchanged(&due).use_reserve();
         let result = match job.kind() {
+            // The end of a wrap-up has a built-in rule, and so no trigger.
+            JobKind::ApplyRule if job.trigger() == RuleTrigger::Unspecified => {
+                Box::pin(self.0.resolve_wrapped_up(&job)).await
+            }
             JobKind::ApplyRule => Box::pin(self.0.trigger_rules(&job)).await,
             JobKind::PostReply => Box::pin(self.0.post_reply(&job)).await,
-            JobKind::PlanRules => Box::pin(self.0.plan_rules()).await,
             JobKind::FollowTicket => Box::pin(self.0.follow(&job.subject)).await,
             JobKind::Merge => Box::pin(self.0.copy_merged(&job.subject)).await,
             JobKind::MailUnread => Box::pin(self.0.mail_unread(&job.subject)).await,
             JobKind::ApplyAddress => Box::pin(self.0.apply_address(cell, &job.subject)).await,
+            JobKind::SpreadPrivacy => Box::pin(self.0.spread_privacy(&job)).await,
             JobKind::AwaitCall => self.await_call(&job).await,
             JobKind::FollowUp => self.follow_up(&job).await,
             JobKind::ResolveLinked => self.resolve_linked(&job).await,
-            JobKind::NotifyParent => self.notify_parent(&due).await,
+            JobKind::NotifyParent => self.notify_parent(&job).await,
             // A newer version wrote it, and runs it once it leads.
             JobKind::Unspecified => return Ok(()),
         };
         let now_ms = self.0.context.now_ms();
-        let runs_twice = matches!(job.kind(), JobKind::ResolveLinked | JobKind::PlanRules);
+        let runs_twice = matches!(job.kind(), JobKind::ResolveLinked | JobKind::SpreadPrivacy);
         match result {
             // A second pass finds the tickets that were linked or changed during the first.
             Ok(()) if runs_twice && job.number == 0 => {
@@ -158,11 +179,11 @@ impl Jobs {
                 return Ok(false);
             };
             let user = edit.policy.eligible(&due.user, &edit.ticket.account).map(|user| user.name);
+            let user = user.filter(|user| !edit.policy.keeps_out(&edit.ticket.queue, user));
             move_follow_up(edit, job.number, TicketFollowUpState::Started);
             if !edit.ticket.is_workable() && edit.require_editable().is_ok() {
                 edit.reopen();
                 edit.apply(&TicketChanges { assignee: user.clone(), ..TicketChanges::default() });
-                edit.routing.is_assigned_by_hand = user.is_some();
             }
             edit.notify_or_supervisors(NotificationKind::FollowUpDue, user.as_slice());
             Ok(true)
@@ -212,6 +233,16 @@ impl Jobs {
                     return Ok(false);
                 }
                 edit.record.resolved_by_job.clone_from(&job.id);
+                if edit.would_bury(TicketStatus::Resolved) {
+                    // The resolution is an update for the customer, but no answer to what they wrote.
+                    if !job.text.is_empty() {
+                        let content = EntryRecord::comment(&job.text, true);
+                        edit.answer_automatically(content, Purpose::Announcement);
+                    }
+                    return Ok(true);
+                }
+                let assignee = [edit.ticket.assignee.clone()];
+                edit.notify(NotificationKind::StatusChanged, &assignee);
                 if !job.text.is_empty() {
                     let comment = Comment::new(job.text.clone(), !edit.ticket.internal);
                     // A full timeline does not prevent the resolution.
@@ -223,15 +254,12 @@ impl Jobs {
             .await
     }
 
-    async fn notify_parent(&self, due: &Stored<Job>) -> Result<(), Refusal> {
-        let job = &due.value;
+    async fn notify_parent(&self, job: &Job) -> Result<(), Refusal> {
         self.0
             .change_as(Actor::system(), &job.subject, |edit| {
                 edit.log(EntryKind::SubtaskResolved, &job.text);
                 edit.notify_responsible(NotificationKind::SubtaskResolved);
-                // The job is in the same cell, so deleting it here makes the entry appear once.
-                edit.writes.require_unchanged(due).delete::<Job>(&job.id);
-                Ok(true)
+                Ok(edit.is_first_attempt(job))
             })
             .await
     }

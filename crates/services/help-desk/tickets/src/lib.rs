@@ -4,41 +4,45 @@
 //! A ticket is a record in its customer's cell, and each timeline entry is another. Every change,
 //! whether by a client, a timer or a rule, goes through an [`edit::Edit`]. It is pure, and produces
 //! one transaction with the ticket, its history, its events, its notifications and its messages for
-//! the outbox.
+//! the outbox. The records themselves, and the queries over them, are in [`ticket_records`].
 //!
-//! - Pure rules: `model`, `edit`, `messages`, `mail`, `copy`, `sla`, `check` and `search_index`.
+//! - Pure rules: `edit`, `messages`, `mail`, `copy` and `search_index`.
 //! - RPCs: `create`, `update`, `compose`, `delivery`, `merge`, `complaints`, `list`, `views`,
 //!   `notifications`, `files` and `settings`. Other services use `link` and `excerpts`.
+//! - What people have read: `seen` guards every change of the status, and detects colliding replies.
 //! - Many tickets at once: `bulk`.
 //! - Automation: `rules` has the rules and the macros.
 //! - Access: `access` finds the tickets and the customers that staff may see.
 //! - Customers: `customer` is their history. `reply_address` says where they receive mail, and
-//!   `mailing` sends it.
-//! - Views: `criteria`, `scan` and `counts` read a snapshot, on the node that `replica` chooses.
+//!   `mailing` sends it. `change_customer` gives a request to another one.
+//! - Views: `replica` chooses the node that reads their pages and counts from a snapshot.
 //!   `inbox` pushes their changes to staff.
+//! - The clock: `wait` knows since when the customer waits, and `sla` plans the deadlines.
+//!   `replan` applies a changed configuration to the active tickets.
 //! - Reports: `event_facts` describes a ticket in its events, and `restate` makes up for missing ones.
 //! - Conversations: `sync` copies them into tickets, `rescan` finds those whose events are lost, and
 //!   `follow` makes them follow their tickets. `phone` has the rules for calls.
+//! - Assignees: `owner` changes them, and `absence` limits how long a customer waits for one.
 //! - Moving: `import` writes the history that `imported` builds, without an edit. `export` reads it.
 //! - Abuse: `spam` marks tickets, `blocks` is the block list, and `sweep` cleans up after a change.
 //! - Background work: `lifecycle` (SLA steps, snoozes and deletion) and `jobs` (work that needs other
 //!   cells or services).
 
+mod absence;
 mod access;
 #[cfg(test)]
 mod access_test;
-mod agent_payouts;
 mod blocks;
 mod bulk;
-mod check;
+mod change_customer;
+#[cfg(test)]
+mod change_customer_test;
 mod complaints;
 mod compose;
 mod copy;
 #[cfg(test)]
 mod copy_test;
-mod counts;
 mod create;
-mod criteria;
 mod customer;
 #[cfg(test)]
 mod customer_test;
@@ -46,7 +50,6 @@ mod delivery;
 mod edit;
 #[cfg(test)]
 mod engine_test;
-mod entities;
 mod event_facts;
 mod excerpts;
 mod export;
@@ -77,15 +80,21 @@ mod merge;
 #[cfg(test)]
 mod merge_test;
 mod messages;
-mod model;
 #[cfg(test)]
 mod node_test;
 mod notifications;
 #[cfg(test)]
 mod notifications_test;
+mod owner;
+#[cfg(test)]
+mod owner_test;
 mod phone;
 #[cfg(test)]
 mod phone_test;
+mod private_queue;
+#[cfg(test)]
+mod recipients_test;
+mod replan;
 mod replica;
 mod reply_address;
 mod rescan;
@@ -95,14 +104,18 @@ mod rules;
 mod rules_test;
 #[cfg(test)]
 mod safeguards_test;
-mod scan;
 mod search_index;
 #[cfg(test)]
 mod search_index_test;
+mod seen;
+#[cfg(test)]
+mod seen_test;
 #[cfg(test)]
 mod service_test;
 mod settings;
 mod sla;
+#[cfg(test)]
+mod sla_test;
 mod spam;
 #[cfg(test)]
 mod spam_test;
@@ -117,6 +130,7 @@ mod views;
 mod views_test;
 #[cfg(test)]
 mod visibility_test;
+mod wait;
 
 use std::sync::Arc;
 
@@ -127,23 +141,15 @@ use service_kit::{
     Address, CELL_WAIT, CustomerProfile, Entity as _, PersonalData, Registry, SearchSource,
     SerialNumbers, ServiceContext, StaffDirectory, Stored, Tickets, Transaction, principal,
 };
+use ticket_records::model::{self, Policy};
+use ticket_records::settings::SETTINGS_ID;
+use ticket_records::stored;
 use tokio::time::timeout;
 
 use crate::edit::{Actor, Edit, Finished};
-use crate::model::Policy;
-use crate::settings::SETTINGS_ID;
 use crate::stored::{SettingsRecord, TicketRecord};
 
 pub use ticket_model::v1;
-
-// The nesting matches the package, because stored messages refer to public ones.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-mod store {
-    pub(crate) mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.tickets.store.v1.rs"));
-    }
-}
-use self::store::v1 as stored;
 
 /// The state of the handlers, the worker and the timers.
 type Shared = Arc<Service>;
@@ -156,7 +162,13 @@ struct Service {
 }
 
 /// Adds the service to a node.
-pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+///
+/// Returns the service that cells ask about private tickets.
+pub fn register(
+    context: &ServiceContext,
+    registry: &mut Registry,
+    staff: Arc<dyn StaffDirectory>,
+) -> Arc<dyn service_kit::ConversationPrivacy> {
     service_kit::use_links!(
         registry,
         context.links,
@@ -166,6 +178,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let context = context.clone();
     let service = Arc::new(Service::new(context, staff));
     links.tickets.set(&(service.clone() as Arc<dyn Tickets>));
+    let privacy: Arc<dyn service_kit::ConversationPrivacy> = service.clone();
+    links.conversation_privacy.set(&privacy);
     links.conversation_tags.set(&(service.clone() as _));
     links.customer_requests.set(&(service.clone() as _));
     links.dialogues.set(&(service.clone() as _));
@@ -176,6 +190,7 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let source: Arc<dyn SearchSource> = service.clone();
     links.search_sources.lock().push(Arc::downgrade(&source));
     inbox::register(&service, registry);
+    service.context.env.edge.spawn("ticket planner", replan::run(service.clone())).detach();
     registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(files::router(service.clone()));
     let jobs = Arc::new(jobs::Jobs(service.clone()));
@@ -188,10 +203,13 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     registry.timers.push(Arc::new(rescan::Rescanner(service.clone())));
     registry.timers.push(Arc::new(restate::RestatementTimer(service.clone())));
     (registry.timers).push(Arc::new(lifecycle::Lifecycle(service)));
+    privacy
 }
 
 const HANDLERS: &[service_kit::Declare<Shared>] = &[
+    absence::declare,
     blocks::declare,
+    change_customer::declare,
     complaints::declare,
     compose::declare,
     create::declare,
@@ -202,6 +220,7 @@ const HANDLERS: &[service_kit::Declare<Shared>] = &[
     merge::declare,
     notifications::declare,
     notifications::profiles::declare,
+    owner::declare,
     reply_address::declare,
     rules::handlers::declare,
     settings::declare,

@@ -13,18 +13,19 @@ use service_kit::{
     Address, DataSubject, Entity, Order, PersonalData, Scan, Stored, Timer, Transaction, contended,
     retry_on_conflict,
 };
-
-use crate::edit::{Actor, Edit};
-use crate::entities::{
+use ticket_records::entities::{
     Dimension, customer_key, envelope_id, owner_key, parts, recipient_key, sender_key,
 };
-use crate::model::label;
+use ticket_records::model::label;
+
+use crate::edit::{Actor, Edit};
+use crate::sla::plan_import;
 use crate::stored::{
     EntryRecord, EnvelopeRecord, LatestTicket, MergeCursor, Notification, Payouts, ReplyAddress,
     TicketRecord,
 };
 use crate::v1::Mailbox;
-use crate::{Service, Shared};
+use crate::{Service, Shared, event_facts};
 
 /// The number of envelopes or copied entries that one transaction erases.
 const ERASED_PER_COMMIT: u32 = 100;
@@ -59,8 +60,19 @@ impl Timer for Lifecycle {
             self.0.sync_open(&ticket.ticket_id, &ticket.conversation_id).await?;
         }
         let policy = self.0.policy()?;
+        let is_over = (1..=policy.now_ms).contains(&ticket.snoozed_until_wall_ms);
+        let is_import = due.value.imported.is_some() && due.value.rule_state.is_none();
+        if is_import && !is_over {
+            let mut record = due.value.clone();
+            policy.unassign_import(record.ticket.get_or_insert_default());
+            plan_import(&mut record, &policy);
+            let mut writes = Transaction::default();
+            writes.update(&due, &record);
+            writes.use_reserve().event(event_facts::restatement(&record));
+            return self.0.context.store.commit(cell, writes).await.map(drop);
+        }
         let mut edit = Edit::new(&policy, due, Actor::system());
-        let is_over = (1..=policy.now_ms).contains(&edit.ticket.snoozed_until_wall_ms);
+        edit.drop_lost_assignee();
         if is_over && !mutant!(SnoozeNeverWakes) {
             edit.reopen();
         }
@@ -122,12 +134,11 @@ impl Service {
         }
         // Reports would keep it in the backlog.
         if found.value.ticket().is_active() {
-            let ids = found.value.exchange().unanswered_conversation_ids.join(",");
             writes.event(service_kit::Event {
                 kind: "ticket.deleted".to_owned(),
                 subject: id.clone(),
                 principal: "system".to_owned(),
-                data: Vec::from_iter((!ids.is_empty()).then(|| ("unanswered".to_owned(), ids))),
+                data: Vec::new(),
             });
         }
         writes.require_unchanged(found).delete::<TicketRecord>(&id);
@@ -164,6 +175,9 @@ impl Service {
             // The search index reads a ticket's entries again only if its record changes.
             if let Some(ticket) = store.get::<TicketRecord>(cell, &id).await? {
                 let mut record = ticket.value.clone();
+                if let Some(thread) = &mut record.mail {
+                    thread.merged_senders.retain(|sender| *sender != subject.identity.customer);
+                }
                 let preview = &mut record.ticket.get_or_insert_default().preview;
                 if copies.iter().any(|found| found.value.entry().excerpt() == *preview) {
                     preview.clear();
@@ -249,6 +263,7 @@ impl Service {
         if let Some(thread) = &mut record.mail {
             thread.participants.retain(|other| other != address);
             thread.third_parties.retain(|other| other != address);
+            thread.merged_senders.retain(|other| other != address);
             if thread.reply_to == address {
                 // The customer's own address stands for an unknown author.
                 thread.set_reply_to(found.value.ticket().customer.clone());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::{ConversationSummary, ErrorReason, Priority, Refusal};
 use requests::errors::quorum_lost;
 use requests::{limits, normalize};
 use service_kit::mail_fields::is_own;
@@ -11,13 +11,11 @@ use service_kit::{
     MailAddress, MailEnvelope, MessageRelation, NewTicket, Scan, SenderRisk, Stored, Thread,
     TicketSummary, Tickets, Transaction, ask_groups, retry_on_conflict, truncate,
 };
+use ticket_records::check::SUBJECT_BYTES_MAX;
+use ticket_records::entities::{customer_key, envelope_id, mail_key, message_key, part_id};
+use ticket_records::model::one_line;
 
-use crate::Service;
-use crate::check::SUBJECT_BYTES_MAX;
 use crate::edit::{Actor, Edit};
-use crate::entities::{customer_key, envelope_id, mail_key, message_key, part_id};
-use crate::model::one_line;
-use crate::notifications;
 use crate::stored::{
     EntryRecord, EnvelopeRecord, LatestTicket, MailParts, Notification, TicketRecord,
 };
@@ -25,6 +23,7 @@ use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, MailHeaders, Mailbox, Reach, Relation, RelationKind,
     ReplyState, SenderWarning, TicketAttachment, TicketChannel,
 };
+use crate::{Service, notifications};
 
 /// For how long after its resolution a ticket takes a messenger's next message.
 const JOIN_WINDOW_MS: u64 = 7 * DAY_MS;
@@ -241,14 +240,21 @@ impl Service {
         Ok(candidates.into_iter().max_by_key(|(_, found)| found.value.public_wall_ms))
     }
 
-    /// Returns a mailbox's own address, or an empty string if it is unknown.
-    pub(crate) fn own_address(&self, account: &str) -> Result<String, Refusal> {
-        let channel = self.context.links.channels.get()?.info(account);
-        Ok(channel.map(|channel| channel.public_address).unwrap_or_default())
+    /// Returns the addresses and aliases of all mailboxes.
+    pub(crate) fn own_addresses(&self) -> Result<Vec<String>, Refusal> {
+        Ok(self.context.links.channels.get()?.own_addresses())
+    }
+
+    /// Returns the address from which a ticket's mails leave, if it is known.
+    pub(crate) fn sender_address(&self, record: &TicketRecord) -> Option<Mailbox> {
+        let channel = self.context.links.channels.get().ok()?.info(&record.ticket().account)?;
+        let alias = channel.aliases.into_iter().find(|alias| *alias == record.mail().alias);
+        let address = alias.unwrap_or(channel.public_address);
+        (!address.is_empty()).then(|| Mailbox { address, name: String::new() })
     }
 
     fn participants(&self, record: &TicketRecord) -> Result<Vec<String>, Refusal> {
-        let own = self.own_address(&record.ticket().account)?;
+        let own = self.own_addresses()?;
         let mail = record.mail.iter();
         let all = mail.flat_map(|mail| mail.participants.iter().chain(&mail.third_parties));
         let mut others = BTreeSet::from_iter(all.filter(|other| !is_own(other, &own)).cloned());
@@ -263,7 +269,7 @@ impl Service {
         let ticket = record.ticket();
         let is_open = !ticket.conversation_id.is_empty();
         let latest = &record.routing().latest_conversation_id;
-        // A queue would skip the bot, which also gets the next question after one that it answered.
+        // The bot also gets the next question after one that it answered.
         let was_left_to_bot =
             !ticket.is_active() && record.exchange().last_author() == ActorKind::Bot;
         Ok(Thread {
@@ -274,8 +280,8 @@ impl Service {
             key: record.thread_key(),
             conversation_id: if is_open { &ticket.conversation_id } else { latest }.clone(),
             is_conversation_open: is_open,
-            queue: if was_left_to_bot { String::new() } else { ticket.queue.clone() },
-            agent: self.policy()?.agent_of(&ticket.assignee),
+            queue: ticket.queue.clone(),
+            skips_bot: !was_left_to_bot || !ticket.assignee.is_empty(),
             participants: self.participants(record)?,
             is_active: ticket.is_active(),
         })
@@ -354,7 +360,7 @@ impl Service {
 
 #[async_trait::async_trait]
 impl Tickets for Service {
-    fn sla_reply_ms(&self, queue: &str) -> Result<Option<u64>, Refusal> {
+    fn reply_target_ms(&self, queue: &str) -> Result<u64, Refusal> {
         let policy = self.policy()?;
         let mut accounts = policy.routing.iter().flat_map(|config| &config.channel_accounts);
         let mailbox = accounts.find(|(id, account)| {
@@ -362,16 +368,14 @@ impl Tickets for Service {
             account.queue.as_str() == queue && info.is_some_and(|info| info.is_email)
         });
         let mail = v1::Ticket {
-            priority: v1::TicketPriority::Normal.into(),
+            priority: Priority::Normal.into(),
             source: v1::TicketSource::Conversation.into(),
             channel: TicketChannel::Email.into(),
             account: mailbox.map(|(id, _)| id.to_string()).unwrap_or_default(),
             queue: queue.to_owned(),
             ..v1::Ticket::default()
         };
-        let sla = policy.settings.sla_policies.iter().find(|sla| mail.meets(&sla.conditions));
-        let ms = sla.map(|sla| u64::from(sla.first_response_minutes) * MINUTE_MS);
-        Ok(ms.filter(|ms| *ms > 0))
+        Ok(policy.targets(&mail).first_reply_ms)
     }
 
     fn announce_mention(&self, writes: &mut Transaction, mention: &ChatMention<'_>) {
@@ -401,9 +405,14 @@ impl Tickets for Service {
             customer_access: found.value.customer_access(),
             customer: ticket.identity(),
             is_resolved: ticket.status() == v1::TicketStatus::Resolved && !ticket.spam,
+            is_kept_for_reading: found.value.routing().is_dormant
+                && exchange.unseen_wall_ms != 0
+                && ticket.is_workable()
+                && !ticket.is_phone(),
             has_staff_reply: exchange.reply_sequence != 0,
             refuses_automatic_mail: exchange.refuses_automatic_mail,
             created_wall_ms: ticket.created_wall_ms,
+            resolved_wall_ms: ticket.resolved_wall_ms,
             customer_name: ticket.customer_name,
             language: ticket.language,
             replied_by: reply.map(|reply| reply.value.entry().actor.clone()).unwrap_or_default(),
@@ -411,6 +420,13 @@ impl Tickets for Service {
             site: ticket.site,
             conversation_ids: ticket.conversation_ids,
         }))
+    }
+
+    async fn add_replies(
+        &self,
+        page: &mut proto_api::v1::SupervisorServiceGetTranscriptResponse,
+    ) -> Result<(), Refusal> {
+        self.complete_transcript(page).await
     }
 
     async fn comment(&self, request_id: &str, id: &str, text: &str) -> Result<(), Refusal> {
@@ -438,6 +454,25 @@ impl Tickets for Service {
             Some(ticket_id) => self.thread(&ticket_id).await,
             None => Ok(None),
         }
+    }
+
+    async fn thread_of_key(
+        &self,
+        customer: &Address,
+        key: &str,
+    ) -> Result<Option<Thread>, Refusal> {
+        let conversation = ConversationSummary {
+            account: customer.account.clone(),
+            customer: customer.customer.clone(),
+            thread: key.to_owned(),
+            ..ConversationSummary::default()
+        };
+        let home = self.context.cluster.cell_for_customer(&customer.account, &customer.customer)?;
+        let Some(found) = self.joined_ticket(&conversation, home, None).await? else {
+            return Ok(None);
+        };
+        let (cell, found) = self.destination(found).await?;
+        self.to_thread(cell, found).map(Some)
     }
 
     async fn latest_thread(&self, customer: &Address) -> Result<Option<Thread>, Refusal> {

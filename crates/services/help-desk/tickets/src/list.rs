@@ -11,15 +11,18 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::limits::PageLimits;
 use requests::{normalize, validate};
-use service_kit::{Entity, Run, Scan, SearchHit, check_time_token, merge_runs, principal};
+use service_kit::{
+    CELL_WAIT, Entity, Run, Scan, SearchHit, check_time_token, merge_runs, principal,
+};
+use ticket_records::criteria::Criteria;
+use ticket_records::entities::{newest_entries, part_id};
+use ticket_records::model::{self, Policy};
+use ticket_records::{check, scan};
 
-use crate::criteria::Criteria;
-use crate::entities::{newest_entries, part_id};
-use crate::model::{self, Policy};
 use crate::stored::replica_query::Kind;
 use crate::stored::{EntryRecord, Notification, PageQuery, TicketRecord};
 use crate::v1::{self, Ticket, TicketFilter};
-use crate::{Service, Shared, check, replica, scan, search_index, views};
+use crate::{Service, Shared, replica, search_index, views};
 
 pub(crate) const ENTRIES_PER_PAGE: u32 = 200;
 const PAGE: PageLimits = PageLimits { default: 50, max: 100 };
@@ -208,6 +211,7 @@ async fn list(
         let answers = store.ask_cells(|cell| selection.scan(cell, token, size)).await;
         (merge(answers.found, size), answers.missing_cells)
     };
+    let records = service.without_private_merges(records, caller).await?;
     Ok(v1::ListTicketsResponse { tickets: tickets(records), next_page_token, missing_cells })
 }
 
@@ -234,14 +238,24 @@ async fn get(
     let scan = Scan { end: part_id(&id, end), ..newest_entries(&id, ENTRIES_PER_PAGE) };
     let subtasks = Selection::subtasks_of(service, &policy, caller, id);
     let entries = service.context.store.scan::<EntryRecord>(cell, scan);
-    let (page, subtasks) = try_join(entries, subtasks.scan(cell, "", PAGE.default)).await?;
+    let (page, own) = try_join(entries, subtasks.scan(cell, "", PAGE.default)).await?;
+    let mut ranges = vec![own];
+    for other in &found.value.subtask_cells {
+        // The ticket stays readable while the cell of a merged ticket does not answer.
+        let read = tokio::time::timeout(CELL_WAIT, subtasks.scan(*other, "", PAGE.default));
+        ranges.extend(read.await.ok().and_then(Result::ok));
+    }
     let entries = page.items.into_iter().rev().filter_map(|stored| stored.value.entry);
     let mut entries = Vec::from_iter(entries);
     Box::pin(service.refresh_copies(&mut entries)).await;
+    let is_email = found.value.ticket().channel() == v1::TicketChannel::Email;
+    let recipients = (is_email && request.before_sequence == 0)
+        .then(|| service.proposed_recipients(&found.value, entries.iter()));
     Ok(v1::GetTicketResponse {
+        recipients: recipients.transpose()?,
         ticket: found.value.ticket,
         entries,
         has_earlier_entries: !page.next_cursor.is_empty(),
-        subtasks: tickets(merge(vec![subtasks], PAGE.default).0),
+        subtasks: tickets(merge(ranges, PAGE.default).0),
     })
 }

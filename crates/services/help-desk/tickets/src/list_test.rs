@@ -1,12 +1,12 @@
 //! Tests of lists over many tickets.
 
-use proto_api::v1::ErrorReason;
+use proto_api::v1::{ErrorReason, Priority};
 use service_kit::Transaction;
+use ticket_records::model::format_id;
 
 use crate::fixture_test::{FELIX, Fixture, GRACE};
-use crate::model::format_id;
 use crate::stored::TicketRecord;
-use crate::v1::{ListTicketsRequest, Ticket, TicketConditions, TicketFilter, TicketPriority};
+use crate::v1::{ListTicketsRequest, Ticket, TicketConditions, TicketFilter};
 
 /// Stores tickets in two cells and all statuses. Every 500th is urgent, and their order is that of
 /// their subjects.
@@ -24,12 +24,8 @@ async fn fill(fixture: &Fixture, count: u64) {
                     subject: number.to_string(),
                     assignee: ["", GRACE, FELIX, "sam"][*number as usize % 4].to_owned(),
                     status: [1, 2, 3, 4, 6, 7][(number / 7 % 6) as usize],
-                    priority: if number % 500 == 0 {
-                        TicketPriority::Urgent
-                    } else {
-                        TicketPriority::Normal
-                    }
-                    .into(),
+                    priority: if number % 500 == 0 { Priority::Urgent } else { Priority::Normal }
+                        .into(),
                     updated_wall_ms: *number,
                     ..Ticket::default()
                 };
@@ -44,7 +40,7 @@ async fn fill(fixture: &Fixture, count: u64) {
 async fn pages_merge_cells_and_statuses_without_gaps_or_repeats() {
     let fixture = Fixture::start();
     fill(&fixture, 7_000).await;
-    let priorities = vec![TicketPriority::Urgent.into()];
+    let priorities = vec![Priority::Urgent.into()];
     let urgent = TicketFilter {
         conditions: Some(TicketConditions { priorities, ..Default::default() }),
         ..Default::default()

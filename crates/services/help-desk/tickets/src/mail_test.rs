@@ -3,7 +3,7 @@
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest};
 use service_kit::{
     DataSubject, Delivery, Envelope, MailAddress, MailEnvelope, MessageFile, OutboxMail,
-    PersonalData as _, SenderRisk, Tickets as _, Transaction,
+    PersonalData as _, SenderRisk, Tickets as _, Transaction, WaitState,
 };
 
 use crate::fixture_test::{FOREIGN_QUEUE, Fixture, GRACE, address};
@@ -104,7 +104,10 @@ async fn reply_quotes_the_mail_counts_in_the_conversation_and_can_be_undone() {
     assert_eq!((&*sent.mail.subject, &*sent.mail.quoted_text), ("Re: Lost bag", "one"));
     assert_eq!((&*sent.text, sent.mail.references), ("Tonight\n\nGRACE-MILLER", list(&["one"])));
     assert_eq!(sent.not_before_ms, fixture.service.context.now_ms() + 10_000);
-    assert!(format!("{:?}", fixture.engine.get(&conversation).items).contains("Tonight"));
+    assert_eq!(
+        fixture.engine.get(&conversation).summary.close_reason,
+        crate::copy::ANSWERED_REASON
+    );
     assert_eq!(fixture.texts(&id).await, ["one", "Tonight"]);
     let undo = CancelReplyRequest { ticket_id: id, sequence: entry.sequence, ..Default::default() };
     let ticket = fixture.call(GRACE, undo).await.unwrap().ticket.unwrap();
@@ -129,7 +132,8 @@ async fn neither_a_resolution_nor_a_failed_reply_is_a_first_response() {
     for _ in 0..2 {
         fixture.service.report_delivery(&id, entry.sequence, &bounce).await.unwrap();
     }
-    assert_eq!((state().await, fixture.events("report.reply_undone")), (SlaState::Running, 1));
+    assert_eq!(state().await, SlaState::Running);
+    assert_eq!(fixture.wait_states(&id), [WaitState::Waiting]);
     assert!(fixture.ticket(&id).await.undelivered);
     fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap();
     assert_eq!(state().await, SlaState::Met);
@@ -141,7 +145,6 @@ async fn two_replies_that_never_arrive_are_no_first_response() {
         let fixture = Fixture::start();
         fixture.configure(|settings| settings.sla_policies = office_policy(60, 0)).await.unwrap();
         let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
-        let conversation = fixture.ticket(&id).await.conversation_id;
         let mut sequences = Vec::new();
         for status in [Status::Open, Status::Resolved] {
             let reply = fixture.call(GRACE, answer(&id, status)).await.unwrap();
@@ -163,12 +166,11 @@ async fn two_replies_that_never_arrive_are_no_first_response() {
         }
         assert_eq!(states, [SlaState::Met, SlaState::Running], "{is_canceled} {order:?}");
         assert!(fixture.ticket(&id).await.awaits_reply, "{is_canceled} {order:?}");
-        // The reports must take the reply out of the first conversation, and let that wait again.
-        let undone = fixture.latest_fact("report.reply_undone", "conversation");
-        assert_eq!(undone, conversation, "{is_canceled} {order:?}");
-        if !is_canceled {
-            assert_eq!(fixture.latest_fact("report.reply_undone", "unanswered"), conversation);
-        }
+        let mut waits = fixture.wait_states(&id);
+        waits.retain(|state| *state != WaitState::Retracted);
+        assert_eq!(waits, [WaitState::Waiting], "{is_canceled} {order:?}");
+        let undone = fixture.clocks(&id).iter().filter(|clock| clock.undoes_resolution).count();
+        assert_eq!(undone, 1, "{is_canceled} {order:?}");
     }
 }
 
@@ -194,49 +196,41 @@ async fn quotation_has_the_local_time_of_the_site() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn undone_reply_and_the_one_that_replaces_it_name_the_same_conversation() {
+async fn undone_reply_and_the_one_that_replaces_it_answer_the_same_wait() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
-    let conversation = fixture.ticket(&id).await.conversation_id;
-    let latest = |kind: &str, name: &str| fixture.latest_fact(kind, name);
+    let waiting = fixture.waits(&id);
     let entry = fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap().entry.unwrap();
     fixture.pass(0).await;
     let ticket_id = id.clone();
     let undo = CancelReplyRequest { ticket_id, sequence: entry.sequence, ..Default::default() };
     fixture.call(GRACE, undo).await.unwrap();
-    assert_eq!(latest("report.reply_undone", "conversation"), conversation);
-    assert_eq!(latest("report.reply_undone", "firstReplier"), "");
-    assert_eq!(latest("report.reply_undone", "undoesResolution"), "true");
+    assert_eq!(fixture.waits(&id), waiting);
+    assert!(fixture.clocks(&id).last().unwrap().undoes_resolution);
     fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap();
-    assert_eq!(latest("ticket.commented", "conversation"), conversation);
-    assert_ne!(latest("ticket.commented", "firstReplier"), "");
+    assert_eq!(fixture.wait_states(&id), [WaitState::Answered]);
+    assert_eq!(fixture.waits(&id)[0].replier, GRACE);
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_name_the_queue_before_a_move_and_the_conversation_that_an_assignment_ended() {
+async fn wait_for_a_reply_outlasts_a_move_and_an_assignment() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
-    let before = fixture.ticket(&id).await;
-    let latest = |kind: &str, name: &str| fixture.latest_fact(kind, name);
     let changes = TicketChanges { queue: Some("travel-en".to_owned()), ..Default::default() };
     fixture.update(&id, |request| request.changes = Some(changes)).await.unwrap();
-    assert_eq!(latest("ticket.updated", "moved"), "true");
-    assert_eq!(latest("ticket.updated", "previousQueue"), before.queue);
-    fixture.pass(0).await;
-
+    fixture.pass(30).await;
     let changes = TicketChanges { assignee: Some("sam".to_owned()), ..Default::default() };
     fixture.update(&id, |request| request.changes = Some(changes)).await.unwrap();
-    fixture.pass(1).await;
-    assert_eq!(fixture.ticket(&id).await.conversation_id, "");
+    fixture.pass(30).await;
     fixture.call("sam", answer(&id, Status::Resolved)).await.unwrap();
-    assert_eq!(latest("ticket.commented", "conversation"), before.conversation_id);
+    assert_eq!(fixture.wait_states(&id), [WaitState::Answered]);
+    assert_eq!(fixture.waits(&id)[0].waited.calendar_ms, service_kit::HOUR_MS);
 }
 
 #[tokio::test(start_paused = true)]
 async fn wait_for_a_reply_outlasts_a_snooze() {
     let fixture = Fixture::start();
     let id = deliver(&fixture, ANN, "mail:a", mail(ANN, "one", |_| {})).await;
-    let conversation = fixture.ticket(&id).await.conversation_id;
     let snoozed_until_wall_ms = fixture.service.context.now_ms() + service_kit::HOUR_MS;
     let status = Status::Snoozed.into();
     let changes = TicketChanges { status, snoozed_until_wall_ms, ..Default::default() };
@@ -244,8 +238,8 @@ async fn wait_for_a_reply_outlasts_a_snooze() {
     fixture.pass(0).await;
     fixture.pass(DAY).await;
     fixture.call(GRACE, answer(&id, Status::Resolved)).await.unwrap();
-    let waits = fixture.waits();
-    assert_eq!(waits, [format!("{conversation} open"), format!("{conversation} answered")]);
+    assert_eq!(fixture.wait_states(&id), [WaitState::Answered]);
+    assert_eq!(fixture.waits(&id)[0].waited.calendar_ms, service_kit::DAY_MS);
 }
 
 #[tokio::test(start_paused = true)]
@@ -509,4 +503,20 @@ async fn acknowledgment_of_a_mailbox_replaces_the_greeting_of_the_queue() {
     let id = fixture.ticket_of(&conversation).await;
     assert_eq!(fixture.texts(&id).await, ["one".to_owned(), format!("Your number is {id}.")]);
     assert_eq!(fixture.sent().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn answers_come_from_the_address_that_was_written_to_and_go_to_none_of_ours() {
+    let fixture = Fixture::start();
+    for (name, alias) in [("billing+may", "billing@acme.example"), ("help", "")] {
+        let written = mail(ANN, name, |mail| {
+            mail.to = vec![person("sales@acme.example"), person(&format!("{name}@acme.example"))];
+            mail.cc = vec![person("help@acme.example"), person(COURIER)];
+        });
+        let id = deliver(&fixture, ANN, "mail:a", written).await;
+        let sent = reply_with(&fixture, &id, None).await;
+        assert_eq!(sent.alias, alias);
+        assert_eq!([sent.to, sent.cc], [list(&[ANN]), list(&[COURIER])]);
+    }
+    assert_eq!(fixture.sent()[0].mail.alias, "billing@acme.example");
 }

@@ -13,13 +13,13 @@ use service_kit::{
     Address, MINUTE_MS, OutboxMail, OutboxMessage, Page, Purpose, Scan, Stored, Transaction,
     contended, locales,
 };
+use ticket_records::entities::{entries_from, parts_prefix};
+use ticket_records::mail::prefixed;
 
 use crate::Service;
 use crate::customer::public_entries;
 use crate::edit::{Actor, Edit};
-use crate::entities::{entries_from, parts_prefix};
 use crate::list::ENTRIES_PER_PAGE;
-use crate::mail::prefixed;
 use crate::mail::{company_zone, local_time};
 use crate::messages::message_file;
 use crate::stored::{EntryRecord, Exchange, Job, JobKind, ReplyAddress};

@@ -11,14 +11,15 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use service_kit::{
-    CustomerAccess, Entity as _, Scan, Stored, not_allowed, principal, require, retry_on_conflict,
+    CustomerAccess, Entity as _, Order, Purpose, Scan, Stored, locales, not_allowed, principal,
+    require, retry_on_conflict,
 };
+use ticket_records::entities::{Dimension, entries_from, parts_prefix};
+use ticket_records::model::{Policy, label, push_recent};
 
 use crate::copy::{DEFAULT_SUBJECT, subject_of};
 use crate::edit::{Actor, Edit};
-use crate::entities::{entries_from, parts_prefix};
 use crate::link::REDIRECTS_MAX;
-use crate::model::{Policy, label};
 use crate::stored::{EntryRecord, MergeCursor, Owner, RoutingState, TicketRecord};
 use crate::v1::{
     self, ActorKind, EntryKind, FieldChange, ReplyState, Ticket, TicketChanges, TicketChannel,
@@ -28,6 +29,8 @@ use crate::{Service, Shared};
 
 const BATCH_ENTRIES_MAX: u32 = 200;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
+/// The senders who are copied on one ticket. A mail has at most 50 copies.
+const MERGED_SENDERS_MAX: usize = 30;
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::MergeTicketsRequest => merge(service, request, call).await,
@@ -49,6 +52,8 @@ fn check_merge(policy: &Policy, source: &Ticket, target: &Ticket) -> Result<(), 
         "an internal ticket, a sub-task or a problem cannot be merged"
     } else if source.live {
         "the ticket has a live chat or call; end it, or merge the other ticket into this one"
+    } else if policy.is_private(&source.queue) && source.queue != target.queue {
+        "the ticket is in a private queue; move the other ticket there, or merge it into this one"
     } else if !policy.has_same_residency(&source.account, &target.account) {
         "the tickets' channel accounts have different residencies"
     } else {
@@ -84,8 +89,45 @@ fn copy_of(content: &EntryRecord, source: &Ticket, target: &Ticket) -> EntryReco
 }
 
 impl Edit<'_> {
-    fn merge_into(&mut self, remaining: &TicketRecord) {
+    /// Decides how the sender of a ticket that is about to be merged hears from staff: as the
+    /// remaining ticket's customer, in copy, or by a notice.
+    fn provide_for_sender(
+        &mut self,
+        remaining: &TicketRecord,
+        copies: bool,
+    ) -> Result<(), Refusal> {
         let target = remaining.ticket();
+        self.record.redirects = is_same_customer(&self.ticket, target)
+            && self.mail.has_same_author(remaining.mail(), &target.customer);
+        self.record.copies_sender = copies && !self.record.redirects;
+        if self.record.copies_sender {
+            let is_email = |ticket: &Ticket| ticket.channel() == TicketChannel::Email;
+            let is_reachable =
+                is_email(&self.ticket) && is_email(target) && self.mail.reply_to.is_empty();
+            require(is_reachable, "copy_sender", "needs two email tickets and a known sender")?;
+            let count = remaining.mail().merged_senders.len() + self.mail.merged_senders.len();
+            require(count < MERGED_SENDERS_MAX, "copy_sender", "would copy too many senders")?;
+        } else if !self.record.redirects && self.ticket.is_active() {
+            self.announce_merge();
+        }
+        Ok(())
+    }
+
+    /// Tells the customer about the merge, and nothing about the other ticket.
+    fn announce_merge(&mut self) {
+        let text = locales::format(&self.ticket.language, "server.tickets.merged", &[]);
+        let content = EntryRecord::comment(&text, true);
+        let staff = std::mem::replace(&mut self.actor, Actor::system());
+        if self.ticket.is_phone() || self.mail.needs_recipient {
+            self.withhold(content);
+        } else {
+            self.write(content);
+            self.send_last(Purpose::Reply, None);
+        }
+        self.actor = staff;
+    }
+
+    pub(crate) fn merge_into(&mut self, target: &Ticket) {
         let id = self.ticket.ticket_id.clone();
         let status = label(self.ticket.status().as_str_name());
         self.log(EntryKind::Merged, "").changes = vec![
@@ -93,11 +135,12 @@ impl Edit<'_> {
             FieldChange::new("status", &status, "merged"),
         ];
         self.record.merge_sequence = self.record.last_sequence;
-        self.record.redirects = is_same_customer(&self.ticket, target)
-            && self.mail.has_same_author(remaining.mail(), &target.customer);
         self.ticket.set_status(TicketStatus::Merged);
         self.ticket.snoozed_until_wall_ms = 0;
         self.ticket.merged_into.clone_from(&target.ticket_id);
+        if self.policy.is_private(&target.queue) {
+            self.set(&TicketChanges { queue: Some(target.queue.clone()), ..Default::default() });
+        }
         self.ticket.resolved_wall_ms = self.policy.now_ms;
         self.emit("ticket.merged", &[("into", &target.ticket_id)]);
     }
@@ -120,7 +163,7 @@ impl Edit<'_> {
             && !content.is_quiet;
         if is_new_request {
             self.mark_awaiting_staff(&copied);
-            self.exchange.unseen_wall_ms = self.policy.now_ms;
+            self.mark_unseen(self.policy.now_ms);
         }
     }
 
@@ -130,9 +173,36 @@ impl Edit<'_> {
             return;
         };
         let sender = headers.sender().to_owned();
+        self.note_alias(content);
         self.exchange.refuses_automatic_mail = !self.mail.admit(&self.ticket.customer, content);
         if self.ticket.channel() == TicketChannel::Email && sender != self.ticket.customer {
             self.mail.set_reply_to(sender);
+        }
+    }
+
+    /// Takes over the tags and the links of a merged ticket. Another customer's conversations stay
+    /// behind, because they would show in this customer's data.
+    fn absorb_links(&mut self, source: &Ticket) {
+        let problem_id = self.ticket.problem_id.is_empty().then(|| source.problem_id.clone());
+        let add_tags = source.tags.clone();
+        self.apply(&TicketChanges { add_tags, problem_id, ..TicketChanges::default() });
+        if source.identity() == self.ticket.identity() {
+            let own = std::mem::take(&mut self.ticket.conversation_ids);
+            for id in source.conversation_ids.iter().chain(&own) {
+                self.link(id);
+            }
+        }
+    }
+
+    /// Takes over the senders who receive copies of the replies from now on.
+    fn absorb_senders(&mut self, source: &TicketRecord) {
+        if !source.redirects && !source.copies_sender {
+            return;
+        }
+        for sender in source.mail().merged_senders.iter().chain([&source.ticket().customer]) {
+            if *sender != self.ticket.customer {
+                push_recent(&mut self.mail.merged_senders, sender, MERGED_SENDERS_MAX);
+            }
         }
     }
 
@@ -142,7 +212,8 @@ impl Edit<'_> {
         let status = copy.entry_mut().changes.pop().unwrap_or_default();
         self.push(copy);
         // A status that staff chose before the merge must not bury the other ticket's question.
-        if source.ticket().awaits_reply {
+        let is_unseen = source.exchange().unseen_wall_ms != 0 && !source.ticket().spam;
+        if source.ticket().awaits_reply || is_unseen {
             self.exchange.customer_sequence = self.record.last_sequence;
             // The question is in no transcript here, so no stream position may count as having seen
             // it. The conversation is kept while its own customer waits, for the reports.
@@ -152,6 +223,10 @@ impl Edit<'_> {
             }
             self.ticket.revision = self.policy.era.next(self.ticket.revision);
         }
+        self.routing.is_dormant &= !source.ticket().awaits_reply || source.routing().is_dormant;
+        self.merge_wait(source);
+        self.absorb_links(source.ticket());
+        self.absorb_senders(source);
         if source.redirects {
             // A request to one mailbox grants nothing for the same address on another.
             if source.customer_access() == CustomerAccess::FromCustomer
@@ -159,7 +234,6 @@ impl Edit<'_> {
             {
                 self.record.mark_requested();
             }
-            self.ticket.awaits_reply |= source.ticket().awaits_reply;
             self.routing.is_routed |= source.routing().is_routed;
             self.mail.include(source.mail());
         } else if is_same_customer(source.ticket(), &self.ticket) {
@@ -168,9 +242,11 @@ impl Edit<'_> {
         if status.from != label(TicketStatus::Resolved.as_str_name()) {
             let priority = source.ticket().priority.max(self.ticket.priority);
             self.apply(&TicketChanges { priority, ..TicketChanges::default() });
-            self.exchange.unseen_wall_ms = self.policy.now_ms;
             let was_workable = ["new", "open"].contains(&status.from.as_str());
-            if was_workable || !self.ticket.is_active() {
+            if is_unseen || (was_workable && source.ticket().awaits_reply) {
+                self.mark_unseen(self.policy.now_ms);
+            }
+            if was_workable || is_unseen || !self.ticket.is_active() {
                 self.restore_from_spam();
                 self.reopen();
             }
@@ -213,12 +289,41 @@ impl Service {
                     return self.change_as(Actor::system(), id, unmerge).await;
                 }
                 match self.copy_merged_batch(cell, &source.value).await? {
-                    Some(true) => return Ok(()),
+                    Some(true) => return Box::pin(self.move_subtasks(cell, &source.value)).await,
                     Some(false) => {}
                     None => break,
                 }
             }
         })
+    }
+
+    /// Gives the sub-tasks of a merged ticket to the remaining one. They stay in their cells.
+    async fn move_subtasks(&self, source_cell: u32, source: &TicketRecord) -> Result<(), Refusal> {
+        let (target_cell, target_id) = self.locate(&source.ticket().merged_into)?;
+        let prefix = Dimension::Parent(&source.id()).prefix();
+        let mut cells = source.subtask_cells.clone();
+        cells.push(source_cell);
+        for cell in cells {
+            let scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
+            let subtasks = self.context.store.scan_values::<TicketRecord>(cell, scan).await?;
+            if !subtasks.is_empty() && cell != target_cell {
+                let add_cell = |edit: &mut Edit| {
+                    let is_missing = !edit.record.subtask_cells.contains(&cell);
+                    edit.record.subtask_cells.push(cell);
+                    Ok(is_missing)
+                };
+                self.change_as(Actor::system(), &target_id, add_cell).await?;
+            }
+            for subtask in subtasks {
+                let adopt = |edit: &mut Edit| {
+                    edit.ticket.parent_id.clone_from(&target_id);
+                    edit.inherit_privacy(source.ticket());
+                    Ok(true)
+                };
+                self.change_as(Actor::system(), &subtask.id(), adopt).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Copies one batch. Returns whether it was the last, or `None` after a conflict.
@@ -279,7 +384,8 @@ async fn merge(
         let mut edit = Edit::new(&policy, source, Actor::of(caller, &policy));
         edit.require_editable()?;
         check_merge(&policy, &edit.ticket, target.value.ticket())?;
-        edit.merge_into(&target.value);
+        edit.provide_for_sender(&target.value, request.copy_sender)?;
+        edit.merge_into(target.value.ticket());
         if target_cell == cell {
             edit.writes.require_unchanged(&target);
         }
@@ -359,10 +465,9 @@ async fn split(
         let mut source = Edit::new(&policy, found, actor.clone());
         source.require_editable()?;
         log(&mut source);
-        // A message from a private department stays there.
-        let is_private = policy.department(&old.department).is_some_and(|known| known.private);
-        let department = is_private.then(|| old.department.clone());
-        let changes = TicketChanges { department, ..TicketChanges::default() };
+        // A message from a private queue stays there, whatever the rules say.
+        let queue = policy.is_private(&old.queue).then(|| old.queue.clone());
+        let changes = TicketChanges { queue, ..TicketChanges::default() };
         let mut edit = Edit::create(&policy, record, &changes, actor);
         edit.writes = service.finish(source)?.0;
         let mut copy = copy_of(&content, &old, &edit.ticket);

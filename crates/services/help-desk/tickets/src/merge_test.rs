@@ -1,6 +1,6 @@
 //! Tests of merges and splits.
 
-use proto_api::v1::{CustomerAttribute, ErrorReason};
+use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Priority};
 use service_kit::{CustomerAccess, DataSubject, Delivery, PersonalData as _, Tickets as _};
 
 use crate::fixture_test::{Fixture, address};
@@ -45,6 +45,8 @@ async fn merge_of_one_customer_redirects_replies() {
     merge(&fixture, &merged, &kept).await.unwrap();
     assert_eq!(merge(&fixture, &kept, &merged).await, Err(ErrorReason::NotAllowed));
     assert_eq!(fixture.service.thread(&merged).await.unwrap().unwrap().ticket_id, kept);
+    let by_key = fixture.service.thread_of_key(&address("mail-us", ANN), "mail:b").await.unwrap();
+    assert_eq!(by_key.unwrap().ticket_id, kept);
     fixture.move_to(&kept, Status::Resolved).await;
     write(&fixture, ANN, "mail:b", "three").await;
     assert_eq!(fixture.texts(&kept).await, ["one", "two", "three"]);
@@ -54,7 +56,7 @@ async fn merge_of_one_customer_redirects_replies() {
 
 #[tokio::test(start_paused = true)]
 async fn remaining_ticket_takes_the_higher_priority_of_an_unresolved_one() {
-    use TicketPriority::{Low, Normal, Urgent};
+    use Priority::{Low, Normal, Urgent};
     for (priority, status, expected) in [
         (Urgent, Status::Open, Urgent),
         (Low, Status::Open, Normal),
@@ -75,7 +77,6 @@ async fn remaining_ticket_takes_the_higher_priority_of_an_unresolved_one() {
 async fn wait_of_the_remaining_ticket_outlasts_a_merge_and_a_failed_reply() {
     let fixture = Fixture::start();
     let kept = write(&fixture, ANN, "mail:a", "one").await;
-    let conversation = fixture.ticket(&kept).await.conversation_id;
     let merged = write(&fixture, BOB, "mail:b", "two").await;
     merge(&fixture, &merged, &kept).await.unwrap();
     let reply = fixture.call("root", answer(&kept, Status::Resolved)).await.unwrap().entry.unwrap();
@@ -84,8 +85,7 @@ async fn wait_of_the_remaining_ticket_outlasts_a_merge_and_a_failed_reply() {
     fixture.service.report_delivery(&kept, reply.sequence, &bounce).await.unwrap();
     fixture.pass(0).await;
     fixture.call("root", answer(&kept, Status::Resolved)).await.unwrap();
-    let waits = fixture.waits();
-    assert_eq!(waits, [format!("{conversation} open"), format!("{conversation} answered")]);
+    assert_eq!(fixture.wait_states(&kept), [service_kit::WaitState::Answered]);
 }
 
 /// Returns the copy of a reply in the ticket into which its own was merged.
@@ -232,5 +232,87 @@ async fn merge_grants_access_only_for_the_identity_that_has_written() {
             is_granted,
             "{account}, {customer}"
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_sender_is_notified_unless_staff_choose_to_copy_them() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let merged = write(&fixture, BOB, "mail:b", "two").await;
+    merge(&fixture, &merged, &kept).await.unwrap();
+    let notice = fixture.sent().pop().unwrap();
+    assert_eq!(notice.customer.customer, BOB);
+    assert!(notice.text.starts_with("We are handling your request together"), "{}", notice.text);
+}
+
+#[tokio::test(start_paused = true)]
+async fn copied_sender_receives_replies_without_history_until_they_are_erased() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let request = MergeTicketsRequest {
+        ticket_id: write(&fixture, BOB, "mail:b", "two").await,
+        into_ticket_id: kept.clone(),
+        copy_sender: true,
+        ..Default::default()
+    };
+    fixture.call("root", request).await.unwrap();
+    assert_eq!(fixture.sent(), []);
+    let sent = reply_with(&fixture, &kept, None).await;
+    assert_eq!([sent.to, sent.cc], [[ANN], [BOB]]);
+    assert_eq!(sent.quoted_text, "");
+    let bob = DataSubject { identity: address("mail-us", BOB), ..Default::default() };
+    fixture.service.erase(&bob).await.unwrap();
+    assert!(reply_with(&fixture, &kept, None).await.cc.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn merge_carries_tags_links_and_subtasks() {
+    let fixture = Fixture::start();
+    let kept = write(&fixture, ANN, "mail:a", "one").await;
+    let merged = write(&fixture, ANN, "mail:b", "two").await;
+    let internal = CreateTicketRequest { subject: "Ask".to_owned(), ..Default::default() };
+    let problem = CreateTicketRequest { problem: true, ..internal.clone() };
+    let problem = fixture.call("root", problem).await.unwrap().ticket.unwrap().ticket_id;
+    let subtask = CreateTicketRequest { parent_id: merged.clone(), ..internal };
+    let subtask = fixture.call("root", subtask).await.unwrap().ticket.unwrap().ticket_id;
+    let linked = changes(|changes| {
+        changes.add_tags.push("vip".to_owned());
+        changes.problem_id = Some(problem.clone());
+    });
+    let source = fixture.update(&merged, |request| request.changes = linked).await.unwrap();
+    merge(&fixture, &merged, &kept).await.unwrap();
+    let found = fixture.read("root", &kept).await.unwrap();
+    let ticket = found.ticket.unwrap();
+    assert!(ticket.conversation_ids.contains(&source.conversation_id));
+    assert_eq!((ticket.tags, ticket.problem_id), (source.tags, problem));
+    assert_eq!(found.subtasks[0].ticket_id, subtask);
+}
+
+#[tokio::test(start_paused = true)]
+async fn subtask_follows_merges_into_another_cell_and_back() {
+    let fixture = Fixture::start();
+    let mut ids = Vec::new();
+    for (cell, customer) in [(1, "ann"), (2, "bob"), (2, "cy"), (1, "dee")] {
+        let question = OpenRequest {
+            request_id: customer.to_owned(),
+            account: "web-us".to_owned(),
+            customer: customer.to_owned(),
+            text: "Hello".to_owned(),
+            asynchronous: true,
+            ..OpenRequest::default()
+        };
+        let conversation = fixture.engine.open_in(cell, &question);
+        fixture.pass(0).await;
+        ids.push(fixture.ticket_of(&conversation).await);
+    }
+    assert_eq!(ids[1], "T2-1001");
+    let parent_id = ids[0].clone();
+    let task = CreateTicketRequest { subject: "Ask".to_owned(), parent_id, ..Default::default() };
+    fixture.call("root", task).await.unwrap();
+    for (merged, kept) in ids.iter().zip(&ids[1..]) {
+        merge(&fixture, merged, kept).await.unwrap();
+        let subtasks = fixture.read("root", kept).await.unwrap().subtasks;
+        assert_eq!(Vec::from_iter(subtasks.iter().map(|task| &task.parent_id)), [kept]);
     }
 }

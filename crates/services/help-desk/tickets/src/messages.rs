@@ -5,10 +5,11 @@
 use proto_api::v1::Refusal;
 use service_kit::{MessageFile, OutboxMail, OutboxMessage, Purpose, not_allowed};
 use ticket_model::NO_WRITTEN_REPLY;
+use ticket_records::mail::ComposedMail;
 
 use crate::edit::Edit;
-use crate::mail::{ComposedMail, mailboxes};
-use crate::stored::{EntryRecord, Exchange, Undo};
+use crate::mail::mailboxes;
+use crate::stored::{EntryRecord, Undo};
 use crate::v1::{
     ActorKind, EntryKind, MailHeaders, NotificationKind, ReplyDelivery, ReplyState, RuleTrigger,
     TicketAttachment, TicketChannel, TicketEntry, TicketStatus,
@@ -52,15 +53,6 @@ impl Comment {
     }
 }
 
-impl Exchange {
-    /// Returns true if the customer has the last word, and staff have never replied.
-    pub(crate) fn is_unanswered(&self) -> bool {
-        self.last_author() == ActorKind::Customer
-            && self.customer_sequence != 0
-            && self.reply_sequence == 0
-    }
-}
-
 impl Edit<'_> {
     /// Returns true if messages to the customer go through the outbox.
     pub(crate) fn is_external(&self) -> bool {
@@ -80,7 +72,7 @@ impl Edit<'_> {
     pub(crate) fn describe(&mut self, comment: &Comment) {
         let mut content = comment.to_entry();
         if self.actor.kind == ActorKind::Staff && !comment.is_public {
-            let mentions = self.policy.mentions(&comment.text, &self.ticket.account);
+            let mentions = self.policy.mentions(&comment.text, &self.ticket);
             self.notify(NotificationKind::Mention, &mentions);
             content.entry_mut().mentions = mentions;
         }
@@ -117,30 +109,25 @@ impl Edit<'_> {
         if self.ticket.is_phone() {
             return self.withhold(content);
         }
+        let clock = self.answer_wait(content.entry().wall_ms, content.entry().live);
         content.undo = self.is_external().then(|| Undo {
-            awaits_reply: self.ticket.awaits_reply,
+            clock: Some(clock),
             preview: self.ticket.preview.clone(),
-            responded: self.clock.responded,
             reply_sequence: self.exchange.reply_sequence,
-            conversation_id: self.routing.latest_conversation_id.clone(),
         });
         self.ticket.preview = content.entry().excerpt();
-        self.ticket.awaits_reply = false;
         self.ticket.undelivered = false;
-        let entry = self.write(content).entry();
-        let replied_wall_ms = (!entry.live).then_some(entry.wall_ms);
-        self.note_reply(replied_wall_ms);
+        let reply = self.write(content).entry().clone();
         self.has_responded = true;
-        self.clock.responded = true;
-        self.record.customer_streak = 0;
         self.exchange.set_last_author(ActorKind::Staff);
         self.exchange.reply_sequence = self.record.last_sequence;
-        self.exchange.unseen_wall_ms = 0;
         self.exchange.automatic_mails = 0;
+        self.record_reply(&reply);
+        self.record.customer_streak = 0;
     }
 
     /// Adds a message that is not sent, and shows why.
-    fn withhold(&mut self, mut content: EntryRecord) {
+    pub(crate) fn withhold(&mut self, mut content: EntryRecord) {
         let reason = if self.ticket.is_phone() {
             NO_WRITTEN_REPLY
         } else {
@@ -179,6 +166,7 @@ impl Edit<'_> {
         if let Some(earlier) = earlier {
             content.refer_to(earlier.entry());
         }
+        self.note_alias(&content);
         let may_answer = if content.entry().mail.is_some() {
             self.mail.admit(&self.ticket.customer, &mut content)
         } else {
@@ -202,7 +190,10 @@ impl Edit<'_> {
             return;
         }
         self.restore_from_spam();
-        let was_set_aside = !self.ticket.is_workable() || self.routing.is_assigned_by_hand;
+        // An agent sees the further messages of a conversation in their inbox.
+        let is_update = !self.ticket.is_workable()
+            || entry.conversation_id != self.exchange.customer_conversation_id
+            || self.policy.agent_of(&self.ticket.assignee).is_empty();
         if entry.public {
             self.ticket.preview = entry.excerpt();
         }
@@ -214,22 +205,22 @@ impl Edit<'_> {
             self.triggers.push(RuleTrigger::Created);
         }
         self.triggers.push(RuleTrigger::CustomerWrote);
-        self.ticket.awaits_reply = true;
+        self.start_wait(entry.wall_ms);
         self.record.customer_streak += 1;
         self.routing.is_routed = true;
-        self.routing.is_assigned_by_hand = false;
+        self.routing.is_dormant = false;
         self.exchange.set_last_author(ActorKind::Customer);
         self.exchange.customer_sequence = entry.sequence;
         self.exchange.customer_conversation_id.clone_from(&entry.conversation_id);
         self.exchange.customer_item = entry.conversation_sequence;
-        self.exchange.unseen_wall_ms = entry.wall_ms;
+        self.mark_unseen(entry.wall_ms);
         // The message of a redirecting ticket is copied to the remaining one, and reopens that.
         if self.is_new() || self.record.redirects {
             return;
         }
         self.triggers.push(RuleTrigger::CustomerReplied);
         self.reopen();
-        if was_set_aside && !entry.live {
+        if is_update && !entry.live {
             let assignee = [self.ticket.assignee.clone()];
             self.notify(NotificationKind::CustomerReplied, &assignee);
         }
@@ -241,6 +232,7 @@ impl Edit<'_> {
             self.ticket.merged_into.clear();
             self.ticket.resolved_wall_ms = 0;
             self.record.redirects = false;
+            self.record.copies_sender = false;
             self.move_to(TicketStatus::Open);
         }
     }
@@ -270,11 +262,16 @@ impl Edit<'_> {
         }
         let ticket = &self.ticket;
         let subject = self.mail.reply_subject(&ticket.subject);
+        // An automatic message goes to the customer alone.
+        let cc =
+            if purpose == Purpose::Reply { self.mail.merged_senders.clone() } else { Vec::new() };
+        let to = Vec::from_iter((!cc.is_empty()).then(|| ticket.customer.clone()));
         let entry = self.entries.get_mut(position)?.entry_mut();
         entry.delivery.get_or_insert_default().set_state(ReplyState::Queued);
         if ticket.channel() == TicketChannel::Email && entry.kind() == EntryKind::Comment {
             entry.mail.get_or_insert_with(|| MailHeaders {
                 to: mailboxes(std::slice::from_ref(&ticket.customer)),
+                cc: mailboxes(&cc),
                 subject: subject.clone(),
                 ..MailHeaders::default()
             });
@@ -290,7 +287,7 @@ impl Edit<'_> {
             author_name: entry.public_author().to_owned(),
             text: entry.text.clone(),
             files: entry.attachments.iter().map(message_file).collect(),
-            mail: OutboxMail { subject, references, ..OutboxMail::default() },
+            mail: OutboxMail { subject, to, cc, references, ..OutboxMail::default() },
             ..OutboxMessage::default()
         });
         self.outgoing.last_mut()

@@ -9,16 +9,16 @@ use proto_api::rpc::{Rpc, StreamRpc as _, decode_response};
 use proto_api::v1::{ErrorReason, Role};
 use proto_internal::raft::v1::ForwardCall;
 use service_kit::testing::{FixedStaff, second_node};
-use service_kit::{CONTROL_GROUP, Entity, Responses, Transaction};
+use service_kit::{Entity, Responses, Transaction};
 use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, parse_routing};
+use ticket_records::model::format_id;
 use tokio::time::{Instant, timeout_at};
-use types::ids::AccountId;
-use types::routing_config::{Residency, RoutingConfig};
+use types::ids::{AccountId, QueueId};
+use types::routing_config::{QueueStaff, Residency, RoutingConfig};
 
-use crate::model::format_id;
-use crate::stored::{Notification, SettingsRecord, TicketRecord};
+use crate::stored::{Notification, TicketRecord};
 use crate::v1::{
-    Department, ListTicketViewsRequest, ListTicketsRequest, NotificationKind, Ticket, TicketFilter,
+    ListTicketViewsRequest, ListTicketsRequest, NotificationKind, Ticket, TicketFilter,
     TicketNotification, TicketStatus, WatchInboxRequest, WatchInboxResponse,
 };
 
@@ -58,7 +58,6 @@ pub(crate) fn ticket(number: u64, queue: &str, change: impl FnOnce(&mut Ticket))
         ticket_id: format_id(1, number),
         account: "mail-us".to_owned(),
         customer: format!("customer-{number}"),
-        department: "support".to_owned(),
         queue: queue.to_owned(),
         status: TicketStatus::New.into(),
         created_wall_ms: number,
@@ -79,6 +78,22 @@ pub(crate) fn mention(number: u64, user: &str) -> Notification {
         ..TicketNotification::default()
     };
     Notification { notification: Some(content), users: vec![user.to_owned()], ..Default::default() }
+}
+
+/// Returns the staff of a queue with these members.
+pub(crate) fn members(people: &[&str]) -> QueueStaff {
+    QueueStaff { members: people.iter().map(ToString::to_string).collect(), ..Default::default() }
+}
+
+/// Returns the staff of a private queue with these members.
+pub(crate) fn private(people: &[&str]) -> QueueStaff {
+    QueueStaff { private: true, ..members(people) }
+}
+
+/// Returns the staff of an open queue with these people in tiers 1 and 2.
+pub(crate) fn tiers(first: &[&str], second: &[&str]) -> QueueStaff {
+    let tiers = [first, second, &[]].map(|people| members(people).members);
+    QueueStaff { tiers, ..Default::default() }
 }
 
 pub(crate) fn number_of(ticket_id: &str) -> u64 {
@@ -120,19 +135,11 @@ impl Node {
         }
     }
 
-    /// Replaces the departments with these keys, flags for `private` and single members.
-    pub(crate) async fn set_departments(&self, departments: &[(&str, bool, &str)]) {
-        let mut settings = crate::settings::defaults();
-        settings.departments.clear();
-        for (key, private, member) in departments {
-            settings.departments.push(Department {
-                key: (*key).to_owned(),
-                private: *private,
-                members: vec![(*member).to_owned()],
-                ..Department::default()
-            });
-        }
-        self.put(CONTROL_GROUP, [SettingsRecord { settings: Some(settings) }]).await;
+    /// Replaces the people of a queue, and adds the queue if it is missing.
+    pub(crate) fn set_queue_staff(&self, queue: &str, staff: QueueStaff) {
+        self.edit_routing(|routing| {
+            routing.queues.entry(QueueId::new(queue).unwrap()).or_default().staff = staff;
+        });
     }
 
     pub(crate) async fn call<R: Rpc>(
@@ -203,6 +210,7 @@ impl Watch {
             merged.updates.extend(response.updates);
             merged.topics.extend(response.topics);
             merged.presence = response.presence.or(merged.presence);
+            merged.chat_waits = response.chat_waits.or(merged.chat_waits);
             merged.missing_cells = response.missing_cells;
             if !response.views.is_empty() {
                 merged.views = response.views;

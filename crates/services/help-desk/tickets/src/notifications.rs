@@ -3,10 +3,10 @@
 //! One record serves all its recipients, and lists those who have read it. A notification for the
 //! supervisors names none of them: their limits are applied when they read the list.
 //!
-//! Notifications also leave the console, by email and by Web Push: `digest` has the rules, `texts` the
-//! content, `sending` the timers, and `profiles` each user's choices and devices.
+//! Notifications also leave the console, by email and by Web Push: `texts` has the content, `sending`
+//! the timers, and `profiles` each user's choices and devices. The rules are in
+//! [`ticket_records::digest`].
 
-mod digest;
 pub(crate) mod profiles;
 mod sending;
 mod texts;
@@ -21,14 +21,15 @@ use service_kit::{
     Answers, ChatMention, Entity as _, Order, Scan, Stored, Transaction, is_unlimited, principal,
     retry_on_conflict,
 };
+use ticket_records::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
+use ticket_records::model::is_supervisor;
 
-use crate::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
-use crate::model::is_supervisor;
-use crate::stored::{Audience, Notification};
+use crate::edit::{Actor, Edit};
+use crate::stored::{Audience, EntryRecord, Notification};
 use crate::{Service, Shared, v1};
 
-pub(crate) use digest::put;
 pub(crate) use sending::{Collector, DigestSender};
+pub(crate) use ticket_records::digest::put;
 
 const LISTED_MAX: usize = 100;
 
@@ -36,6 +37,25 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::ListTicketNotificationsRequest => list(service, call).await,
     v1::MarkTicketNotificationsReadRequest => mark_read(service, request, call).await,
 });
+
+impl Edit<'_> {
+    /// Tells the assignee, once, what a colleague has done to their ticket in this edit. A change
+    /// of the assignee has its own notifications.
+    pub(crate) fn inform_assignee(&mut self, before: Option<&v1::Ticket>) {
+        let assignee = self.ticket.assignee.clone();
+        if assignee.is_empty() || before.is_none_or(|before| before.assignee != assignee) {
+            return;
+        }
+        let news = (self.entries.iter().map(EntryRecord::entry))
+            .filter(|entry| entry.actor_kind() == v1::ActorKind::Staff && entry.actor != assignee)
+            .find_map(|entry| Some((entry.news_for_assignee()?, entry.actor.clone())));
+        if let Some((kind, colleague)) = news {
+            let actor = std::mem::replace(&mut self.actor, Actor::staff(&colleague, self.policy));
+            self.notify(kind, &[assignee]);
+            self.actor = actor;
+        }
+    }
+}
 
 /// Returns the caller's newest notifications in one cell.
 async fn newest(

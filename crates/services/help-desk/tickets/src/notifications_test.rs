@@ -77,7 +77,8 @@ async fn own_read_overtaken_and_unwanted_notifications_are_not_sent() {
     fixture.pass(1).await;
     assign(&fixture, &moved, FELIX).await;
     fixture.call(GRACE, MarkTicketNotificationsReadRequest { ticket_id }).await.unwrap();
-    assert_eq!(subjects_after(&fixture, 5).await, [""; 0]);
+    let reassigned = format!("Ticket {moved} is no longer assigned to you");
+    assert_eq!(subjects_after(&fixture, 5).await, [reassigned]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,21 +9,19 @@ use tokio::time::timeout;
 
 use crate::Service;
 use crate::copy::Batch;
-use crate::edit::Edit;
+use crate::edit::{Actor, Edit};
 use crate::stored::TicketRecord;
 use crate::v1::{ActorKind, Ticket, TicketChannel, TicketStatus};
 
 impl Edit<'_> {
     /// Counts an answered call as a response by the assignee.
     pub(crate) fn answer_call(&mut self, wall_ms: u64) {
-        self.advance_to(wall_ms);
-        if self.exchange.customer_sequence != 0 && self.exchange.first_reply_wall_ms == 0 {
-            self.exchange.first_reply_wall_ms = wall_ms;
-            self.exchange.first_replier = self.reported_name(&self.ticket.assignee);
-        }
+        let assignee = Actor::staff(&self.ticket.assignee, self.policy);
+        let actor = std::mem::replace(&mut self.actor, assignee);
+        self.answer_wait(wall_ms, true);
+        self.actor = actor;
         self.has_responded = true;
-        self.clock.responded = true;
-        self.ticket.awaits_reply = false;
+        self.mark_seen_until(wall_ms);
         self.exchange.set_last_author(ActorKind::Staff);
     }
 
@@ -36,7 +34,10 @@ impl Edit<'_> {
         let is_served = call.answered_wall_ms != 0;
         // The caller has hung up while waiting, and has asked for nothing.
         let is_abandoned = !conversation.asynchronous;
-        let is_open = call.is_unfinished || self.routing.is_kept || self.ticket.awaits_reply;
+        let is_open = call.is_unfinished
+            || self.routing.is_kept
+            || self.routing.is_left_open
+            || self.ticket.awaits_reply;
         (!is_open && (is_served || is_abandoned)).then_some(TicketStatus::Resolved)
     }
 }

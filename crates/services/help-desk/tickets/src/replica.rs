@@ -5,6 +5,7 @@
 //! replica makes them in one snapshot. A read is linearizable if it names the leader's current
 //! revision, as [`ask_current`] does.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,13 +16,20 @@ use proto_api::v1::Refusal;
 use records::{Query, Records};
 use requests::errors::not_leader;
 use service_kit::{CELL_WAIT, ServiceContext, Snapshot};
-use tokio::time::timeout;
+use ticket_records::counts::{self, COUNT_MAX, count_lists};
+use ticket_records::criteria::Criteria;
+use ticket_records::model::Policy;
+use ticket_records::scan;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::criteria::Criteria;
-use crate::model::Policy;
 use crate::stored::replica_query::Kind;
-use crate::stored::{PageQuery, ReplicaAnswer, ReplicaQuery, TicketPage};
-use crate::{Service, counts, scan};
+use crate::stored::{
+    CountQuery, PageQuery, ReplicaAnswer, ReplicaQuery, TicketPage, ViewCount, ViewCounts,
+};
+use crate::{Service, search_index};
+
+/// How long the searches of one query may take together.
+const SEARCH_WAIT: Duration = Duration::from_secs(2);
 
 /// The peer method, which only a cell's leader answers.
 pub(crate) const METHOD: &str = "tickets.replica";
@@ -120,10 +128,51 @@ pub(crate) fn answer<'a>(service: &'a Service, query: &'a ReplicaQuery) -> Answe
                 answer.page = Some(context.store.read(records, read).await?);
             }
             Some(Kind::Counts(views)) => {
-                answer.counts = counts::answer(service, query.cell, records, views).await?;
+                answer.counts = count_views(service, query.cell, records, views).await?;
             }
             Some(Kind::Changes(_)) | None => {}
         }
         Ok(answer)
     })
+}
+
+/// Counts the hits of a search. If the index does not answer, the count says that there may be more.
+async fn count_hits(
+    service: &Service,
+    cell: u32,
+    criteria: &Criteria<'_>,
+    deadline: Instant,
+) -> ViewCount {
+    let hits = search_index::hits(service, cell, criteria, COUNT_MAX + 1);
+    match timeout_at(deadline, hits).await {
+        Ok(Ok(hits)) => counts::of_hits(hits.len()),
+        _ => ViewCount { count: 0, has_more: true },
+    }
+}
+
+/// Counts the views of a query in a snapshot of a cell.
+async fn count_views(
+    service: &Service,
+    cell: u32,
+    records: Records,
+    query: &CountQuery,
+) -> Result<Vec<ViewCounts>, Refusal> {
+    let policy = Arc::new(service.policy()?);
+    let read = {
+        let policy = policy.clone();
+        let query = query.clone();
+        move |records: &Snapshot| count_lists(records, &policy, query)
+    };
+    let mut all = service.context.store.read(records, read).await?;
+    let deadline = Instant::now() + SEARCH_WAIT;
+    for (views, counts) in query.callers.iter().zip(&mut all) {
+        let Some(caller) = &views.caller else { continue };
+        for (filter, count) in views.filters.iter().zip(&mut counts.views) {
+            let criteria = Criteria::new(&policy, caller, filter.clone());
+            if criteria.is_search() {
+                *count = count_hits(service, cell, &criteria, deadline).await;
+            }
+        }
+    }
+    Ok(all)
 }

@@ -19,17 +19,16 @@ use service_kit::{
     Address, Credential, DAY_MS, Entity as _, OutboxMail, OutboxMessage, Purpose, Stored,
     Transaction, contended, locales, not_allowed, principal, require,
 };
+use ticket_records::entities::customer_key;
+use ticket_records::reply_address::LINK_MS;
 use tokio::time::timeout;
 
 use crate::customer::identity_of;
-use crate::entities::customer_key;
-use crate::model::hash;
-use crate::stored::{ConfirmationGrant, Job, JobKind, Owner, ReplyAddress};
+use crate::stored::{ConfirmationGrant, Job, JobKind, ReplyAddress};
 use crate::v1::{self, CustomerEmail, Ticket};
 use crate::{Service, Shared};
 
 const PURPOSE: &str = "email confirmation";
-const LINK_MS: u64 = 7 * DAY_MS;
 const _: () = assert!(LINK_MS <= Credential::LIFETIME_MS_MAX);
 /// How long a new ticket waits for its customer's address. An unread reply looks it up again.
 const LOOKUP_WAIT: Duration = Duration::from_millis(500);
@@ -41,47 +40,8 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::EmailMyTranscriptRequest => request_transcript(service, request, call).await,
 });
 
-impl ConfirmationGrant {
-    fn credential(&self) -> Credential {
-        Credential::new(
-            self.cell,
-            &[PURPOSE, &self.address_hash, &self.expires_wall_ms.to_string()],
-        )
-    }
-}
-
-impl ReplyAddress {
-    /// Returns the record that was read, or else an empty one.
-    fn or_new(read: Option<&Stored<Self>>, identity: &Address) -> Self {
-        let owner =
-            Owner { account: identity.account.clone(), customer: identity.customer.clone() };
-        match read {
-            Some(read) => read.value.clone(),
-            None => Self { owner: Some(owner), ..Self::default() },
-        }
-    }
-
-    fn choose(&mut self, address: &str) {
-        if self.address.as_deref() != Some(address) {
-            self.address = Some(address.to_owned());
-            self.is_confirmed = false;
-            self.is_link_withheld = false;
-            self.link_expires_wall_ms = 0;
-        }
-        if address.is_empty() {
-            self.transcript_ticket_ids.clear();
-        }
-    }
-
-    /// Returns true if a link was sent to the address within a day.
-    fn has_fresh_link(&self, now_ms: u64) -> bool {
-        !self.is_link_withheld && now_ms + LINK_MS < self.link_expires_wall_ms + DAY_MS
-    }
-
-    fn address_hash(&self) -> String {
-        let key = self.id();
-        hash(&[key.as_str(), self.address()])
-    }
+fn credential_of(grant: &ConfirmationGrant) -> Credential {
+    Credential::new(grant.cell, &[PURPOSE, &grant.address_hash, &grant.expires_wall_ms.to_string()])
 }
 
 impl Service {
@@ -214,7 +174,7 @@ impl Service {
             purpose: Purpose::Announcement,
             language: language.to_owned(),
             text: locales::format(language, "server.tickets.confirmText", &[("link", &*link)]),
-            credential: Some(grant.credential()),
+            credential: Some(credential_of(&grant)),
             mail: OutboxMail { subject, ..OutboxMail::default() },
             // After an outage, the links of several days must not arrive together.
             give_up_ms: context.now_ms() + DAY_MS,
@@ -299,7 +259,8 @@ async fn set(
     call: &ForwardCall,
 ) -> Result<v1::SetMyEmailResponse, Refusal> {
     let caller = principal(call)?;
-    let own = service.own_address(&service.mailbox_of(caller)?)?;
+    service.mailbox_of(caller)?;
+    let own = service.own_addresses()?;
     let address = normalize::customer(&request.address);
     let is_valid = address.is_empty() || (is_address(&address) && !is_own(&address, &own));
     require(is_valid, "address", "must be the customer's address, like ann@example.com")?;
@@ -326,7 +287,7 @@ async fn confirm(
     });
     let expired = || refusal(ErrorReason::TokenExpired, "the link has expired; ask for a new one");
     let read = read.ok_or_else(expired)?;
-    if context.is_revoked(&grant.credential()).await? {
+    if context.is_revoked(&credential_of(&grant)).await? {
         return Err(expired());
     }
     if !read.value.is_confirmed {

@@ -9,9 +9,9 @@ use requests::errors::read_timed_out;
 use service_kit::{
     Entity as _, MINUTE_MS, Snapshot, Stored, Timer, Transaction, group_name, locate_conversation,
 };
+use ticket_records::entities::SINGLETON_ID;
 
 use crate::Shared;
-use crate::entities::SINGLETON_ID;
 use crate::stored::{Rescan, SyncTask};
 
 const PAGE_SIZE: u32 = 250;

@@ -8,11 +8,11 @@
 use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{
-    Entity as _, Event, FeedEvent, FeedGap, MINUTE_MS, Order, Scan, Snapshot, Stored, Timer,
-    Transaction, event_fact,
+    Entity as _, FeedEvent, FeedGap, MINUTE_MS, Order, Scan, Snapshot, Stored, Timer, Transaction,
+    event_fact,
 };
+use ticket_records::entities::SINGLETON_ID;
 
-use crate::entities::SINGLETON_ID;
 use crate::stored::{Restatement, TicketRecord};
 use crate::{Shared, event_facts};
 
@@ -24,13 +24,6 @@ const EVENTS_MAX: u64 = 100;
 const PAUSE_MS: u64 = 10;
 /// How far the clocks of a cell's nodes may differ.
 const MARGIN_MS: u64 = 5 * MINUTE_MS;
-
-impl Restatement {
-    /// Returns a restatement that is due at once.
-    pub(crate) fn of(id: &str) -> Self {
-        Self { id: id.to_owned(), due_wall_ms: 1, ..Self::default() }
-    }
-}
 
 /// Starts to restate the cell's tickets if an event announces a gap in the reports, or follows a gap
 /// that may have had such an event.
@@ -54,21 +47,7 @@ pub(crate) fn schedule(
 }
 
 fn restate(read: &Stored<TicketRecord>, writes: &mut Transaction) {
-    let ticket = read.value.ticket();
-    let mut facts = event_facts::common(&read.value);
-    if !ticket.is_active() {
-        facts.push(("resolvedWallMs", ticket.resolved_wall_ms.to_string()));
-    } else if ticket.awaits_reply {
-        facts.push(("waitingConversation", ticket.conversation_id.clone()));
-    }
-    facts.push(("unanswered", read.value.exchange().unanswered_conversation_ids.join(",")));
-    facts.retain(|(_, value)| !value.is_empty());
-    writes.require_unchanged(read).event(Event {
-        kind: "report.ticket_restated".to_owned(),
-        subject: ticket.ticket_id.clone(),
-        principal: "system".to_owned(),
-        data: facts.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
-    });
+    writes.require_unchanged(read).event(event_facts::restatement(&read.value));
 }
 
 /// The timer of [`Restatement`].

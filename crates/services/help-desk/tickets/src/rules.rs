@@ -1,6 +1,6 @@
 //! Runs the rules at the end of an edit, and plans when the next time rule is due.
 //!
-//! `conditions` and `actions` are shared with macros, `handlers` has the RPCs, and `jobs` the work
+//! `actions` is shared with macros, `handlers` has the RPCs, and `jobs` the work
 //! outside an edit. A time rule uses the ticket's own timer, so nothing polls the tickets.
 //!
 //! Invariants:
@@ -9,27 +9,23 @@
 //! - A rule's reply is no response, and it is not repeated until staff have worked on the ticket.
 //! - A rule puts an unanswered ticket aside only if it was run for the customer's message or for a
 //!   person's decision, or if its reply is sent.
+//! - A rule stands in for a reader only if its conditions select the one unseen message.
 
 pub(crate) mod actions;
-pub(crate) mod conditions;
 pub(crate) mod handlers;
 mod jobs;
 
-use opening_hours::BusinessTime;
-use service_kit::{Company, DAY_MS, MINUTE_MS, Purpose, queue_hours};
+use service_kit::{DAY_MS, Purpose};
 use ticket_model::fill_variables;
+use ticket_records::conditions::{Facts, RuleEvent};
 
-use self::conditions::{Facts, RuleEvent};
 use crate::edit::{Actor, Edit, differences};
-use crate::model::Policy;
-use crate::stored::{EntryRecord, Job, JobKind, MacrosRecord, RuleRuns, RuleState, RulesRecord};
+use crate::stored::{EntryRecord, Job, JobKind, RuleRuns};
 use crate::v1::{
     ActorKind, ConditionField, EntryKind, Rule, RuleOutcome, RuleTrigger, Ticket, TicketChanges,
     TicketStatus,
 };
 
-/// The ID of the record with the rules, and of that with the macros.
-const LIST_ID: &str = "default";
 /// How often one rule runs on a ticket until a staff user works on it.
 pub(crate) const STREAK_MAX: u32 = 20;
 /// How often one rule runs on a ticket in a day. This also stops a program that acts as a user.
@@ -38,98 +34,6 @@ const RUNS_PER_DAY_MAX: u32 = 100;
 const REMEMBERED_MAX: usize = 100;
 /// The longest notice that a conversation takes.
 const NOTICE_BYTES_MAX: usize = 4 * 1024;
-
-impl service_kit::Settings for RulesRecord {
-    const KIND: &'static str = "ticket_rules";
-
-    fn scope(&self) -> &str {
-        LIST_ID
-    }
-}
-
-service_kit::record_kind!(RulesRecord);
-
-impl service_kit::Settings for MacrosRecord {
-    const KIND: &'static str = "ticket_macros";
-
-    fn scope(&self) -> &str {
-        LIST_ID
-    }
-}
-
-service_kit::record_kind!(MacrosRecord);
-
-impl Policy {
-    /// Returns the enabled rules. A corrupt record must not stop tickets, and `ListRules` reports it.
-    pub(crate) fn rules(&self) -> Vec<Rule> {
-        let found = self.control.get::<RulesRecord>(LIST_ID).ok().flatten();
-        let rules = found.into_iter().flat_map(|found| found.value.rules);
-        rules.filter(|rule| !rule.disabled).collect()
-    }
-
-    /// Returns the name for `{{agent.name}}`: that of the assignee, or else that of the company.
-    fn agent_name(&self, ticket: &Ticket) -> String {
-        if !ticket.assignee_name.is_empty() {
-            return ticket.assignee_name.clone();
-        }
-        let found = self.control.get::<Company>(Company::ID).ok().flatten();
-        found.map(|found| found.value.name).unwrap_or_default()
-    }
-
-    /// Returns true if an SLA policy or a rule examines the customer's level or tags.
-    pub(crate) fn depends_on_level_or_tags(&self) -> bool {
-        let mut slas = self.settings.sla_policies.iter().filter_map(|sla| sla.conditions.as_ref());
-        slas.any(|conditions| !conditions.customer_levels.is_empty())
-            || self.rules().iter().any(|rule| {
-                rule.tests(ConditionField::CustomerLevel)
-                    || rule.tests(ConditionField::CustomerTags)
-            })
-    }
-}
-
-impl RuleState {
-    fn runs_of(&self, rule: &Rule) -> Option<&RuleRuns> {
-        self.runs.iter().find(|runs| runs.rule_id == rule.rule_id)
-    }
-
-    /// Returns when the period that a trigger measures began, or 0 if none is running.
-    fn period_ms(&self, trigger: RuleTrigger) -> u64 {
-        match trigger {
-            RuleTrigger::CustomerSilent => self.customer_silent_wall_ms,
-            RuleTrigger::StaffSilent => self.staff_silent_wall_ms,
-            RuleTrigger::Unresolved => self.active_wall_ms,
-            _ => 0,
-        }
-    }
-
-    /// Returns when a time rule runs unless the ticket changes, in Unix milliseconds.
-    fn due_ms(&self, policy: &Policy, ticket: &Ticket, rule: &Rule) -> Option<u64> {
-        let since_ms = self.period_ms(rule.trigger());
-        let has_run = self.runs_of(rule).is_some_and(|runs| runs.period_wall_ms == since_ms);
-        let facts = Facts { policy, ticket, rule_event: &RuleEvent::default() };
-        // A chat stays live for a while after its visitor has left. Running now would keep the
-        // status, and use up the rule's one run.
-        let awaits_end_of_chat =
-            ticket.live && rule.trigger() == RuleTrigger::CustomerSilent && rule.puts_aside();
-        if since_ms == 0
-            || has_run
-            || awaits_end_of_chat
-            || !ticket.is_subject_to_rules()
-            || !facts.meet(&rule.conditions)
-        {
-            return None;
-        }
-        let routing = policy.routing.as_deref().filter(|_| rule.business_hours);
-        let time = BusinessTime(routing.and_then(|config| queue_hours(config, &ticket.queue)));
-        Some(time.after(since_ms, u64::from(rule.minutes) * MINUTE_MS))
-    }
-
-    /// Returns when the next time rule is due, in Unix milliseconds, or 0 if none is.
-    pub(crate) fn next_due_ms(&self, policy: &Policy, ticket: &Ticket, rules: &[Rule]) -> u64 {
-        let timed = rules.iter().filter(|rule| rule.trigger().is_timed());
-        timed.filter_map(|rule| self.due_ms(policy, ticket, rule)).min().unwrap_or(0)
-    }
-}
 
 /// Whether a rule's reply goes out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,7 +46,7 @@ enum Reply {
 }
 
 impl Edit<'_> {
-    /// Runs the rules that this edit triggers, and gives a new ticket to its department's staff.
+    /// Runs the rules that this edit triggers, and gives a new ticket to its queue's first tier.
     pub(crate) fn automate(&mut self, rules: &[Rule], before: Option<&Ticket>) {
         self.note_activity(before);
         self.note_periods();
@@ -295,14 +199,23 @@ impl Edit<'_> {
         if rule.trigger() == RuleTrigger::Created {
             changes.yield_to(&self.given);
         }
-        let reply = self.reply_of(rule, runs);
+        let mut reply = self.reply_of(rule, runs);
+        let is_withheld = self.would_hide_request(rule, &changes, cause, reply);
+        if !is_withheld && self.would_bury(changes.status()) && self.stands_in_for_reader(rule) {
+            self.mark_seen();
+        }
+        let would_bury = self.would_bury(changes.status());
+        // Such a reply would announce a status that the ticket does not get.
+        if would_bury && rule.trigger().is_timed() {
+            reply = Reply::Unneeded;
+        }
         match reply {
             Reply::Sent => outcomes.push(RuleOutcome::Replied),
             Reply::Forbidden => outcomes.push(RuleOutcome::ReplySkipped),
             Reply::Unneeded => {}
         }
         let was_unanswered = self.is_unanswered();
-        if self.would_hide_request(rule, &changes, cause, reply) {
+        if is_withheld || would_bury {
             changes.set_status(TicketStatus::Unspecified);
             outcomes.push(RuleOutcome::StatusKept);
         }
@@ -331,6 +244,19 @@ impl Edit<'_> {
             }
         }
         true
+    }
+
+    /// Returns true if a rule carries out a person's decision about the unseen message: it follows
+    /// from their edit, or they have written the rule for exactly such messages.
+    fn stands_in_for_reader(&self, rule: &Rule) -> bool {
+        let is_matched = rule.trigger() == RuleTrigger::Matched;
+        let is_for_message = rule.trigger().has_message() || (is_matched && self.is_new());
+        // The ticket's subject says nothing about a later message.
+        let is_first = self.triggers.contains(&RuleTrigger::Created);
+        let mut fields = vec![ConditionField::Text, ConditionField::Sender];
+        fields.extend(is_first.then_some(ConditionField::Subject));
+        (is_matched && self.is_informed)
+            || (is_for_message && !self.has_several_unseen && rule.selects_by(&fields))
     }
 
     fn is_unanswered(&self) -> bool {

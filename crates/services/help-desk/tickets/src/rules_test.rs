@@ -1,7 +1,7 @@
 //! Tests of rules and macros.
 
 use proto_api::v1::author::Kind as By;
-use proto_api::v1::{ErrorReason, Principal, Role};
+use proto_api::v1::{ErrorReason, Principal, Priority, Role};
 use service_kit::{CONTROL_GROUP, Delivery, Purpose, Tickets as _, Transaction};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER};
@@ -50,14 +50,14 @@ fn tagging(tag: &'static str) -> impl FnOnce(&mut RuleActions) {
     move |actions| actions.changes = changes(|changes| changes.add_tags = list(&[tag]))
 }
 
-fn replying(text: &'static str, status: Status) -> impl FnOnce(&mut RuleActions) {
+pub(crate) fn replying(text: &'static str, status: Status) -> impl FnOnce(&mut RuleActions) {
     move |actions| {
         actions.reply = text.to_owned();
         actions.changes = changes(|changes| changes.set_status(status));
     }
 }
 
-fn after_days(days: u32, rule: Rule) -> Rule {
+pub(crate) fn after_days(days: u32, rule: Rule) -> Rule {
     Rule { minutes: days * 24 * 60, ..rule }
 }
 
@@ -142,7 +142,8 @@ async fn automatic_reply_is_no_response_is_not_repeated_and_never_answers_a_robo
 async fn request_is_not_buried_by_a_reply_that_does_not_arrive() {
     let fixture = Fixture::start();
     let act = replying("See our guide", Status::Resolved);
-    fixture.set_rules(vec![rule("Guide", Trigger::CustomerWrote, &[], act)]).await.unwrap();
+    let known = condition(Field::Text, Comparison::Is, &["news", "one"]);
+    fixture.set_rules(vec![rule("Guide", Trigger::CustomerWrote, &[known], act)]).await.unwrap();
     let bulk = mail(ANN, "news", |mail| mail.is_bulk = true);
     let id = deliver(&fixture, ANN, "mail:b", bulk).await;
     assert_eq!(fixture.ticket(&id).await.status(), Status::New);
@@ -308,13 +309,13 @@ async fn invalid_rule_is_refused_and_one_with_a_deleted_target_does_the_rest() {
     let act = |actions: &mut RuleActions| {
         actions.changes = changes(|changes| {
             changes.r#type = Some("complaint".to_owned());
-            changes.set_priority(TicketPriority::High);
+            changes.set_priority(Priority::High);
         });
     };
     fixture.set_rules(vec![rule("All", Trigger::Created, &[], act)]).await.unwrap();
     fixture.configure(|settings| settings.types.truncate(1)).await.unwrap();
     let id = fixture.create(|_| {}).await;
-    assert_eq!(fixture.ticket(&id).await.priority(), TicketPriority::High);
+    assert_eq!(fixture.ticket(&id).await.priority(), Priority::High);
     assert_eq!(fixture.outcomes(&id).await, [RuleOutcome::TargetMissing]);
     let mut listed = fixture.call("root", ListRulesRequest {}).await.unwrap();
     assert_eq!(listed.problems.len(), 1);

@@ -1,6 +1,6 @@
 //! Tests that no message is lost or buried, and that no limit can be bypassed.
 
-use proto_api::v1::ErrorReason::{Conflict, FieldInvalid, NotFound};
+use proto_api::v1::ErrorReason::{Conflict, NotFound};
 use service_kit::{NewTicket, TicketOrigin, Tickets as _};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer};
@@ -40,22 +40,6 @@ async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
         let ticket = fixture.call(GRACE, request).await.unwrap().ticket.unwrap();
         assert_eq!(ticket.awaits_approval(), is_pending, "{name}, {days}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn private_department_can_be_removed_only_after_it_is_made_public() {
-    let fixture = Fixture::start();
-    let legal = Department {
-        key: "legal".into(),
-        name: "Legal".into(),
-        private: true,
-        ..Department::default()
-    };
-    fixture.configure(|settings| settings.departments.push(legal)).await.unwrap();
-    let remove = |settings: &mut TicketSettings| settings.departments.truncate(1);
-    assert_eq!(fixture.configure(remove).await, Err(FieldInvalid));
-    fixture.configure(|settings| settings.departments[1].private = false).await.unwrap();
-    fixture.configure(remove).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -156,8 +140,9 @@ async fn rules_do_not_share_a_survey_follow_up_with_agents() {
 #[tokio::test(start_paused = true)]
 async fn escalation_to_a_supervisor_reaches_all_of_them_under_a_residency() {
     let fixture = Fixture::start();
-    fixture.configure(|settings| settings.departments[0].tier2 = list(&["sam"])).await.unwrap();
     for (account, expected) in [("web-us", 0), ("mail-de", 1)] {
+        let queue = fixture.service.policy().unwrap().default_queue(account);
+        fixture.set_queue_staff(&queue, crate::node_test::tiers(&[], &["sam"]));
         let request = EscalateTicketRequest {
             ticket_id: fixture.create(|request| request.account = account.to_owned()).await,
             reason: "Hard".to_owned(),
@@ -187,7 +172,7 @@ async fn survey_follow_up_has_the_queue_of_the_surveyed_ticket() {
     let found = fixture.ticket(&follow_up(&fixture, &surveyed.ticket_id, "travel-en").await).await;
     assert_eq!((&*found.queue, found.site), ("travel-en", surveyed.site));
     let orphan = fixture.ticket(&follow_up(&fixture, "T1-1", "").await).await;
-    assert_eq!(orphan.queue, "");
+    assert_eq!(orphan.queue, "account-en", "the queue of its account");
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,7 +182,7 @@ async fn ticket_can_be_answered_and_resolved_in_a_full_store() {
     config.records.cell_quota_mib = 1;
     let fixture = Fixture::with(config);
     let id = fixture.create(|_| {}).await;
-    let (cell, _) = crate::model::parse_id(&id).unwrap();
+    let (cell, _) = ticket_records::model::parse_id(&id).unwrap();
     let store = &fixture.service.context.store;
     fill(store, cell, Headroom::None).await;
     let answer = NewComment {

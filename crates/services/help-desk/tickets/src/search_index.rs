@@ -12,16 +12,17 @@ use std::fmt::Display;
 
 use proto_api::v1::{Principal, Refusal, Role};
 use records::Record;
+use requests::visibility::is_listed_in;
 use service_kit::{
     AgentVisibility, Entity as _, RequestFacts, SearchDocument, SearchHit, SearchQuery,
     SearchSource, Snapshot, Stored, allows, sees_everything, truncate,
 };
+use ticket_records::criteria::Criteria;
+use ticket_records::entities::{customer_key, parts};
+use ticket_records::model::Policy;
+use ticket_records::scan::mentioned_in;
 
 use crate::Service;
-use crate::criteria::Criteria;
-use crate::entities::{customer_key, parts};
-use crate::model::Policy;
-use crate::scan::mentioned_in;
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{EntryKind, TicketEntry, TicketSource};
 
@@ -56,7 +57,6 @@ fn terms(record: &TicketRecord) -> Vec<String> {
         term("status", ticket.status),
         term("priority", ticket.priority),
         term("type", &ticket.r#type),
-        term("department", &ticket.department),
         term("level", &ticket.customer_level),
         term("account", &ticket.account),
         term("source", ticket.source),
@@ -67,6 +67,7 @@ fn terms(record: &TicketRecord) -> Vec<String> {
         term("site", &ticket.site),
         term("channel", ticket.channel),
     ];
+    terms.extend(ticket.released.then(|| term("assignee", "")));
     terms.extend(any_of("tag", &ticket.tags));
     terms.extend(any_of("involved", record.audience().involved));
     terms.extend(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| term("is", flag)));
@@ -99,7 +100,6 @@ fn conditions(criteria: &Criteria<'_>) -> Vec<Vec<String>> {
             any_of("status", &conditions.statuses),
             any_of("priority", &conditions.priorities),
             any_of("type", &conditions.types),
-            any_of("department", &conditions.departments),
             any_of("level", &conditions.customer_levels),
             any_of("account", &conditions.accounts),
             any_of("source", &conditions.sources),
@@ -135,12 +135,19 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
         return Vec::new();
     }
     let involved = term("involved", &caller.name);
-    let departments = &policy.settings.departments;
-    let shared = departments.iter().filter(|department| policy.shares_with(department, caller));
-    let mut own = any_of("department", shared.map(|department| &department.key));
+    let mut own = Vec::new();
+    let mut lists = Vec::new();
+    if let Some(config) = policy.routing.as_deref() {
+        for queue in config.queues.keys().map(|queue| queue.as_str()) {
+            if is_listed_in(config, queue, caller) {
+                own.push(term("queue", queue));
+            } else if caller.role() == Role::Agent && policy.is_private(queue) {
+                lists.push(vec![not("queue", queue)]);
+            }
+        }
+    }
     own.push(involved.clone());
     let accounts = || policy.routing.iter().flat_map(|config| &config.channel_accounts);
-    let mut lists = Vec::new();
     for name in policy.cluster.residencies().keys() {
         if !policy.may_see(caller, &RequestFacts::given_on(name.as_str())) {
             lists.push(vec![not("account", name)]);
@@ -167,11 +174,6 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
         return lists;
     }
     let sees_only_own = policy.agent_visibility() == AgentVisibility::Own;
-    for department in departments.iter().filter(|department| department.private) {
-        if sees_only_own || !department.has(&caller.name) {
-            lists.push(vec![involved.clone(), not("department", &department.key)]);
-        }
-    }
     lists.push(vec![involved.clone(), not("source", TicketSource::Survey as i32)]);
     if sees_only_own {
         lists.push(vec![involved, term("account", "")]);

@@ -7,12 +7,12 @@ use proto_api::v1::{Principal, Refusal};
 use service_kit::{
     Entity as _, Search, SearchHit, SearchQuery, SearchSource as _, Snapshot, Transaction,
 };
+use ticket_records::criteria::Criteria;
+use ticket_records::model::format_id;
 
 use crate::Shared;
-use crate::criteria::Criteria;
 use crate::fixture_test::{FELIX, Fixture, GRACE, staff};
 use crate::list::Selection;
-use crate::model::format_id;
 use crate::node_test::{self, LEISURE, Node, OLIVIA, TRAVEL};
 use crate::service_test::{comment, list};
 use crate::stored::TicketRecord;
@@ -64,9 +64,8 @@ async fn fill(fixture: &Fixture) -> Vec<TicketRecord> {
             account: pick(&["web-us", "mail-de", "removed"]),
             customer: pick(&["ann", "bob"]),
             customer_level: pick(&["", "gold"]),
-            department: pick(&["support", "legal", "billing", "removed"]),
             r#type: pick(&["refund", "question"]),
-            queue: pick(&["", "sales", "city-zh", TRAVEL, LEISURE, LEISURE]),
+            queue: pick(&["", "sales", "city-zh", TRAVEL, LEISURE, "legal", "billing"]),
             channel: 1 + random.below(2) as i32,
             with_bot: random.below(2) == 0,
             site: pick(&["", "iad", "fra"]),
@@ -105,7 +104,7 @@ const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 20] = [
     |_, conditions| conditions.statuses = vec![2],
     |_, conditions| conditions.priorities = vec![2],
     |_, conditions| conditions.types = list(&["refund"]),
-    |_, conditions| conditions.departments = list(&["legal", "support"]),
+    |_, conditions| conditions.queues = list(&["legal", "billing"]),
     |_, conditions| conditions.customer_levels = list(&["gold"]),
     |_, conditions| conditions.accounts = list(&["web-us"]),
     |_, conditions| conditions.sources = vec![TicketSource::Bot.into()],
@@ -129,18 +128,13 @@ async fn index_applies_every_filter_and_right_before_the_limit() {
     let (fixture, _index) = with_index();
     let records = fill(&fixture).await;
     let mut policy = fixture.service.policy().unwrap();
-    policy.settings.departments.push(Department {
-        key: "legal".to_owned(),
-        private: true,
-        members: list(&[GRACE, "sue"]),
-        ..Default::default()
-    });
-    policy.settings.departments.push(Department {
-        key: "billing".to_owned(),
-        members: list(&[FELIX]),
-        ..Default::default()
-    });
-    policy.routing = Some(node_test::routing());
+    let mut routing = node_test::routing();
+    for (queue, staff) in
+        [("legal", node_test::private(&[GRACE, "sue"])), ("billing", node_test::members(&[FELIX]))]
+    {
+        Arc::make_mut(&mut routing).queues.entry(queue.parse().unwrap()).or_default().staff = staff;
+    }
+    policy.routing = Some(routing);
     let limited =
         |name, queues, sites| Principal { queues: list(queues), sites: list(sites), ..staff(name) };
     let callers = [

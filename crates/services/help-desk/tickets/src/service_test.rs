@@ -3,10 +3,11 @@
 use proto_api::v1::ErrorReason::{
     AccountNotFound, Conflict, FieldInvalid, MessageEmpty, NotAllowed, NotFound, PermissionDenied,
 };
-use proto_api::v1::Principal;
+use proto_api::v1::{Principal, Priority};
 use service_kit::{DataSubject, MINUTE_MS, NewTicket, PersonalData, TicketOrigin, Tickets};
 
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer, staff};
+use crate::node_test;
 use crate::rules_test::{condition, rule};
 use crate::sync_test::ask;
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
@@ -44,6 +45,7 @@ pub(crate) fn office_policy(
         name: "Office".to_owned(),
         conditions: None,
         first_response_minutes,
+        next_response_minutes: 0,
         resolution_minutes,
         hours: "office".to_owned(),
         warning_percent: 50,
@@ -61,20 +63,20 @@ async fn second_editor_gets_a_conflict_but_can_comment() {
         changes: changes(|changes| changes.set_priority(priority)),
         ..Default::default()
     };
-    fixture.call(GRACE, edit(TicketPriority::High)).await.unwrap();
-    assert_eq!(fixture.call(FELIX, edit(TicketPriority::Low)).await, Err(Conflict));
+    fixture.call(GRACE, edit(Priority::High)).await.unwrap();
+    assert_eq!(fixture.call(FELIX, edit(Priority::Low)).await, Err(Conflict));
     let note = UpdateTicketRequest {
         request_id: "once".to_owned(),
         changes: None,
         comment: comment("请@Grace-Miller看看, cc x@sam.", false),
-        ..edit(TicketPriority::Low)
+        ..edit(Priority::Low)
     };
     fixture.call(FELIX, note.clone()).await.unwrap();
     fixture.call(FELIX, note).await.unwrap();
 
     let found = fixture.read(GRACE, &id).await.unwrap();
     let ticket = found.ticket.unwrap();
-    assert_eq!((ticket.priority(), ticket.revision), (TicketPriority::High, 2));
+    assert_eq!((ticket.priority(), ticket.revision), (Priority::High, 2));
     assert_eq!(found.entries.len(), 3);
     assert_eq!(found.entries[2].mentions, [GRACE]);
     assert_eq!(fixture.unread(GRACE).await, [Kind::Mention]);
@@ -98,7 +100,7 @@ async fn bad_input_is_refused_and_changes_nothing() {
     let invalid: [fn(&mut TicketChanges); 9] = [
         |changes| changes.subject = Some("a\nb".to_owned()),
         |changes| changes.status = 99,
-        |changes| changes.department = Some("none".to_owned()),
+        |changes| changes.queue = Some("none".to_owned()),
         |changes| changes.assignee = Some("ghost".to_owned()),
         |changes| changes.add_tags = list(&["a,b"]),
         |changes| changes.fields = [("day".to_owned(), "2027-02-30".to_owned())].into(),
@@ -125,7 +127,7 @@ async fn bad_input_is_refused_and_changes_nothing() {
         ..Default::default()
     };
     assert_eq!(fixture.call("root", unknown).await, Err(AccountNotFound));
-    assert_eq!(fixture.configure(|settings| settings.departments.clear()).await, Err(FieldInvalid));
+    assert_eq!(fixture.configure(|settings| settings.types.clear()).await, Err(FieldInvalid));
     assert_eq!(
         fixture.configure(|settings| settings.sla_policies[0].hours = "x".to_owned()).await,
         Err(FieldInvalid)
@@ -145,26 +147,18 @@ async fn rules_dispatch_a_new_ticket_and_those_that_trigger_each_other_stop() {
             actions.notify = list(&["sam"]);
         })
     };
-    let configured = fixture.configure(|settings| {
-        settings.departments.push(Department {
-            key: "vip".to_owned(),
-            name: "VIP".to_owned(),
-            tier1: list(&[FELIX]),
-            ..Default::default()
-        });
-    });
-    configured.await.unwrap();
+    fixture.set_queue_staff("vip", node_test::tiers(&[FELIX], &[]));
     let is_gold = condition(ConditionField::CustomerLevel, Comparison::Is, &["gold"]);
     let dispatch = rule("Gold", RuleTrigger::Created, &[is_gold], |actions| {
         actions.changes = changes(|changes| {
-            changes.department = Some("vip".to_owned());
-            changes.set_priority(TicketPriority::Urgent);
+            changes.queue = Some("vip".to_owned());
+            changes.set_priority(Priority::Urgent);
         });
     });
     fixture.set_rules(vec![dispatch, swap("ping", "pong"), swap("pong", "ping")]).await.unwrap();
     let gold = changes(|changes| changes.customer_level = Some("gold".to_owned()));
     let gold = fixture.ticket(&fixture.create(|request| request.changes = gold).await).await;
-    assert_eq!((&*gold.department, &*gold.assignee), ("vip", FELIX));
+    assert_eq!((&*gold.queue, &*gold.assignee), ("vip", FELIX));
     assert_eq!(gold.sla.unwrap().policy, "Urgent");
     assert_eq!(fixture.unread(FELIX).await, [Kind::Assigned]);
 
@@ -175,7 +169,7 @@ async fn rules_dispatch_a_new_ticket_and_those_that_trigger_each_other_stop() {
         })
         .await
         .unwrap();
-    assert_eq!((&*ticket.department, ticket.tags), ("support", list(&["ping"])));
+    assert_eq!((&*ticket.queue, ticket.tags), ("account-en", list(&["ping"])));
     fixture.pass(1).await;
     assert_eq!(fixture.unread("sam").await, [Kind::Rule, Kind::Rule]);
 }
@@ -206,9 +200,8 @@ async fn missed_target_warns_and_escalates_through_the_tiers_once_each() {
     let fixture = Fixture::start();
     let configured = fixture.configure(|settings| {
         settings.sla_policies = office_policy(60, 0);
-        (settings.departments[0].tier1, settings.departments[0].tier2) =
-            (list(&[GRACE]), list(&[FELIX]));
     });
+    fixture.set_queue_staff("account-en", node_test::tiers(&[GRACE], &[FELIX]));
     configured.await.unwrap();
     let id = fixture.create(|_| {}).await;
     let counts = || {
@@ -232,7 +225,7 @@ async fn missed_target_warns_and_escalates_through_the_tiers_once_each() {
         fixture.unread(GRACE).await,
         [Kind::Assigned, Kind::SlaWarning, Kind::SlaBreached, Kind::Escalated]
     );
-    assert_eq!(fixture.unread("sam").await, [Kind::Escalated]);
+    assert_eq!(fixture.unread("sam").await, [Kind::SlaBreached, Kind::Escalated]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -286,20 +279,13 @@ async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn staff_are_limited_by_residency_department_and_site() {
+async fn staff_are_limited_by_residency_queue_and_site() {
     let fixture = Fixture::start();
-    let legal = Department {
-        key: "legal".to_owned(),
-        name: "Legal".to_owned(),
-        members: list(&[FELIX]),
-        private: true,
-        ..Default::default()
-    };
-    fixture.configure(|settings| settings.departments.push(legal)).await.unwrap();
+    fixture.set_queue_staff("legal", node_test::private(&[FELIX]));
     let german = fixture.create(|request| request.account = "mail-de".to_owned()).await;
     let private = fixture
         .create(|request| {
-            request.changes = changes(|changes| changes.department = Some("legal".to_owned()))
+            request.changes = changes(|changes| changes.queue = Some("legal".to_owned()))
         })
         .await;
     let subtask = fixture
@@ -309,16 +295,14 @@ async fn staff_are_limited_by_residency_department_and_site() {
         })
         .await;
     assert_eq!(fixture.read(GRACE, &subtask).await, Err(NotFound));
-    for id in [&german, &private] {
+    for (id, refusal) in [(&german, None), (&private, Some(FieldInvalid))] {
         assert_eq!(fixture.read(GRACE, id).await, Err(NotFound));
         fixture.read(FELIX, id).await.unwrap();
-        fixture
-            .update(id, |request| request.comment = comment("@grace-miller", false))
-            .await
-            .unwrap();
+        let noted = fixture.update(id, |request| request.comment = comment("@grace-miller", false));
+        assert_eq!(noted.await.err(), refusal);
     }
     assert_eq!(fixture.read(GRACE, &german).await, Err(NotFound));
-    fixture.read(GRACE, &private).await.unwrap();
+    assert_eq!(fixture.read(GRACE, &private).await, Err(NotFound));
     let assign = changes(|changes| changes.assignee = Some(GRACE.to_owned()));
     assert_eq!(
         fixture.update(&german, |request| request.changes = assign).await,
@@ -571,7 +555,10 @@ async fn bulk_update_reports_each_failure_and_repeats_nothing() {
     fixture.move_to(&ids[2], Status::Open).await;
     let request = BulkUpdateTicketsRequest {
         request_id: "bulk".to_owned(),
-        tickets: ids.clone().map(|ticket_id| TicketRevision { ticket_id, revision: 1 }).into(),
+        tickets: ids
+            .clone()
+            .map(|ticket_id| TicketRevision { ticket_id, revision: 1, seen_sequence: 0 })
+            .into(),
         changes: changes(|changes| changes.add_tags = list(&["storm"])),
         comment: comment("Storm", false),
     };

@@ -1,84 +1,35 @@
-//! The settings: their defaults, their validation and their RPCs.
+//! The settings: their validation and their RPCs.
 
 use std::collections::BTreeSet;
 
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::visibility::{TICKET_SETTINGS, TICKET_SETTINGS_ID};
 use service_kit::{CELL_WAIT, CONTROL_GROUP, Entity, Store, Stored, require};
+use ticket_records::check;
+use ticket_records::model::{Policy, is_supervisor};
+use ticket_records::settings::SETTINGS_ID;
 use tokio::time::timeout;
 
-use crate::check;
-use crate::model::{Policy, is_supervisor};
 use crate::stored::SettingsRecord;
-use crate::v1::{self, FieldKind, TicketConditions, TicketPriority, TicketSettings};
+use crate::v1::{self, FieldKind, TicketConditions, TicketSettings};
 use crate::{Service, Shared};
 
 const SETTINGS_BYTES_MAX: usize = 128 * 1024;
-
-pub(crate) const SETTINGS_ID: &str = TICKET_SETTINGS_ID;
-
-impl service_kit::Settings for SettingsRecord {
-    const KIND: &'static str = TICKET_SETTINGS;
-
-    fn scope(&self) -> &str {
-        SETTINGS_ID
-    }
-
-    fn defaults() -> Self {
-        Self { settings: Some(defaults()) }
-    }
-}
-
-service_kit::record_kind!(SettingsRecord);
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::GetTicketSettingsRequest => get(service).await,
     v1::SetTicketSettingsRequest => set(service, request, call).await,
 });
 
-/// Returns the settings that apply until some are stored.
-pub(crate) fn defaults() -> TicketSettings {
-    let kind = |name: &str| v1::TicketType { key: name.to_lowercase(), name: name.to_owned() };
-    let sla = |name: &str, priorities: &[TicketPriority], hours: (u32, u32)| v1::SlaPolicy {
-        name: name.to_owned(),
-        conditions: Some(TicketConditions {
-            priorities: priorities.iter().map(|priority| *priority as i32).collect(),
-            ..TicketConditions::default()
-        }),
-        first_response_minutes: hours.0 * 60,
-        resolution_minutes: hours.1 * 60,
-        hours: String::new(),
-        warning_percent: 80,
-        escalation_minutes: hours.0 * 60,
-    };
-    TicketSettings {
-        departments: vec![v1::Department {
-            key: "support".to_owned(),
-            name: "Support".to_owned(),
-            ..v1::Department::default()
-        }],
-        types: ["Question", "Request", "Fault", "Complaint"].map(kind).into(),
-        sla_policies: vec![
-            sla("Urgent", &[TicketPriority::Urgent], (1, 8)),
-            sla("High", &[TicketPriority::High], (4, 24)),
-            sla("Standard", &[], (24, 120)),
-        ],
-        compensation_limit_minor: 5_000,
-        currency: "USD".to_owned(),
-        level_attribute: "level".to_owned(),
-        agent_visibility: v1::AgentVisibility::Queues.into(),
-        ..TicketSettings::default()
-    }
-}
-
 async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal> {
     let read = service.context.store.get_or_local::<SettingsRecord>(SETTINGS_ID).await?;
     let stored = Stored::or_defaults(read);
     let routing = service.context.cluster.routing_config();
+    let policy = service.policy()?;
     let staff = service.staff.list()?.into_iter().map(|user| v1::TicketStaff {
         supervisor: is_supervisor(user.role),
+        away_until_wall_ms: policy.absence(&user.name).map_or(0, |away| away.until_wall_ms),
         user: user.name,
         display_name: user.display_name,
     });
@@ -103,10 +54,6 @@ async fn set(
     require(is_small, "settings", "must have at most 128 KiB")?;
     let policy = Policy { settings: settings.clone(), ..service.policy()? };
     check_values(&policy)?;
-    // The tickets of an unknown department are open to all agents of their queues.
-    let mut before = service.policy()?.settings.departments.into_iter();
-    let keeps_private = before.all(|old| !old.private || policy.department(&old.key).is_some());
-    require(keeps_private, "departments", "must keep a private department until it is public")?;
     check_sla(&policy, &mut settings)?;
     let settings = Some(settings);
     let store = &service.context.store;
@@ -150,18 +97,10 @@ fn users(policy: &Policy, field: &'static str, users: &[String]) -> Result<(), R
 
 fn check_values(policy: &Policy) -> Result<(), Refusal> {
     let settings = &policy.settings;
-    keys("departments", &settings.departments, |department| &department.key)?;
-    names("departments", &settings.departments, |department| &department.name)?;
     keys("types", &settings.types, |ticket_type| &ticket_type.key)?;
     names("types", &settings.types, |ticket_type| &ticket_type.name)?;
     keys("fields", &settings.fields, |field| &field.key)?;
     names("fields", &settings.fields, |field| &field.name)?;
-    for department in &settings.departments {
-        users(policy, "members", &department.members)?;
-        for (tier, field) in (1..).zip(["tier1", "tier2", "tier3"]) {
-            users(policy, field, department.tier(tier))?;
-        }
-    }
     for field in &settings.fields {
         names("options", &field.options, |option| option)?;
         let fits = (field.kind() == FieldKind::Choice) != field.options.is_empty();
@@ -176,8 +115,7 @@ fn check_values(policy: &Policy) -> Result<(), Refusal> {
 fn conditions(policy: &Policy, given: &mut Option<TicketConditions>) -> Result<(), Refusal> {
     check::conditions(given)?;
     let Some(conditions) = given else { return Ok(()) };
-    (conditions.types.iter()).try_for_each(|key| check::type_key(policy, key))?;
-    (conditions.departments.iter()).try_for_each(|key| check::department_key(policy, key))
+    (conditions.types.iter()).try_for_each(|key| check::type_key(policy, key))
 }
 
 fn check_sla(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refusal> {

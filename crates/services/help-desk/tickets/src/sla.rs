@@ -1,83 +1,83 @@
-//! The SLA clock, which counts business time while a ticket is new, open or snoozed.
+//! The deadlines of a ticket, which count business time while it is new, open or snoozed.
 //!
-//! Invariant: the ticket records each warning, breach and escalation in the transaction that
-//! announces it, so none is repeated or lost, whichever node takes the step.
+//! [`ticket_model::Targets`] says what applies, and `wait` says when the customer waits for a reply.
+//!
+//! Invariants: the ticket records each warning, breach and escalation in the transaction that
+//! announces it, so none is repeated or lost, whichever node takes the step. No later change of the
+//! ticket or of its targets takes a breach back.
 
-use service_kit::{BusinessTime, MINUTE_MS, named_hours};
+use service_kit::{BusinessTime, Stored};
+use ticket_records::clock::{business_time, earliest};
+use ticket_records::model::{Policy, TIER_MAX};
 
 use crate::edit::{Actor, Edit};
-use crate::model::{Policy, TIER_MAX};
-use crate::stored::{Progress, SlaClock};
-use crate::v1::{
-    EntryKind, NotificationKind, RuleTrigger, SlaPolicy, SlaState, SlaTarget, TicketSla,
-    TicketStatus,
-};
+use crate::stored::{Countdown, Progress, TicketRecord, Wait};
+use crate::v1::{EntryKind, NotificationKind, RuleTrigger, TicketSla, TicketStatus};
 
-/// Returns the opening hours with this name. Every minute counts if there are none.
-pub(crate) fn business_time(policy: &Policy, name: &str) -> BusinessTime {
-    BusinessTime(policy.routing.as_deref().and_then(|config| named_hours(config, name)))
+/// Returns true if a ticket's deadlines were planned with other targets or opening hours.
+pub(crate) fn changes_deadlines(policy: &Policy, read: &Stored<TicketRecord>) -> bool {
+    let mut edit = Edit::resume(policy, read.clone(), Actor::system());
+    let planned = edit.clock.clone();
+    edit.plan_sla();
+    // An import in which no one waits has no deadlines until it is first changed.
+    planned.planned_wall_ms != 0
+        && (edit.clock != planned || edit.ticket.sla != read.value.ticket().sla)
 }
 
-/// Returns the business times of a target's warning and breach, in milliseconds.
-fn thresholds(clock: &SlaClock, target: &SlaTarget) -> (u64, u64) {
-    let breach_ms = u64::from(target.minutes) * MINUTE_MS;
-    match u64::from(clock.warning_percent) {
-        0 => (breach_ms, breach_ms),
-        percent => (breach_ms * percent / 100, breach_ms),
+/// Updates the reply deadline and the timer of an imported ticket. It keeps no entry, notification
+/// or escalation, because the other help desk may still be in use.
+pub(crate) fn plan_import(record: &mut TicketRecord, policy: &Policy) {
+    if record.rule_state.is_some() && record.ticket().is_active() {
+        // The ticket has changed here, so its timer makes an ordinary edit.
+        record.due_wall_ms = policy.now_ms;
+        return;
     }
-}
-
-/// Returns the step that a target has reached by now.
-fn reached(clock: &SlaClock, target: Option<&SlaTarget>) -> Progress {
-    match target.map(|target| thresholds(clock, target)) {
-        Some((_, breach_ms)) if clock.used_ms >= breach_ms => Progress::Breached,
-        Some((warning_ms, _)) if clock.used_ms >= warning_ms => Progress::Warned,
-        _ => Progress::Unspecified,
+    let read = Stored { value: record.clone(), revision: 0 };
+    let mut edit = Edit::new(policy, read, Actor::system());
+    edit.settle_imported_wait();
+    if edit.clock.wait.is_some() {
+        edit.plan_sla();
     }
-}
-
-/// Returns true if a target was missed and its work is still not done.
-fn is_overdue(clock: &SlaClock) -> bool {
-    clock.resolution() == Progress::Breached
-        || (!clock.responded && clock.first_response() == Progress::Breached)
+    edit.ticket.assignee.clone_from(&record.ticket().assignee);
+    let release_ms = edit.plan_import_release();
+    record.due_wall_ms =
+        earliest([edit.sla_due_ms(), edit.ticket.snoozed_until_wall_ms, release_ms]);
+    let ticket = record.ticket.get_or_insert_default();
+    ticket.released = edit.ticket.released;
+    ticket.sla = edit.ticket.sla;
+    record.clock = Some(edit.clock);
 }
 
 impl Edit<'_> {
-    /// Advances the clock to now, and takes the steps that are due. Every edit starts with this, so
-    /// a reply just after a deadline is a breach even if the timer has not fired yet.
+    /// Returns the opening hours in which the ticket's deadlines count.
+    pub(crate) fn business_time(&self) -> BusinessTime {
+        business_time(self.policy, &self.policy.targets(&self.ticket).hours)
+    }
+
+    /// Takes the steps that are due. Every edit starts with this, so a reply just after a deadline is
+    /// a breach even if the timer has not fired yet.
     pub(crate) fn advance_sla(&mut self) {
-        let clock = &mut self.clock;
         let now_ms = self.now_ms;
-        if clock.since_wall_ms == 0 {
+        if !self.ticket.is_active() || !(1..=now_ms).contains(&self.sla_due_ms()) {
             return;
         }
-        let time = business_time(self.policy, &clock.hours);
-        clock.used_ms += time.between(clock.since_wall_ms, now_ms);
-        clock.since_wall_ms = clock.since_wall_ms.max(now_ms);
-        let sla = self.ticket.sla.clone().unwrap_or_default();
-        let first = reached(clock, sla.first_response.as_ref().filter(|_| !clock.responded));
-        let resolution = reached(clock, sla.resolution.as_ref());
-        let mut steps = Vec::new();
-        if first > clock.first_response() {
-            clock.set_first_response(first);
-            steps.push(("first_response", first));
-        }
-        if resolution > clock.resolution() {
-            clock.set_resolution(resolution);
-            steps.push(("resolution", resolution));
-        }
-        let is_due = steps.iter().any(|step| step.1 == Progress::Breached)
-            || (1..=clock.used_ms).contains(&clock.escalate_at_used_ms);
-        let interval_ms = u64::from(clock.escalation_minutes) * MINUTE_MS;
-        if is_due {
-            clock.escalate_at_used_ms = clock.used_ms + interval_ms;
-        }
+        let clock = &mut self.clock;
+        let reply = clock.wait.as_mut().and_then(|wait| wait.countdown.as_mut()?.advance(now_ms));
+        let resolution = clock.resolution.as_mut().and_then(|countdown| countdown.advance(now_ms));
+        let reply_name = if clock.responded { "next_response" } else { "first_response" };
+        let is_breach = [reply, resolution].contains(&Some(Progress::Breached));
+        clock.is_breached |= is_breach;
         let actor = std::mem::replace(&mut self.actor, Actor::system());
-        for (target, step) in steps {
-            self.announce(target, step);
+        for (target, step) in [(reply_name, reply), ("resolution", resolution)] {
+            if let Some(step) = step {
+                self.announce(target, step);
+            }
         }
-        if is_due && interval_ms > 0 && self.ticket.tier < TIER_MAX {
-            self.raise_tier("");
+        if is_breach || (1..=now_ms).contains(&self.clock.escalation_wall_ms) {
+            self.clock.escalation_wall_ms = 0;
+            if self.policy.targets(&self.ticket).escalation_ms > 0 && self.ticket.tier < TIER_MAX {
+                self.raise_tier("");
+            }
         }
         self.actor = actor;
     }
@@ -99,75 +99,77 @@ impl Edit<'_> {
         self.emit(event, &[("target", target)]);
     }
 
-    /// Applies the matching policy, starts or stops the clock, and updates the deadlines. Returns
-    /// when the next step is due in Unix milliseconds, or 0 if there is none.
-    pub(crate) fn plan_sla(&mut self) -> u64 {
-        let (ticket, clock, now_ms) = (&mut self.ticket, &mut self.clock, self.now_ms);
-        let is_call = ticket.is_phone() && !ticket.conversation_ids.is_empty();
-        // A customer who was only called has asked for nothing.
-        let is_outbound_call = is_call && !self.record.shows_customer;
-        let mut policies = self.policy.settings.sla_policies.iter();
-        let matching = policies.find(|policy| !ticket.problem && ticket.meets(&policy.conditions));
-        if ticket.is_active() && (matching.is_some() || ticket.sla.is_some()) {
-            let sla = ticket.sla.get_or_insert_default();
-            adopt(sla, clock, matching.cloned().unwrap_or_default());
-            sla.first_response.take_if(|_| ticket.internal || is_outbound_call);
-        }
-        let is_done = !ticket.is_active();
-        let is_running = !is_done && ticket.status() != TicketStatus::Pending;
-        clock.since_wall_ms = u64::from(is_running) * clock.since_wall_ms.max(now_ms);
-        if !is_overdue(clock) || clock.escalation_minutes == 0 || ticket.tier >= TIER_MAX {
-            clock.escalate_at_used_ms = 0;
-        }
-        let Some(sla) = &mut ticket.sla else {
-            return 0;
-        };
-        let time = business_time(self.policy, &clock.hours);
-        let at =
-            |used_ms: u64| time.after(clock.since_wall_ms, used_ms.saturating_sub(clock.used_ms));
-        let mut steps = vec![clock.escalate_at_used_ms];
-        let mut deadlines = Vec::new();
-        for (target, progress, is_done) in [
-            (&mut sla.first_response, clock.first_response(), clock.responded),
-            (&mut sla.resolution, clock.resolution(), is_done),
-        ] {
-            sla.breached |= progress == Progress::Breached;
-            let Some(target) = target else { continue };
-            let (warning_ms, breach_ms) = thresholds(clock, target);
-            let (state, step_ms) = match progress {
-                Progress::Breached => (SlaState::Breached, 0),
-                _ if is_done => (SlaState::Met, 0),
-                _ if !is_running => (SlaState::Paused, 0),
-                Progress::Warned => (SlaState::Warning, breach_ms),
-                Progress::Unspecified => (SlaState::Running, warning_ms),
-            };
-            target.set_state(state);
-            target.due_wall_ms = match state {
-                _ if is_done || !is_running => 0,
-                SlaState::Breached if target.due_wall_ms != 0 => target.due_wall_ms.min(now_ms),
-                SlaState::Breached => now_ms,
-                _ => at(breach_ms),
-            };
-            steps.push(step_ms);
-            deadlines.push(target.due_wall_ms);
-        }
-        let earliest = |times: Vec<u64>| times.into_iter().filter(|time| *time != 0).min();
-        sla.due_wall_ms = earliest(deadlines).unwrap_or(0);
-        earliest(steps).filter(|_| is_running).map_or(0, at)
+    fn running_countdowns(&self) -> impl Iterator<Item = &Countdown> {
+        let reply = self.clock.wait.iter().flat_map(|wait| &wait.countdown);
+        reply.chain(&self.clock.resolution).filter(|countdown| countdown.since_wall_ms != 0)
     }
-}
 
-/// Takes over a policy's targets. The time that was used and the steps that were taken remain.
-fn adopt(sla: &mut TicketSla, clock: &mut SlaClock, policy: SlaPolicy) {
-    for (target, minutes) in [
-        (&mut sla.first_response, policy.first_response_minutes),
-        (&mut sla.resolution, policy.resolution_minutes),
-    ] {
-        let earlier = target.take().unwrap_or_default();
-        *target = (minutes > 0).then_some(SlaTarget { minutes, ..earlier });
+    /// Returns when the next step is due in Unix milliseconds, or 0 if there is none.
+    pub(crate) fn sla_due_ms(&self) -> u64 {
+        let steps = self.running_countdowns().map(Countdown::next_step_ms);
+        earliest(steps.chain([self.clock.escalation_wall_ms]))
     }
-    sla.policy = policy.name;
-    clock.hours = policy.hours;
-    clock.warning_percent = policy.warning_percent;
-    clock.escalation_minutes = policy.escalation_minutes;
+
+    /// Applies the ticket's targets, starts or stops its countdowns, and shows their deadlines.
+    pub(crate) fn plan_sla(&mut self) {
+        let targets = self.policy.targets(&self.ticket);
+        let clock = &mut self.clock;
+        clock.planned_wall_ms = self.now_ms;
+        let status = self.ticket.status();
+        let reply_ms = if clock.responded { targets.next_reply_ms } else { targets.first_reply_ms };
+        let wait = clock.wait.as_mut().filter(|wait| wait.is_open());
+        let reply = wait.and_then(|wait| wait.countdown.as_mut());
+        for (countdown, target_ms) in
+            [(reply, reply_ms), (clock.resolution.as_mut(), targets.resolution_ms)]
+        {
+            let Some(countdown) = countdown else { continue };
+            if self.ticket.is_active() {
+                countdown.run(self.policy, &targets, target_ms, self.now_ms);
+            }
+            // The countdowns of a merged ticket run on, because the remaining one takes them over.
+            if matches!(status, TicketStatus::Pending | TicketStatus::Resolved) {
+                countdown.stop(self.policy, self.now_ms);
+            }
+        }
+        if self.routing.open.first().is_some_and(|open| open.is_live)
+            && let Some(resolution) = &mut clock.resolution
+        {
+            resolution.clear_deadline();
+        }
+        // An import has no countdown for its resolution, and does not escalate, until it is changed.
+        let is_overdue = self.clock.resolution.is_some()
+            && self.running_countdowns().any(Countdown::is_breached);
+        if !is_overdue || targets.escalation_ms == 0 || self.ticket.tier >= TIER_MAX {
+            self.clock.escalation_wall_ms = 0;
+        } else if self.clock.escalation_wall_ms == 0 {
+            let time = self.business_time();
+            self.clock.escalation_wall_ms = time.after(self.now_ms, targets.escalation_ms);
+        }
+        self.show_sla(targets.policy);
+    }
+
+    fn show_sla(&mut self, policy: String) {
+        let ended = self.ticket.sla.take().filter(|_| !self.ticket.is_active());
+        let ticket = &self.ticket;
+        let clock = &self.clock;
+        let reply =
+            |wait: &Wait| wait.countdown.as_ref()?.to_target(ticket, wait.replier.is_some());
+        let first = clock.wait.iter().chain(&clock.first_wait).find(|wait| wait.is_first);
+        let first_response = first.and_then(reply);
+        let next_response = clock.wait.as_ref().filter(|wait| !wait.is_first).and_then(reply);
+        let is_resolved = ticket.status() == TicketStatus::Resolved && !ticket.spam;
+        let resolution = clock
+            .resolution
+            .as_ref()
+            .and_then(|countdown| countdown.to_target(ticket, is_resolved));
+        let shown = [&first_response, &next_response, &resolution].into_iter().flatten();
+        self.ticket.sla = Some(TicketSla {
+            policy: ended.map_or(policy, |sla| sla.policy),
+            due_wall_ms: earliest(shown.map(|target| target.due_wall_ms)),
+            breached: clock.is_breached,
+            first_response,
+            next_response,
+            resolution,
+        });
+    }
 }

@@ -13,9 +13,9 @@ use requests::errors::permission_denied;
 use requests::validate;
 use service_kit::block_list::{Blocked, phone_digits, visitor_network};
 use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal, require};
+use ticket_records::model::{self, is_supervisor};
 
 use crate::edit::{Actor, Edit, require_editable};
-use crate::model::{self, is_supervisor};
 use crate::stored::{BlockRecord, BlockSweep, SpamMark, TicketRecord};
 use crate::v1::{self, Block, BlockKind, SpamBlock, TicketChannel, TicketStatus};
 use crate::{Service, Shared, bulk};
@@ -69,7 +69,9 @@ impl Edit<'_> {
         }
         if self.ticket.is_active() {
             self.ticket.resolved_wall_ms = 0;
-            self.ticket.awaits_reply = mark.awaits_reply;
+            if mark.awaits_reply {
+                self.resume_wait();
+            }
         }
         self.log_changes(&before);
     }

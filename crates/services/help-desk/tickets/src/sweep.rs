@@ -6,14 +6,14 @@
 //! Invariant: a sweep changes only the tickets that its caller may see.
 
 use futures::future::join_all;
-use proto_api::v1::{Principal, Refusal};
+use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{Entity as _, Order, Scan, Stored, Timer, Transaction};
+use ticket_records::entities::{Dimension, spam_key};
+use ticket_records::model::ACTIVE;
 
 use crate::edit::{Actor, Edit};
-use crate::entities::{Dimension, spam_key};
 use crate::jobs::RETRY;
-use crate::model::ACTIVE;
 use crate::spam::can_be_spam;
 use crate::stored::{BlockRecord, BlockSweep, TicketRecord};
 use crate::{Shared, bulk};
@@ -21,46 +21,21 @@ use crate::{Shared, bulk};
 /// The time between the two passes, in which Sync creates the tickets of the last conversations.
 const REPEAT_MS: u64 = 15_000;
 
-service_kit::entity!(|sweep| BlockSweep {
-    kind: "block_sweep",
-    reserved: true,
-    id: sweep.block_id.clone(),
-    due_at_ms: sweep.due_wall_ms,
-});
-
-impl BlockSweep {
-    /// Creates a sweep that marks the tickets that match an entry.
-    pub(crate) fn marking(block_id: &str, caller: &Principal, now_ms: u64) -> Self {
-        Self {
-            block_id: block_id.to_owned(),
-            caller: Some(caller.clone()),
-            due_wall_ms: now_ms.max(1),
-            created_wall_ms: now_ms,
-            ..Self::default()
-        }
+fn scans(sweep: &BlockSweep) -> Vec<Scan> {
+    if sweep.restores {
+        return vec![Scan::index_key(TicketRecord::KIND, &spam_key(&sweep.block_id))];
     }
+    let prefixes = ACTIVE.map(|status| Dimension::Oldest.status_prefix(status));
+    let scan = |prefix: &String| Scan::prefix(TicketRecord::KIND, Order::IndexKey, prefix);
+    prefixes.iter().map(scan).collect()
+}
 
-    /// Creates a sweep that restores the tickets of a removed entry.
-    pub(crate) fn restoring(block_id: &str, caller: &Principal, now_ms: u64) -> Self {
-        Self { restores: true, ..Self::marking(block_id, caller, now_ms) }
-    }
-
-    fn scans(&self) -> Vec<Scan> {
-        if self.restores {
-            return vec![Scan::index_key(TicketRecord::KIND, &spam_key(&self.block_id))];
-        }
-        let prefixes = ACTIVE.map(|status| Dimension::Oldest.status_prefix(status));
-        let scan = |prefix: &String| Scan::prefix(TicketRecord::KIND, Order::IndexKey, prefix);
-        prefixes.iter().map(scan).collect()
-    }
-
-    fn selects(&self, record: &TicketRecord) -> bool {
-        let ticket = record.ticket();
-        // The second pass leaves a ticket alone that a person has restored since the first.
-        let is_restored = record.restored_wall_ms > self.created_wall_ms;
-        self.restores
-            || (can_be_spam(record) && !is_restored && ticket.block_ids().contains(&self.block_id))
-    }
+fn selects(sweep: &BlockSweep, record: &TicketRecord) -> bool {
+    let ticket = record.ticket();
+    // The second pass leaves a ticket alone that a person has restored since the first.
+    let is_restored = record.restored_wall_ms > sweep.created_wall_ms;
+    sweep.restores
+        || (can_be_spam(record) && !is_restored && ticket.block_ids().contains(&sweep.block_id))
 }
 
 /// The timer of [`BlockSweep`].
@@ -82,7 +57,7 @@ impl Timer for Sweeper {
         let sweep = &due.value;
         let mut ranges = Vec::new();
         for cell in context.store.cells() {
-            for scan in sweep.scans() {
+            for scan in scans(sweep) {
                 ranges.push(self.sweep_range(sweep, cell, scan));
             }
         }
@@ -121,7 +96,7 @@ impl Sweeper {
             let actor = Actor::of(&caller, &policy);
             let mut changes = Vec::new();
             for found in &page {
-                if sweep.selects(&found.value) && policy.shows(&caller, &found.value) {
+                if selects(sweep, &found.value) && policy.shows(&caller, &found.value) {
                     changes.push(self.change_one(sweep, actor.clone(), found.value.id()));
                 }
             }

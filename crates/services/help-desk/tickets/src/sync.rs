@@ -20,19 +20,19 @@ use service_kit::{
     Address, CELL_WAIT, ChannelInfo, Entity as _, FeedEvent, Headroom, Order, Scan, Stored, Timer,
     Transaction, event_fact, has_ended, locate_conversation, require, retry_on_conflict,
 };
+use ticket_records::entities::{cause_key, customer_key, envelope_id};
+use ticket_records::model::TICKET_THREAD;
 
 use crate::bulk::CONCURRENT_UPDATES;
-use crate::copy::{Batch, DEFAULT_SUBJECT, Piece, copy};
+use crate::copy::{Batch, DEFAULT_SUBJECT, Piece, copy, is_started_by_staff};
 use crate::create::{ProfileRead, from_conversation};
 use crate::edit::{Actor, Edit};
-use crate::entities::{cause_key, customer_key, envelope_id};
 use crate::jobs::RETRY;
 use crate::link::Located;
-use crate::model::TICKET_THREAD;
 use crate::stored::{
     CopyCursor, EnvelopeRecord, LatestTicket, RoutingState, SyncTask, TicketRecord,
 };
-use crate::v1::{GetTicketRequest, TicketChanges, TicketChannel, TicketSource};
+use crate::v1::{ActorKind, GetTicketRequest, TicketChanges, TicketChannel, TicketSource};
 use crate::{Service, Shared};
 
 /// The number of envelopes that one batch reads.
@@ -86,8 +86,15 @@ impl Timer for SyncTimer {
         let due = Stored::<SyncTask>::decode(due)?;
         let id = &due.value.conversation_id;
         let mut writes = Transaction::default();
-        match self.0.run_sync(id, Options { sync_task: Some(&due), ..Options::default() }).await {
+        let options = Options { sync_task: Some(&due), ..Options::default() };
+        let result = match self.0.run_sync(id, options).await {
             Ok(synced) if synced.has_deleted_task => return Ok(()),
+            Ok(Synced { conversation, ticket_id, .. }) if conversation.unrouted => {
+                Box::pin(self.0.route_uncopied(&conversation, ticket_id.as_deref())).await
+            }
+            synced => synced.map(drop),
+        };
+        match result {
             Err(refused) if !is_conversation_gone(&refused) => {
                 let now_ms = self.0.context.now_ms();
                 let due_wall_ms = RETRY.due_by_age_ms(due.value.requested_wall_ms, now_ms);
@@ -314,7 +321,7 @@ impl Service {
     }
 
     /// Returns the existing ticket that a new conversation joins, with its cell.
-    async fn joined_ticket(
+    pub(crate) async fn joined_ticket(
         &self,
         conversation: &ConversationSummary,
         home: u32,
@@ -379,7 +386,10 @@ impl Service {
     ) -> Result<Step, Refusal> {
         let conversation = &position.batch.conversation;
         let cursor = position.cursor.as_ref().map(|cursor| &cursor.value);
-        if conversation.synthetic {
+        let is_wanted = options.is_forced || position.batch.has_request();
+        // In a ticket, it would go to the assignee instead of the agent who has started it.
+        let awaits_agent = cursor.is_none() && !is_wanted && is_started_by_staff(conversation);
+        if conversation.synthetic || awaits_agent {
             return Ok(Step::unchanged(None));
         }
         if let Some(cursor) = cursor.filter(|cursor| position.batch.is_known(cursor)) {
@@ -406,7 +416,6 @@ impl Service {
             {
                 return self.retire(position.cell, read, conversation).await;
             }
-            let is_wanted = options.is_forced || position.batch.has_request();
             if !is_wanted || self.is_erased(position.cell, conversation, &mut writes).await? {
                 return Ok(Step::unchanged(None));
             }
@@ -519,6 +528,7 @@ impl Service {
         let conversation = &position.batch.conversation;
         let mut ticket = from_conversation(&self.policy()?, conversation.clone());
         ticket.ticket_id = self.next_id(position.cell).await?;
+        ticket.priority = conversation.priority;
         ticket.created_wall_ms = position.batch.first_wall_ms();
         DEFAULT_SUBJECT.clone_into(&mut ticket.subject);
         ticket.connect(channel, TicketChannel::Chat);
@@ -562,6 +572,11 @@ impl Service {
         for piece in &mut position.batch.pieces {
             self.prepare(position.cell, record.ticket(), &mut piece.content).await?;
             self.identify_sender(record.ticket(), &mut piece.content).await?;
+        }
+        let is_reply = |piece: &Piece| matches!(piece.origin(), Some((ActorKind::Staff, _)));
+        let has_reply = position.batch.pieces.iter().any(is_reply);
+        if has_reply && record.ticket().channel() == TicketChannel::Email {
+            position.batch.earlier = self.latest_entries(&record).await?;
         }
         let Position { home, cell, cursor: read, batch } = position;
         let conversation = &batch.conversation;

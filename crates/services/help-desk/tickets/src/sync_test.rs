@@ -15,7 +15,7 @@ use crate::fixture_test::{FELIX, Fixture, GRACE, MESSENGER, address, staff};
 use crate::service_test::{DAY, changes};
 use crate::v1::{TicketStatus as Status, *};
 
-fn message(account: &str, text: &str) -> OpenRequest {
+pub(crate) fn message(account: &str, text: &str) -> OpenRequest {
     OpenRequest {
         request_id: text.to_owned(),
         account: account.to_owned(),
@@ -36,11 +36,13 @@ pub(crate) async fn ask(fixture: &Fixture, account: &str) -> (String, String) {
     (conversation, id)
 }
 
+/// Returns a reply whose author has read all that the ticket has, and so needs no time to react.
 pub(crate) fn answer(id: &str, status: Status) -> ReplyToTicketRequest {
     ReplyToTicketRequest {
         ticket_id: id.to_owned(),
         text: "Tonight".to_owned(),
         status: status.into(),
+        seen_conversation_sequence: 1,
         ..Default::default()
     }
 }
@@ -69,6 +71,7 @@ async fn long_chat_is_copied_whole_with_few_events() {
     for number in 0..600 {
         fixture.engine.say(&conversation, By::Customer, "ann", &format!("line-{number}"));
     }
+    fixture.pass(1).await;
     fixture.engine.say(&conversation, By::Agent, GRACE, "Bye");
     fixture.engine.close(&conversation, author(By::Agent, GRACE), "").unwrap();
     fixture.pass(0).await;
@@ -118,16 +121,10 @@ async fn supervisor_without_capacity_writes_into_a_chat_that_keeps_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn supervisor_needs_a_session_to_answer_a_waiting_chat() {
+async fn supervisor_answers_without_a_session() {
     let fixture = Fixture::start();
     let offline = Principal { agent: OFFLINE_AGENT.to_owned(), ..staff("sam") };
-    let (conversation, id) = ask(&fixture, "web-us").await;
-    let refused = fixture.call_as(offline.clone(), answer(&id, Status::Resolved)).await;
-    assert_eq!(refused, Err(ErrorReason::AgentNotLoggedIn));
-    assert_eq!(fixture.texts(&id).await, ["Where-is-my-bag?"]);
-
-    // Neither a colleague's chat nor a message has to be taken first.
-    fixture.engine.pick(&conversation, GRACE).unwrap();
+    let (_, id) = ask(&fixture, "web-us").await;
     fixture.pass(1).await;
     let (_, message_id) = ask(&fixture, MESSENGER).await;
     for id in [id, message_id] {
@@ -165,7 +162,7 @@ async fn snooze_frees_the_agent_and_returns_to_them() {
     fixture.pass(DAY).await;
     let ticket = fixture.ticket(&id).await;
     assert_eq!(ticket.status(), Status::Open);
-    assert_eq!(fixture.engine.get(&ticket.conversation_id).preferred, GRACE);
+    assert_eq!((&*ticket.assignee, &*ticket.conversation_id), (GRACE, ""));
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,6 +248,7 @@ async fn held_reply_is_shown_and_its_failure_reopens_the_ticket() {
 async fn reaction_finds_a_message_that_is_not_copied_yet_and_awaits_no_reply() {
     let fixture = Fixture::start();
     let (conversation, id) = ask(&fixture, MESSENGER).await;
+    fixture.engine.say(&conversation, By::Agent, GRACE, "Which-one?");
     fixture.engine.say(&conversation, By::Customer, "ann", "two");
     fixture.engine.say(&conversation, By::Agent, GRACE, "Tonight");
     let earlier = EarlierMessage { message_id: "two".to_owned(), ..EarlierMessage::default() };
@@ -340,7 +338,8 @@ async fn conversation_follows_the_assignee_and_the_queue() {
     fixture.update(&id, |request| request.changes = to_supervisor).await.unwrap();
     fixture.pass(DAY).await;
     let ticket = fixture.ticket(&id).await;
-    assert!(ticket.is_workable() && ticket.conversation_id.is_empty() && ticket.assignee == "sam");
+    assert!(ticket.is_workable() && !ticket.released && ticket.assignee == "sam");
+    assert_eq!(fixture.engine.get(&conversation).preferred, "");
 }
 
 #[tokio::test(start_paused = true)]
@@ -413,4 +412,17 @@ async fn bot_keeps_the_ticket_of_its_conversation_open() {
     fixture.pass(DAY).await;
     assert_eq!(fixture.texts(&id).await, ["Where-is-my-bag?", "Summary", "Goodbye"]);
     assert_eq!(fixture.engine.list(false)[0].thread, format!("ticket:{id}"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_reply_replaces_the_conversation_that_it_had_answered() {
+    let fixture = Fixture::start();
+    let (first, id) = ask(&fixture, MESSENGER).await;
+    fixture.engine.say(&first, By::Supervisor, "sam", "Tonight");
+    fixture.pass(0).await;
+    let failed = Delivery::Failed("blocked".to_owned());
+    fixture.service.report_delivery(&id, fixture.sent()[0].sequence, &failed).await.unwrap();
+    fixture.pass(0).await;
+    let [next] = <[_; 1]>::try_from(fixture.engine.list(false)).unwrap();
+    assert!(next.conversation_id != first && !next.unrouted);
 }

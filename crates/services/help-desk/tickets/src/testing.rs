@@ -8,12 +8,12 @@ use std::sync::Arc;
 use proto_api::v1::{Principal, Refusal};
 use requests::errors::internal;
 use service_kit::{Entity as _, ServiceContext, Snapshot, StaffDirectory, Stored, Transaction};
+use ticket_records::entities::part_id;
+use ticket_records::model::Policy;
 
 use crate::Service;
 use crate::edit::{Actor, Edit};
-use crate::entities::part_id;
 use crate::messages::Comment;
-use crate::model::Policy;
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{ActorKind, NewComment, Ticket, TicketChanges};
 
@@ -98,6 +98,9 @@ impl TicketBuilder {
             }
             Some(comment) => {
                 edit.comment(&comment)?;
+                if comment.is_public {
+                    edit.mark_seen();
+                }
             }
             None => {}
         }

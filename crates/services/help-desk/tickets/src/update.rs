@@ -4,41 +4,36 @@
 //! reading, and Sync copies it. Any other reply commits together with its outbox message and the
 //! changes.
 //!
-//! Invariant: no status that staff choose buries a customer's message that they have not seen.
+//! Every reply, whether it comes from the inbox, the API, a macro or a bulk update, is an [`Update`].
+//! [`crate::seen`] has the rules for those that cross another message.
 
 use std::collections::BTreeSet;
 
-use mutants::mutant;
-use proto_api::v1::{Principal, Refusal};
+use proto_api::v1::{ConversationSummary, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::permission_denied;
+use requests::errors::is_transient;
 use requests::validate;
 use service_kit::{
     Entity as _, Transaction, check_revision, not_allowed, principal, require, retry_on_conflict,
 };
+use ticket_records::check::{self, TAGS_MAX};
+use ticket_records::model::{self, Policy, user_of};
 use tokio::sync::OnceCell;
 
-use crate::check::{self, TAGS_MAX};
-use crate::copy::owner;
 use crate::edit::{Actor, Edit, require_editable};
-use crate::follow::taken;
 use crate::messages::Comment;
-use crate::model::{self, Policy, user_of};
-use crate::stored::{Echo, TicketRecord};
+use crate::seen::ReadPosition;
+use crate::stored::TicketRecord;
 use crate::v1::{
     self, ActorKind, NewComment, NewMail, ReplyState, Ticket, TicketChanges, TicketChannel,
     TicketEntry, TicketStatus,
 };
 use crate::{Service, Shared, bulk};
 
-/// The number of mails that can wait to be repeated in a transcript.
-const ECHOES_MAX: usize = 8;
-
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::UpdateTicketRequest => update(service, request, call).await,
     v1::BulkUpdateTicketsRequest => bulk_update(service, request, call).await,
     v1::ReplyToTicketRequest => reply(service, request, call).await,
-    v1::PickTicketRequest => pick(service, request, call).await,
 });
 
 /// Validates changes, including the problem and the conversation that they link.
@@ -76,6 +71,8 @@ pub(crate) fn check_fit(
     }
     if !changes.assignee().is_empty() {
         check::eligible(policy, "assignee", changes.assignee(), &ticket.account)?;
+        let queue = changes.queue.as_ref().unwrap_or(&ticket.queue);
+        policy.check_member("assignee", queue, changes.assignee())?;
     }
     let kept = ticket.tags.iter().filter(|tag| !changes.remove_tags.contains(tag));
     let tags = BTreeSet::from_iter(kept.chain(&changes.add_tags));
@@ -90,17 +87,6 @@ pub(crate) fn check_fit(
         }
     }
     Ok(())
-}
-
-/// How much of a ticket the caller has seen.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ReadPosition {
-    /// The last entry, or 0 for those that the ticket has when the request arrives.
-    pub(crate) sequence: u32,
-    /// The conversation whose stream the caller reads.
-    pub(crate) conversation_id: String,
-    /// The last item of that stream.
-    pub(crate) item: u64,
 }
 
 pub(crate) fn public_comment(text: String, attachment_ids: Vec<String>) -> NewComment {
@@ -118,48 +104,56 @@ pub(crate) struct Update {
     pub(crate) changes: TicketChanges,
     pub(crate) comment: Option<NewComment>,
     pub(crate) mail: NewMail,
-    /// True to give an unassigned ticket to the caller.
-    pub(crate) assigns: bool,
+    /// True if the caller changes several tickets at once.
+    pub(crate) is_bulk: bool,
     pub(crate) seen: ReadPosition,
     /// The macro that has supplied the changes and the comment.
     pub(crate) applied_macro: Option<v1::Macro>,
+}
+
+impl Update {
+    fn is_reply(&self) -> bool {
+        self.comment.as_ref().is_some_and(|comment| comment.public)
+    }
+
+    /// Returns true if the caller takes an unassigned ticket, as the author of a single reply does.
+    fn assigns(&self) -> bool {
+        let hands_over = self.changes.assignee.is_some() || self.changes.queue.is_some();
+        self.is_reply() && !self.is_bulk && !hands_over
+    }
+
+    fn sets_aside(&self) -> bool {
+        use TicketStatus::{Pending, Resolved, Snoozed};
+        matches!(self.changes.status(), Pending | Resolved | Snoozed)
+    }
+
+    /// Returns true if the caller deals with the customer's messages, and does not just sort them.
+    fn handles_request(&self) -> bool {
+        self.is_reply() || self.sets_aside() || !self.changes.problem_id().is_empty()
+    }
+
+    /// Returns true if the caller says what they have read. A revision does, because every message
+    /// from the customer changes it.
+    fn has_read_position(&self) -> bool {
+        self.revision.is_some() || self.seen.sequence != 0 || self.seen.item != 0
+    }
+
+    /// Returns true for a reply whose author says what they have read.
+    fn can_collide(&self) -> bool {
+        self.is_reply() && self.seen.sequence != 0
+    }
 }
 
 /// What an update has done before its transaction. This happens once, however often that is tried.
 struct Prepared {
     comment: Option<Comment>,
     seen: ReadPosition,
+    /// True if the caller has no read position, and had no time to read the latest message.
+    is_too_soon: bool,
     /// True if the update itself may have changed the ticket, by a sync or by a message.
     has_synced: bool,
-}
-
-impl Edit<'_> {
-    fn has_unseen_message(&self, seen: &ReadPosition) -> bool {
-        let exchange = &self.exchange;
-        let was_streamed = !seen.conversation_id.is_empty()
-            && exchange.customer_conversation_id == seen.conversation_id
-            && exchange.customer_item <= seen.item;
-        exchange.customer_sequence > seen.sequence && !was_streamed && !mutant!(ResolveBuriesUnseen)
-    }
-
-    /// Lets the open conversation count a mail as the response of its author, if they are the assignee.
-    fn plan_echo(&mut self, comment: &Comment, sequence: u32, agent: &str) {
-        let is_public_mail = comment.mail.as_ref().is_some_and(|mail| !mail.is_private);
-        let is_own = !agent.is_empty() && self.ticket.assignee == self.actor.user;
-        let routing = &mut self.routing;
-        if let Some(open) = routing.open.first()
-            && is_public_mail
-            && is_own
-            && routing.echoes.len() < ECHOES_MAX
-        {
-            routing.echoes.push(Echo {
-                conversation_id: open.conversation_id.clone(),
-                sequence,
-                message_id: comment.message_id.clone(),
-                agent: agent.to_owned(),
-            });
-        }
-    }
+    /// The assignee that the author of a reply replaces, because the ticket was released.
+    takes_from: Option<String>,
 }
 
 impl Service {
@@ -228,6 +222,9 @@ impl Service {
         let Some(given) = &update.comment else {
             return Ok(None);
         };
+        for queue in update.changes.queue.iter().chain([&record.ticket().queue]) {
+            self.policy()?.check_mentions(given, queue)?;
+        }
         let resolves = update.changes.status() == TicketStatus::Resolved;
         let mut comment = if given.public && !record.ticket().internal {
             Box::pin(self.check_added_recipients(record, &update.mail, caller)).await?;
@@ -277,6 +274,9 @@ impl Service {
                 return Err(not_allowed("the ticket does not meet the macro's conditions"));
             }
         }
+        let is_too_soon = update.handles_request()
+            && !update.has_read_position()
+            && self.has_fresh_message(&found.value).await?;
         let comment = self.checked_message(&found.value, update, caller).await?;
         let mut seen = update.seen.clone();
         seen.conversation_id.clone_from(&ticket.conversation_id);
@@ -286,18 +286,57 @@ impl Service {
         let is_mail = ticket.channel() == TicketChannel::Email;
         let line = comment.as_ref().filter(|comment| comment.is_public && !is_mail);
         let is_behind = ticket.live || seen.item > ticket.conversation_sequence;
-        let has_synced = !ticket.conversation_id.is_empty() && (is_behind || line.is_some());
-        if has_synced
-            && let Some(open) = self.sync_open(id, &ticket.conversation_id).await?
-            && let Some(line) = line
-            && self.message(cell, id, ActorKind::Staff, &line.message_id).await?.is_none()
-        {
-            let is_free = ticket.assignee.is_empty() && update.assigns;
-            let picks = is_free || ticket.assignee == caller.name;
-            self.write_into(&open, line, picks, call).await?;
-            self.sync_open(id, &ticket.conversation_id).await?;
+        let needs_copy = is_behind || line.is_some();
+        let takes = ticket.is_unassigned() && update.assigns();
+        let mut has_synced = false;
+        if !ticket.conversation_id.is_empty() && (needs_copy || update.sets_aside()) {
+            let open = self.sync_open(id, &ticket.conversation_id).await?;
+            let is_copied =
+                |open: &ConversationSummary| open.last_sequence <= ticket.conversation_sequence;
+            // An answered call changes its ticket without an item.
+            has_synced = needs_copy || ticket.is_phone() || !open.as_ref().is_some_and(is_copied);
+            if let Some((open, line)) = open.zip(line)
+                && self.message(cell, id, ActorKind::Staff, &line.message_id).await?.is_none()
+            {
+                if update.has_read_position() {
+                    let author = Actor::of(caller, &self.policy()?);
+                    let claim = |edit: &mut Edit| {
+                        if update.can_collide() {
+                            edit.check_collision(&seen)?;
+                        }
+                        edit.claim_reply(&line.message_id, &seen);
+                        Ok(true)
+                    };
+                    self.change_as(author, id, claim).await?;
+                }
+                let picks = takes || ticket.assignee == caller.name;
+                let is_read = found.value.exchange().customer_sequence <= seen.sequence;
+                let seen_item =
+                    seen.item.max(if is_read { ticket.conversation_sequence } else { 0 });
+                self.write_line(id, &open, line, seen_item, picks, caller).await?;
+            }
         }
-        Ok(Prepared { comment, seen, has_synced })
+        let takes_from = takes.then(|| ticket.assignee.clone());
+        Ok(Prepared { comment, seen, is_too_soon, has_synced, takes_from })
+    }
+
+    /// Writes a reply into a ticket's conversation and copies it. A refused one gives up its claim.
+    async fn write_line(
+        &self,
+        id: &str,
+        open: &ConversationSummary,
+        line: &Comment,
+        seen_item: u64,
+        picks: bool,
+        caller: &Principal,
+    ) -> Result<(), Refusal> {
+        let written = self.write_into(open, line, seen_item, picks, caller).await;
+        if written.as_ref().is_err_and(|refused| !is_transient(refused)) {
+            let release = |edit: &mut Edit| Ok(edit.release_claim(&line.message_id).is_some());
+            self.change_as(Actor::system(), id, release).await?;
+        }
+        written?;
+        self.sync_open(id, &open.conversation_id).await.map(drop)
     }
 
     /// Returns an update's transaction, the changed ticket and the sequence number of its comment.
@@ -330,35 +369,39 @@ impl Service {
             check_revision("ticket", edit.ticket.revision, revision)?;
         }
         edit.require_editable()?;
-        let is_unanswered = reply.is_some() || edit.ticket.awaits_reply;
-        let has_unseen = is_unanswered && edit.has_unseen_message(&prepared.seen);
+        if update.can_collide() && copied.is_none() {
+            edit.check_collision(&prepared.seen)?;
+        }
         let mut sequence = copied.as_ref().map(|copied| copied.entry().sequence);
         let added = prepared.comment.as_ref().filter(|_| copied.is_none());
         if let Some(comment) = added {
             sequence = Some(edit.comment(comment)?);
         }
         let mut changes = update.changes.clone();
-        if update.assigns && edit.ticket.assignee.is_empty() && !edit.ticket.live {
+        let was_released = prepared.takes_from.as_ref() == Some(&edit.ticket.assignee);
+        if update.assigns() && (was_released || edit.ticket.is_unassigned()) && !edit.ticket.live {
             changes.assignee = Some(user_of(caller));
-        }
-        if has_unseen {
-            edit.ticket.awaits_reply = true;
-            edit.exchange.set_last_author(ActorKind::Customer);
         }
         // A reply that went through the conversation can fail before its status is set.
         let has_failed = copied.iter().any(|copied| copied.reply_state() == ReplyState::Failed);
-        if (has_unseen || has_failed) && changes.status() != TicketStatus::Open {
-            changes.set_status(TicketStatus::Unspecified);
+        let is_crossed = has_failed
+            || edit.has_message_after(&prepared.seen)
+            || (prepared.is_too_soon && update.sets_aside());
+        let is_current = !is_crossed && !prepared.is_too_soon;
+        // A program that only sets a tag or a field has shown the message to no one.
+        edit.is_informed = is_current && caller.role() != Role::Integration;
+        if update.handles_request() {
+            if is_current {
+                edit.mark_seen();
+            } else if is_crossed && (update.is_reply() || edit.ticket.awaits_reply) {
+                edit.keep_waiting();
+                edit.reopen();
+            }
         }
         edit.apply(&changes);
-        // Staff keep a ticket open beyond its call by choosing that status.
-        let has_call = edit.ticket.is_phone() && !edit.routing.open.is_empty();
-        edit.routing.is_kept |= has_call && changes.status() == TicketStatus::Open;
+        edit.routing.is_left_open |= changes.status() == TicketStatus::Open;
         if let Some(applied) = &update.applied_macro {
             edit.complete_macro(applied);
-        }
-        if let Some((comment, sequence)) = added.zip(sequence) {
-            edit.plan_echo(comment, sequence, &caller.agent);
         }
         let (writes, ticket) = self.finish(edit)?;
         let entry = sequence.map(|sequence| TicketEntry { sequence, ..TicketEntry::default() });
@@ -408,7 +451,7 @@ async fn update(
         revision: changes.is_some().then_some(request.revision),
         changes: changes.unwrap_or_default(),
         comment: request.comment.clone(),
-        seen: ReadPosition { item: request.seen_conversation_sequence, ..ReadPosition::default() },
+        seen: ReadPosition::new(request.seen_sequence, request.seen_conversation_sequence),
         ..Update::default()
     };
     Ok(v1::UpdateTicketResponse { ticket: execute(service, update, call).await?.ticket })
@@ -432,62 +475,13 @@ async fn reply(
         changes: checked(service, changes, call).await?,
         comment: Some(public_comment(request.text.clone(), request.attachment_ids.clone())),
         mail: request.mail.clone().unwrap_or_default(),
-        assigns: true,
-        seen: ReadPosition {
-            sequence: request.seen_sequence,
-            item: request.seen_conversation_sequence,
-            conversation_id: String::new(),
-        },
+        is_bulk: false,
+        seen: ReadPosition::new(request.seen_sequence, request.seen_conversation_sequence),
         applied_macro: None,
     };
     let mut response = execute(service, update, call).await?;
     response.entry = service.whole_entry(response.ticket.as_ref(), response.entry.as_ref()).await?;
     Ok(response)
-}
-
-async fn pick(
-    service: &Service,
-    request: &v1::PickTicketRequest,
-    call: &ForwardCall,
-) -> Result<v1::PickTicketResponse, Refusal> {
-    let caller = principal(call)?;
-    let (cell, id) = service.locate(&request.ticket_id)?;
-    let user = user_of(caller);
-    let rule = || async {
-        let (_, found) = service.visible(&id, caller).await?;
-        let ticket = found.value.ticket();
-        require_editable(ticket)?;
-        if service.policy()?.eligible(&user, &ticket.account).is_none() {
-            return Err(permission_denied("only a staff user can take a ticket"));
-        }
-        let mut is_waiting = false;
-        if !ticket.conversation_id.is_empty()
-            && let Some(open) = service.sync_open(&id, &ticket.conversation_id).await?
-        {
-            is_waiting = owner(&open).is_empty();
-            if !is_waiting && owner(&open) != caller.agent {
-                return Err(taken());
-            }
-            if !caller.agent.is_empty() {
-                service.pick(&caller.agent, &open.conversation_id).await?;
-                service.sync_open(&id, &open.conversation_id).await?;
-            } else if !open.asynchronous {
-                return Err(not_allowed("only a user who works as an agent can take a live chat"));
-            }
-        }
-        let (_, found) = service.read(&id).await?;
-        let policy = service.policy()?;
-        let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
-        if edit.ticket.assignee != user {
-            if !edit.ticket.assignee.is_empty() && !is_waiting {
-                return Err(taken());
-            }
-            edit.apply(&TicketChanges { assignee: Some(user.clone()), ..TicketChanges::default() });
-        }
-        let (writes, ticket) = service.finish(edit)?;
-        Ok((writes, v1::PickTicketResponse { ticket: Some(ticket) }))
-    };
-    service.context.store.write(call, cell, &request.request_id, rule).await
 }
 
 async fn bulk_update(
@@ -509,6 +503,8 @@ async fn bulk_update(
             revision: changes.is_some().then_some(target.revision),
             changes: changes.clone().unwrap_or_default(),
             comment: request.comment.clone(),
+            is_bulk: true,
+            seen: ReadPosition::new(target.seen_sequence, 0),
             ..Update::default()
         };
         updates.push(execute(service, update, call));

@@ -5,14 +5,15 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use service_kit::{CONTROL_GROUP, Transaction, check_revision, principal, require};
+use ticket_records::check::count;
+use ticket_records::counts;
+use ticket_records::model::{self, ACTIVE, is_supervisor, user_of};
 
-use crate::check::count;
 use crate::list::check_filter;
-use crate::model::{self, ACTIVE, is_supervisor, user_of};
 use crate::stored::replica_query::Kind;
 use crate::stored::{CountQuery, SavedViews};
 use crate::v1::{self, TicketConditions, TicketFilter, TicketStatus, TicketView};
-use crate::{Service, Shared, counts, replica};
+use crate::{Service, Shared, replica};
 
 const KIND: &str = "ticket_view";
 /// The owner of the shared views, and the start of their IDs.

@@ -52,17 +52,16 @@ async fn tickets_that_no_agent_can_serve_are_shown_to_all_resident_agents() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_see_their_department_in_every_queue_unless_it_is_the_default() {
+async fn members_see_their_queues_and_involvement_opens_no_private_one() {
     let node = Node::start();
-    let departments =
-        [("support", false, GRACE), ("billing", false, GRACE), ("legal", true, GRACE)];
-    node.set_departments(&departments).await;
-    let tickets = (1..).zip(departments).map(|(number, (key, _, _))| {
-        ticket(number, LEISURE, |ticket| ticket.department = key.to_owned())
-    });
+    node.set_queue_staff("billing", crate::node_test::members(&[GRACE]));
+    node.set_queue_staff("legal", crate::node_test::private(&[GRACE]));
+    let assign = |ticket: &mut crate::v1::Ticket| ticket.assignee = OLIVIA.to_owned();
+    let tickets =
+        [ticket(1, "billing", |_| {}), ticket(2, "billing", assign), ticket(3, "legal", assign)];
     node.put(1, tickets).await;
-    assert_eq!(node.list(GRACE, "active").await, [3, 2]);
-    assert_eq!(node.list(OLIVIA, "active").await, [2, 1]);
+    assert_eq!(node.list(GRACE, "active").await, [3, 2, 1]);
+    assert_eq!(node.list(OLIVIA, "active").await, [2]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -181,7 +180,7 @@ async fn own_tickets_are_paged_by_age() {
 fn ticket_in_every_dimension_stays_within_the_limit_of_keys() {
     let mut record = ticket(1, TRAVEL, |ticket| {
         ticket.assignee = GRACE.to_owned();
-        ticket.tags = (0..crate::check::TAGS_MAX).map(|tag| tag.to_string()).collect();
+        ticket.tags = (0..ticket_records::check::TAGS_MAX).map(|tag| tag.to_string()).collect();
         ticket.sla = Some(TicketSla { breached: true, due_wall_ms: 1, ..Default::default() });
         let state = CompensationState::Pending.into();
         ticket.compensations = vec![Compensation { state, ..Default::default() }];

@@ -2,18 +2,25 @@
 
 use proto_api::v1::{ErrorReason, Principal, Role};
 use requests::staff_scope::StaffScope;
-use service_kit::{AgentVisibility, RequestFacts, agent_profile, manages_agent, may_see};
+use service_kit::{
+    AgentVisibility, ConversationPrivacy as _, RequestFacts, manages_agent, may_see,
+};
 use service_testkit::{SAMPLE_ROUTING, parse_routing};
 use types::ids::AccountId;
 use types::routing_config::{Residency, RoutingConfig};
 
-use crate::fixture_test::{FELIX, Fixture, GRACE};
+use crate::customer_test::leave_message;
+use crate::fixture_test::{FELIX, Fixture, GRACE, staff};
+use crate::node_test::private;
+use crate::service_test::changes;
+use crate::v1::{self, ListTicketNotificationsRequest, MergeTicketsRequest};
 
 /// Returns the sample configuration, in which only the site `fra` may serve `mail-de`.
 fn config() -> RoutingConfig {
     let mut config = parse_routing(SAMPLE_ROUTING);
     let account = config.channel_accounts.get_mut(&AccountId::new("mail-de").unwrap()).unwrap();
     account.residency = Residency::restricted_to([account.site.clone()].into());
+    config.queues.entry("hr".parse().unwrap()).or_default().staff = private(&[FELIX]);
     config
 }
 
@@ -44,8 +51,6 @@ fn setting_decides_what_agents_see_and_overflow_does_not() {
     assert_eq!(verdicts(&agent("noah-bennett"), &request), [true, false, false]);
     let given = RequestFacts { is_involved: true, ..request };
     assert_eq!(verdicts(&agent("noah-bennett"), &given), [true; 3]);
-    let private = RequestFacts { is_private: true, ..request };
-    assert_eq!(verdicts(&agent("james-carter"), &private), [false; 3]);
 }
 
 #[test]
@@ -71,7 +76,7 @@ fn residency_overrides_involvement() {
 fn overflow_gives_a_supervisor_no_further_agents() {
     let config = config();
     let caller = supervisor(&[], &["travel-en"]);
-    let manages = |name| manages_agent(&config, &caller, agent_profile(&config, name).unwrap());
+    let manages = |name| manages_agent(&config, &caller, name);
     assert!(manages("james-carter"));
     assert!(!manages("noah-bennett"));
 }
@@ -87,4 +92,123 @@ async fn residency_of_a_removed_account_still_limits_staff() {
     let abroad =
         StaffScope::of(Some(&supervisor(&["iad"], &[]))).with_residencies(cluster.residencies());
     assert!(!abroad.covers(cluster.routing_config().as_deref(), &RequestFacts::new_on("mail-de")));
+}
+
+#[test]
+fn private_queue_hides_its_requests_from_involved_agents_under_every_setting() {
+    let request = RequestFacts { queue: "hr", ..RequestFacts::given_on("web-us") };
+    assert_eq!(verdicts(&agent(GRACE), &request), [false; 3]);
+    assert_eq!(verdicts(&agent(FELIX), &request), [true; 3]);
+}
+
+async fn move_to_hr(fixture: &Fixture, id: &str) {
+    fixture.set_queue_staff("hr", private(&[FELIX]));
+    let moved = changes(|changes| changes.queue = Some("hr".to_owned()));
+    fixture.update(id, |request| request.changes = moved).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn privacy_reaches_earlier_conversations_and_merged_tickets() {
+    let fixture = Fixture::start();
+    let (conversation, source) = leave_message(&fixture).await;
+    let target = fixture.create(|_| {}).await;
+    let merge = MergeTicketsRequest {
+        ticket_id: source.clone(),
+        into_ticket_id: target.clone(),
+        ..Default::default()
+    };
+    fixture.call(GRACE, merge).await.unwrap();
+    fixture.pass(3 * 24 * 60).await;
+    move_to_hr(&fixture, &target).await;
+    for (user, is_hidden) in [(GRACE, true), (FELIX, false), ("sam", false)] {
+        let verdict = fixture.service.is_private_from(&staff(user), &conversation).await;
+        assert_eq!(verdict.unwrap(), is_hidden, "{user}");
+        assert_eq!(fixture.read(user, &source).await.is_err(), is_hidden, "{user}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn private_ticket_is_neither_assigned_nor_merged_out_of_its_queue() {
+    let fixture = Fixture::start();
+    let ticket_id = fixture.create(|_| {}).await;
+    move_to_hr(&fixture, &ticket_id).await;
+    let assign = changes(|changes| changes.assignee = Some(GRACE.to_owned()));
+    let assigned = fixture.update(&ticket_id, |request| request.changes = assign).await;
+    assert_eq!(assigned, Err(ErrorReason::FieldInvalid));
+    let into_ticket_id = fixture.create(|_| {}).await;
+    let merge = MergeTicketsRequest { ticket_id, into_ticket_id, ..Default::default() };
+    assert_eq!(fixture.call(FELIX, merge).await.err(), Some(ErrorReason::NotAllowed));
+}
+
+#[test]
+fn unrouted_request_is_hidden_from_everyone_that_a_private_queue_excludes() {
+    let request = RequestFacts { is_unrouted: true, ..RequestFacts::given_on("web-us") };
+    assert_eq!(verdicts(&agent(GRACE), &request), [false; 3]);
+    assert_eq!(verdicts(&supervisor(&[], &["account-en"]), &request), [false; 3]);
+    assert_eq!(verdicts(&supervisor(&[], &[]), &request), [true; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn subtasks_and_notifications_follow_their_ticket_into_a_private_queue() {
+    let fixture = Fixture::start();
+    let assign = changes(|changes| changes.assignee = Some(GRACE.to_owned()));
+    let parent = fixture.create(|request| request.changes.clone_from(&assign)).await;
+    let subtask = fixture.create(|request| {
+        request.account.clear();
+        request.customer.clear();
+        request.parent_id.clone_from(&parent);
+        request.changes = assign;
+    });
+    let subtask = subtask.await;
+    let list = async || fixture.call(GRACE, ListTicketNotificationsRequest {}).await.unwrap();
+    assert_eq!(list().await.notifications.len(), 2);
+
+    move_to_hr(&fixture, &parent).await;
+    fixture.pass(0).await;
+    assert_eq!(fixture.read(GRACE, &subtask).await, Err(ErrorReason::NotFound));
+    assert_eq!(fixture.ticket(&subtask).await.assignee, "");
+    fixture.pass(0).await;
+    assert_eq!(list().await.notifications, []);
+
+    // A later decision to share the sub-task stands.
+    let share = changes(|changes| changes.queue = Some("account-en".to_owned()));
+    fixture.update(&subtask, |request| request.changes = share).await.unwrap();
+    fixture.pass(3 * 24 * 60).await;
+    assert!(fixture.read(GRACE, &subtask).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn queue_that_becomes_private_hides_subtasks_in_other_queues() {
+    let fixture = Fixture::start();
+    let in_queue = |queue: &str| changes(|changes| changes.queue = Some(queue.to_owned()));
+    let parent = fixture.create(|request| request.changes = in_queue("travel-en")).await;
+    let subtask = fixture.create(|request| {
+        request.account.clear();
+        request.customer.clear();
+        request.parent_id = parent;
+        request.changes = in_queue("account-en");
+    });
+    let subtask = subtask.await;
+    assert!(fixture.read(GRACE, &subtask).await.is_ok());
+    fixture.set_queue_staff("travel-en", private(&[FELIX]));
+    fixture.pass(1).await;
+    assert_eq!(fixture.read(GRACE, &subtask).await, Err(ErrorReason::NotFound));
+}
+
+#[tokio::test(start_paused = true)]
+async fn macro_is_refused_if_its_note_mentions_someone_outside_the_private_queue() {
+    let fixture = Fixture::start();
+    let macro_id = "ask".to_owned();
+    let macros = vec![v1::Macro {
+        macro_id: macro_id.clone(),
+        name: "Ask".to_owned(),
+        actions: Some(v1::RuleActions { note: format!("@{GRACE}"), ..Default::default() }),
+        conditions: None,
+    }];
+    fixture.call("root", v1::SetMacrosRequest { macros, ..Default::default() }).await.unwrap();
+    let ticket_id = fixture.create(|_| {}).await;
+    move_to_hr(&fixture, &ticket_id).await;
+    let tickets = vec![v1::MacroTarget { ticket_id, ..Default::default() }];
+    let apply = v1::ApplyMacroRequest { macro_id, tickets, ..Default::default() };
+    assert_eq!(fixture.call("root", apply).await.unwrap().failures.len(), 1);
 }

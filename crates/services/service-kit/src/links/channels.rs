@@ -3,6 +3,7 @@
 use proto_api::v1::{Attachment, ConversationSummary, Refusal};
 
 use super::Address;
+use crate::mail_fields::leads_to;
 use crate::{Credential, Transaction};
 
 /// What precedes the six digits of a verification code in a message. It marks a code that a mail
@@ -20,6 +21,8 @@ pub struct ChannelInfo {
     pub display_name: String,
     /// How customers reach the account. May be empty.
     pub public_address: String,
+    /// A mailbox's further addresses, from which it also answers.
+    pub aliases: Vec<String>,
     /// The phone number to give to customers while the account is down. May be empty.
     pub hotline: String,
     /// The accounts to use instead, in order of preference.
@@ -37,6 +40,16 @@ pub struct ChannelInfo {
 }
 
 impl ChannelInfo {
+    /// Returns the alias that a normalized address leads to, an empty string for the main address,
+    /// or `None` if the address is not this mailbox's.
+    pub fn alias_for(&self, address: &str) -> Option<&str> {
+        let exact = self.aliases.iter().find(|alias| alias.eq_ignore_ascii_case(address));
+        match exact.or_else(|| self.aliases.iter().find(|alias| leads_to(address, alias))) {
+            Some(alias) => Some(alias),
+            None => leads_to(address, &self.public_address).then_some(""),
+        }
+    }
+
     /// Returns true if a conversation lacks the proof that this account's senders have, as one does that
     /// was opened while its webhooks could be forged.
     pub fn doubts(&self, conversation: &ConversationSummary) -> bool {
@@ -83,6 +96,8 @@ pub struct MessageFile {
 /// What a message has if it goes out as a mail. Every field may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OutboxMail {
+    /// The alias to send from. A mailbox that does not have it uses its main address.
+    pub alias: String,
     /// The complete subject.
     pub subject: String,
     /// The recipients that staff have chosen. A message that has any never changes its channel.
@@ -162,6 +177,11 @@ pub trait Channels: Send + Sync {
     /// Returns the mailbox that writes to an account's customers: the account itself, its first
     /// fallback that is a mailbox, or else the first mailbox with the same residency.
     fn mailbox_for(&self, account: &str) -> Option<String>;
+
+    /// Returns the addresses and aliases of all mailboxes. They are never recipients.
+    fn own_addresses(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns true if a sender's account lists them as always allowed or as a contact form. The
     /// block list does not apply to them.

@@ -145,7 +145,7 @@ pub trait History: Send + Sync {
     /// a gap in the period counts as missing.
     async fn measures(&self, query: &MeasureQuery) -> Result<HistoryRows<MeasureRow>, Refusal>;
 
-    /// Returns the measure `overdue` for what is waiting now, whenever it arrived, ordered by group.
+    /// Returns `overdue` and `waiting_messages` for what is waiting now, of any age, ordered by group.
     /// The rows have no other measure and no interval. The cost depends only on what is waiting.
     async fn overdue(&self, group_by: &[Dimension]) -> Result<HistoryRows<MeasureRow>, Refusal>;
 

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use proto_api::v1::{Attachment, Message, Principal, Refusal};
+use proto_api::v1::{
+    Attachment, Message, Principal, Refusal, SupervisorServiceGetTranscriptResponse,
+};
 
 use super::{Address, MessageFile};
 use crate::Transaction;
@@ -57,6 +59,8 @@ pub struct TicketSummary {
     pub conversation_ids: Vec<String>,
     /// True if the status is resolved. A merged ticket is not, and neither is spam.
     pub is_resolved: bool,
+    /// True if the customer has ended their chat, and its last message is still to be read.
+    pub is_kept_for_reading: bool,
     /// True if staff have answered the customer, and have not undone that.
     pub has_staff_reply: bool,
     /// The user name of the author of the latest such answer. May be empty.
@@ -65,6 +69,8 @@ pub struct TicketSummary {
     pub refuses_automatic_mail: bool,
     /// When the ticket was created.
     pub created_wall_ms: u64,
+    /// When the ticket was resolved, or 0 while it is not.
+    pub resolved_wall_ms: u64,
     /// Who may act for the customer because of this ticket.
     pub customer_access: CustomerAccess,
 }
@@ -173,10 +179,10 @@ pub struct Thread {
     pub conversation_id: String,
     /// True if that conversation was open when the ticket last saw it.
     pub is_conversation_open: bool,
-    /// The queue for a new conversation. May be empty, or no longer exist.
+    /// The ticket's queue. It may no longer exist.
     pub queue: String,
-    /// The assignee's agent, who is preferred for a new conversation. May be empty.
-    pub agent: String,
+    /// True if a new conversation goes to staff, even if its account has a bot.
+    pub skips_bot: bool,
     /// The mail addresses that staff have written to, or that a participant has put in copy.
     pub participants: Vec<String>,
     /// True unless the ticket is resolved.
@@ -317,6 +323,15 @@ pub trait Tickets: Send + Sync {
     /// Returns a ticket, or `None` if it does not exist.
     async fn get(&self, id: &str) -> Result<Option<TicketSummary>, Refusal>;
 
+    /// Adds the replies that only the ticket's timeline has, such as mails, to the last page of a
+    /// conversation's transcript. Their sequence numbers are stable, and above those of all items.
+    async fn add_replies(
+        &self,
+        _page: &mut SupervisorServiceGetTranscriptResponse,
+    ) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// Adds an internal comment. `request_id` is the idempotency key.
     ///
     /// # Errors
@@ -334,6 +349,10 @@ pub trait Tickets: Send + Sync {
     /// Returns the thread that a message on a messenger joins: the customer's latest ticket, unless
     /// that was resolved over seven days ago.
     async fn latest_thread(&self, customer: &Address) -> Result<Option<Thread>, Refusal>;
+
+    /// Returns the thread in which a customer's [`Thread::key`] continues, after any merges.
+    async fn thread_of_key(&self, customer: &Address, key: &str)
+    -> Result<Option<Thread>, Refusal>;
 
     /// Returns the thread that has a mail with one of these Message-IDs, if the sender is its
     /// customer or a participant, and it has the residency of the sender's account.
@@ -380,10 +399,9 @@ pub trait Tickets: Send + Sync {
     /// go to an external channel.
     async fn change_channel(&self, id: &str, change: &ChannelChange) -> Result<(), Refusal>;
 
-    /// Returns the first response target of the SLA policy that an ordinary mail in a queue gets,
-    /// in milliseconds. [`crate::reply_target_ms`] decides whether it applies.
-    fn sla_reply_ms(&self, _queue: &str) -> Result<Option<u64>, Refusal> {
-        Ok(None)
+    /// Returns the target for the first reply to an ordinary mail in a queue, in business time.
+    fn reply_target_ms(&self, _queue: &str) -> Result<u64, Refusal> {
+        Ok(crate::DAY_MS)
     }
 
     /// Adds to a transaction of a conversation's cell that a mention reaches its user by email and by

@@ -96,7 +96,7 @@ pub struct TicketState {
     pub comments: Vec<String>,
     /// If set, creating a ticket fails with this refusal.
     pub refusal: Option<Refusal>,
-    /// The first response target of the SLA policy of every queue.
+    /// The reply target of every queue, unless it is the default of 24 hours.
     pub sla_reply_ms: Option<u64>,
 }
 
@@ -106,8 +106,8 @@ pub struct MemoryTickets(pub Mutex<TicketState>);
 
 #[async_trait::async_trait]
 impl Tickets for MemoryTickets {
-    fn sla_reply_ms(&self, _: &str) -> Result<Option<u64>, Refusal> {
-        Ok(self.0.lock().sla_reply_ms)
+    fn reply_target_ms(&self, _: &str) -> Result<u64, Refusal> {
+        Ok(self.0.lock().sla_reply_ms.unwrap_or(crate::DAY_MS))
     }
 
     async fn create(&self, ticket: &NewTicket) -> Result<String, Refusal> {
@@ -140,6 +140,10 @@ impl Tickets for MemoryTickets {
             }
         }
         Ok(None)
+    }
+
+    async fn thread_of_key(&self, _: &Address, _: &str) -> Result<Option<Thread>, Refusal> {
+        unsupported()
     }
 
     async fn latest_thread(&self, _: &Address) -> Result<Option<Thread>, Refusal> {

@@ -58,9 +58,7 @@ impl Service {
 
 /// Returns true if the caller is more than an agent, and the agent is within their sites and queues.
 fn supervises(config: &RoutingConfig, caller: &Principal, agent: &str) -> bool {
-    let is_covered = |profile: &AgentProfile| manages_agent(config, caller, profile);
-    caller.role() != Role::Agent
-        && (is_unlimited(caller) || agent_profile(config, agent).is_some_and(is_covered))
+    caller.role() != Role::Agent && (is_unlimited(caller) || manages_agent(config, caller, agent))
 }
 
 fn may_see(config: &RoutingConfig, caller: &Principal, agent: &str) -> bool {

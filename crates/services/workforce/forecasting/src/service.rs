@@ -15,7 +15,7 @@ use requests::errors::{RefusalExt as _, field_invalid, permission_denied, refusa
 use service_kit::{
     BusinessTime, CONTROL_GROUP, DAY_MS, Event, Forecasts, HistoryRows, QueueDemand, QueueNeed,
     RegionFacts, RegionWaits, Registry, ServiceContext, Transaction, allows, not_allowed,
-    principal, queue_config, queue_hours, reply_target_ms, staffs,
+    principal, queue_config, queue_hours, staffs,
 };
 use tokio::sync::Semaphore;
 use types::ids::{ChannelId, QueueId};
@@ -157,8 +157,9 @@ fn gets_only_mail(config: &RoutingConfig, queue: &str) -> bool {
 /// Returns the other queues whose agents serve `queue`, each with the share of its agents who do.
 fn shared_queues(config: &RoutingConfig, queue: &str) -> Vec<(String, f64)> {
     let share = |other: &QueueId| {
-        let agents = config.agents.values().filter(|agent| staffs(config, agent, other.as_str()));
-        let shared = agents.clone().filter(|agent| staffs(config, agent, queue)).count();
+        let agents =
+            config.agents.keys().filter(|agent| staffs(config, agent.as_str(), other.as_str()));
+        let shared = agents.clone().filter(|agent| staffs(config, agent.as_str(), queue)).count();
         (shared > 0).then(|| (other.as_str().to_owned(), shared as f64 / agents.count() as f64))
     };
     config.queues.keys().filter(|other| other.as_str() != queue).filter_map(share).collect()
@@ -322,10 +323,7 @@ impl Forecaster {
         };
         let imported = read_import(false)?;
         let imported_mail = read_import(true)?;
-        let sla_ms = links.tickets.get()?.sla_reply_ms(queue)?;
-        let given_s = settings.staffing.and_then(|staffing| staffing.within_s);
-        let given_ms = given_s.map(|seconds| (seconds * 1e3) as u64);
-        let target_ms = reply_target_ms(Some(&*config), queue, given_ms, sla_ms);
+        let target_ms = links.tickets.get()?.reply_target_ms(queue)?;
         let is_largest = |name: &str| names.first().is_some_and(|largest| largest == name);
         let region = regions.iter().find(|region| is_largest(&region.region));
         let site = config.sites.iter().find(|site| is_largest(site.0.as_str()));

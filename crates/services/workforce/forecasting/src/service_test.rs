@@ -309,6 +309,7 @@ async fn an_hourly_import_of_100_contacts_requires_12_agents_in_every_half_hour(
 #[tokio::test]
 async fn mail_is_staffed_in_opening_hours_by_its_deadline() {
     let fixture = Fixture::with_routing(MAIL_ROUTING);
+    fixture.tickets.0.lock().sla_reply_ms = Some(28_800_000);
     fixture.record_mail(6);
     let day = fixture.day("2027-04-14").await;
     assert_eq!((day.deferred_only, day.reply_within_s), (true, Some(28_800.0)));
@@ -324,6 +325,7 @@ async fn mail_is_staffed_in_opening_hours_by_its_deadline() {
 #[tokio::test]
 async fn mail_uses_the_idle_time_of_the_same_agents_in_another_queue() {
     let fixture = Fixture::with_routing(MAIL_ROUTING);
+    fixture.tickets.0.lock().sla_reply_ms = Some(28_800_000);
     fixture.record(TODAY_MS - 28 * DAY_MS..NOW_MS, 100);
     for row in &mut fixture.history.demand.lock().rows {
         row.queue = "chat".to_owned();
@@ -350,12 +352,9 @@ async fn a_backlog_adds_agents_beside_the_chats_until_it_is_due() {
 }
 
 #[tokio::test]
-async fn mail_has_the_target_that_the_reports_use() {
-    for (level, within_s) in [("", 3_600.0), (r#", service_level = { within = "2m" }"#, 120.0)] {
-        let routing = MAIL_ROUTING.replace(r#", service_level = { within = "8h" }"#, level);
-        let fixture = Fixture::with_routing(&routing);
-        fixture.tickets.0.lock().sla_reply_ms = Some(3_600_000);
-        fixture.record_mail(6);
-        assert_eq!(fixture.day("2027-04-14").await.reply_within_s, Some(within_s));
-    }
+async fn mail_has_the_target_of_its_tickets() {
+    let fixture = Fixture::with_routing(MAIL_ROUTING);
+    fixture.tickets.0.lock().sla_reply_ms = Some(3_600_000);
+    fixture.record_mail(6);
+    assert_eq!(fixture.day("2027-04-14").await.reply_within_s, Some(3_600.0));
 }

@@ -116,7 +116,9 @@ impl Reviews {
             page_size: 1_000,
             after_note,
         };
-        self.context.api.call_as_system(&request).await
+        let mut page = self.context.api.call_as_system(&request).await?;
+        self.context.links.tickets.get()?.add_replies(&mut page).await?;
+        Ok(page)
     }
 
     /// Returns the key of the conversation's customer, and the sequence numbers of its messages.
@@ -151,7 +153,7 @@ impl Reviews {
                     messages.insert(item.sequence);
                 }
             }
-            if !page.has_more {
+            if !page.has_more && !page.has_more_notes {
                 break;
             }
         }
@@ -238,6 +240,11 @@ async fn transcript(
     let account = page.conversation.as_ref().map_or("", |found| found.account.as_str());
     // The reviewed agent may have moved to a site that the account's residency excludes.
     if !service.context.may_see(principal(call)?, &RequestFacts::given_on(account)) {
+        return Err(not_found(StoredReview::KIND, &request.review_id));
+    }
+    if let Some(conversation) = &page.conversation
+        && service.context.is_private_from(principal(call)?, conversation).await?
+    {
         return Err(not_found(StoredReview::KIND, &request.review_id));
     }
     Ok(v1::GetReviewTranscriptResponse { page: Some(page) })

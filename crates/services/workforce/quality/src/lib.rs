@@ -39,7 +39,7 @@ struct Reviews {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    service_kit::use_links!(registry, context.links, [coaching]);
+    service_kit::use_links!(registry, context.links, [coaching, tickets]);
     let links = &context.links;
     let context = context.clone();
     let service = Arc::new(Reviews { context, staff });

@@ -7,7 +7,7 @@ use ports::RecordReplica as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{self as api, ErrorReason, Principal, Refusal, Role};
 use requests::methods::Handlers;
-use service_kit::testing::FixedStaff;
+use service_kit::testing::{FixedStaff, MemoryTickets};
 use service_kit::{Address, Coaching, DAY_MS, DataSubject, TrainingTask};
 use service_testkit::{TestNode, conversation_response, deref_to_node, provide};
 
@@ -140,6 +140,7 @@ impl Fixture {
         let mut node = TestNode::default();
         node.clock.advance_ms(DAY_MS);
         provide!(node, Arc::new(FakeCoaching), [coaching]);
+        provide!(node, Arc::<MemoryTickets>::default(), [tickets]);
         crate::register(&node.context, &mut node.registry, Arc::new(STAFF));
         node.serve_engine(&[engine], ());
         node.start_runner();

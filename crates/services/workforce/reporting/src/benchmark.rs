@@ -32,6 +32,29 @@ fn record<E: Entity>(entity: &E) -> Record {
     }
 }
 
+/// Returns the wait on the ticket's clock that belongs to the segment of a mail.
+fn wait(segment: &Fact) -> Fact {
+    let threshold_ms = DAY_MS as u32;
+    Fact {
+        number: segment.number,
+        index: 1,
+        opened_wall_ms: segment.opened_wall_ms,
+        ended_wall_ms: segment.ended_wall_ms,
+        is_first: true,
+        is_offered: true,
+        is_answered: true,
+        is_asynchronous: true,
+        is_interruptible: true,
+        threshold_ms,
+        business_due_ms: 3 * threshold_ms,
+        response_ms: Some(segment.wait_ms),
+        business_response_ms: segment.business_wait_ms,
+        met_service_level: Some(segment.business_wait_ms <= threshold_ms),
+        business_met_service_level: Some(segment.business_wait_ms <= threshold_ms),
+        ..Fact::default()
+    }
+}
+
 /// A center with 200 agents, 20 queues and 50 topics. Each conversation has a ticket. Of the
 /// conversations, 15% are mail, 25% start with a bot, and 10% are transferred.
 pub struct Center {
@@ -66,6 +89,7 @@ impl Center {
     ) -> Vec<Record> {
         let mut segments = Vec::new();
         let mut tickets = Vec::new();
+        let mut waits = Vec::new();
         for number in numbers {
             let opened_wall_ms = first_wall_ms + number * gap_ms;
             let mut base =
@@ -94,10 +118,13 @@ impl Center {
                 });
             }
             segments.push(last);
-            tickets.push(self.ticket(opened_wall_ms, &last));
+            let ticket = self.ticket(opened_wall_ms, &last);
+            tickets.push(ticket);
+            waits.extend(base.is_asynchronous.then(|| Entry { fact: wait(&last.fact), ..ticket }));
         }
         let mut blocks = pack_all(Series::Conversations, &segments, first_wall_ms);
         blocks.extend(pack_all(Series::Tickets, &tickets, first_wall_ms));
+        blocks.extend(pack_all(Series::Waits, &waits, first_wall_ms));
         blocks.iter().map(record).collect()
     }
 
@@ -133,7 +160,7 @@ impl Center {
         let is_mail = base.is_asynchronous;
         let is_answered = is_mail || self.happens(95);
         let below = |ms: u64| self.random.below(ms) as u32;
-        let threshold_ms = if is_mail { DAY_MS as u32 } else { 20_000 };
+        let threshold_ms = if is_mail { 0 } else { 20_000 };
         let wait_ms = below(if is_mail { 30 * HOUR_MS } else { 30_000 });
         let business_wait_ms = if is_mail { wait_ms / 3 } else { wait_ms };
         let mut fact = Fact {
@@ -142,9 +169,10 @@ impl Center {
             is_abandoned: !is_answered,
             is_interruptible: is_mail,
             threshold_ms,
-            business_due_ms: if is_mail { 3 * threshold_ms } else { threshold_ms },
-            met_service_level: Some(is_answered && wait_ms <= threshold_ms),
-            business_met_service_level: Some(is_answered && business_wait_ms <= threshold_ms),
+            business_due_ms: threshold_ms,
+            met_service_level: (!is_mail).then_some(is_answered && wait_ms <= threshold_ms),
+            business_met_service_level: (!is_mail)
+                .then_some(is_answered && business_wait_ms <= threshold_ms),
             wait_ms,
             business_wait_ms,
             ended_wall_ms: base.opened_wall_ms + u64::from(wait_ms),
@@ -189,13 +217,7 @@ impl Center {
             fact.ended_wall_ms = if fact.is_resolved { ended_wall_ms } else { 0 };
             fact.resolution_s = fact.is_resolved.then_some(elapsed_s);
             fact.business_resolution_s = elapsed_s / 3;
-            fact.response_ms = Some(segment.wait_ms);
-            fact.business_response_ms = segment.business_wait_ms;
-            fact.threshold_ms = segment.threshold_ms;
-            fact.business_due_ms = segment.business_due_ms;
-            fact.met_service_level = segment.met_service_level;
-            fact.business_met_service_level = segment.business_met_service_level;
-            fact.met_sla = segment.met_service_level;
+            fact.met_sla = wait(segment).business_met_service_level;
         }
         // A ticket has no topic.
         let mut names = last.names;

@@ -16,7 +16,7 @@ use crate::stored::{Fact, FactBlock};
 /// The number of groupings. The first columns are the positions of a fact's names in the block.
 const GROUPINGS: usize = 8;
 /// The number of columns that follow those. New ones go last, and are 0 in older blocks.
-const FIELDS: usize = 25;
+const FIELDS: usize = 23;
 const COLUMNS: usize = GROUPINGS + FIELDS;
 /// The widest column, which fits into a word that starts at any byte.
 const BITS_MAX: u8 = 56;
@@ -51,7 +51,6 @@ fn flags(fact: &Fact) -> u64 {
         fact.follows_agent,
         fact.is_transferred,
         fact.is_repeated,
-        fact.is_reply_undone,
         fact.is_call,
     ];
     flags.into_iter().rev().fold(0, |bits, flag| (bits << 1) | u64::from(flag))
@@ -85,11 +84,9 @@ fn fields(fact: &Fact) -> [u64; FIELDS] {
         fact.wrap_up_ms.into(),
         fact.load_permille.into(),
         fact.prior_age_s.into(),
-        fact.target_delay_ms.into(),
-        fact.moved_wall_ms,
-        fact.moved_business_ms,
         fact.bot_outcome.cast_unsigned().into(),
         fact.handoff_reason.cast_unsigned().into(),
+        fact.linked_number,
     ]
 }
 
@@ -270,11 +267,9 @@ impl<'a> FactTable<'a> {
             wrap_up_ms: narrow(17),
             load_permille: narrow(18),
             prior_age_s: narrow(19),
-            target_delay_ms: narrow(20),
-            moved_wall_ms: wide(21),
-            moved_business_ms: wide(22),
-            bot_outcome: narrow(23).cast_signed(),
-            handoff_reason: narrow(24).cast_signed(),
+            bot_outcome: narrow(20).cast_signed(),
+            handoff_reason: narrow(21).cast_signed(),
+            linked_number: wide(22),
             is_request: flag(0),
             is_resolved: flag(1),
             is_spam: flag(2),
@@ -292,8 +287,7 @@ impl<'a> FactTable<'a> {
             follows_agent: flag(20),
             is_transferred: flag(21),
             is_repeated: flag(22),
-            is_reply_undone: flag(23),
-            is_call: flag(24),
+            is_call: flag(23),
         }
     }
 

@@ -18,8 +18,10 @@ use crate::stored::{
 const SEGMENTS: [Series; 2] = [Series::Conversations, Series::SampleConversations];
 /// The series of the table `tickets`.
 const TICKETS: [Series; 2] = [Series::Tickets, Series::SampleTickets];
+/// The series of the table `waits`.
+const WAITS: [Series; 2] = [Series::Waits, Series::SampleWaits];
 
-pub(crate) const TABLES: [ExportTable; 3] = [
+pub(crate) const TABLES: [ExportTable; 4] = [
     ExportTable {
         name: "segments",
         kind: FactBlock::KIND,
@@ -35,6 +37,13 @@ pub(crate) const TABLES: [ExportTable; 3] = [
         rows: |cell, record| fact_rows(cell, record, ticket_row),
     },
     ExportTable {
+        name: "waits",
+        kind: FactBlock::KIND,
+        example: || wait_row(0, Series::Waits, &Entry::default()),
+        days: |record| fact_days(record, WAITS),
+        rows: |cell, record| fact_rows(cell, record, wait_row),
+    },
+    ExportTable {
         name: "agent_statuses",
         kind: StatusDay::KIND,
         example: || status_row(&StatusDay::default(), 0, StatusChange::default()),
@@ -45,14 +54,18 @@ pub(crate) const TABLES: [ExportTable; 3] = [
 
 /// Returns the keys by which the export finds a block.
 pub(crate) fn block_keys(block: &FactBlock) -> Vec<String> {
-    let [segments, tickets, _] = TABLES;
-    let table = if Series::of_block(&block.id).is_tickets() { tickets } else { segments };
+    let [segments, tickets, waits, _] = TABLES;
+    let table = match Series::of_block(&block.id) {
+        Series::Conversations | Series::SampleConversations => segments,
+        Series::Tickets | Series::SampleTickets => tickets,
+        Series::Waits | Series::SampleWaits => waits,
+    };
     table.index_keys(&block_days(block).unwrap_or_default())
 }
 
 /// Returns the keys by which the export finds an agent's day.
 pub(crate) fn status_keys(day: &StatusDay) -> Vec<String> {
-    let [_, _, statuses] = TABLES;
+    let [.., statuses] = TABLES;
     statuses.index_keys(&[u64::from(day.day)])
 }
 
@@ -101,18 +114,20 @@ fn add_times(row: &mut ExportRow, names: [&'static str; 2], calendar: Option<u32
     row.number(names[1], calendar.map(|_| u64::from(business)));
 }
 
-/// Adds the columns that segments and tickets end with.
-fn add_outcome(row: &mut ExportRow, series: Series, fact: &Fact) {
+/// Adds the columns about the target of a segment.
+fn add_target(row: &mut ExportRow, fact: &Fact) {
     let has_target = fact.threshold_ms != 0;
     let due_ms = |is_calendar_time: bool| fact.due_wall_ms(is_calendar_time).unwrap_or_default();
-    let response = ["first_response_ms", "business_first_response_ms"];
-    add_times(row, response, fact.response_ms, fact.business_response_ms);
     row.number("target_ms", has_target.then_some(u64::from(fact.threshold_ms)))
         .time("due_at", due_ms(true))
         .time("business_due_at", due_ms(false))
         .flag("met_target", fact.met_service_level)
-        .flag("business_met_target", fact.business_met_service_level)
-        .number("score", (fact.score != 0).then_some(u64::from(fact.score)))
+        .flag("business_met_target", fact.business_met_service_level);
+}
+
+/// Adds the columns that segments and tickets end with.
+fn add_outcome(row: &mut ExportRow, series: Series, fact: &Fact) {
+    row.number("score", (fact.score != 0).then_some(u64::from(fact.score)))
         .flag("is_sample", Some(series.is_sample()));
 }
 
@@ -167,6 +182,9 @@ fn segment_row(cell: u32, series: Series, entry: &Entry<'_>) -> ExportRow {
         .time("busy_from", work.start)
         .time("busy_until", work.end)
         .number("load_permille", Some(u64::from(fact.load_permille)));
+    let response = ["first_response_ms", "business_first_response_ms"];
+    add_times(&mut row, response, fact.response_ms, fact.business_response_ms);
+    add_target(&mut row, fact);
     add_outcome(&mut row, series, fact);
     row
 }
@@ -180,13 +198,33 @@ fn ticket_row(cell: u32, series: Series, entry: &Entry<'_>) -> ExportRow {
         .time("ended_at", fact.ended_wall_ms);
     add_names(&mut row, &entry.names);
     row.flag("is_request", Some(fact.is_request))
-        .flag("is_first_reply", Some(fact.is_first_reply()))
         .flag("is_resolved", Some(fact.is_resolved))
         .number("prior_age_s", Some(u64::from(fact.prior_age_s)));
     let resolution = ["resolution_s", "business_resolution_s"];
     add_times(&mut row, resolution, fact.resolution_s, fact.business_resolution_s);
     row.flag("met_sla", fact.met_sla);
     add_outcome(&mut row, series, fact);
+    row
+}
+
+fn wait_row(cell: u32, series: Series, entry: &Entry<'_>) -> ExportRow {
+    let fact = &entry.fact;
+    let mut row = ExportRow::at(fact.opened_wall_ms);
+    row.text("ticket_id", &series.subject_id(cell, fact.number))
+        .number("wait", Some(u64::from(fact.index)))
+        .time("started_at", fact.opened_wall_ms)
+        .time("ended_at", fact.ended_wall_ms);
+    add_names(&mut row, &entry.names);
+    row.flag("is_first_reply", Some(fact.is_first))
+        .flag("is_received", Some(fact.is_offered))
+        .flag("is_handled", Some(fact.answers_new_work()))
+        .flag("is_left_message", Some(fact.is_left_message));
+    let reply = ["reply_ms", "business_reply_ms"];
+    add_times(&mut row, reply, fact.response_ms, fact.business_response_ms);
+    row.number("target_ms", Some(u64::from(fact.threshold_ms)))
+        .time("due_at", fact.due_wall_ms(false).unwrap_or_default())
+        .flag("met_target", fact.met_service_level)
+        .flag("is_sample", Some(series.is_sample()));
     row
 }
 

@@ -31,8 +31,6 @@ const SPAN_STARTS_MAX: usize = 1_024;
 const DIRECTORY_BITS: u32 = 20;
 /// The highest index of a fact. A fact with a higher one replaces it, so that a block stays bounded.
 pub(crate) const INDEX_MAX: u32 = 255;
-/// The index of the fact that has only a ticket's first reply, under the name of its author.
-pub(crate) const FIRST_REPLY_INDEX: u32 = INDEX_MAX - 1;
 /// The most changes of status that are kept for one agent and day.
 const DAY_CHANGES_MAX: usize = 1_000;
 /// The last day that has a [`day_key`] of its own.
@@ -69,8 +67,11 @@ pub(crate) fn describes_agents(grouping: i32) -> bool {
 pub(crate) enum Series {
     Conversations,
     Tickets,
+    /// The waits on the tickets' clocks, by the ticket's number.
+    Waits,
     SampleConversations,
     SampleTickets,
+    SampleWaits,
 }
 
 impl Series {
@@ -89,26 +90,32 @@ impl Series {
     pub(crate) fn subject_id(self, cell: u32, number: u64) -> String {
         match self {
             Self::Conversations => format!("c{cell}-{number}"),
-            Self::Tickets => format!("T{cell}-{number}"),
+            Self::Tickets | Self::Waits => format!("T{cell}-{number}"),
             Self::SampleConversations => format!("sample-c{number}"),
-            Self::SampleTickets => format!("sample-T{number}"),
+            Self::SampleTickets | Self::SampleWaits => format!("sample-T{number}"),
         }
     }
 
     pub(crate) fn is_sample(self) -> bool {
-        matches!(self, Self::SampleConversations | Self::SampleTickets)
+        matches!(self, Self::SampleConversations | Self::SampleTickets | Self::SampleWaits)
     }
 
     pub(crate) fn is_tickets(self) -> bool {
         matches!(self, Self::Tickets | Self::SampleTickets)
     }
 
+    pub(crate) fn is_waits(self) -> bool {
+        matches!(self, Self::Waits | Self::SampleWaits)
+    }
+
     fn prefix(self) -> &'static str {
         match self {
             Self::Conversations => "c",
             Self::Tickets => "t",
+            Self::Waits => "w",
             Self::SampleConversations => "sc",
             Self::SampleTickets => "st",
+            Self::SampleWaits => "sw",
         }
     }
 
@@ -132,7 +139,13 @@ impl Series {
 
     pub(crate) fn of_block(id: &str) -> Self {
         let prefix = id.split('/').next();
-        let others = [Self::Tickets, Self::SampleConversations, Self::SampleTickets];
+        let others = [
+            Self::Tickets,
+            Self::Waits,
+            Self::SampleConversations,
+            Self::SampleTickets,
+            Self::SampleWaits,
+        ];
         let found = others.into_iter().find(|series| Some(series.prefix()) == prefix);
         found.unwrap_or(Self::Conversations)
     }
@@ -220,8 +233,46 @@ pub(crate) fn read(
     Ok(facts.filter(|fact| fact.number == number).collect())
 }
 
+/// Returns the last fact of the same subject before a key, with the name of its agent.
+pub(crate) fn preceding(
+    records: &Snapshot,
+    writes: &Transaction,
+    key: FactKey,
+) -> Result<Option<(Fact, String)>, Refusal> {
+    let (_, block) = find(records, writes, key.series, key.number)?;
+    let table = block.unpack()?;
+    let row = (0..table.count).rfind(|row| {
+        let fact = table.fact(*row);
+        fact.number == key.number && fact.index < key.index
+    });
+    Ok(row.map(|row| (table.fact(row), table.names_of(row).get(ReportGrouping::Agent).to_owned())))
+}
+
+/// Gives a conversation's topic and disposition to the waits that began in it.
+pub(crate) fn label_waits(
+    records: &Snapshot,
+    writes: &mut Transaction,
+    conversation: u64,
+    now_ms: u64,
+) -> Result<(), Refusal> {
+    let (_, block) = find(records, writes, Series::Conversations, conversation)?;
+    let table = block.unpack()?;
+    let segments = Vec::from_iter(table.entries().filter(|one| one.fact.number == conversation));
+    let Some(linked) = segments.iter().find(|one| one.fact.linked_number != 0) else {
+        return Ok(());
+    };
+    let labels = [ReportGrouping::Topic, ReportGrouping::Disposition].map(|grouping| {
+        let mut names = segments.iter().map(|one| one.names.get(grouping));
+        (grouping, names.rfind(|name| !name.is_empty()).unwrap_or_default())
+    });
+    let ticket = linked.fact.linked_number;
+    update_all(records, writes, Series::Waits, ticket, &labels, now_ms, |wait| {
+        wait.linked_number == conversation
+    })
+}
+
 /// Changes a fact, which starts empty if it is new, and replaces some of its names. Nothing is
-/// written if `change` returns false.
+/// written if `change` returns false, or if an existing fact and its names stay the same.
 pub(crate) fn update(
     records: &Snapshot,
     writes: &mut Transaction,
@@ -236,7 +287,8 @@ pub(crate) fn update(
     let mut entries = Vec::from_iter(block.unpack()?.entries());
     let is_appended = entries.last().is_some_and(|last| last.fact.number < number);
     let position = entries.partition_point(|entry| entry.key() < (number, index));
-    if entries.get(position).is_none_or(|entry| entry.key() != (number, index)) {
+    let before = entries.get(position).copied().filter(|entry| entry.key() == (number, index));
+    if before.is_none() {
         let fact = Fact { number, index, ..Fact::default() };
         entries.insert(position, Entry { fact, names: Names::default() });
     }
@@ -247,6 +299,9 @@ pub(crate) fn update(
     entry.fact.number = number;
     entry.fact.index = index;
     entry.rename(names);
+    if before.is_some_and(|before| before.fact == entry.fact && before.names.0 == entry.names.0) {
+        return Ok(());
+    }
     let is_later = entry.fact.opened_wall_ms > block.first_wall_ms.saturating_add(BLOCK_SPAN_MS);
     let is_full = position >= BLOCK_FACTS || (is_later && directory.starts.len() < SPAN_STARTS_MAX);
     let is_too_large = entries.len() > BLOCK_FACTS_MAX || block.encoded_len() > BLOCK_BYTES_MAX;

@@ -1,5 +1,6 @@
 //! The link through which other services read the history.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use proto_api::v1::Refusal;
@@ -25,7 +26,7 @@ const HALF_HOUR_MS: u64 = 30 * MINUTE_MS;
 const DAYS_MAX: u64 = 400;
 /// The most intervals of a query: the half hours of the longest period.
 const INTERVALS_MAX: u64 = (DAYS_MAX + 1) * DAY_MS / HALF_HOUR_MS;
-/// A measure of segments. A scan that names it computes all sums of segments, and skips the tickets.
+/// A measure of segments. A scan that names it computes all sums of segments and waits.
 const SEGMENT_MEASURE: &str = "offered";
 
 fn check_length(wall_ms: &Range<u64>) -> Result<(), Refusal> {
@@ -202,10 +203,13 @@ impl History for Reporting {
         };
         // What is waiting is recorded again after a gap, so a gap makes no site missing.
         let found = self.gather(&scan).await?;
-        Ok(found.convert(&[Sum::Overdue], |_, key, sums| MeasureRow {
+        Ok(found.convert(&[Sum::Overdue, Sum::Waiting], |_, key, sums| MeasureRow {
             start_wall_ms: 0,
             names: key.split(SEPARATOR).take(group_by.len()).map(str::to_owned).collect(),
-            values: sums.values(&scan.measures, false),
+            values: HashMap::from([
+                ("overdue".to_owned(), sums[Sum::Overdue] as f64),
+                ("waiting_messages".to_owned(), sums[Sum::Waiting] as f64),
+            ]),
         }))
     }
 

@@ -4,8 +4,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use service_kit::testing::{FixedStaff, MemoryChannels, MemoryTickets};
-use service_kit::{DAY_MS, Dimension, Event, HOUR_MS, History as _, MeasureQuery};
+use service_kit::testing::{FixedStaff, MemoryChannels};
+use service_kit::{
+    DAY_MS, Dimension, Event, HOUR_MS, History as _, MeasureQuery, ReplyWait, TicketClock,
+    WaitState,
+};
 use service_testkit::{SAMPLE_ROUTING, TestNode, provide};
 
 use crate::Reporting;
@@ -66,12 +69,22 @@ fn event(kind: &str, subject: &str, facts: &str) -> Event {
     }
 }
 
+/// Returns the clock of a mail that has two hours for its reply.
+fn mail(id: &str, queue: &str, since_wall_ms: u64, state: WaitState) -> Event {
+    let target_ms = 2 * HOUR_MS;
+    let due_wall_ms = since_wall_ms + target_ms;
+    let wait =
+        ReplyWait { number: 1, state, since_wall_ms, target_ms, due_wall_ms, ..Default::default() };
+    let mut event = event(TicketClock::EVENT, id, &format!("account=mail-de queue={queue}"));
+    event.data.push(TicketClock { waits: vec![wait], ..TicketClock::default() }.to_fact());
+    event
+}
+
 /// Returns the service after it has recorded [`EVENTS`], and the node that it needs.
 async fn recorded() -> (Arc<Reporting>, TestNode) {
     let mut node = TestNode::with_routing(SAMPLE_ROUTING);
     node.clock.set_ms(START_MS + 600_000);
     provide!(node, Arc::<MemoryChannels>::default(), [channels]);
-    provide!(node, Arc::<MemoryTickets>::default(), [tickets]);
     let staff = Arc::new(FixedStaff(&[]));
     let service = crate::install(&node.context, &mut node.registry, staff, Arc::new(OneSite));
     node.start_runner();
@@ -81,6 +94,10 @@ async fn recorded() -> (Arc<Reporting>, TestNode) {
             format!("{facts} startedWallMs={started_ms} region=fra thresholdMs=20000 definition=4");
         let updated = event("segment.updated", id, &facts);
         node.memory.groups[1].append_event(updated, START_MS + at_s * 1_000);
+    }
+    for (id, state) in [("T1-2", WaitState::Waiting), ("T1-3", WaitState::Answered)] {
+        let clock = mail(id, "billing", START_MS + 60_000, state);
+        node.memory.groups[1].append_event(clock, START_MS + 400_000);
     }
     let scored = event("survey.scored", "c1-1", "agent=ann queue=triage score=1");
     node.memory.groups[1].append_event(scored, START_MS + 500_000);
@@ -122,17 +139,18 @@ async fn agent_who_wrote_keeps_their_handle_time_and_the_rating() {
 #[tokio::test(start_paused = true)]
 async fn overdue_has_what_is_late_now_whenever_it_arrived() {
     let (service, _node) = recorded().await;
-    let late =
-        "segment=1 queue=triage channel=email asynchronous=true origin=opened startedWallMs=1";
     let mut writes = service_kit::Transaction::default();
-    writes.event(event("segment.updated", "c1-4", &format!("{late} thresholdMs=300000")));
+    writes.event(mail("T1-4", "triage", START_MS - 90 * DAY_MS, WaitState::Waiting));
     service.context.store.commit(1, writes).await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     let query = MeasureQuery { wall_ms: PERIOD, ..Default::default() };
     assert_eq!(service.measures(&query).await.unwrap().rows[0].value("overdue"), Some(0.0));
     let endless = MeasureQuery { wall_ms: 0..u64::MAX, ..query };
     assert!(service.measures(&endless).await.is_err());
-    let triage = service.overdue(&[Dimension::Queue]).await.unwrap().rows.remove(0);
-    assert_eq!(triage.names, ["triage"]);
-    assert_eq!((triage.value("overdue"), triage.values.len()), (Some(1.0), 1));
+    let rows = service.overdue(&[Dimension::Queue]).await.unwrap().rows;
+    let found =
+        Vec::from_iter(rows.iter().map(|row| {
+            (row.names[0].as_str(), row.values["waiting_messages"], row.values["overdue"])
+        }));
+    assert_eq!(found, [("billing", 1.0, 0.0), ("triage", 1.0, 1.0)]);
 }

@@ -63,6 +63,8 @@ mod scan_test;
 mod service_test;
 mod subscriptions;
 mod sums;
+#[cfg(test)]
+mod waits_test;
 
 use std::sync::Arc;
 
@@ -104,7 +106,7 @@ fn install(
     staff: Arc<dyn StaffDirectory>,
     placement: Arc<dyn Placement>,
 ) -> Arc<Reporting> {
-    service_kit::use_links!(registry, context.links, [channels, tickets]);
+    service_kit::use_links!(registry, context.links, [channels]);
     let service = Arc::new(Reporting {
         sampling: Arc::default(),
         context: context.clone(),

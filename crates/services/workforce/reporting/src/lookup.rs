@@ -24,7 +24,7 @@ const LAST_HOUR: u64 = 9_999_999;
 const BLOCKS_PER_PAGE: u32 = 32;
 /// The start of the second index key of a block with an unresolved ticket.
 const BACKLOG_CLASS: &str = "b";
-/// The start of the second index key of a block with a real segment that is waiting.
+/// The start of the second index key of a block in which a real customer is waiting.
 const WAITING_CLASS: &str = "w";
 
 /// The blocks that a scan needs.
@@ -32,14 +32,20 @@ const WAITING_CLASS: &str = "w";
 pub(crate) struct BlockFilter {
     pub(crate) segments: bool,
     pub(crate) tickets: bool,
+    pub(crate) waits: bool,
     /// True to include the tickets from before the period that are still unresolved.
     pub(crate) backlog: bool,
-    /// True for the blocks in which a segment is waiting. `segments` would repeat some of them.
+    /// True for the blocks in which a customer is waiting. `segments` and `waits` would repeat some.
     pub(crate) waiting: bool,
 }
 
-fn span_class(is_tickets: bool, level: usize) -> String {
-    format!("{}{level}", if is_tickets { 't' } else { 'c' })
+fn span_class(series: Series, level: usize) -> String {
+    let letter = match series {
+        Series::Conversations | Series::SampleConversations => 'c',
+        Series::Tickets | Series::SampleTickets => 't',
+        Series::Waits | Series::SampleWaits => 'r',
+    };
+    format!("{letter}{level}")
 }
 
 fn hour_key(class: &str, hour: u64) -> String {
@@ -52,10 +58,10 @@ pub(crate) fn index_keys(block: &FactBlock) -> Vec<String> {
     let hours = (block.last_wall_ms / HOUR_MS).saturating_sub(first_hour);
     let level = SPAN_HOURS.partition_point(|most| *most < hours);
     let series = Series::of_block(&block.id);
-    let class = span_class(series.is_tickets(), level);
+    let class = span_class(series, level);
     let mut keys = vec![hour_key(&class, first_hour)];
     keys.extend(block.has_backlog.then(|| hour_key(BACKLOG_CLASS, first_hour)));
-    let has_waiting = block.has_waiting && series == Series::Conversations;
+    let has_waiting = block.has_waiting && !series.is_sample();
     keys.extend(has_waiting.then(|| hour_key(WAITING_CLASS, first_hour)));
     keys
 }
@@ -98,10 +104,14 @@ pub(crate) fn fact_blocks<'a>(
     };
     // Each scan says whether it is for the blocks that end before the period, unless it is for all.
     let mut scans = Vec::new();
-    for (is_tickets, is_wanted) in [(false, wanted.segments), (true, wanted.tickets)] {
+    for (series, is_wanted) in [
+        (Series::Conversations, wanted.segments),
+        (Series::Tickets, wanted.tickets),
+        (Series::Waits, wanted.waits),
+    ] {
         for (level, most) in SPAN_HOURS.into_iter().enumerate().filter(|_| is_wanted) {
             let hours = (start / HOUR_MS).saturating_sub(most)..end.div_ceil(HOUR_MS);
-            scans.push((scan(&span_class(is_tickets, level), hours), Some(false)));
+            scans.push((scan(&span_class(series, level), hours), Some(false)));
         }
     }
     if wanted.backlog {

@@ -176,7 +176,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 0,
         formula: Total(Sum::Answered),
         per_agent: true,
-        definition: "The offered chats that an agent accepted while the customer waited.",
+        definition: "The offered chats that staff accepted or replied to while the customer waited.",
     },
     Measure {
         id: "abandoned",
@@ -216,7 +216,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 0,
         formula: Total(Sum::Received),
         per_agent: true,
-        definition: "The visits to a queue of conversations whose customer does not wait for the reply, such as mail.",
+        definition: "The times that a customer began to wait for a reply outside a live chat, as with mail. The turns of one messenger conversation count once.",
     },
     Measure {
         id: "service_level",
@@ -226,7 +226,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 1,
         formula: Quotient(Sum::ServiceLevelMet, Sum::ServiceLevelCounted),
         per_agent: false,
-        definition: "The share of the visits to a queue that met their target: an answer for a live chat, and a reply for mail. One that is still waiting counts as missed once it is late, even if it is snoozed. A left message is never in time.",
+        definition: "The share of the waits that met their target: the queue's for a live chat, and the ticket's deadline for any other reply. One that is still waiting counts as missed once it is late, even if it is snoozed. A left message is never in time.",
     },
     Measure {
         id: "overdue",
@@ -236,7 +236,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: -1,
         formula: Total(Sum::Overdue),
         per_agent: true,
-        definition: "The visits to a queue that are still waiting for an answer or a reply, and are already late.",
+        definition: "The live chats and the tickets that are still waiting for an answer or a reply, and are already late.",
     },
     Measure {
         id: "asa",
@@ -306,7 +306,7 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 0,
         formula: Total(Sum::Handled),
         per_agent: true,
-        definition: "The work: the finished parts of agents in live chats, and in other conversations if they replied. After a transfer, each agent's part counts.",
+        definition: "The work: the finished parts of agents in live chats, and the replies to other waiting customers, wherever they were written. An agent's successive replies in one messenger conversation count once.",
     },
     Measure {
         id: "aht",
@@ -728,6 +728,6 @@ pub(crate) static MEASURES: [Measure; 63] = [
         direction: 1,
         formula: Quotient(Sum::SlaMet, Sum::SlaCounted),
         per_agent: true,
-        definition: "The share of the tickets that met the target of their first reply, in business time, and all of their SLA targets. A ticket counts once it has missed a target, or else once it is resolved, unless that was during a live chat or without a reply to its conversation.",
+        definition: "The share of the tickets that met all of their deadlines for replies and for the resolution. A ticket counts once it has missed one, or else once it is resolved, unless that was during a live chat or without a reply to its conversation.",
     },
 ];

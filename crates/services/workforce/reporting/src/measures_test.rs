@@ -23,7 +23,13 @@ fn store(facts: &[Fact]) -> Records {
     status.push(0, Presence::Ready);
     let mut puts = vec![record(&status)];
     for (number, fact) in (0..).zip(facts) {
-        let series = if fact.is_request { Series::Tickets } else { Series::Conversations };
+        let series = if fact.is_request {
+            Series::Tickets
+        } else if fact.is_asynchronous {
+            Series::Waits
+        } else {
+            Series::Conversations
+        };
         let entry = Entry { fact: Fact { number, ..*fact }, names: Names::default() };
         puts.extend(pack_all(series, &[entry], 0).iter().map(record));
     }
@@ -72,6 +78,7 @@ fn chat(wait_s: u32) -> Fact {
 fn waiting_mail(age_ms: u64) -> Fact {
     Fact {
         opened_wall_ms: NOW_MS - age_ms,
+        is_first: true,
         is_offered: true,
         is_asynchronous: true,
         is_interruptible: true,
@@ -100,7 +107,6 @@ fn one_mail_answered_and_nine_overdue_is_ten_percent() {
     let mut facts = vec![waiting_mail(11 * HOUR_MS); 9];
     // The second can still be answered in time.
     facts.extend([answered, waiting_mail(HOUR_MS)]);
-    facts.extend(facts.clone().into_iter().map(|fact| Fact { is_request: true, ..fact }));
     for total in totals(&facts) {
         let ids = ["received", "overdue", "service_level", "first_reply_in_time", "offered"];
         assert_eq!(ids.map(|id| total.values[id]), [11.0, 9.0, 0.1, 0.1, 0.0]);
@@ -110,8 +116,17 @@ fn one_mail_answered_and_nine_overdue_is_ten_percent() {
 }
 
 #[test]
-fn mail_from_the_night_is_late_only_in_calendar_time() {
-    let waiting = Fact { business_due_ms: 13 * HOUR, ..waiting_mail(12 * HOUR_MS) };
+fn mail_from_the_night_has_one_deadline_and_two_lengths() {
+    let mail = |hours: u64| Fact { business_due_ms: 13 * HOUR, ..waiting_mail(hours * HOUR_MS) };
+    let figures =
+        |total: ReportLine| [total.values["overdue"], total.values["first_reply_time"] / 3_600.0];
+    assert_eq!(totals(&[mail(12), mail(14)]).map(figures), [[1.0, 2.0], [1.0, 14.0]]);
+}
+
+#[test]
+fn chat_from_the_night_is_late_only_in_calendar_time() {
+    let waiting =
+        Fact { is_asynchronous: false, business_due_ms: 13 * HOUR, ..waiting_mail(12 * HOUR_MS) };
     let answered = Fact {
         is_waiting: false,
         met_service_level: Some(false),
@@ -120,14 +135,6 @@ fn mail_from_the_night_is_late_only_in_calendar_time() {
     };
     let figures = |total: ReportLine| [total.values["service_level"], total.values["overdue"]];
     assert_eq!(totals(&[waiting, answered]).map(figures), [[1.0, 0.0], [0.0, 1.0]]);
-}
-
-#[test]
-fn time_with_the_bot_does_not_make_a_ticket_late() {
-    let ticket = Fact { is_request: true, target_delay_ms: HOUR, ..waiting_mail(2 * HOUR_MS) };
-    for total in totals(&[ticket]) {
-        assert!(!total.values.contains_key("first_reply_in_time"));
-    }
 }
 
 #[test]

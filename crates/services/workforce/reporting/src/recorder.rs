@@ -1,23 +1,25 @@
 //! Records facts and changes of status from each cell's event feed.
 //!
 //! Invariant: every time comes from an event, and no conversation is looked up. An event therefore
-//! yields the same figures however late it is handled, unless the opening hours or the targets change
-//! in between.
+//! yields the same figures however late it is handled, unless the opening hours of a live chat's
+//! queue change in between.
 
 mod segments;
 mod targets;
 mod tickets;
+mod waits;
 
 use proto_api::v1::Refusal;
 use records::limits::TXN_BYTES_MAX;
+use requests::errors::internal;
 use service_kit::{
-    BusinessTime, DAY_MS, Entity as _, Event, FeedEvent, FeedGap, Snapshot, Transaction, Worker,
-    account_config, agent_profile, is_built_in, queue_hours,
+    BusinessTime, DAY_MS, Entity as _, Event, FeedEvent, FeedGap, Snapshot, TicketClock,
+    Transaction, Worker, account_config, agent_profile, is_built_in, queue_hours,
 };
 use types::ids::ChannelId;
 use types::routing_config::{ChannelConfig, RoutingConfig};
 
-use crate::facts::{self, FIRST_REPLY_INDEX, FactKey, INDEX_MAX, Series};
+use crate::facts::{self, FactKey, INDEX_MAX, Series};
 use crate::personal_data::TOPIC_ERASED;
 use crate::stored::{BotOutcome, Fact, Presence, StatusDay};
 use crate::v1::ReportGrouping::{
@@ -27,14 +29,10 @@ use crate::{Reporting, lookup};
 
 /// The index of a fact that has only a rating, because no other fact belongs to the agent who wrote.
 const RATING_INDEX: u32 = INDEX_MAX;
+/// The first index of a ticket's ratings, one for each resolution. Its periods have the lower ones.
+const TICKET_RATINGS_INDEX: u32 = 200;
 /// How long before a gap in the feed a segment that is still waiting can have started.
 const OPEN_MS_MAX: u64 = 30 * DAY_MS;
-/// The event with the present state of a ticket that was imported, or whose events were lost.
-const TICKET_RESTATED: &str = "report.ticket_restated";
-/// The event for a reply that was canceled before it left.
-const REPLY_UNDONE: &str = "report.reply_undone";
-/// The event for a wait that outlasts its conversation, and for the end of that wait.
-const WAIT_CHANGED: &str = "report.wait_changed";
 
 /// The facts of an event.
 #[derive(Clone, Copy)]
@@ -80,15 +78,6 @@ fn business_time(config: Option<&RoutingConfig>, queue: &str) -> BusinessTime {
     BusinessTime(config.and_then(|config| queue_hours(config, queue)))
 }
 
-/// Returns the queue in a fact of an event, or else the default queue of its account.
-fn queue_of<'a>(config: Option<&'a RoutingConfig>, data: Data<'a>, fact: &str) -> &'a str {
-    let account = config.and_then(|config| account_config(config, data.text("account")));
-    match data.text(fact) {
-        "" => account.map_or("", |account| account.queue.as_str()),
-        queue => queue,
-    }
-}
-
 /// Returns the names that a fact takes from an event's queue and account.
 fn account_names<'a>(
     config: Option<&'a RoutingConfig>,
@@ -97,12 +86,11 @@ fn account_names<'a>(
     let account = config.and_then(|config| account_config(config, data.text("account")));
     let region = account.map_or("", |account| account.site.as_str());
     let channel = account.map_or("", |account| account.channel.as_str());
-    vec![
-        (Queue, queue_of(config, data, "queue")),
-        (Channel, channel),
-        (Region, region),
-        (Site, region),
-    ]
+    let queue = match data.text("queue") {
+        "" => account.map_or("", |account| account.queue.as_str()),
+        queue => queue,
+    };
+    vec![(Queue, queue), (Channel, channel), (Region, region), (Site, region)]
 }
 
 /// Returns the names that a fact takes from an agent. A user without a profile has no team or site.
@@ -118,6 +106,18 @@ fn agent_names<'a>(
     names
 }
 
+/// Returns the names of a ticket's fact that belongs to an agent, who may be empty.
+fn ticket_names<'a>(
+    config: Option<&'a RoutingConfig>,
+    data: Data<'a>,
+    agent: &'a str,
+) -> Vec<(ReportGrouping, &'a str)> {
+    let mut names = account_names(config, data);
+    names.push((Team, ""));
+    names.extend(agent_names(config, agent));
+    names
+}
+
 /// Returns the segments of a conversation or the periods of a ticket, oldest first.
 fn periods(
     records: &Snapshot,
@@ -126,7 +126,7 @@ fn periods(
     number: u64,
 ) -> Result<Vec<Fact>, Refusal> {
     let mut found = facts::read(records, writes, series, number)?;
-    let end = if series.is_tickets() { FIRST_REPLY_INDEX } else { RATING_INDEX };
+    let end = if series.is_tickets() { TICKET_RATINGS_INDEX } else { RATING_INDEX };
     found.retain(|fact| fact.index < end);
     Ok(found)
 }
@@ -136,18 +136,21 @@ fn record_spam(
     records: &Snapshot,
     writes: &mut Transaction,
     cell: u32,
+    number: u64,
     entry: &FeedEvent,
 ) -> Result<(), Refusal> {
     let data = Data(&entry.event);
     if !data.text("changed").split(',').any(|field| field == "spam") {
         return Ok(());
     }
-    let ids = data.text("conversations").split(',').chain([entry.event.subject.as_str()]);
+    let ids = data.text("conversations").split(',');
     let subjects = ids.filter_map(Series::locate).filter(|location| location.1 == cell);
-    for (series, _, number) in subjects {
+    let own = [Series::Tickets, Series::Waits].map(|series| (series, cell, number));
+    for (series, _, number) in subjects.chain(own) {
         facts::update_all(records, writes, series, number, &[], entry.wall_ms, |fact| {
             fact.is_spam = data.flag("spam");
-            true
+            // A period follows the clock's event, which must tell a restoration from a reopening.
+            !series.is_tickets() || fact.index >= TICKET_RATINGS_INDEX
         })?;
     }
     Ok(())
@@ -165,12 +168,13 @@ fn erase_topic(
         let key = FactKey { series, number, index: RATING_INDEX };
         return facts::update(records, writes, key, &[], wall_ms, |_| true);
     }
-    facts::update_all(records, writes, series, number, &[(Topic, "")], wall_ms, |_| true)
+    facts::update_all(records, writes, series, number, &[(Topic, "")], wall_ms, |_| true)?;
+    facts::label_waits(records, writes, number, wall_ms)
 }
 
 /// Stops counting the facts that were open before events were lost, because their ends can be among
 /// those. It asks the tickets service to restate its tickets, so that those that are really open, and
-/// the mails that they wait with, count again.
+/// their waits, count again.
 fn record_gap(records: &Snapshot, writes: &mut Transaction, gap: FeedGap) -> Result<(), Refusal> {
     writes.event(Event {
         kind: "report.events_lost".to_owned(),
@@ -179,8 +183,13 @@ fn record_gap(records: &Snapshot, writes: &mut Transaction, gap: FeedGap) -> Res
         data: vec![("fromWallMs".to_owned(), gap.from_wall_ms.to_string())],
     });
     let period = gap.from_wall_ms.saturating_sub(OPEN_MS_MAX)..gap.to_wall_ms;
-    let wanted =
-        lookup::BlockFilter { segments: true, tickets: true, backlog: true, waiting: false };
+    let wanted = lookup::BlockFilter {
+        segments: true,
+        tickets: true,
+        waits: true,
+        backlog: true,
+        waiting: false,
+    };
     for block in lookup::fact_blocks(&records.0, &period, wanted) {
         let block = block?;
         let series = Series::of_block(&block.id);
@@ -210,6 +219,13 @@ fn record_gap(records: &Snapshot, writes: &mut Transaction, gap: FeedGap) -> Res
 }
 
 impl Reporting {
+    /// Returns the name under which reports show an event's assignee: their agent's, or their own.
+    fn assignee_name(&self, data: Data<'_>) -> Result<String, Refusal> {
+        let assignee = data.text("assignee");
+        let agent = self.staff.get(assignee)?.map(|user| user.agent);
+        Ok(agent.filter(|agent| !agent.is_empty()).unwrap_or_else(|| assignee.to_owned()))
+    }
+
     /// Gives a rating to the agent who last wrote to the customer, or else to the last who had them.
     fn record_rating(
         &self,
@@ -233,7 +249,13 @@ impl Reporting {
             let writer = if series == Series::Tickets { data.text("agent") } else { "" };
             names.extend(agent_names(config, writer));
         }
-        let key = FactKey { series, number, index: own.map_or(RATING_INDEX, |fact| fact.index) };
+        let index = if series.is_tickets() {
+            let earlier = capped(data.number("earlierSurveys").unwrap_or_default());
+            TICKET_RATINGS_INDEX.saturating_add(earlier)
+        } else {
+            own.map_or(RATING_INDEX, |fact| fact.index)
+        };
+        let key = FactKey { series, number, index };
         facts::update(records, writes, key, &names, entry.wall_ms, |fact| {
             if fact.opened_wall_ms == 0 {
                 fact.opened_wall_ms =
@@ -244,32 +266,6 @@ impl Reporting {
             fact.score = capped(data.number("score").unwrap_or_default());
             true
         })
-    }
-
-    /// Handles any event of a ticket that describes its state.
-    fn record_ticket_event(
-        &self,
-        records: &Snapshot,
-        writes: &mut Transaction,
-        cell: u32,
-        number: u64,
-        entry: &FeedEvent,
-    ) -> Result<(), Refusal> {
-        let data = Data(&entry.event);
-        self.record_ticket(records, writes, number, entry)?;
-        let own = |name: &str| Series::locate(data.text(name)).filter(|found| found.1 == cell);
-        if let Some((_, _, number)) = own("conversation") {
-            if entry.event.kind == REPLY_UNDONE {
-                self.record_undo(records, writes, number, entry)?;
-            } else if !data.text("replier").is_empty() {
-                self.record_ticket_reply(records, writes, number, entry)?;
-            }
-        }
-        if let Some((_, _, number)) = own("waitingConversation") {
-            segments::record_waiting(records, writes, number, entry.wall_ms)?;
-        }
-        segments::record_unanswered(records, writes, cell, entry)?;
-        record_spam(records, writes, cell, entry)
     }
 
     fn record_status(
@@ -337,24 +333,26 @@ impl Worker for Reporting {
             "bot.handed_off" => {
                 segments::record_bot_outcome(records, writes, number, BotOutcome::HandedOff, entry)
             }
-            REPLY_UNDONE
-            | TICKET_RESTATED
-            | "ticket.commented"
-            | "ticket.created"
-            | "ticket.merged"
-            | "ticket.queued"
-            | "ticket.resolved"
-            | "ticket.sla_breached"
-            | "ticket.updated" => self.record_ticket_event(records, writes, cell, number, entry),
-            WAIT_CHANGED => segments::record_unanswered(records, writes, cell, entry),
+            TicketClock::EVENT => {
+                let clock = TicketClock::from_event(&entry.event)
+                    .map_err(|_| internal("the clock in a ticket's event is corrupt"))?;
+                for wait in &clock.waits {
+                    self.record_wait(records, writes, cell, number, entry, wait)?;
+                }
+                self.record_ticket(records, writes, number, entry, &clock)
+            }
+            "ticket.updated" => record_spam(records, writes, cell, number, entry),
             "ticket.deleted" => {
-                segments::record_unanswered(records, writes, cell, entry)?;
+                waits::record_deletion(records, writes, number, entry.wall_ms)?;
                 tickets::record_deletion(records, writes, number, entry.wall_ms)
             }
             "survey.scored" => self.record_rating(records, writes, series, number, entry),
             "conversation.disposition_set" => {
                 let names = [(Disposition, data.text("disposition"))];
-                facts::update_all(records, writes, series, number, &names, entry.wall_ms, |_| true)
+                facts::update_all(records, writes, series, number, &names, entry.wall_ms, |_| {
+                    true
+                })?;
+                facts::label_waits(records, writes, number, entry.wall_ms)
             }
             TOPIC_ERASED => erase_topic(records, writes, series, number, entry.wall_ms),
             _ => Ok(()),

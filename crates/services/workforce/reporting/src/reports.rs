@@ -307,20 +307,20 @@ async fn rising_topics(
     let plan = Plan {
         group_by: ReportGrouping::Topic,
         interval: ReportInterval::Unspecified,
-        measures: vec!["handled".to_owned()],
+        measures: vec!["conversations".to_owned()],
         ..Plan::of_call(service, request.query.as_ref(), call)?
     };
     let report = with_attempt_timeout(service.report(&plan, true)).await?;
     let rows = report.rows.into_iter().filter(|row| !row.key.is_empty());
     let rising = rows.filter_map(|row| {
-        let now = *row.values.get("handled")?;
-        let before = *row.previous.get("handled")?;
+        let now = *row.values.get("conversations")?;
+        let before = *row.previous.get("conversations")?;
         // The z-score of the difference between two Poisson counts (Przyborowski and Wilenski, 1940).
         let z = (now - before) / (now + before).max(1.0).sqrt();
         let topic = v1::RisingTopic {
             topic: row.key,
-            handled: now as u32,
-            previous_handled: before as u32,
+            conversations: now as u32,
+            previous_conversations: before as u32,
         };
         (z >= RISING_Z_MIN).then_some((z, topic))
     });
@@ -418,6 +418,7 @@ fn describe(row: &Row) -> v1::ReportedConversation {
         id: row.key.split(INDEX_SEPARATOR).next().unwrap_or_default().to_owned(),
         index: fact.index,
         is_ticket: is_ticket(row),
+        is_wait: is_ticket(row) && fact.is_asynchronous,
         is_sample: row.key.starts_with("sample-"),
         opened_wall_ms: fact.opened_wall_ms,
         queue: row.name(ReportGrouping::Queue),

@@ -164,7 +164,8 @@ fn generate(
     let traffic = traffic(config, &company, period);
     let segments = pack_all(Series::SampleConversations, &traffic.segments, period.end);
     let tickets = pack_all(Series::SampleTickets, &traffic.tickets, period.end);
-    for block in segments.iter().chain(&tickets) {
+    let waits = pack_all(Series::SampleWaits, &traffic.waits, period.end);
+    for block in segments.iter().chain(&tickets).chain(&waits) {
         put(&mut batches, block);
     }
     let batches = batches.into_iter().map(|batch| batch.0).collect();

@@ -197,10 +197,10 @@ fn chat_accounts<'a>(
     accounts
 }
 
-/// Returns the flows, without their teams.
+/// Returns the flows, without their teams. A queue that lists its members gets no sample traffic.
 fn flows(config: &RoutingConfig) -> Result<Vec<Flow>, Refusal> {
     let mut flows = Vec::new();
-    for (id, queue) in &config.queues {
+    for (id, queue) in config.queues.iter().filter(|(_, queue)| !queue.staff.is_restricted()) {
         let accounts = chat_accounts(config, id, queue);
         let Some(&(_, first)) = accounts.first() else {
             continue;

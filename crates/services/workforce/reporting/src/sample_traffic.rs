@@ -132,6 +132,8 @@ struct Request<'a> {
     segments: Vec<Entry<'a>>,
     /// The periods in which the ticket was unresolved, in order.
     ticket: Vec<Entry<'a>>,
+    /// The wait for the reply to a mail.
+    wait: Option<Entry<'a>>,
 }
 
 /// The requests that reach one queue within one [`STEP_MS`].
@@ -336,7 +338,7 @@ impl<'a> Step<'a> {
                 ticket.push(Entry { fact, names: last.names });
             }
         }
-        Request { segments, ticket }
+        Request { segments, ticket, wait: None }
     }
 
     /// Returns the periods of a ticket that is first resolved after `business_ms` of business time.
@@ -387,29 +389,21 @@ impl<'a> Step<'a> {
         let business_ms = business_wait_ms + reply_ms;
         let wait_ms = calendar_ms(business_wait_ms);
         let response_ms = calendar_ms(business_ms);
-        // The ticket has the same target and the same first reply as the segment.
-        let mut common = Fact {
-            opened_wall_ms,
+        segment.fact.is_asynchronous = true;
+        segment.fact.is_interruptible = true;
+        let mut wait = Fact {
             is_waiting: opened_wall_ms + response_ms >= self.now_ms,
             threshold_ms: MAIL_TARGET_MS as u32,
             business_due_ms: calendar_ms(MAIL_TARGET_MS) as u32,
-            ..Fact::default()
+            ..segment.fact
         };
-        if !common.is_waiting {
-            common.response_ms = Some(response_ms as u32);
-            common.business_response_ms = business_ms as u32;
-            common.met_service_level = Some(response_ms <= MAIL_TARGET_MS);
-            common.business_met_service_level = Some(business_ms <= MAIL_TARGET_MS);
-        }
-        segment.fact = Fact {
-            index: 1,
-            is_first: true,
-            is_offered: true,
-            is_asynchronous: true,
-            is_interruptible: true,
-            ..common
-        };
-        if !common.is_waiting {
+        if !wait.is_waiting {
+            wait.is_answered = true;
+            wait.ended_wall_ms = opened_wall_ms + response_ms;
+            wait.response_ms = Some(response_ms as u32);
+            wait.business_response_ms = business_ms as u32;
+            wait.met_service_level = Some(business_ms <= MAIL_TARGET_MS);
+            wait.business_met_service_level = wait.met_service_level;
             let loads = self.company.loads(self.flow, opened_wall_ms + wait_ms);
             let member = self.rng.pick_member(&loads)?;
             self.assign(&mut segment, member);
@@ -422,8 +416,14 @@ impl<'a> Step<'a> {
             fact.ended_wall_ms = opened_wall_ms + response_ms;
             self.conclude(&mut segment, member);
         }
-        let created = Entry { fact: Fact { is_request: true, ..common }, names: segment.names };
-        Some(Request { ticket: self.resolve(created, business_ms), segments: vec![segment] })
+        let names = segment.names;
+        let created = Fact { opened_wall_ms, is_request: true, ..Fact::default() };
+        let mut ticket = self.resolve(Entry { fact: created, names }, business_ms);
+        let due_wall_ms = opened_wall_ms + u64::from(wait.business_due_ms);
+        if business_ms > MAIL_TARGET_MS && due_wall_ms < self.now_ms {
+            ticket.last_mut()?.fact.met_sla = Some(false);
+        }
+        Some(Request { segments: vec![segment], ticket, wait: Some(Entry { fact: wait, names }) })
     }
 }
 
@@ -441,6 +441,7 @@ fn mail_channel<'a>(config: &'a RoutingConfig, flow: &Flow) -> Option<&'a str> {
 pub(crate) struct Traffic<'a> {
     pub(crate) segments: Vec<Entry<'a>>,
     pub(crate) tickets: Vec<Entry<'a>>,
+    pub(crate) waits: Vec<Entry<'a>>,
     /// The number of conversations that the segments belong to.
     pub(crate) conversations: u32,
 }
@@ -480,6 +481,7 @@ pub(crate) fn traffic<'a>(
         let numbered = |entry: Entry<'a>| Entry { fact: Fact { number, ..entry.fact }, ..entry };
         traffic.segments.extend(request.segments.into_iter().map(numbered));
         traffic.tickets.extend(request.ticket.into_iter().map(numbered));
+        traffic.waits.extend(request.wait.map(numbered));
         traffic.conversations += 1;
     }
     traffic
@@ -494,7 +496,8 @@ mod tests {
         let config = service_testkit::parse_routing(service_testkit::SAMPLE_ROUTING);
         let company = Company::new(&config).unwrap();
         let period = 20_800 * DAY_MS..20_807 * DAY_MS;
-        let Traffic { segments, tickets, conversations } = traffic(&config, &company, &period);
+        let Traffic { segments, tickets, waits, conversations } =
+            traffic(&config, &company, &period);
         let count = |entries: &[Entry<'_>], wanted: fn(&Fact) -> bool| {
             entries.iter().filter(|entry| wanted(&entry.fact)).count()
         };
@@ -504,9 +507,9 @@ mod tests {
             assert!(segments.iter().any(|entry| entry.fact.bot_outcome() == outcome));
         }
         let overnight = |fact: &Fact| {
-            fact.met_service_level == Some(false) && fact.business_met_service_level == Some(true)
+            fact.response_ms() > fact.threshold_ms && fact.met_service_level == Some(true)
         };
-        assert!(count(&segments, overnight) > 0);
+        assert!(count(&waits, overnight) > 0);
         assert!(count(&tickets, |fact| fact.index == 1) > 0);
         assert!(count(&tickets, |fact| fact.ended_wall_ms == 0) > 0);
         for (earlier, later) in segments.iter().zip(&segments[1..]) {

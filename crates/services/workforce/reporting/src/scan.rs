@@ -148,6 +148,12 @@ impl Timeline<'_> {
     /// Visits each moment at which a fact counts, with its slot.
     #[inline(always)]
     fn each_moment(&mut self, series: Series, fact: &Fact, mut visit: impl FnMut(u32, Moment)) {
+        if series.is_waits() {
+            if let Some(slot) = self.slot(fact.opened_wall_ms) {
+                visit(slot, Moment::Asked);
+            }
+            return;
+        }
         if !series.is_tickets() {
             if let Some(slot) = self.slot(fact.opened_wall_ms) {
                 visit(slot, Moment::Started);
@@ -157,7 +163,7 @@ impl Timeline<'_> {
             }
             return;
         }
-        if (fact.is_request || fact.score != 0 || fact.is_first_reply())
+        if (fact.is_request || fact.score != 0)
             && let Some(slot) = self.slot(fact.opened_wall_ms)
         {
             visit(slot, Moment::Opened);
@@ -317,6 +323,7 @@ impl CellScan {
             segments: segments && !self.only_waiting,
             waiting: segments && self.only_waiting,
             tickets,
+            waits: self.part() != Part::Segments && !self.only_waiting,
             backlog: tickets && Measure::chosen(ids).any(Measure::describes_backlog),
         }
     }

@@ -8,8 +8,9 @@ use ports::RecordReplica as _;
 use prost::Message as _;
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Principal, Role};
-use service_kit::testing::{self, FixedStaff, MemoryChannels, MemoryTickets};
+use service_kit::testing::{self, FixedStaff, MemoryChannels};
 use service_kit::{ChannelInfo, DAY_MS, Entity as _, HOUR_MS, MINUTE_MS};
+use service_kit::{Elapsed, ReplyWait, TicketClock, WaitState};
 use service_testkit::{SAMPLE_ROUTING, TestNode, deref_to_node, provide};
 
 use crate::facts::{Entry, Names, Series, pack_all};
@@ -39,7 +40,6 @@ pub(crate) struct Fixture {
     node: TestNode,
     service: Arc<crate::Reporting>,
     channels: Arc<MemoryChannels>,
-    pub(crate) tickets: Arc<MemoryTickets>,
     caller: Principal,
 }
 
@@ -60,13 +60,11 @@ impl Fixture {
         let mailbox = ChannelInfo { is_email: true, ..ChannelInfo::default() };
         channels.accounts.lock().insert("mail-de".to_owned(), mailbox);
         provide!(node, channels, [channels]);
-        let tickets = Arc::<MemoryTickets>::default();
-        provide!(node, tickets, [tickets]);
         let staff = Arc::new(FixedStaff(&[("sue", Role::Supervisor)]));
         let caller = staff.principal("sue");
         let service = crate::install(&node.context, &mut node.registry, staff, Arc::new(TwoSites));
         node.start_runner();
-        Self { node, service, channels, tickets, caller }
+        Self { node, service, channels, caller }
     }
 
     /// Returns a fixture with five conversations and a ticket from an hour ago, in two cells.
@@ -89,8 +87,7 @@ impl Fixture {
         fixture.complete("c2-12", HOUR_MS, "segment=0 region=sha outcome=closed");
         fixture.complete("c2-13", HOUR_MS, &format!("{ABANDONED} synthetic=true"));
         let created_ms = NOW_MS - HOUR_MS;
-        let ticket = format!("account=web-de status=resolved sla=met createdWallMs={created_ms}");
-        fixture.emit(1, "ticket.resolved", "T1-7", &ticket);
+        fixture.resolve("T1-7", &format!("account=web-de createdWallMs={created_ms}"));
         fixture.emit(1, "survey.scored", "T1-7", "score=2 account=web-de");
         fixture.emit(2, "agent.status_changed", "grace-miller", "status=ready");
         fixture.pass(15 * MINUTE_MS).await;
@@ -115,6 +112,37 @@ impl Fixture {
     pub(crate) fn emit(&self, cell: usize, kind: &str, subject: &str, facts: &str) {
         let facts = facts.split_whitespace().map(|fact| fact.split_once('=').unwrap());
         self.append_event(cell, kind, subject, &Vec::from_iter(facts));
+    }
+
+    /// Reports the clock of a ticket in cell 1.
+    pub(crate) fn ticket(&self, id: &str, facts: &str, clock: &TicketClock) {
+        let (name, value) = clock.to_fact();
+        self.emit(1, TicketClock::EVENT, id, &format!("{facts} {name}={value}"));
+    }
+
+    /// Reports that a ticket is resolved now, after an hour and within its targets.
+    pub(crate) fn resolve(&self, id: &str, facts: &str) {
+        let clock = TicketClock {
+            resolved_wall_ms: self.clock.now_ms(),
+            resolution: Some(Elapsed { calendar_ms: HOUR_MS, business_ms: HOUR_MS }),
+            met_sla: Some(true),
+            ..TicketClock::default()
+        };
+        self.ticket(id, &format!("status=resolved {facts}"), &clock);
+    }
+
+    /// Reports that the ticket of a conversation has had a reply in time.
+    fn answer(&self, conversation_id: &str) {
+        let wait = ReplyWait {
+            number: 1,
+            state: WaitState::Answered,
+            since_wall_ms: self.clock.now_ms() - HOUR_MS,
+            ended_wall_ms: self.clock.now_ms(),
+            conversation_id: conversation_id.to_owned(),
+            ..ReplyWait::default()
+        };
+        let clock = TicketClock { waits: vec![wait], ..TicketClock::default() };
+        self.ticket(&conversation_id.replace('c', "T"), "status=open", &clock);
     }
 
     /// Reports the end of a conversation's segment. The first of two facts with one name counts.
@@ -166,6 +194,8 @@ async fn spam_and_its_conversations_are_left_out_until_it_is_restored() {
     for (is_spam, expected) in [(true, [1.0, 0.0]), (false, [2.0, 1.0])] {
         let facts = format!("status=resolved changed=spam spam={is_spam} conversations=c1-10");
         fixture.emit(1, "ticket.updated", "T1-7", &facts);
+        let clock = TicketClock { resolved_wall_ms: NOW_MS, ..TicketClock::default() };
+        fixture.ticket("T1-7", &facts, &clock);
         fixture.pass(15 * MINUTE_MS).await;
         let totals = [fixture.total("answered").await, fixture.total("tickets").await];
         assert_eq!(totals.map(Option::unwrap_or_default), expected);
@@ -185,6 +215,8 @@ async fn asynchronous_work_affects_no_wait_and_mail_no_handle_time() {
     let mail = format!("channel=email {replied} handleMs=8000000 {ANSWERED}");
     fixture.complete("c1-2", HOUR_MS, &mail);
     fixture.complete("c1-3", HOUR_MS, &format!("{replied} handleMs=300000 {ANSWERED}"));
+    fixture.answer("c1-2");
+    fixture.answer("c1-3");
     // The ticket was snoozed without a reply.
     fixture.complete("c1-4", HOUR_MS, &format!("{waited} handleMs=1000 {ANSWERED}"));
     fixture.pass(0).await;
@@ -206,6 +238,7 @@ async fn left_message_misses_the_service_level_and_keeps_its_wait_for_days() {
     fixture.pass(2 * DAY_MS).await;
     let later = "asynchronous=true waitMs=9000000 replyMs=100000";
     fixture.complete("c1-1", 2 * DAY_MS, &format!("{later} {ANSWERED}"));
+    fixture.answer("c1-1");
     fixture.pass(0).await;
     let values = fixture.report(ReportQuery::default()).await.total.unwrap().values;
     let ids = ["offered", "left_messages", "handled", "answered", "abandoned", "service_level"];
@@ -218,17 +251,16 @@ async fn left_message_misses_the_service_level_and_keeps_its_wait_for_days() {
 #[tokio::test(start_paused = true)]
 async fn ticket_counts_once_and_a_chat_does_not_flatter_the_sla() {
     let fixture = Fixture::start(64);
-    let emit = |kind: &str, id: &str, facts: &str| {
-        fixture.emit(1, kind, id, &format!("account=web-de createdWallMs={NOW_MS} {facts}"));
-    };
+    let running = TicketClock::default();
+    let untimed = TicketClock { resolved_wall_ms: NOW_MS, ..TicketClock::default() };
     for id in ["T1-1", "T1-2", "T1-3"] {
-        emit("ticket.created", id, "status=new sla=running");
+        fixture.ticket(id, "status=new", &running);
     }
-    emit("ticket.created", "T1-4", "status=new internal=true");
-    emit("ticket.resolved", "T1-1", "status=resolved sla=met staffReplied=true attended=true");
-    emit("ticket.resolved", "T1-2", "status=resolved sla=met staffReplied=true");
-    emit("ticket.updated", "T1-2", "status=open sla=running changed=status");
-    emit("ticket.merged", "T1-3", "status=merged sla=met");
+    fixture.ticket("T1-4", "status=new internal=true", &running);
+    fixture.ticket("T1-1", "status=resolved", &untimed);
+    fixture.resolve("T1-2", "");
+    fixture.ticket("T1-2", "status=open", &running);
+    fixture.ticket("T1-3", "status=merged", &untimed);
     fixture.pass(MINUTE_MS).await;
     let values = fixture.report(ReportQuery::default()).await.total.unwrap().values;
     let counts = ["tickets", "tickets_resolved", "tickets_reopened"].map(|id| values[id]);

@@ -7,7 +7,6 @@ use std::ops::{Index, IndexMut, Range};
 
 use service_kit::{HOUR_MS, MINUTE_MS, SATISFIED_SCORE_MIN};
 
-use crate::facts::FIRST_REPLY_INDEX;
 use crate::histogram::Histogram;
 use crate::stored::{BotOutcome, Fact, HandoffReason, Row};
 
@@ -57,11 +56,11 @@ pub(crate) enum Sum {
     BotResolved,
     BusyMs,
     ReadyMs,
-    /// The interruptible segments that got a reply or still need one.
+    /// The waits for a mail that got a reply or still need one.
     Deferred,
     /// Those that still need one.
     DeferredOpen,
-    /// Those whose agent replied.
+    /// The interruptible segments whose agent accepted them and then replied.
     DeferredTimed,
     DeferredHandleMs,
     Requests,
@@ -95,10 +94,12 @@ pub(crate) enum Sum {
     HandoffsSupervisor,
     HandoffsDisabled,
     HandoffsOther,
+    /// The waits whose clock is running.
+    Waiting,
 }
 
 impl Sum {
-    const COUNT: usize = Self::HandoffsOther as usize + 1;
+    const COUNT: usize = Self::Waiting as usize + 1;
 
     fn of_handoffs(reason: HandoffReason) -> Self {
         match reason {
@@ -150,6 +151,8 @@ pub(crate) enum Moment {
     Started,
     /// The segment's agent worked on it for this long.
     Worked { ms: u64 },
+    /// The ticket's customer began to wait for a reply.
+    Asked,
     /// The ticket was created or reopened.
     Opened,
     /// The ticket was unresolved at this time, which ends the interval or is the present.
@@ -190,23 +193,15 @@ impl Rules {
 }
 
 impl Fact {
-    /// Returns true if a ticket's fact has only its first reply.
-    #[inline]
-    pub(crate) fn is_first_reply(&self) -> bool {
-        self.index == FIRST_REPLY_INDEX && self.response_ms.is_some()
-    }
-
     /// Returns the time after which the fact is late, or `None` unless it is waiting and has a target.
     #[inline]
     pub(crate) fn due_wall_ms(&self, is_calendar_time: bool) -> Option<u64> {
-        // The wait of a mail can outlast its segment.
-        let is_over = self.ended_wall_ms != 0 && !self.is_asynchronous;
-        if !self.is_waiting || self.threshold_ms == 0 || is_over {
+        if !self.is_waiting || self.threshold_ms == 0 || self.ended_wall_ms != 0 {
             return None;
         }
-        let calendar_ms = self.target_delay_ms.saturating_add(self.threshold_ms);
-        let business_ms = self.business_due_ms.max(calendar_ms);
-        let allowed_ms = if is_calendar_time { calendar_ms } else { business_ms };
+        // A ticket has one deadline, however a report measures time.
+        let counts_every_hour = is_calendar_time && !self.is_asynchronous;
+        let allowed_ms = if counts_every_hour { self.threshold_ms } else { self.business_due_ms };
         Some(self.opened_wall_ms.saturating_add(allowed_ms.into()))
     }
 
@@ -215,6 +210,11 @@ impl Fact {
     fn is_handled(&self) -> bool {
         let is_work = !self.is_asynchronous || self.is_call || self.reply_ms.is_some();
         self.is_answered && self.ended_wall_ms != 0 && is_work
+    }
+
+    /// Returns true if a wait has a reply, and neither a call nor an earlier wait counts that work.
+    pub(crate) fn answers_new_work(&self) -> bool {
+        self.is_answered && !self.is_call && !self.is_repeated
     }
 
     /// Returns the period in which a segment took some of its agent's capacity, up to `now_ms`.
@@ -274,8 +274,9 @@ impl Sums {
             Moment::Worked { ms } => {
                 self[Sum::BusyMs] += ms * u64::from(fact.load_permille) / 1_000
             }
+            Moment::Asked => self.count_wait(fact, rules),
             Moment::Opened => {
-                self.count_request(fact, rules);
+                self.count_request(fact);
                 self.count_score(fact);
             }
             Moment::Unresolved { wall_ms } => {
@@ -316,7 +317,6 @@ impl Sums {
         self[Sum::AbandonedInTime] += u64::from(fact.is_abandoned && is_in_time == Some(true));
         self[Sum::Overdue] += u64::from(rules.overdue_ms(fact).is_some());
         if fact.is_asynchronous && !fact.is_left_message {
-            self[Sum::Received] += u64::from(fact.is_offered);
             return;
         }
         if fact.is_offered {
@@ -338,7 +338,8 @@ impl Sums {
     /// Counts the part of a segment that belongs to its agent.
     fn count_work(&mut self, fact: &Fact, rules: &Rules) {
         let is_handled = fact.is_handled();
-        self[Sum::Handled] += u64::from(is_handled);
+        // Other work counts with the wait that its reply ends, wherever the reply was written.
+        self[Sum::Handled] += u64::from(is_handled && (!fact.is_asynchronous || fact.is_call));
         self[Sum::Transferred] += u64::from(fact.is_answered && fact.is_transferred);
         if is_handled && !fact.is_asynchronous && !fact.is_left_message && !fact.follows_agent {
             let has_answer = fact.is_call || fact.reply_ms.is_some();
@@ -350,7 +351,8 @@ impl Sums {
             return self.count_deferred(fact);
         }
         // Silence would earn the best times, and so would a reply from the ticket, which has none.
-        let reply_ms = fact.reply_ms.filter(|ms| *ms != 0 || !fact.is_asynchronous);
+        let has_accepted_live = !fact.is_asynchronous && fact.handle_ms != 0;
+        let reply_ms = fact.reply_ms.filter(|ms| *ms != 0 || has_accepted_live);
         if is_handled && (fact.is_call || reply_ms.is_some()) {
             self.count_time(Time::Handle, fact.handle_ms.into(), rules);
         }
@@ -369,30 +371,46 @@ impl Sums {
     }
 
     fn count_deferred(&mut self, fact: &Fact) {
-        let is_open = fact.is_waiting && fact.ended_wall_ms == 0;
-        let has_reply = fact.reply_ms.is_some() || fact.response_ms.is_some();
-        self[Sum::Deferred] += u64::from(is_open || has_reply);
-        self[Sum::DeferredOpen] += u64::from(is_open);
-        if let Some(reply_ms) = fact.reply_ms {
+        if let Some(reply_ms) = fact.reply_ms.filter(|ms| *ms != 0) {
             self[Sum::DeferredTimed] += 1;
             self[Sum::DeferredHandleMs] += u64::from(reply_ms).min(DEFERRED_HANDLE_MS_MAX);
         }
     }
 
-    fn count_request(&mut self, fact: &Fact, rules: &Rules) {
-        if !fact.is_request && !fact.is_first_reply() {
+    fn count_request(&mut self, fact: &Fact) {
+        if !fact.is_request {
             return;
         }
         // An imported ticket has a prior age, and is not new.
         self[Sum::Requests] += u64::from(fact.index == 0 && fact.prior_age_s == 0);
-        self[Sum::RequestsReopened] += u64::from(fact.index != 0 && fact.is_request);
-        let is_overdue = fact.due_wall_ms(false).is_some_and(|due_ms| due_ms < rules.now_ms);
-        let met_sla = if is_overdue { Some(false) } else { fact.met_sla };
-        self.count_share(met_sla, Sum::SlaMet, Sum::SlaCounted);
+        self[Sum::RequestsReopened] += u64::from(fact.index != 0);
+        self.count_share(fact.met_sla, Sum::SlaMet, Sum::SlaCounted);
+    }
+
+    /// Counts a wait on a ticket's clock.
+    fn count_wait(&mut self, fact: &Fact, rules: &Rules) {
+        self[Sum::Received] += u64::from(fact.is_offered);
+        self[Sum::Waiting] += u64::from(fact.is_waiting);
+        self[Sum::Overdue] += u64::from(rules.overdue_ms(fact).is_some());
+        self[Sum::Handled] += u64::from(fact.answers_new_work());
+        // A left message has already missed the service level as a live chat.
+        let is_in_time = rules.is_in_time(fact).filter(|_| !fact.is_left_message);
+        self.count_share(is_in_time, Sum::ServiceLevelMet, Sum::ServiceLevelCounted);
+        if fact.is_interruptible {
+            self[Sum::Deferred] += u64::from(fact.is_waiting || fact.is_answered);
+            self[Sum::DeferredOpen] += u64::from(fact.is_waiting);
+        }
+        if fact.is_first {
+            self.count_first_reply(fact, rules);
+        }
+    }
+
+    fn count_first_reply(&mut self, fact: &Fact, rules: &Rules) {
         self.count_share(rules.is_in_time(fact), Sum::FirstReplyMet, Sum::FirstReplyCounted);
         let replied_ms = fact.response_ms.map(|ms| rules.time(ms, fact.business_response_ms));
         // Leaving out the late tickets would make the figure better the more of them there are.
-        let so_far_ms = || Some(u64::from(fact.threshold_ms) + rules.overdue_ms(fact)?);
+        let allowed_ms = rules.time(fact.business_due_ms, fact.threshold_ms);
+        let so_far_ms = || Some(allowed_ms + rules.overdue_ms(fact)?);
         if let Some(ms) = replied_ms.or_else(so_far_ms) {
             self.count_time(Time::FirstReply, ms, rules);
         }

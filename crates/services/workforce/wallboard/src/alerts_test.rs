@@ -87,11 +87,10 @@ fn queue_is_unstaffed_only_if_customers_wait_and_it_is_not_paused() {
 }
 
 #[test]
-fn backlog_is_shown_and_warns_only_if_no_agent_is_ready_within_opening_hours() {
+fn backlog_warns_only_if_no_agent_is_ready_within_opening_hours() {
     let backlog = |ready| QueueView { waiting_asynchronous: 500, ..queue(0, 0, ready) };
     let unstaffed = stats_of(backlog(0));
     let measured = Measured::default();
-    assert_eq!(board(&unstaffed, &measured, NOW_MS).total.unwrap().waiting_asynchronous, 500);
     let found = raised(&unstaffed, &measured, &[]).remove(0);
     assert_eq!((found.kind(), found.value, found.critical), (AlertKind::Unstaffed, 500, false));
     assert!(crate::alerts::is_needless(&found, |queue| queue == "travel"));

@@ -51,7 +51,7 @@ pub(crate) struct Measured {
     pub(crate) queues: Vec<MeasureRow>,
     /// The rows by customer region and site.
     pub(crate) flows: Vec<MeasureRow>,
-    /// What is overdue now, of any age, by queue and site.
+    /// What is waiting or overdue now, of any age, by queue and site.
     pub(crate) overdue: Vec<MeasureRow>,
     pub(crate) missing_sites: BTreeSet<String>,
     pub(crate) has_sample: bool,
@@ -121,23 +121,25 @@ pub(crate) fn board(
     for view in &stats.sites {
         let site = sites.entry(view.site.as_str()).or_default();
         site.waiting = view.waiting;
-        site.waiting_asynchronous = view.waiting_asynchronous;
         site.longest_wait_ms = view.kpis.as_ref().map_or(0, |kpis| kpis.longest_wait_ms);
     }
     let mut queues = by_name(&measured.queues);
     for view in &stats.queues {
         let queue = queues.entry(view.queue.as_str()).or_default();
         queue.waiting = view.waiting;
-        queue.waiting_asynchronous = view.waiting_asynchronous;
         queue.longest_wait_ms = view.longest_wait_ms;
-        total.waiting_asynchronous += view.waiting_asynchronous;
     }
     for row in &measured.overdue {
-        let count = figures(row).overdue;
-        total.overdue_now += count;
+        let overdue = figures(row).overdue;
+        let messages = row.value("waiting_messages").unwrap_or_default() as u32;
+        let add_to = |sum: &mut Figures| {
+            sum.overdue_now += overdue;
+            sum.waiting_asynchronous += messages;
+        };
+        add_to(&mut total);
         for (groups, name) in [&mut queues, &mut sites].into_iter().zip(&row.names) {
-            if count > 0 && !name.is_empty() {
-                groups.entry(name.as_str()).or_default().overdue_now += count;
+            if (overdue > 0 || messages > 0) && !name.is_empty() {
+                add_to(groups.entry(name.as_str()).or_default());
             }
         }
     }

@@ -181,7 +181,10 @@ async fn old_overdue_mail_is_shown_beside_a_perfect_service_level() {
     let fixture = Fixture::start();
     *fixture.history.rows.lock() = vec![
         (vec![Queue], row(&["billing"], &[("service_level", 1.0)])),
-        (vec![Queue, Site], row(&["billing", "fra"], &[("overdue", 7.0)])),
+        (
+            vec![Queue, Site],
+            row(&["billing", "fra"], &[("overdue", 7.0), ("waiting_messages", 12.0)]),
+        ),
         (vec![Queue, Site], row(&["billing", "iad"], &[("overdue", 2.0)])),
     ];
     let board = fixture.call(GetWallboardRequest {}).await.unwrap();
@@ -191,6 +194,9 @@ async fn old_overdue_mail_is_shown_beside_a_perfect_service_level() {
     assert_eq!(overdue(&board.queues), [9, 0]);
     assert_eq!(overdue(&board.sites), [7, 2]);
     assert_eq!(board.total.unwrap().overdue_now, 9);
+    for figures in [board.total, board.queues[0].figures, board.sites[0].figures] {
+        assert_eq!(figures.unwrap().waiting_asynchronous, 12);
+    }
 }
 
 #[tokio::test(start_paused = true)]

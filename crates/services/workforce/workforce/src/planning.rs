@@ -191,7 +191,7 @@ impl Board {
         let history_weeks = earlier.len() as u32;
         let others = earlier.into_iter().chain((1..=WEEKS_BEFORE).filter_map(row));
         let time_off = self.time_off.iter().filter(|off| off.agent == id);
-        let queues = (0..needs.len()).filter(|queue| setup.covers(profile, &needs[*queue].queue));
+        let queues = (0..needs.len()).filter(|queue| setup.covers(id, &needs[*queue].queue));
         Agent {
             queues: queues.collect(),
             min_weekly_minutes: min * 60,

@@ -67,7 +67,7 @@ async fn get(
         let mut response = with_roster(response, &board, &selected);
         let is_served = |queue: &str| {
             (caller.sites.is_empty() && request.site.is_empty())
-                || selected.iter().any(|(_, profile)| board.setup.covers(profile, queue))
+                || selected.iter().any(|(agent, _)| board.setup.covers(agent, queue))
         };
         let is_allowed = |queue: &str| allows(&caller.queues, queue);
         let queues = needs.iter().map(|need| need.queue.clone());
@@ -97,7 +97,7 @@ fn queue_week(
     need: &QueueNeed,
     shown: &Range<u64>,
 ) -> Range<u64> {
-    let serving = selected.iter().filter(|(_, profile)| board.setup.covers(profile, &need.queue));
+    let serving = selected.iter().filter(|(agent, _)| board.setup.covers(agent, &need.queue));
     let sites: BTreeSet<_> = serving.map(|(_, profile)| &profile.site).collect();
     let weeks = sites.into_iter().map(|site| board.week.range(&board.setup.zone(site)));
     weeks.fold(shown.clone(), |all, week| all.start.min(week.start)..all.end.max(week.end))
@@ -292,7 +292,7 @@ fn suggest(board: &Board, selected: &Selected<'_>, now_ms: u64, gaps: &mut [v1::
     let soonest_ms = now_ms.next_multiple_of(INTERVAL_MS);
     for gap in (gaps.iter_mut().filter(|gap| gap.end_wall_ms > soonest_ms)).take(FIXES_MAX) {
         let period = gap.start_wall_ms.max(soonest_ms)..gap.end_wall_ms;
-        let eligible = free.iter().filter(|(_, profile)| board.setup.covers(profile, &gap.queue));
+        let eligible = free.iter().filter(|(agent, _)| board.setup.covers(agent, &gap.queue));
         let mut options: Vec<_> = eligible
             .flat_map(|&(agent, profile)| {
                 let found = options(board, agent, profile, &period);

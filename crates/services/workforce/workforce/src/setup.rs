@@ -58,12 +58,12 @@ impl Setup {
     }
 
     /// Returns true if schedules count the agent toward a queue.
-    pub(crate) fn covers(&self, agent: &AgentProfile, queue: &str) -> bool {
+    pub(crate) fn covers(&self, agent: &str, queue: &str) -> bool {
         service_kit::staffs(&self.config, agent, queue)
     }
 
     /// Returns true if the agent is within a supervisor's sites and queues.
-    pub(crate) fn manages(&self, caller: &Principal, agent: &AgentProfile) -> bool {
+    pub(crate) fn manages(&self, caller: &Principal, agent: &str) -> bool {
         service_kit::manages_agent(&self.config, caller, agent)
     }
 
@@ -76,8 +76,8 @@ impl Setup {
         if !site.is_empty() && !self.config.sites.keys().any(|id| id.as_str() == site) {
             return Err(not_found("site", site));
         }
-        let is_selected = |(_, profile): &(&str, &AgentProfile)| {
-            (site.is_empty() || profile.site.as_str() == site) && self.manages(caller, profile)
+        let is_selected = |(agent, profile): &(&str, &AgentProfile)| {
+            (site.is_empty() || profile.site.as_str() == site) && self.manages(caller, agent)
         };
         Ok(self.planned_agents().filter(is_selected).collect())
     }
@@ -88,7 +88,7 @@ impl Setup {
         caller: &Principal,
         agent: &str,
     ) -> Result<&AgentProfile, Refusal> {
-        let profile = Some(self.profile(agent)?).filter(|profile| self.manages(caller, profile));
+        let profile = Some(self.profile(agent)?).filter(|_| self.manages(caller, agent));
         profile
             .ok_or_else(|| permission_denied(format!("{agent} is outside your sites and queues")))
     }

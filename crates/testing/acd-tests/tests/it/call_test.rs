@@ -101,6 +101,21 @@ fn deferred(acd: &mut TestAcd, customer: &str, name: &str) -> ConversationId {
 }
 
 #[test]
+fn former_member_finishes_their_call_and_gets_no_other() {
+    let mut acd = TestAcd::new();
+    acd.log_in("ben");
+    let id = answered_call(&mut acd, "zoe");
+    let mut config = test_config();
+    sales(&mut config).staff.members.insert("ana".to_owned());
+    acd.activate_config(2, config);
+    assert_eq!(acd.owner(id).as_deref(), Some("ben"));
+
+    finish(&mut acd, id);
+    let next = call(&mut acd, "max");
+    assert_eq!(acd.offered_to(next), None);
+}
+
+#[test]
 fn call_has_no_chat_timers_or_notices() {
     assert!(ChannelConfig::defaults_for("voice-sales").exclusive);
     let mut acd = TestAcd::new();
@@ -189,7 +204,7 @@ fn kept_agent_gets_chats_again_when_the_caller_hangs_up() {
 #[test]
 fn kept_agent_gets_more_urgent_chats_and_their_own_back_from_hold() {
     let mut acd = TestAcd::with(|config| {
-        config.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Emergency;
+        config.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Urgent;
     });
     let held = chats(&mut acd, "ana", 2)[0];
     acd.hold(held).unwrap();
@@ -284,6 +299,9 @@ fn remote_agent_who_is_not_ready_places_a_call() {
     pair.request_agent_or_queue(id, true).unwrap();
     pair.exchange();
     pick(&mut pair.east, id, "ben", Some(WEST)).unwrap();
+    // The pick withdraws the queued request, so that the router asks again at once.
+    assert_eq!(pair.east.state().remote_candidates_by_agent(1), [(id, agent("ben"))]);
+    pair.request_agent(id).unwrap();
     pair.exchange();
     assert_eq!(pair.east.owner(id).as_deref(), Some("ben"));
 }

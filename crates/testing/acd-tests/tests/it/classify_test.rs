@@ -8,7 +8,7 @@ use types::routing_config::{
     IntakeCriteria, IntakeRule, Priority, RoutingConfig, StickyCondition, StickyRouting,
 };
 
-/// Returns a cell that routes messages mentioning an invoice to `billing` with emergency priority.
+/// Returns a cell that routes messages mentioning an invoice to `billing` with urgent priority.
 fn setup() -> TestAcd {
     setup_with(|_| {})
 }
@@ -20,7 +20,7 @@ fn setup_with(change: impl FnOnce(&mut RoutingConfig)) -> TestAcd {
             IntakeCriteria { keywords: vec!["invoice".into()], ..IntakeCriteria::default() };
         config.intake = vec![IntakeRule {
             criteria: Some(Box::new(words)),
-            priority: Some(Priority::Emergency),
+            priority: Some(Priority::Urgent),
             ..IntakeRule::catch_all(queue("billing"))
         }];
     })
@@ -65,7 +65,7 @@ fn first_message_selects_queue_and_wait_counts_from_open() {
     send_and_classify(&mut acd, zoe);
     let found = acd.conversation(zoe);
     assert_eq!(found.queue, queue("billing"));
-    assert_eq!((found.first_queued_at, found.priority), (opened_at, Priority::Emergency));
+    assert_eq!((found.first_queued_at, found.priority), (opened_at, Priority::Urgent));
     assert_eq!(acd.queued_ids("billing"), [zoe, max]);
     assert!(acd.queued_ids("sales").is_empty());
 }

@@ -67,7 +67,13 @@ fn reserve_request(pair: &mut CellPair, max_cost_ms: u64) -> Reserve {
 /// Returns a normal priority for waiting in the other cell's queue, with `waited_ms` already
 /// credited.
 fn remote_priority(waited_ms: u64) -> Option<RemoteQueuePriority> {
-    Some(RemoteQueuePriority { asynchronous: false, priority: Priority::Normal, waited_ms })
+    Some(RemoteQueuePriority {
+        asynchronous: false,
+        priority: Priority::Normal,
+        due_wall_ms: acd::ticket_routing::NO_DEADLINE,
+        for_assignee: false,
+        waited_ms,
+    })
 }
 
 /// Submits the request to the west cell and returns the reserved agent, if any.

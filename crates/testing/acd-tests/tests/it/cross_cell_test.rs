@@ -445,7 +445,7 @@ fn cell_validates_transfer_to_its_agent() {
     let (sales, web) = (queue("sales"), channel("web"));
     let may = |pair: &CellPair, name: &str, wait| {
         let to = AgentTarget::new(agent(name), wait);
-        pair.west.state().check_may_transfer_to(&to, &sales, &web)
+        pair.west.state().check_may_transfer_to(&to, &sales, &web, false)
     };
     assert_eq!(may(&pair, "ana", false), Ok(()));
     pair.west.not_ready("ana");

@@ -139,13 +139,11 @@ fn messenger_conversation_ends_a_day_after_the_bots_answer() {
 }
 
 #[test]
-fn mail_has_no_timer_and_no_forced_wrap_up() {
+fn unanswered_mail_has_no_timer_and_no_forced_wrap_up() {
     let mut acd = inbox_with(|sales| sales.wrap_up = WrapUpMode::Mandatory);
     acd.log_in("ana");
     let id = mail(&mut acd, 1);
     acd.accept(id);
-    acd.wait_ms(3 * DAY_MS);
-    acd.agent_sends(id, "Dear Ann");
     acd.wait_ms(3 * DAY_MS);
     assert!(matches!(acd.phase(id), Phase::Active(_)));
     acd.close_by(id, supervisor()).unwrap();
@@ -156,7 +154,7 @@ fn mail_has_no_timer_and_no_forced_wrap_up() {
 }
 
 #[test]
-fn answered_messenger_conversation_frees_its_slot_and_later_ends() {
+fn answered_messenger_conversation_ends_after_ten_silent_minutes() {
     let mut acd = inbox();
     acd.log_in("ana");
     let id = messenger(&mut acd);
@@ -165,8 +163,7 @@ fn answered_messenger_conversation_frees_its_slot_and_later_ends() {
     acd.agent_sends(id, "It arrives on Monday.");
     acd.wait_ms(10 * MINUTE_MS);
     assert_eq!(acd.used_units("ana"), 0);
-    acd.wait_ms(DAY_MS);
-    assert_eq!(closed(&acd, id), Some((Ending::HoldTimedOut, Author::System)));
+    assert_eq!(closed(&acd, id), Some((Ending::Closed, Author::System)));
 }
 
 #[test]

@@ -202,7 +202,7 @@ fn oversized_customer_attribute_is_refused() {
 fn routing_hook_overrides_only_the_fields_it_sets() {
     let mut acd = TestAcd::with(|config| {
         config.intake = vec![IntakeRule {
-            priority: Some(Priority::Background),
+            priority: Some(Priority::Low),
             boost_ms: 10_000,
             ..IntakeRule::catch_all(queue("billing"))
         }];
@@ -218,7 +218,7 @@ fn routing_hook_overrides_only_the_fields_it_sets() {
     let matched = |name: Option<&str>, priority: Option<Priority>, boost_ms: u64| {
         RoutingHookResult { queue: name.map(queue), priority, boost_ms }
     };
-    let (normal, urgent) = (Priority::Normal, Priority::Emergency);
+    let (normal, urgent) = (Priority::Normal, Priority::Urgent);
     let sales = |priority, boost_ms| ("sales".to_owned(), priority, boost_ms);
     let billing = |priority, boost_ms| ("billing".to_owned(), priority, boost_ms);
     assert_eq!(route(None, matched(Some("sales"), None, 0)), sales(normal, 0));
@@ -226,16 +226,16 @@ fn routing_hook_overrides_only_the_fields_it_sets() {
         route(Some("billing"), matched(Some("sales"), Some(urgent), 5_000)),
         sales(urgent, 5_000)
     );
-    assert_eq!(route(None, matched(None, None, 0)), billing(Priority::Background, 10_000));
+    assert_eq!(route(None, matched(None, None, 0)), billing(Priority::Low, 10_000));
     assert_eq!(route(None, matched(None, Some(urgent), 5_000)), billing(urgent, 15_000));
     assert_eq!(
         route(None, matched(Some("billing"), None, 5_000)),
-        billing(Priority::Background, 15_000),
+        billing(Priority::Low, 15_000),
         "the rule's priority and boost apply when the hook picks the same queue"
     );
     assert_eq!(
         route(None, matched(Some("closed down"), None, 0)),
-        billing(Priority::Background, 10_000),
+        billing(Priority::Low, 10_000),
         "a queue that is not configured is ignored"
     );
 }

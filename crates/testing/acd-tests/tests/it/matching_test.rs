@@ -17,7 +17,7 @@ fn oldest_conversation_of_class_is_offered_first() {
 #[test]
 fn priority_outranks_age() {
     let mut acd = TestAcd::with(|config| {
-        config.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Emergency;
+        config.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Urgent;
         config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
     });
     let old = acd.open_in("a", "sales");
@@ -26,6 +26,22 @@ fn priority_outranks_age() {
     acd.log_in("ana");
     assert!(acd.offered_to(urgent).is_some());
     assert!(acd.offered_to(old).is_none());
+}
+
+#[test]
+fn each_priority_outranks_the_next() {
+    let scale = [Priority::Urgent, Priority::High, Priority::Normal, Priority::Low];
+    for (higher, lower) in scale.iter().zip(&scale[1..]) {
+        let mut acd = TestAcd::with(|config| {
+            config.queues.get_mut(&queue("billing")).unwrap().priority = *higher;
+            config.queues.get_mut(&queue("sales")).unwrap().priority = *lower;
+            config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
+        });
+        acd.open_in("a", "sales");
+        let newer = acd.open_in("b", "billing");
+        acd.log_in("ana");
+        assert!(acd.offered_to(newer).is_some(), "{higher:?}");
+    }
 }
 
 #[test]
@@ -200,8 +216,10 @@ fn least_load_offers_in_order_d_c_a_b() {
 #[test]
 fn least_load_ranks_agents_d_c_a_b() {
     let acd = ranking_scenario(Strategy::LeastLoad);
-    let class =
-        ClassKey { strategy: Strategy::LeastLoad, ..ClassKey::without_rules(&channel("web")) };
+    let class = ClassKey {
+        strategy: Strategy::LeastLoad,
+        ..ClassKey::without_rules(&queue("sales"), &channel("web"))
+    };
     let mut keys: Vec<_> = ["a", "b", "c", "d"]
         .iter()
         .map(|name| {

@@ -129,6 +129,7 @@ fn check_offer(
         let requires = reference::requires(rules, other);
         let eligible = rules.is_some()
             && reference::meets_requirements(agent, requires)
+            && reference::is_member(after, &agent.name, &other.queue)
             && reference::satisfies_residency(after, other.class_config_version, agent, other)
             && reference::fits_in_shift(agent, other);
         if !offerable || !eligible || !reference::is_available(after, agent, held, &other.channel) {
@@ -164,7 +165,9 @@ fn check_pair(winner: &Conversation, other: &Conversation) {
         winner.id
     );
     let older_ms = winner.first_queued_at.since_ms(other.first_queued_at);
-    if winner.priority == other.priority && older_ms > 0 {
+    let (_, (winner_due_ms, _), _) = reference::queue_position(winner);
+    let (_, (other_due_ms, _), _) = reference::queue_position(other);
+    if winner.priority == other.priority && winner_due_ms >= other_due_ms && older_ms > 0 {
         let boost_ms = winner.boost_ms.saturating_sub(other.boost_ms);
         assert!(
             boost_ms >= older_ms,

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use proptest::prelude::{any, prop_assert, prop_assert_eq, prop_oneof};
+use proptest::prelude::{any, prop_assert, prop_oneof};
 use proptest::strategy::Strategy as _;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
@@ -17,6 +17,7 @@ use acd::command::*;
 use acd::conversation::Phase;
 use acd::invariants::{InvariantChecker, check_invariants, check_state_transition};
 use acd::testing::*;
+use acd::ticket_routing::Assignee;
 use acd::{Applied, Cell, State};
 use types::ids::*;
 use types::routing_config::*;
@@ -105,6 +106,7 @@ fn resolve(acd: &mut TestAcd, step: &Step) -> Command {
             open.body.take_if(|_| step.a.is_multiple_of(5));
             open.bot_first = step.b.is_multiple_of(11);
             open.asynchronous = step.b.is_multiple_of(13);
+            open.gets_ticket = step.a.is_multiple_of(2);
             let to = AgentTarget::new(agent(chosen.agent), true);
             open.agent = step.b.is_multiple_of(17).then(|| Box::new(to));
             open.boost_ms = u64::from(step.b) * 100;
@@ -116,7 +118,8 @@ fn resolve(acd: &mut TestAcd, step: &Step) -> Command {
             };
             Command::Open(open)
         }
-        4..=7 => {
+        7 => ticket_command(acd, step, &chosen),
+        4..=6 => {
             let author = if step.b.is_multiple_of(2) { Actor::Customer } else { chosen.by };
             let faulty = step.b.is_multiple_of(31);
             let text = if faulty { IN_DECIDE } else { "text" };
@@ -202,6 +205,35 @@ fn conversation_command(acd: &mut TestAcd, step: &Step, chosen: StepTarget) -> C
             })
         }
     }
+}
+
+fn ticket_command(acd: &mut TestAcd, step: &Step, chosen: &StepTarget) -> Command {
+    let found = acd.conversation(chosen.id);
+    let revision = found.routing.revision + 1;
+    let read = Sequence(found.last_sequence().0.saturating_sub(u64::from(step.a % 2)));
+    if step.b.is_multiple_of(3) {
+        return Command::Answer(Answer {
+            conversation: chosen.id,
+            request_id: acd.next_request_id(),
+            author: supervisor(),
+            body: step.b.is_multiple_of(2).then(|| Body::plaintext("text")),
+            unless_unread_after: Some(read),
+        });
+    }
+    let queues = ["sales", "billing", "unknown"];
+    Command::Route(Route {
+        conversation: chosen.id,
+        revision,
+        assignment_revision: revision - u64::from(step.a % 2),
+        queue: queues.get(usize::from(step.b % 7)).copied().map(queue),
+        priority: step.b.is_multiple_of(5).then_some(Priority::Urgent),
+        due_wall_ms: Some(step.ms),
+        assignee: match step.b % 4 {
+            0 => Assignee::Anyone,
+            1 => Assignee::NonAgent,
+            _ => Assignee::Agent(agent(chosen.agent)),
+        },
+    })
 }
 
 fn lose_owner(acd: &TestAcd, step: &Step, chosen: &StepTarget) -> Command {
@@ -505,6 +537,7 @@ fn every_queue_drains_when_all_agents_are_ready() {
                 acd.log_in(name);
                 acd.ready(name);
             }
+            route_tickets_to_anyone(&mut acd);
             for _ in 0..4_000 {
                 let offered = acd
                     .state()
@@ -544,11 +577,31 @@ fn every_queue_drains_when_all_agents_are_ready() {
                 }
             }
             acd.wait_ms(120_000);
-            let left = acd.state().conversations().filter(|found| found.is_waiting()).count();
-            prop_assert_eq!(left, 0, "a queue did not drain");
+            let waiting = acd.state().conversations().filter(|found| found.is_waiting());
+            let left: Vec<_> = waiting.filter(|one| one.routing.answered_at.is_none()).collect();
+            prop_assert!(left.is_empty(), "a queue did not drain: {:?}", left);
             Ok(())
         })
         .unwrap();
+}
+
+/// Releases the conversations that would otherwise wait without limit for a route or an assignee.
+fn route_tickets_to_anyone(acd: &mut TestAcd) {
+    let with_ticket = acd.state().conversations().filter(|found| !found.routing.is_default());
+    let routes: Vec<Route> = with_ticket
+        .map(|found| Route {
+            conversation: found.id,
+            revision: found.routing.revision + 1,
+            assignment_revision: found.routing.revision + 1,
+            queue: None,
+            priority: None,
+            due_wall_ms: found.routing.due_wall_ms,
+            assignee: Assignee::Anyone,
+        })
+        .collect();
+    for route in routes {
+        acd.submit(Command::Route(route)).unwrap();
+    }
 }
 
 /// Returns the entry that activates the first routing configuration.

@@ -33,6 +33,9 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
         billing.on_agent_lost = OnAgentLost::Hold;
         billing.paused = n & 256 != 0;
         billing.boost_max_ms = 5_000;
+        if n & 64 != 0 {
+            billing.staff.members = ["ana", "dea"].map(String::from).into();
+        }
         // This is longer than the timeout of `sales`, so an agent with work in both queues can lose
         // one conversation and keep the other.
         billing.timers.agent_lost_ms = 90_000;

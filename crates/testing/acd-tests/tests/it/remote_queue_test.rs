@@ -175,14 +175,14 @@ fn queued_request_limit_is_per_queue() {
 }
 
 #[test]
-fn emergency_evicts_last_queued_request_and_is_served_first() {
+fn urgent_work_evicts_last_queued_request_and_is_served_first() {
     let (mut pair, mut work) = with_ana_at_capacity();
     let names = (0..QUEUED_REQUESTS_MAX).map(|n| format!("sales-{n}"));
     let normal: Vec<_> = names.map(|name| open_queued_remotely(&mut pair, &name)).collect();
     let mut open = pair.east.open_command("zoe");
     open.hook_result = Some(Box::new(RoutingHookResult {
         queue: None,
-        priority: Some(Priority::Emergency),
+        priority: Some(Priority::Urgent),
         boost_ms: 0,
     }));
     let urgent = pair.east.opened(open).conversation;

@@ -16,7 +16,7 @@ use types::routing_config::{Priority, Residency};
 fn remote_candidates_are_in_service_order_and_requested_once() {
     let mut pair = CellPair::new();
     let mut urgent = test_config();
-    urgent.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Emergency;
+    urgent.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Urgent;
     pair.east.activate_config(2, urgent);
     let (first, second) = (pair.east.open("ann"), pair.east.open("bob"));
     let sooner = pair.east.open_in("cat", "billing");

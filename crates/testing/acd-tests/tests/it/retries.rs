@@ -21,8 +21,11 @@ impl OriginalRequest {
     /// Records the entry for a later retry. Returns `None` if the command has no request ID or was
     /// refused.
     pub(super) fn from_entry(entry: &Entry, applied: &Applied, state: &State) -> Option<Self> {
-        // A pick by the owner changes nothing, and so records no reply.
-        if matches!(entry.command, Command::Pick(_)) {
+        // A pick by the owner records no reply, and neither does a route or a mailed reply.
+        if matches!(
+            entry.command,
+            Command::Pick(_) | Command::Route(_) | Command::Answer(Answer { body: None, .. })
+        ) {
             return None;
         }
         let has_id = !matches!(

@@ -110,7 +110,7 @@ fn intake_priority_survives_transfer() {
     let mut acd = TestAcd::with(|config| {
         config.intake = vec![types::routing_config::IntakeRule {
             topic: Some("fraud".into()),
-            priority: Some(Priority::Emergency),
+            priority: Some(Priority::Urgent),
             ..types::routing_config::IntakeRule::catch_all(queue("sales"))
         }];
     });

@@ -55,7 +55,7 @@ fn take_over_from_another_cell_ignores_status_and_skills_but_not_capacity() {
     pair.west.not_ready("ben");
     let ben = ben_in(Some(WEST));
     let (sales, channel) = (queue("sales"), pair.east.conversation(id).channel.clone());
-    let check = |west: &TestAcd| west.state().check_may_transfer_to(&ben, &sales, &channel);
+    let check = |west: &TestAcd| west.state().check_may_transfer_to(&ben, &sales, &channel, false);
     check(&pair.west).unwrap();
     let target = TransferTarget::Agent(ben.clone());
     pair.east.transfer(id, supervisor(), target).unwrap();

@@ -246,14 +246,14 @@ fn hand_off_takes_priority_and_boost_from_active_config() {
     let id = acd.opened(open).conversation;
     let mut later = test_config();
     let sales = later.queues.get_mut(&queue("sales")).unwrap();
-    sales.priority = Priority::Emergency;
+    sales.priority = Priority::Urgent;
     sales.boost_max_ms = 2_000;
     acd.activate_config(2, later);
     let (request_id, owner_epoch) = (acd.next_request_id(), acd.epoch(id));
     let hand_off = HandOff { conversation: id, request_id, owner_epoch };
     acd.submit(Command::HandOff(hand_off)).unwrap();
     let found = acd.conversation(id);
-    assert_eq!((found.priority, found.boost_ms), (Priority::Emergency, 2_000));
+    assert_eq!((found.priority, found.boost_ms), (Priority::Urgent, 2_000));
 }
 
 #[test]

@@ -46,9 +46,10 @@ pub struct Log {
     pub answered: BTreeSet<usize>,
 }
 
-/// Returns the address of a mail's sender.
+/// Returns the address of a mail's sender. Each has its own domain, or the equal texts would look
+/// like a mail loop and get no automatic answers.
 pub fn address(mail: usize) -> String {
-    format!("customer-{mail}@customers.test")
+    format!("customer-{mail}@customer-{mail}.test")
 }
 
 /// Returns the number of the mail that has this subject.

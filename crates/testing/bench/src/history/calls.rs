@@ -6,10 +6,11 @@ use anyhow::{Context as _, ensure};
 use client::{Client, Options};
 use platform::Random;
 use proto_api::rpc::Rpc;
+use proto_api::v1::Priority;
 use testkit::cluster::LocalCluster;
 use tickets::v1::{
     GetTicketRequest, ListTicketsRequest, Ticket, TicketChanges, TicketConditions, TicketFilter,
-    TicketPriority, TicketStatus, UpdateTicketRequest,
+    TicketStatus, UpdateTicketRequest,
 };
 use tokio::time::{Instant, sleep};
 
@@ -161,8 +162,8 @@ impl Caller {
     pub async fn update(&self, round: u64, texts: &Texts) -> anyhow::Result<(Ticket, Duration)> {
         let before = self.read(self.random.below(ACTIVE)).await?.0;
         let priority = match before.priority() {
-            TicketPriority::Low => TicketPriority::Normal,
-            _ => TicketPriority::Low,
+            Priority::Low => Priority::Normal,
+            _ => Priority::Low,
         };
         let request = UpdateTicketRequest {
             ticket_id: before.ticket_id.clone(),

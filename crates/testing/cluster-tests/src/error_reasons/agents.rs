@@ -227,6 +227,7 @@ async fn expired_offer(node: &mut Stubs, observed: &mut ObservedReasons, ana: &m
         request_id: node.id(),
         supervisor: "mia".to_owned(),
         reason: "done".to_owned(),
+        unless_unread_after: None,
     };
     node.supervisor.end_conversation(end).await.unwrap();
 }

@@ -219,11 +219,12 @@ impl Center {
         self.note_move(Ending::HandedOff, "triage");
     }
 
-    /// Lets the customer end the chat before an agent has it.
+    /// Lets the customer end the chat before an agent has it. An admin resolves its ticket.
     pub(super) async fn leave(&mut self) {
         let conversation_id = self.chat().conversation_id.clone();
-        let close = CloseRequest { conversation_id, ..Default::default() };
+        let close = CloseRequest { conversation_id: conversation_id.clone(), ..Default::default() };
         self.admin.customer().close(close).await.unwrap();
+        crate::conversations::resolve(&self.admin, &conversation_id).await;
         let is_with_bot = self.chat().kind == Kind::Bot;
         self.note_end(if is_with_bot { Ending::Closed } else { Ending::Abandoned });
     }

@@ -118,24 +118,32 @@ impl Time {
     }
 
     /// Returns when the reply to a mail is due.
-    pub(super) fn due_ms(self, arrived_ms: u64) -> u64 {
-        let Self::Business = self else {
-            return arrived_ms + MAIL_TARGET_MS;
-        };
+    pub(super) fn due_ms(arrived_ms: u64) -> u64 {
+        let used_ms = |end_ms: u64| Self::Business.between(arrived_ms, end_ms);
         let mut closings = openings(arrived_ms).map(|open| open.end);
-        let closing_ms = closings.find(|end| self.between(arrived_ms, *end) >= MAIL_TARGET_MS);
+        let closing_ms = closings.find(|end| used_ms(*end) >= MAIL_TARGET_MS);
         let closing_ms = closing_ms.unwrap();
-        closing_ms - (self.between(arrived_ms, closing_ms) - MAIL_TARGET_MS)
+        closing_ms - (used_ms(closing_ms) - MAIL_TARGET_MS)
     }
 
     /// Returns whether a mail's reply was in time. Without one, it counts only if it is late at `end_ms`.
-    fn is_in_time(self, arrived_ms: u64, replied_ms: Option<u64>, end_ms: u64) -> Option<bool> {
-        let is_in_time = replied_ms.unwrap_or(end_ms) <= self.due_ms(arrived_ms);
+    fn is_in_time(arrived_ms: u64, replied_ms: Option<u64>, end_ms: u64) -> Option<bool> {
+        let is_in_time = replied_ms.unwrap_or(end_ms) <= Self::due_ms(arrived_ms);
         (replied_ms.is_some() || !is_in_time).then_some(is_in_time)
     }
 }
 
 impl Visit {
+    /// Returns when the customer of a mail got their reply.
+    pub(super) fn answered_ms(&self) -> Option<u64> {
+        self.replied_ms.or(self.answered_later_ms)
+    }
+
+    /// Returns the author of that reply. Only Cy answers mail.
+    pub(super) fn answerer(&self) -> &'static str {
+        if self.answered_ms().is_some() { "cy" } else { "" }
+    }
+
     /// Returns how long an answered chat waited.
     pub(super) fn wait_ms(&self) -> Option<u64> {
         Some(self.accepted_ms? - self.started_ms)
@@ -154,15 +162,13 @@ impl Visit {
     }
 
     /// Returns whether it met the service level, or `None` if it does not count.
-    pub(super) fn is_in_time(&self, time: Time, now_ms: u64) -> Option<bool> {
+    pub(super) fn is_in_time(&self, now_ms: u64) -> Option<bool> {
         let end_ms = self.ended_ms.unwrap_or(now_ms);
         match (self.kind, self.wait_ms()) {
             (Kind::Chat, Some(wait_ms)) => Some(wait_ms <= CHAT_TARGET_MS),
             // By default, an abandon counts only if it is late.
             (Kind::Chat, None) => (end_ms - self.started_ms > CHAT_TARGET_MS).then_some(false),
-            (Kind::Mail, _) => {
-                time.is_in_time(self.started_ms, self.replied_ms.or(self.answered_later_ms), now_ms)
-            }
+            (Kind::Mail, _) => Time::is_in_time(self.started_ms, self.answered_ms(), now_ms),
             (Kind::Bot | Kind::Resumed, _) => None,
         }
     }
@@ -180,13 +186,19 @@ impl Request {
     /// Returns the resolution time of a mail that is resolved now.
     pub(super) fn resolution_ms(&self, time: Time) -> Option<u64> {
         let end_ms = self.last_period().end;
-        (self.is_mail && end_ms != OPEN).then(|| time.between(self.created_ms(), end_ms))
+        (self.is_mail && end_ms != OPEN).then(|| match time {
+            // The ticket's clock stops while it is resolved.
+            Time::Business => {
+                self.periods.iter().map(|open| time.between(open.start, open.end)).sum()
+            }
+            Time::Calendar => end_ms - self.created_ms(),
+        })
     }
 
-    /// Returns whether a mail met the default SLA, which is in calendar time. Each mail that is
+    /// Returns whether a mail met the default SLA, which is in business time. Each mail that is
     /// answered in the script is also resolved in time.
     pub(super) fn meets_sla(&self, now_ms: u64) -> Option<bool> {
-        let is_met = Time::Calendar.is_in_time(self.created_ms(), self.replied_ms, now_ms);
+        let is_met = Time::is_in_time(self.created_ms(), self.replied_ms, now_ms);
         is_met.filter(|_| self.is_mail)
     }
 }
@@ -317,6 +329,7 @@ impl View<'_> {
         visits.retain(|visit| self.period.contains(&visit.started_ms));
         self.add_queues(&mut figures, &visits);
         add_agents(&mut figures, &visits);
+        self.add_work(&mut figures, &visits);
         self.add_outcomes(&mut figures, &visits);
 
         let mut requests = Vec::from_iter(&self.log.requests);
@@ -355,7 +368,7 @@ impl View<'_> {
     fn add_queues(&self, figures: &mut Figures, visits: &[&Visit]) {
         let chats = || visits.iter().filter(|visit| visit.kind == Kind::Chat);
         let is_abandoned = |visit: &Visit| visit.ending == Ending::Abandoned;
-        let is_in_time = |visit: &Visit| visit.is_in_time(self.time, self.now_ms);
+        let is_in_time = |visit: &Visit| visit.is_in_time(self.now_ms);
         let waiting = visits.iter().filter(|visit| visit.ended_ms.is_none());
         let waits = Vec::from_iter(chats().filter_map(|visit| visit.wait_ms()));
         figures.extend([
@@ -365,13 +378,25 @@ impl View<'_> {
             ("abandoned", Figure::count(chats().filter(|visit| is_abandoned(visit)))),
             ("abandon_rate", Figure::share(chats().map(|visit| is_abandoned(visit)))),
             ("left_messages", Figure::Count(0)),
-            ("received", Figure::count(visits.iter().filter(|visit| visit.kind == Kind::Mail))),
             ("service_level", Figure::share(visits.iter().filter_map(|visit| is_in_time(visit)))),
             ("overdue", Figure::count(waiting.filter(|visit| is_in_time(visit) == Some(false)))),
         ]);
         add_times(figures, ["asa", "wait_median", "wait_p90"], &waits, CHAT_TOLERANCE_MS);
         let responses = Vec::from_iter(chats().filter_map(|chat| self.log.first_response_ms(chat)));
         add_times(figures, ["frt", "frt_median", "frt_p90"], &responses, CHAT_TOLERANCE_MS);
+    }
+
+    /// Counts chats by their visits, and each mail under the author of its reply.
+    fn add_work(&self, figures: &mut Figures, visits: &[&Visit]) {
+        let mails = self.log.visits.iter().filter(|visit| {
+            visit.kind == Kind::Mail
+                && self.period.contains(&visit.started_ms)
+                && self.includes(visit.queue, visit.answerer())
+        });
+        let answered = mails.clone().filter(|mail| mail.answered_ms().is_some()).count();
+        let chats = visits.iter().filter(|visit| visit.handle_ms().is_some()).count();
+        figures.insert("received", Figure::count(mails));
+        figures.insert("handled", Figure::Count(chats + answered));
     }
 
     fn add_outcomes(&self, figures: &mut Figures, visits: &[&Visit]) {
@@ -422,12 +447,15 @@ impl View<'_> {
         let mut times = Vec::new();
         for request in requests.iter().filter(|request| request.is_mail) {
             let created_ms = request.created_ms();
-            let outcome = self.time.is_in_time(created_ms, request.replied_ms, self.now_ms);
+            let outcome = Time::is_in_time(created_ms, request.replied_ms, self.now_ms);
             if let Some(outcome) = outcome.filter(|_| self.period.contains(&created_ms)) {
                 outcomes.push(outcome);
                 times.push(match request.replied_ms {
                     Some(replied_ms) => self.time.between(created_ms, replied_ms),
-                    None => MAIL_TARGET_MS + self.now_ms - self.time.due_ms(created_ms),
+                    None => {
+                        let due_ms = Time::due_ms(created_ms);
+                        self.time.between(created_ms, due_ms) + self.now_ms - due_ms
+                    }
                 });
             }
         }
@@ -460,13 +488,11 @@ fn bot_figures(visits: &[&Visit]) -> Figures {
 }
 
 fn add_agents(figures: &mut Figures, visits: &[&Visit]) {
-    let handled = visits.iter().filter(|visit| !visit.agent.is_empty() && visit.ended_ms.is_some());
     let transferred = visits.iter().filter(|visit| visit.ending == Ending::Transferred);
     let timed = visits.iter().filter(|visit| visit.handle_ms().is_some());
     let wrap_ups = Vec::from_iter(timed.map(|visit| visit.wrap_up_ms));
     let replies = Vec::from_iter(visits.iter().filter_map(|visit| visit.reply_ms()));
     figures.extend([
-        ("handled", Figure::count(handled)),
         ("transfers", Figure::count(transferred)),
         ("wrap_up", Figure::mean_time(&wrap_ups, CHAT_TOLERANCE_MS)),
         ("reply_time", Figure::mean_time(&replies, CHAT_TOLERANCE_MS)),

@@ -13,9 +13,7 @@ use quality::v1::CreateReviewRequest;
 use service_kit::{DAY_MS, HOUR_MS, MINUTE_MS};
 
 use super::center::Center;
-use super::expected::{
-    CHAT_TOLERANCE_MS, Ending, Kind, Log, MAIL_TOLERANCE_MS, OPEN, Request, Time, Visit,
-};
+use super::expected::{CHAT_TOLERANCE_MS, Ending, Kind, Log, MAIL_TOLERANCE_MS, OPEN, Time, Visit};
 use super::{MONDAY_MS, THURSDAY_MS, pass};
 
 const DIRECTORY: &str = "/export";
@@ -107,7 +105,8 @@ fn differences(table: &str, rows: &[Row], expected: &[Expected]) -> Vec<String> 
 }
 
 fn segment(log: &Log, visit: &Visit, now_ms: u64) -> Expected {
-    let met = |time: Time| text(visit.ended_ms.and(visit.is_in_time(time, now_ms)));
+    let chat_end_ms = visit.ended_ms.filter(|_| visit.kind == Kind::Chat);
+    let met = text(chat_end_ms.and(visit.is_in_time(now_ms)));
     let texts = vec![
         ("conversation_id", visit.conversation_id.clone()),
         ("queue", visit.queue.to_owned()),
@@ -116,14 +115,13 @@ fn segment(log: &Log, visit: &Visit, now_ms: u64) -> Expected {
         ("is_queued", matches!(visit.kind, Kind::Chat | Kind::Mail).to_string()),
         ("is_abandoned", (visit.ending == Ending::Abandoned).to_string()),
         ("is_transferred", (visit.ending == Ending::Transferred).to_string()),
-        ("met_target", met(Time::Calendar)),
-        ("business_met_target", met(Time::Business)),
+        ("met_target", met.clone()),
+        ("business_met_target", met),
         ("score", text(log.score(visit))),
     ];
     let started_ms = visit.started_ms;
     let mut times = vec![("started_at", Some(started_ms)), ("ended_at", visit.ended_ms)];
     let response_ms = |time: Time| Some(time.between(started_ms, visit.replied_ms?));
-    let due_ms = |time: Time| visit.ended_ms.is_none().then(|| time.due_ms(started_ms));
     match visit.kind {
         Kind::Chat => times.extend([
             ("wait_ms", visit.accepted_ms.or(visit.ended_ms).map(|end_ms| end_ms - started_ms)),
@@ -135,8 +133,7 @@ fn segment(log: &Log, visit: &Visit, now_ms: u64) -> Expected {
         Kind::Mail => times.extend([
             ("first_response_ms", response_ms(Time::Calendar)),
             ("business_first_response_ms", response_ms(Time::Business)),
-            ("due_at", due_ms(Time::Calendar)),
-            ("business_due_at", due_ms(Time::Business)),
+            ("business_due_at", None),
         ]),
         Kind::Bot | Kind::Resumed => {}
     }
@@ -171,16 +168,21 @@ fn tickets(log: &Log, now_ms: u64) -> Vec<Expected> {
     rows.into_iter().map(|(_, row)| row).collect()
 }
 
-fn first_reply(request: &Request) -> Option<Expected> {
-    let created_ms = request.created_ms();
-    let replied_ms = request.replied_ms?;
-    let texts = vec![("queue", request.queue.to_owned()), ("agent", request.agent.to_owned())];
-    let times = vec![
-        ("started_at", Some(created_ms)),
-        ("first_response_ms", Some(Time::Calendar.between(created_ms, replied_ms))),
-        ("business_first_response_ms", Some(Time::Business.between(created_ms, replied_ms))),
+fn wait(mail: &Visit, now_ms: u64) -> Expected {
+    let answered_ms = mail.answered_ms();
+    let reply_ms = |time: Time| Some(time.between(mail.started_ms, answered_ms?));
+    let texts = vec![
+        ("queue", mail.queue.to_owned()),
+        ("agent", mail.answerer().to_owned()),
+        ("met_target", text(answered_ms.and(mail.is_in_time(now_ms)))),
     ];
-    Some(Expected { texts, times, tolerance_ms: MAIL_TOLERANCE_MS })
+    let times = vec![
+        ("started_at", Some(mail.started_ms)),
+        ("reply_ms", reply_ms(Time::Calendar)),
+        ("business_reply_ms", reply_ms(Time::Business)),
+        ("due_at", answered_ms.is_none().then(|| Time::due_ms(mail.started_ms))),
+    ];
+    Expected { texts, times, tolerance_ms: MAIL_TOLERANCE_MS }
 }
 
 /// Returns the rows in which agents became ready or stopped being ready.
@@ -230,11 +232,12 @@ pub(super) async fn compare(center: &Center) -> Vec<String> {
     let expected = Vec::from_iter(log.visits.iter().map(|visit| segment(log, visit, now_ms)));
     let mut lines = differences("segments", &rows, &expected);
 
+    let rows = read(center, "waits", "started_at").await;
+    let mails = log.visits.iter().filter(|visit| visit.kind == Kind::Mail);
+    let expected = Vec::from_iter(mails.map(|mail| wait(mail, now_ms)));
+    lines.extend(differences("waits", &rows, &expected));
+
     let mut rows = read(center, "tickets", "started_at").await;
-    let mut replies = rows.clone();
-    replies.retain(|row| field(row, "is_first_reply") == "true");
-    let expected = Vec::from_iter(log.requests.iter().filter_map(first_reply));
-    lines.extend(differences("first replies", &replies, &expected));
     // The one star has an internal ticket for its follow-up.
     rows.retain(|row| field(row, "is_request") == "true");
     lines.extend(differences("tickets", &rows, &tickets(log, now_ms)));

@@ -19,6 +19,7 @@ use topology::ControlState;
 use types::ids::CellId;
 
 use super::ViolationReport;
+use super::ticket_log::TicketLog;
 use crate::invariants::cell_time::{CellTimeChecker, ClockSample};
 use crate::invariants::committed_immutable::{AppliedEntries, EntryFingerprint};
 use crate::invariants::committed_on_quorum::{CommitTracker, LeaderReport};
@@ -120,6 +121,7 @@ struct GroupTracker {
     stats_history: StatsHistory,
     open_requests: OpenRemoteRequests,
     stored_messages: StoredMessages,
+    tickets: TicketLog,
 }
 
 impl GroupTracker {
@@ -143,6 +145,7 @@ impl GroupTracker {
             stats_history: StatsHistory::default(),
             open_requests: OpenRemoteRequests::default(),
             stored_messages: StoredMessages::default(),
+            tickets: TicketLog::default(),
         }
     }
 
@@ -335,8 +338,9 @@ impl GroupChecker {
         fits.map_err(violation_of(subject))?;
         let (mut sound, mut stored) = (Ok(()), Vec::new());
         let taken =
-            tracker.verifier.replay_with_observer(record, expected, &mut |_, _, applied| {
-                sound = no_panics::check(&applied.events);
+            tracker.verifier.replay_with_observer(record, expected, &mut |cell, entry, applied| {
+                sound = no_panics::check(&applied.events)
+                    .and_then(|()| tracker.tickets.record(cell.state(), entry, &applied.events));
                 stored.extend(messages(&applied.events));
                 tracker.open_requests.record_events(&applied.events);
                 tracker.stored_messages.record_events(&applied.events);
@@ -358,10 +362,23 @@ impl GroupChecker {
         self.messages.contains(id)
     }
 
+    /// Returns the IDs of the conversations that their customers have ended, in all cells.
+    pub fn ended_by_customers(&self) -> impl Iterator<Item = String> {
+        self.groups
+            .values()
+            .flat_map(|tracker| &tracker.stored_messages.ended_by_customers)
+            .cloned()
+    }
+
     /// Returns the text and the customer of every message that needs a ticket, in all cells.
     pub fn stored_messages(&self) -> Vec<(String, Address)> {
         let all = self.groups.values().flat_map(|tracker| &tracker.stored_messages.messages);
         all.map(|(text, customer)| (text.clone(), customer.clone())).collect()
+    }
+
+    /// Returns what the log of each cell with an entry has shown of its tickets.
+    pub fn ticket_logs(&self) -> impl Iterator<Item = &TicketLog> {
+        self.groups.values().map(|tracker| &tracker.tickets).filter(|log| log.wall_ms != 0)
     }
 
     /// Checks a node's state hash for a cell at `index`.

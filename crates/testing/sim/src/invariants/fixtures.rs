@@ -1,12 +1,18 @@
-//! Test fixtures for invariants that span several cells.
+//! Test fixtures for invariants that span several cells, and for those about tickets.
 
 use std::sync::Arc;
 
 use acd::Cell;
 use acd::command::{AgentStatus, Command, Entry, LogIn, Open};
 use acd::reply::CommandResult;
+use tickets::v1::{
+    ActorKind, EntryKind, SlaState, SlaTarget, Ticket, TicketEntry, TicketSla, TicketStatus,
+};
 use types::ids::{CellId, CellTime, LogIndex, RequestId, RoutingConfigVersion};
 use types::routing_config::VersionedRoutingConfig;
+
+use super::requests_answered::{InboxSnapshot, Timeline};
+use crate::world::BEGIN_MS;
 
 pub(super) fn open(customer: &str) -> Command {
     Command::Open(Open::new(
@@ -47,4 +53,36 @@ pub(super) fn cell(id: u32, commands: Vec<Command>) -> Cell {
         apply(&mut cell, command);
     }
     cell
+}
+
+/// The deadline of the ticket in [`waiting_inbox`], in Unix milliseconds.
+pub(crate) const DUE_WALL_MS: u64 = BEGIN_MS + 10_000;
+
+/// Returns an inbox just before the deadline of its only ticket, whose customer awaits a first reply.
+pub(crate) fn waiting_inbox(state: SlaState) -> InboxSnapshot {
+    let target =
+        SlaTarget { state: state.into(), due_wall_ms: DUE_WALL_MS, ..SlaTarget::default() };
+    let ticket = Ticket {
+        ticket_id: "T1-1".to_owned(),
+        conversation_id: "c1-5".to_owned(),
+        queue: "mail".to_owned(),
+        status: TicketStatus::New.into(),
+        awaits_reply: true,
+        sla: Some(TicketSla { first_response: Some(target), ..TicketSla::default() }),
+        ..Ticket::default()
+    };
+    let question = TicketEntry {
+        sequence: 1,
+        kind: EntryKind::Comment.into(),
+        actor_kind: ActorKind::Customer.into(),
+        wall_ms: BEGIN_MS,
+        ..TicketEntry::default()
+    };
+    let timelines = [(ticket.ticket_id.clone(), Timeline { ticket, entries: vec![question] })];
+    InboxSnapshot { timelines: timelines.into(), wall_ms: DUE_WALL_MS - 1, ..Default::default() }
+}
+
+/// Returns the ticket of a [`waiting_inbox`].
+pub(crate) fn only_ticket(snapshot: &mut InboxSnapshot) -> &mut Ticket {
+    &mut snapshot.timelines.values_mut().next().unwrap().ticket
 }

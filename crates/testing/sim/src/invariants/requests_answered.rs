@@ -12,10 +12,13 @@ use acd::event::Event;
 use acd::transcript::{Author, ItemKind};
 use service_kit::Address;
 use tickets::v1::{
-    ActorKind, EntryKind, ReplyState, Ticket, TicketChannel, TicketEntry, TicketStatus,
+    ActorKind, EntryKind, ReplyState, SlaTarget, Ticket, TicketChannel, TicketEntry, TicketStatus,
 };
 use types::ids::ConversationId;
 
+use super::owners_kept::OwnerFacts;
+use super::reports_match_clocks::ClockReport;
+use super::waiting_noticed::Placement;
 use super::{CheckFailure, CheckResult};
 
 /// The name of the rule about timelines in violation reports.
@@ -69,12 +72,31 @@ pub struct InboxFacts {
     pub canceled: BTreeSet<String>,
     /// What the provider has taken, in order and with duplicates.
     pub arrivals: Vec<Arrival>,
+    /// The reasons that tickets have had to change their owners.
+    pub owners: OwnerFacts,
+    /// What the audit has checked.
+    pub coverage: TicketCoverage,
+}
+
+/// The number of cases that each invariant about tickets has checked in a run.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TicketCoverage {
+    /// The offers, accepts and picks of private conversations.
+    pub private_offers: usize,
+    /// The changes of assignees.
+    pub owner_changes: usize,
+    /// The tickets whose customers waited during the audit.
+    pub waiting_customers: usize,
+    /// The rows of the reports.
+    pub reported_waits: usize,
 }
 
 /// The messages that people have written in one cell's conversations, other than test traffic.
 #[derive(Debug, Default)]
 pub struct StoredMessages {
     customers: BTreeMap<ConversationId, Address>,
+    /// The IDs of the conversations that their customers have ended.
+    pub ended_by_customers: BTreeSet<String>,
     /// The customer of each message, by text.
     pub messages: BTreeMap<String, Address>,
 }
@@ -90,6 +112,9 @@ impl StoredMessages {
                     self.customers.insert(conversation.id, Address { account, customer });
                 }
                 Event::ItemAdded { conversation, item } => {
+                    if matches!(item.kind, ItemKind::Closed { by: Author::Customer, .. }) {
+                        self.ended_by_customers.insert(conversation.to_string());
+                    }
                     if let ItemKind::Message(message) = &item.kind
                         && message.author != Author::System
                         && let Some(customer) = self.customers.get(conversation)
@@ -126,6 +151,23 @@ pub struct InboxSnapshot {
     pub suspended: BTreeSet<String>,
     /// The IDs of the conversations that have not ended, other than test traffic.
     pub conversations: BTreeSet<String>,
+    /// Where each of them is according to its cell's log, by ID.
+    pub placements: BTreeMap<String, Placement>,
+    /// The IDs of the conversations that their customers have ended.
+    pub ended_by_customers: BTreeSet<String>,
+    /// The reports, as an admin has read them.
+    pub report: ClockReport,
+    /// A time that every cell had reached before the reading, in Unix milliseconds.
+    pub wall_ms: u64,
+}
+
+impl InboxSnapshot {
+    /// Returns true if a ticket is listed but not offered, because its customer has ended the chat.
+    pub(super) fn is_only_listed(&self, ticket: &Ticket) -> bool {
+        let latest = ticket.conversation_ids.last();
+        ticket.conversation_id.is_empty()
+            && latest.is_some_and(|id| self.ended_by_customers.contains(id))
+    }
 }
 
 impl Timeline {
@@ -133,7 +175,7 @@ impl Timeline {
         Address { account: self.ticket.account.clone(), customer: self.ticket.customer.clone() }
     }
 
-    fn is_workable(&self) -> bool {
+    pub(super) fn is_workable(&self) -> bool {
         matches!(self.ticket.status(), TicketStatus::New | TicketStatus::Open)
     }
 
@@ -164,7 +206,22 @@ impl Timeline {
         })
     }
 
-    fn failure(&self, rule: &'static str, detail: &str) -> CheckFailure {
+    /// Returns true if no one has replied or set the ticket aside since the customer's last message.
+    pub(super) fn has_unanswered_message(&self) -> bool {
+        let request = self.last_request_before(u32::MAX);
+        let replies = self.comments().filter(|entry| entry.actor_kind() == ActorKind::Staff);
+        let mut answers = replies.filter(|entry| entry.public).chain(self.decisions());
+        request != 0 && answers.all(|entry| entry.sequence < request)
+    }
+
+    /// Returns the target for a reply, if its clock runs.
+    pub(super) fn running_target(&self) -> Option<SlaTarget> {
+        let sla = self.ticket.sla.as_ref()?;
+        let mut targets = sla.first_response.into_iter().chain(sla.next_response);
+        targets.find(|target| target.due_wall_ms != 0)
+    }
+
+    pub(super) fn failure(&self, rule: &'static str, detail: &str) -> CheckFailure {
         (rule, format!("ticket {} {detail}", self.ticket.ticket_id))
     }
 }
@@ -234,8 +291,11 @@ fn check_decisions(facts: &InboxFacts, timeline: &Timeline) -> CheckResult {
             }
             // They have closed the conversation, whose stream showed them every message.
             ActorKind::Staff | ActorKind::Customer => true,
-            // A timer only lets a ticket wait for its customer.
-            _ => request == 0 || decision.changes.iter().any(|change| change.to == "pending"),
+            // A timer only lets a chat wait for its customer.
+            _ => {
+                let is_pending = decision.changes.iter().any(|change| change.to == "pending");
+                request == 0 || (is_pending && timeline.ticket.channel() == TicketChannel::Chat)
+            }
         };
         if !is_informed {
             let detail = format!(
@@ -307,7 +367,9 @@ pub fn check_settled(facts: &InboxFacts, snapshot: &InboxSnapshot) -> CheckResul
     let mut unclaimed = snapshot.conversations.clone();
     for timeline in snapshot.timelines.values() {
         check_visible(snapshot, timeline)?;
-        check_conversation(facts, &mut unclaimed, timeline)?;
+        if !snapshot.is_only_listed(&timeline.ticket) {
+            check_conversation(&mut unclaimed, timeline)?;
+        }
         check_replies_settled(facts, timeline)?;
     }
     match unclaimed.first() {
@@ -320,7 +382,7 @@ pub fn check_settled(facts: &InboxFacts, snapshot: &InboxSnapshot) -> CheckResul
 fn check_visible(snapshot: &InboxSnapshot, timeline: &Timeline) -> CheckResult {
     let ticket = &timeline.ticket;
     let id = &ticket.ticket_id;
-    let is_unassigned = timeline.is_workable() && ticket.assignee.is_empty();
+    let is_unassigned = timeline.is_workable() && (ticket.assignee.is_empty() || ticket.released);
     let problem = match ticket.status() {
         TicketStatus::Resolved => return Ok(()),
         TicketStatus::Snoozed => "is still snoozed",
@@ -342,33 +404,18 @@ fn check_visible(snapshot: &InboxSnapshot, timeline: &Timeline) -> CheckResult {
     Err(timeline.failure(REQUEST_RULE, problem))
 }
 
-/// Checks that a new or open ticket has one conversation, and that others have none. Removes that
-/// conversation from the `unclaimed` ones.
-fn check_conversation(
-    facts: &InboxFacts,
-    unclaimed: &mut BTreeSet<String>,
-    timeline: &Timeline,
-) -> CheckResult {
+/// Checks that a new or open ticket has one conversation if it awaits a reply or has no assignee, and
+/// that a ticket that was set aside has none. Removes the conversation from the `unclaimed` ones.
+fn check_conversation(unclaimed: &mut BTreeSet<String>, timeline: &Timeline) -> CheckResult {
     let id = &timeline.ticket.conversation_id;
+    let needs_someone = timeline.has_unanswered_message() || timeline.ticket.assignee.is_empty();
     let problem = match (timeline.is_workable(), id.is_empty()) {
-        (true, true) if !is_taken_by_hand(facts, timeline) => "is open, but has no conversation",
+        (true, true) if needs_someone => "needs someone, but has no conversation",
         (true, false) if !unclaimed.remove(id) => "has a conversation that is not open",
         (false, false) => "is not open, but has a conversation",
         _ => return Ok(()),
     };
     Err(timeline.failure(REQUEST_RULE, problem))
-}
-
-/// Returns true if a ticket's assignee has taken it after the customer's last message, or has undone
-/// a reply in order to edit it.
-fn is_taken_by_hand(facts: &InboxFacts, timeline: &Timeline) -> bool {
-    let assignee = &timeline.ticket.assignee;
-    let request = timeline.last_request_before(u32::MAX);
-    let shows_it = |entry: &TicketEntry| {
-        entry.actor == *assignee
-            && (entry.sequence > request || state_of(entry) == ReplyState::Canceled)
-    };
-    facts.staff.contains(assignee) && timeline.entries.iter().any(shows_it)
 }
 
 /// Checks that each reply has reached its final state, or waits for its customer.

@@ -197,12 +197,14 @@ fn detects_hidden_ticket() {
 }
 
 #[test]
-fn open_ticket_needs_a_conversation_unless_it_was_taken_by_hand() {
+fn open_ticket_needs_a_conversation_unless_it_is_assigned_and_answered() {
     let mut story = Story::new();
     story.end_conversation();
     assert_eq!(story.unsettled(), Some(REQUEST_RULE));
     story.timeline().ticket.assignee = CLERK.to_owned();
-    story.add(EntryKind::Changed, ActorKind::Staff, "");
+    assert_eq!(story.unsettled(), Some(REQUEST_RULE));
+    story.reply("answer", ReplyState::Sent, "");
+    story.arrive("answer", "ann", "a");
     assert_eq!(story.unsettled(), None);
     story.ask("one more thing");
     assert_eq!(story.unsettled(), Some(REQUEST_RULE));

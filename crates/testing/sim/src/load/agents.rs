@@ -84,6 +84,18 @@ impl LoginCall {
         }
     }
 
+    /// Returns true once the login has succeeded.
+    pub(super) fn has_session(&self) -> bool {
+        self.session != 0
+    }
+
+    /// Ends the session, and adds that call to the history.
+    pub(super) async fn log_out(&self, ctx: &ClientCtx, handle: &AgentSessionHandle) {
+        let leaving = ctx.start_call("logout", "", json!({ "session": self.session }));
+        let done = handle.log_out().await;
+        leaving.finish_with(done.as_ref().map_err(|failed| &failed.error));
+    }
+
     /// Handles a session event. The first session or error completes the login, and later automatic
     /// reconnects count as the same login.
     pub fn on_event(&mut self, event: &AgentSessionEvent) {
@@ -328,10 +340,7 @@ impl<'c> SimAgent<'c> {
                 true
             }
             1 => {
-                let args = json!({ "session": self.login.session });
-                let leaving = self.ctx.start_call("logout", "", args);
-                let done = self.handle.log_out().await;
-                leaving.finish_with(done.as_ref().map_err(|failed| &failed.error));
+                self.login.log_out(self.ctx, &self.handle).await;
                 false
             }
             _ => false,

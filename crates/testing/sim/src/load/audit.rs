@@ -1,14 +1,17 @@
 //! Reads the whole inbox through the public API after the faults, as an agent sees it.
 //!
-//! The checks are in `invariants::requests_answered`.
+//! The checks are in `invariants`: `requests_answered`, `owners_kept`, `waiting_noticed` and
+//! `reports_match_clocks`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use channels::v1::ListSuspendedMessagesRequest;
 use client::CallError;
 use client::api::{ListConversationsRequest, Role};
+use futures::future::try_join;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use reporting::v1::{DrillDownReportRequest, ReportQuery, RunReportRequest};
 use tickets::v1::{GetTicketRequest, TicketFilter};
 use tokio::time::sleep;
 
@@ -16,8 +19,12 @@ use super::ClientCtx;
 use super::routing_config::clerk_name;
 use super::staff::{self, PAGE_SIZE, User};
 use crate::checker::{Checker, ViolationReport};
-use crate::invariants::CheckFailure;
-use crate::invariants::requests_answered::{self, InboxSnapshot, REQUEST_RULE, Timeline};
+use crate::invariants::reports_match_clocks::{self, ClockReport, Figure, PERIOD, ReportedWait};
+use crate::invariants::requests_answered::{
+    self, InboxSnapshot, REQUEST_RULE, TicketCoverage, Timeline,
+};
+use crate::invariants::waiting_noticed::{self, Placement};
+use crate::invariants::{CheckFailure, CheckResult, owners_kept};
 
 /// Time limit for the inbox to settle, in microseconds. When the last fault ends, the cluster's time
 /// can step back by 20 minutes, which delays every timer that is set.
@@ -60,7 +67,7 @@ pub async fn audit_inbox(ctx: ClientCtx, are_disks_intact: bool) {
                 if let Err(broken) = always {
                     return report(checker, broken);
                 }
-                match checker.inbox(|facts| requests_answered::check_settled(facts, &snapshot)) {
+                match check_settled(checker, &snapshot) {
                     Ok(()) => return,
                     Err(unsettled) => unsettled,
                 }
@@ -74,6 +81,32 @@ pub async fn audit_inbox(ctx: ClientCtx, are_disks_intact: bool) {
         sleep(pause).await;
         pause = PAUSE_MAX.min(2 * pause);
     }
+}
+
+/// Checks what must hold once the cluster, and the checker's replay of its logs, have caught up.
+fn check_settled(checker: &Checker, snapshot: &InboxSnapshot) -> CheckResult {
+    let mut acts = Vec::new();
+    let mut conversations = Vec::new();
+    let mut private_offers = 0;
+    checker.groups(|groups| {
+        for log in groups.ticket_logs() {
+            acts.extend(log.owners.acts.iter().cloned());
+            conversations.extend(log.owners.conversations.iter().cloned());
+            private_offers += log.offers.checked;
+        }
+    });
+    checker.inbox(|facts| {
+        facts.owners.acts.extend(acts);
+        facts.owners.conversations.extend(conversations);
+        requests_answered::check_settled(facts, snapshot)?;
+        facts.coverage = TicketCoverage {
+            private_offers,
+            owner_changes: owners_kept::check(&facts.owners, snapshot)?,
+            waiting_customers: waiting_noticed::check(snapshot)?,
+            reported_waits: reports_match_clocks::check(snapshot)?,
+        };
+        Ok(())
+    })
 }
 
 fn report(checker: &Checker, failure: CheckFailure) {
@@ -97,6 +130,10 @@ fn add_accepted_messages(checker: &Checker, are_disks_intact: bool) {
 }
 
 async fn read_inbox(agent: &User<'_>) -> Result<InboxSnapshot, Unreadable> {
+    let ctx = agent.ctx;
+    let wall_ms = ctx.checker().groups(|groups| groups.ticket_logs().map(|log| log.wall_ms).min());
+    let figures = try_join(read_figure(ctx, "overdue"), read_figure(ctx, "first_reply_in_time"));
+    let (overdue, first_replies) = Box::pin(figures).await?;
     let suspended = read_suspended(agent).await?;
     let mut reads = Vec::new();
     for id in read_view(agent, "all").await? {
@@ -105,16 +142,61 @@ async fn read_inbox(agent: &User<'_>) -> Result<InboxSnapshot, Unreadable> {
     let timelines: Vec<Timeline> =
         stream::iter(reads).buffered(READS_IN_FLIGHT).try_collect().await?;
     let mut snapshot = InboxSnapshot {
+        placements: placements(ctx.checker()),
+        ended_by_customers: ctx.checker().groups(|groups| groups.ended_by_customers().collect()),
         active: read_view(agent, "active").await?,
         unassigned: read_view(agent, "unassigned").await?,
-        conversations: read_conversations(agent.ctx).await?,
+        conversations: read_conversations(ctx).await?,
         suspended,
+        report: ClockReport { overdue, first_replies },
+        wall_ms: wall_ms.unwrap_or_default(),
         ..InboxSnapshot::default()
     };
     for timeline in timelines {
         snapshot.timelines.insert(timeline.ticket.ticket_id.clone(), timeline);
     }
     Ok(snapshot)
+}
+
+fn placements(checker: &Checker) -> BTreeMap<String, Placement> {
+    checker.groups(|groups| {
+        let all = groups.cells().flat_map(|(_, cell)| cell.state().conversations());
+        let open = all.filter(|found| !found.phase.is_over());
+        open.map(|found| (found.id.to_string(), Placement::of(found))).collect()
+    })
+}
+
+/// Reads a measure's total over the whole run, and the waits behind it.
+async fn read_figure(ctx: &ClientCtx, measure: &str) -> Result<Figure, Unreadable> {
+    let query = Some(ReportQuery {
+        from_wall_ms: PERIOD.start,
+        to_wall_ms: PERIOD.end,
+        measures: vec![measure.to_owned()],
+        ..ReportQuery::default()
+    });
+    let run = RunReportRequest { query: query.clone(), ..RunReportRequest::default() };
+    let report = staff::call(ctx, &ctx.client, run).await?;
+    require_complete(report.missing_sites.is_empty())?;
+    let total = report.total.and_then(|line| line.values.get(measure).copied());
+    let mut figure = Figure { total: total.unwrap_or_default(), waits: Vec::new() };
+    let mut request = DrillDownReportRequest {
+        query,
+        measure: measure.to_owned(),
+        page_size: PAGE_SIZE,
+        ..DrillDownReportRequest::default()
+    };
+    loop {
+        let page = staff::call(ctx, &ctx.client, request.clone()).await?;
+        require_complete(page.missing_sites.is_empty())?;
+        for row in page.conversations {
+            let is_met = row.values.get(measure).is_some_and(|value| *value > 0.0);
+            figure.waits.push(ReportedWait { id: row.id, number: row.index, is_met });
+        }
+        if page.next_page_token.is_empty() {
+            return Ok(figure);
+        }
+        request.page_token = page.next_page_token;
+    }
 }
 
 async fn read_view(agent: &User<'_>, view_id: &str) -> Result<BTreeSet<String>, Unreadable> {

@@ -53,6 +53,10 @@ async fn apply(ctx: &ClientCtx, params: &RoutingParams<'_>, changes: &RoutingCha
     let Some(expected_version) = version(ctx).await else {
         return false;
     };
+    if let Some(site) = changes.residency_site {
+        let account = format!("web-{}", params.sites[site]);
+        ctx.checker().inbox(|facts| facts.owners.restricted_accounts.insert(account));
+    }
     let request = ApplyRoutingConfigRequest {
         request_id: ctx.client.request_id(),
         toml: render_with_changes(params, changes),

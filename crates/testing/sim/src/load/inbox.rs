@@ -18,9 +18,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
 use super::routing_config::{CLERKS, clerk_name};
+use super::triage::{self, TOPICS};
 use super::{ClientCtx, ClientProfile, SITES, WorkloadState, customers, staff};
 use crate::cluster::Cluster;
 use crate::invariants::requests_answered::INDIRECT_PREFIX;
+use crate::invariants::waiting_noticed::LEAD;
 use crate::provider::{self, MAILBOX, MESSENGER, Provider};
 use crate::world::{HostId, World};
 
@@ -60,6 +62,7 @@ pub(super) fn start(world: &mut World, cluster: &Cluster, shared: &WorkloadState
         for account in [MAILBOX, MESSENGER] {
             spawn(Box::pin(connect_channel(patient(account), account)));
         }
+        spawn(Box::pin(triage::add_rules(patient("admin"))));
         spawn(Box::pin(cause_outages(patient("provider"), provider.clone())));
         for name in MAIL_CUSTOMERS {
             spawn(Box::pin(write_mails(patient(name), provider.clone())));
@@ -73,10 +76,10 @@ pub(super) fn start(world: &mut World, cluster: &Cluster, shared: &WorkloadState
             let name = clerk_name(number);
             let profile = ClientProfile::draw(&env.random);
             let clerk = ClientCtx::new(&env, nearest, &shared, &name, profile);
-            spawn(Box::pin(staff::stay_logged_in(clerk.clone())));
+            spawn(Box::pin(staff::run_sessions(clerk.clone())));
             spawn(Box::pin(staff::run_clerk(clerk)));
         }
-        spawn(Box::pin(staff::run_lead(patient("lead"))));
+        spawn(Box::pin(staff::run_lead(patient(LEAD))));
         std::future::pending::<()>().await;
     });
     host
@@ -90,7 +93,8 @@ pub(super) async fn rest(ctx: &ClientCtx, speedup: u64) {
 
 /// Returns the text of a client's message `number`.
 pub(super) fn text_of(ctx: &ClientCtx, number: u64) -> String {
-    format!("{INDIRECT_PREFIX} {} {number}", ctx.name)
+    let topic = TOPICS[number as usize % TOPICS.len()];
+    format!("{INDIRECT_PREFIX} {} {topic} {number}", ctx.name)
 }
 
 fn identity(ctx: &ClientCtx, account: &str) -> Address {

@@ -7,6 +7,7 @@
 use platform::Random;
 
 use super::SITES;
+use crate::invariants::owners_kept::ABSENTEE;
 use crate::params::RunParams;
 use crate::provider::{MAILBOX, MESSENGER};
 
@@ -69,7 +70,7 @@ pub(super) struct RoutingChanges {
     /// Moves the first agent of this site to the next site.
     moved_from: Option<usize>,
     /// Restricts the customer data of this site to three sites.
-    residency_site: Option<usize>,
+    pub(super) residency_site: Option<usize>,
     /// Moves all agents of this site to the outsourcer pool.
     outsourced: Option<usize>,
     /// Grants wrap-up only to agents that request it.
@@ -146,10 +147,12 @@ pub(super) fn render_with_changes(params: &RoutingParams<'_>, changes: &RoutingC
     render_chat(params, changes) + &render_inbox(params.sites)
 }
 
-/// Renders the provider's channel accounts and the clerks, who can serve every queue. The messenger is
+/// Renders the provider's channel accounts, the clerks and the absent agent. The messenger is
 /// at the last site, whose customers move to another cell if it joins late. Its queue spools.
 fn render_inbox(sites: &[&str]) -> String {
-    let mut toml = String::from(include_str!("inbox.toml"));
+    let mut members = vec![clerk_name(0)];
+    members.extend(sites.iter().map(|site| agent_name(site, 0)));
+    let mut toml = include_str!("inbox.toml").replace("MEMBERS", &format!("{members:?}"));
     for (account, channel, site, queue) in [
         (MAILBOX, "email", sites[0], MAIL_QUEUE),
         (MESSENGER, "messenger", sites[sites.len() - 1], QUEUES[0]),
@@ -159,8 +162,8 @@ fn render_inbox(sites: &[&str]) -> String {
              queue = \"{queue}\"\n",
         ));
     }
-    for (number, site) in sites.iter().enumerate().take(CLERKS) {
-        let name = clerk_name(number);
+    let names = (0..CLERKS).map(clerk_name).chain([ABSENTEE.to_owned()]);
+    for (name, site) in names.zip(sites.iter().cycle()) {
         toml.push_str(&format!(
             "\n[agent.{name}]\nname = \"{name}\"\nsite = \"{site}\"\ncapacity = 100\n\
              skills = {{ help = 3 }}\nlanguages = {{ de = 5 }}\nteam = \"tests\"\n",

@@ -19,12 +19,13 @@ use tickets::v1::{
     MergeTicketsRequest, PickTicketRequest, ReplyToTicketRequest, Ticket, TicketChanges,
     TicketChannel, TicketConditions, TicketFilter, TicketRevision, TicketSource, TicketStatus,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::ClientCtx;
 use super::agents::LoginCall;
 use super::inbox::{rest, text_of};
 use super::routing_config::MAIL_QUEUE;
+use super::{ClientCtx, triage};
+use crate::invariants::offers_private;
 use crate::params::CLOCK_OFFSET_MS_MAX;
 use crate::world::BEGIN_MS;
 
@@ -33,7 +34,9 @@ const PASSWORD: &str = "a simulated password";
 const ATTEMPTS_MAX: usize = 4;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Clerks act this many times faster than the inbox's customers.
-const CLERK_SPEEDUP: u64 = 3;
+pub(super) const CLERK_SPEEDUP: u64 = 3;
+/// The longest session of a clerk until the run winds down, in milliseconds.
+const SESSION_MS_MAX: u64 = 30_000;
 /// The number of recently updated tickets from which a clerk chooses.
 const CHOICES: u32 = 4;
 /// The statuses that a clerk sets together with a reply. Each entry is equally likely.
@@ -77,6 +80,23 @@ pub(super) async fn call<R: Rpc>(
     }
 }
 
+/// Creates a user unless they exist, however long the faults delay that.
+pub(super) async fn add_user(ctx: &ClientCtx, name: &str, role: Role) {
+    ctx.checker().inbox(|facts| facts.staff.insert(name.to_owned()));
+    let add = AddUserRequest {
+        name: name.to_owned(),
+        role: role.into(),
+        password: PASSWORD.to_owned(),
+        ..AddUserRequest::default()
+    };
+    while call(ctx, &ctx.client, add.clone())
+        .await
+        .is_err_and(|error| error.reason != ErrorReason::AlreadyExists)
+    {
+        rest(ctx, CLERK_SPEEDUP).await;
+    }
+}
+
 /// A staff user who has signed in.
 pub(super) struct User<'c> {
     pub(super) ctx: &'c ClientCtx,
@@ -87,21 +107,12 @@ impl<'c> User<'c> {
     /// Creates the user with the client's name unless they exist, and signs them in. An agent works as
     /// the agent of that name.
     pub(super) async fn sign_in(ctx: &'c ClientCtx, role: Role) -> Self {
-        ctx.checker().inbox(|facts| facts.staff.insert(ctx.name.clone()));
-        let add = AddUserRequest {
+        add_user(ctx, &ctx.name, role).await;
+        let sign_in = SignInRequest {
             name: ctx.name.clone(),
-            role: role.into(),
             password: PASSWORD.to_owned(),
-            ..AddUserRequest::default()
+            ..SignInRequest::default()
         };
-        while call(ctx, &ctx.client, add.clone())
-            .await
-            .is_err_and(|error| error.reason != ErrorReason::AlreadyExists)
-        {
-            rest(ctx, CLERK_SPEEDUP).await;
-        }
-        let sign_in =
-            SignInRequest { name: add.name, password: add.password, ..SignInRequest::default() };
         loop {
             let session = call(ctx, &ctx.client, sign_in.clone()).await;
             match session.and_then(|session| ctx.client.with_token(&session.token)) {
@@ -142,6 +153,12 @@ impl<'c> User<'c> {
         }
     }
 
+    /// Reports that the user is about to give a ticket to `owner`.
+    pub(super) fn record_assignment(&self, ticket_id: &str, owner: &str) {
+        let act = (ticket_id.to_owned(), owner.to_owned());
+        self.ctx.checker().inbox(|facts| facts.owners.acts.insert(act));
+    }
+
     /// Reports that the user may set a ticket aside, having seen it in this state.
     fn record_decision(&self, ticket: &Ticket) {
         let decision = (ticket.ticket_id.clone(), ticket.last_sequence);
@@ -154,15 +171,29 @@ fn has_expired(result: Result<(), CallError>) -> bool {
     result.is_err_and(|error| error.reason == ErrorReason::TokenExpired)
 }
 
-/// Keeps a clerk's agent logged in, which they must be to pick a conversation. Never returns.
-pub(super) async fn stay_logged_in(ctx: ClientCtx) {
+/// Logs a clerk's agent in, which they must be to pick a conversation, and now and then out, whatever
+/// work they have. Never returns.
+pub(super) async fn run_sessions(ctx: ClientCtx) {
     loop {
         let agent = ctx.name.clone();
         let login = AgentLogin { agent, device_id: String::new(), session: 0, ready: false };
         let mut logging_in = LoginCall::begin(&ctx, &login);
         let mut session_stream = ctx.client.agent().start_session(login);
-        while let Some(event) = session_stream.next().await {
-            logging_in.on_event(&event);
+        loop {
+            let length = Duration::from_millis(1 + ctx.random.below(SESSION_MS_MAX));
+            let follow = async {
+                while let Some(event) = session_stream.next().await {
+                    logging_in.on_event(&event);
+                }
+            };
+            if timeout(length, follow).await.is_ok() {
+                break;
+            }
+            if logging_in.has_session() && !ctx.winding_down() {
+                let handle = session_stream.handle();
+                logging_in.log_out(&ctx, &handle).await;
+                break;
+            }
         }
         rest(&ctx, CLERK_SPEEDUP).await;
     }
@@ -199,6 +230,9 @@ async fn work(clerk: &User<'_>, text: String) -> Result<(), CallError> {
         page_token: String::new(),
     };
     let mut tickets = clerk.call(list).await?.tickets;
+    for ticket in &tickets {
+        ctx.check(&ticket.conversation_id, offers_private::check_read(&ctx.name, ticket));
+    }
     if tickets.is_empty() {
         return Ok(());
     }
@@ -211,6 +245,7 @@ async fn work(clerk: &User<'_>, text: String) -> Result<(), CallError> {
         }
         (1 | 2, _) => {
             let pick = PickTicketRequest { ticket_id: ticket_id.clone(), ..Default::default() };
+            clerk.record_assignment(&ticket_id, &ctx.name);
             clerk.call(pick).await?;
             reply(clerk, ticket_id, text).await
         }
@@ -231,6 +266,7 @@ async fn reply(clerk: &User<'_>, ticket_id: String, text: String) -> Result<(), 
     let ctx = clerk.ctx;
     let get = GetTicketRequest { ticket_id: ticket_id.clone(), ..GetTicketRequest::default() };
     let ticket = clerk.call(get).await?.ticket.unwrap_or_default();
+    ctx.check(&ticket.conversation_id, offers_private::check_read(&ctx.name, &ticket));
     // The customer may write meanwhile.
     rest(ctx, CLERK_SPEEDUP).await;
     let status = STATUSES[ctx.random.below(STATUSES.len() as u64) as usize];
@@ -246,6 +282,8 @@ async fn reply(clerk: &User<'_>, ticket_id: String, text: String) -> Result<(), 
         seen_sequence: ticket.last_sequence,
         ..ReplyToTicketRequest::default()
     };
+    // A reply takes a ticket that has no owner.
+    clerk.record_assignment(&ticket_id, &ctx.name);
     let sequence = clerk.call(request).await?.entry.unwrap_or_default().sequence;
     let customer = Address { account: ticket.account, customer: ticket.customer };
     ctx.checker().inbox(|facts| facts.messages.insert(text.clone(), customer));
@@ -274,14 +312,19 @@ pub(super) async fn run_lead(ctx: ClientCtx) {
     }
 }
 
-/// Resolves all but the newest tickets of each channel. When the inbox is being cleared, also resolves
-/// those that only a clerk would take. A ticket without a conversation is left for the audit to find.
+/// Resolves all but the newest tickets of each channel, and changes one of the others. When the inbox is
+/// being cleared, also resolves those that no agent is offered. A ticket that lacks its conversation is
+/// left for the audit to find.
 async fn shorten_backlog(lead: &User<'_>) -> Result<(), CallError> {
     let ctx = lead.ctx;
     let statuses = vec![TicketStatus::New.into(), TicketStatus::Open.into()];
     let conditions = Some(TicketConditions { statuses, ..TicketConditions::default() });
     let (open, _) = lead.list_all("", TicketFilter { conditions, ..Default::default() }).await?;
-    let waiting = open.iter().filter(|ticket| !ticket.live && !ticket.conversation_id.is_empty());
+    let waiting = open.iter().filter(|ticket| {
+        let needs_no_one = !ticket.awaits_reply && !ticket.assignee.is_empty();
+        !ticket.live && (needs_no_one || !ticket.conversation_id.is_empty())
+    });
+    let mut remaining = Vec::new();
     let mut counts = BTreeMap::<i32, usize>::new();
     let mut chosen = BTreeMap::new();
     for ticket in waiting.rev() {
@@ -289,12 +332,16 @@ async fn shorten_backlog(lead: &User<'_>) -> Result<(), CallError> {
         *count += 1;
         let is_clerks = ticket.queue == MAIL_QUEUE
             || ctx.checker().inbox(|facts| facts.staff.contains(&ticket.assignee));
-        if *count > BACKLOG_MAX || (is_clerks && ctx.is_clearing_inbox()) {
+        let has_reply = !ticket.awaits_reply || ticket.undelivered;
+        if *count > BACKLOG_MAX || ((is_clerks || has_reply) && ctx.is_clearing_inbox()) {
             lead.record_decision(ticket);
             chosen.insert(ticket.ticket_id.clone(), ticket.revision);
+        } else if ticket.channel() != TicketChannel::Chat {
+            remaining.push(ticket);
         }
     }
-    let to_target = |(ticket_id, revision)| TicketRevision { ticket_id, revision };
+    let to_target =
+        |(ticket_id, revision)| TicketRevision { ticket_id, revision, seen_sequence: 0 };
     let targets: Vec<TicketRevision> = chosen.into_iter().map(to_target).collect();
     let changes = TicketChanges { status: TicketStatus::Resolved.into(), ..Default::default() };
     for tickets in targets.chunks(BULK_SIZE) {
@@ -305,5 +352,8 @@ async fn shorten_backlog(lead: &User<'_>) -> Result<(), CallError> {
         };
         lead.call(request).await?;
     }
-    Ok(())
+    if remaining.is_empty() || ctx.winding_down() {
+        return Ok(());
+    }
+    triage::change(lead, remaining[ctx.random.below(remaining.len() as u64) as usize]).await
 }

@@ -223,7 +223,13 @@ async fn intervene(ctx: &ClientCtx, client: &Supervisor, params: &RoutingParams<
     match ctx.random.below(5) {
         0 => {
             let conversation_id = id.clone();
-            let end = EndConversationRequest { conversation_id, request_id, supervisor, reason };
+            let end = EndConversationRequest {
+                conversation_id,
+                request_id,
+                supervisor,
+                reason,
+                unless_unread_after: None,
+            };
             let call = ctx.start_call("end", &id, Value::Null);
             call.finish_with(client.end_conversation(end).await.as_ref());
         }

@@ -81,7 +81,7 @@ fn understaffed_half_hours(company: &Company, monday: &str) -> usize {
     let queues_of = |member: &Member| -> u32 {
         let flows = (0_u32..).zip(&company.flows);
         let staffed = flows
-            .filter(|(_, flow)| service_kit::staffs(&config, &member.profile, flow.queue.as_str()));
+            .filter(|(_, flow)| service_kit::staffs(&config, &member.agent, flow.queue.as_str()));
         staffed.map(|(bit, _)| 1_u32 << bit).sum()
     };
     let served = Vec::from_iter(company.members.iter().map(queues_of));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use channel_simulator::v1::SendSimulatedMessageRequest;
 use client::Client;
-use client::api::{ErrorReason, OpenRequest};
+use client::api::{ErrorReason, OpenRequest, Priority};
 use futures::future::{try_join, try_join_all, try_join3};
 use tickets::v1::{self as api, TicketStatus};
 use time_units::DAY_MS;
@@ -116,7 +116,7 @@ async fn hand_over_invoice(admin: &Client, noah: &Client) -> anyhow::Result<()> 
         revision: ticket.revision,
         changes: Some(api::TicketChanges {
             assignee: Some("mia".to_owned()),
-            priority: api::TicketPriority::High.into(),
+            priority: Priority::High.into(),
             add_tags: vec!["hotel".to_owned(), "refund".to_owned()],
             ..Default::default()
         }),

@@ -175,8 +175,10 @@ async fn handle(
     };
     admin.customer().send(send).await?;
     session.reply(&id, epoch, last).await?;
-    let closed = session.close(&id, epoch, "answered").await?;
-    (session.finish_wrap_up(&id, closed.owner_epoch.max(epoch))).await?;
+    // If the agent closed the chat this soon, the follow-up would count as unseen.
+    let close = api::CloseRequest { conversation_id: id.clone(), ..Default::default() };
+    admin.customer().close(close).await?;
+    session.finish_wrap_up(&id, epoch).await?;
     Ok(id)
 }
 

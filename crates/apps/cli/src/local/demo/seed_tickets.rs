@@ -34,7 +34,7 @@ pub(super) async fn store(admin: &Client) -> anyhow::Result<()> {
     let problem = json!({
         "problem": true,
         "subject": "App 5.2 shows blank boarding passes",
-        "changes": { "type": "fault", "priority": "TICKET_PRIORITY_HIGH" },
+        "changes": { "type": "fault", "priority": "PRIORITY_HIGH" },
     });
     let problem_id = create(&supervisor, problem).await?.ticket_id;
     let samples: Vec<Value> = serde_json::from_str(TICKETS)?;

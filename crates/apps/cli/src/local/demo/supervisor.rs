@@ -56,6 +56,7 @@ fn older_follow_ups(mut tickets: Vec<api::Ticket>) -> Vec<api::TicketRevision> {
     let name = |ticket: api::Ticket| api::TicketRevision {
         ticket_id: ticket.ticket_id,
         revision: ticket.revision,
+        seen_sequence: ticket.last_sequence,
     };
     tickets.into_iter().skip(FOLLOW_UPS_KEPT).map(name).collect()
 }

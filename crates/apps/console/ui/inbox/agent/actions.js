@@ -22,7 +22,7 @@ import { phoneOfferKind } from "../voice/labels.js";
 import { deliverCallNotes, postCallNotes } from "../voice/notes.js";
 import { act, requireSession } from "./session.js";
 import { conversations, findWork, offers, until, workIn } from "./store.js";
-import { byRisk, hasEnded, hasLeftovers, isEndedByTicket, shownStage, stageOf } from "./work.js";
+import { byRisk, hasEnded, hasLeftovers, isAnswered, isEndedByTicket, shownStage, stageOf } from "./work.js";
 
 /** @typedef {import("./work.js").Work} Work */
 /** @typedef {{toAgent?: string, toQueue?: string, toSite?: string, wait?: boolean, note?: string}} Transfer */
@@ -119,11 +119,14 @@ export function dismiss(id) {
 
 /** Waits until the agent can no longer write in a conversation, and then moves them on. @param {string} id */
 export async function moveOn(id) {
-  const work = await until(() =>
-    conversations.value.find((other) => other.id === id && ["wrapUp", "removed"].includes(stageOf(other))),
-  );
-  if (work && stageOf(work) === "wrapUp") focusRequest.value = { id };
-  else if (work && !hasLeftovers(work)) dismiss(id);
+  // An answered mail can have left the list already.
+  const left = await until(() => {
+    const work = conversations.value.find((other) => other.id === id);
+    return !work || ["wrapUp", "removed"].includes(stageOf(work)) ? { work } : undefined;
+  });
+  if (!left) return;
+  if (left.work && stageOf(left.work) === "wrapUp") focusRequest.value = { id };
+  else if (!left.work || !hasLeftovers(left.work)) dismiss(id);
 }
 
 /** @param {Work} work @param {boolean} wrapUp Asks for wrap-up in a queue that grants it on request. */
@@ -264,7 +267,8 @@ export function startTidying() {
     for (const work of conversations.value) {
       const isUnfinished = hasLeftovers(work) || unsentIn(work.id).length > 0;
       const isReplaced = workIn(work.id) !== work && !hasOutcome(work.id);
-      if (work.removal !== undefined && (isReplaced || (!isOpenItem(work.id) && !isUnfinished)))
+      const staysOnScreen = isOpenItem(work.id) && !isAnswered(work);
+      if (work.removal !== undefined && (isReplaced || (!staysOnScreen && !isUnfinished)))
         untracked(() => forget(work.id));
       else untracked(() => keep(work, isUnfinished));
     }

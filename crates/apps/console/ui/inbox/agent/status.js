@@ -1,5 +1,6 @@
 // The agent's status: its menu, their capacity, and notices about changes that the agent did not make.
 
+import { me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
 import { Field } from "../../components/field.js";
 import { icon } from "../../components/icon.js";
@@ -12,6 +13,8 @@ import { setNextStatus, setStatus } from "./actions.js";
 import { settings, statusLabel } from "../catalog.js";
 import { t } from "../messages.js";
 import { useActions } from "../shortcuts.js";
+import { absenceText, askForAbsence, endAbsence } from "../ticket/absence.js";
+import { t as tickets } from "../ticket/messages.js";
 import { logIn, sessionError } from "./session.js";
 import { agent, conversations } from "./store.js";
 import { excerpt, stageOf } from "./work.js";
@@ -58,7 +61,9 @@ function StatusMenu() {
   const canWait = status?.ready && conversations.value.some((work) => stageOf(work) !== "removed");
   /** @type {import("../../components/menu.js").MenuItems[number]} */
   const later = canWait && { label: `${t("afterCurrent")}…`, icon: "clock", onSelect: () => setChoosingNext(true) };
-  return html`<${Menu} class="btn status" label=${t("status", { status: label })} items=${[...choices, later]}>
+  /** @type {import("../../components/menu.js").MenuItems[number]} */
+  const away = { label: `${tickets("setAbsence")}…`, icon: "calendar-x", onSelect: askForAbsence };
+  return html`<${Menu} class="btn status" label=${t("status", { status: label })} items=${[...choices, later, away]}>
       <span class="dot ${isNotResponding ? "bad" : status?.ready && !isCalling ? "ok" : "warn"}" /><span class="clip">${label}</span>${icon("chevron-down")}
     <//>
     ${isChoosingNext && html`<${NextStatusDialog} onClose=${() => setChoosingNext(false)} />`}`;
@@ -96,7 +101,9 @@ export function StatusNotices() {
   const setBy = name && t("statusSetBy", { name: userName(name), status: statusLabel(status) });
   const problem = error && (error.reason === "STALE_SESSION" ? t("sessionEnded") : errorText(error));
   const undo = () => setNextStatus().catch(toastError);
+  const absence = absenceText(me().name);
   return html`<div class="notices" role="status">
+    ${absence && notice("warn", absence, tickets("endAbsence"), () => endAbsence(me().name))}
     ${problem && notice("bad", problem, t("logInAgain"), () => logIn())}
     ${isNotResponding && notice("bad", t("notRespondingText"), t("imBack"), () => setStatus(READY).catch(toastError))}
     ${setBy && notice("warn", reason ? `${setBy} ${t("reason", { reason: excerpt(reason, 200) })}` : setBy)}

@@ -111,10 +111,10 @@ export function hasEnded({ id, items, summary }) {
   return Number(summary.endedWallMs) > 0 || items.some(({ change }) => change?.kind === "KIND_CLOSED");
 }
 
-/** @param {string} outcome @param {boolean} isBySupervisor */
-function outcomeText(outcome, isBySupervisor) {
+/** @param {string} outcome @param {boolean} isBySupervisor @param {string} formerQueue */
+function outcomeText(outcome, isBySupervisor, formerQueue) {
   const queue = /^transferred to queue (.*)/.exec(outcome)?.[1];
-  if (queue) return t("transferredTo", { name: queueName(queue) });
+  if (queue) return queue === formerQueue ? t("removedRequeued") : t("transferredTo", { name: queueName(queue) });
   if (outcome === "closed") return t("removedClosed");
   if (outcome === "assigned to another agent") return t("removedAssigned");
   // A conversation that waits for the supervisor who takes it over is also reported as requeued.
@@ -124,11 +124,15 @@ function outcomeText(outcome, isBySupervisor) {
 /** Returns true if a conversation ended because its ticket was put aside. @param {string} removal */
 export const isEndedByTicket = (removal) => removal.startsWith(`closed: by supervisor ${SYSTEM},`);
 
-/** Translates the explanation in `ConversationRemoved`. @param {string} id @param {string} removal */
-export function removalText(id, removal) {
+/** Returns true if a mail or a message has left the agent because it was answered. Its ticket stays. @param {Work} work */
+export const isAnswered = ({ id, summary, removal }) =>
+  summary.asynchronous && removal === "closed" && !!saved(id, "ticketId");
+
+/** Translates the explanation in `ConversationRemoved`. @param {Work} work @param {string} removal */
+export function removalText({ id, summary }, removal) {
   if (saved(id, "isTransferred")) return t("transferred");
   const [, outcome = "", supervisor, reason] = /^(.*?)(?:: by supervisor ([^,]*)(?:, (.*))?)?$/s.exec(removal) ?? [];
-  const text = outcomeText(outcome, !!supervisor);
+  const text = outcomeText(outcome, !!supervisor, summary.queue);
   if (!supervisor || supervisor === SYSTEM) return text;
   return `${text} ${t(reason ? "changedByWithReason" : "changedBy", { name: userName(supervisor), reason: reason ?? "" })}`;
 }

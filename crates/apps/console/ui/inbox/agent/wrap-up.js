@@ -81,7 +81,7 @@ export function WrapUp({ work, hasComposer }) {
 export function Removed({ work }) {
   return html`<div class="closing">
     <div class="row">
-      ${icon("info")}<p class="grow wrap" role="alert">${removalText(work.id, work.removal ?? "")}</p>
+      ${icon("info")}<p class="grow wrap" role="alert">${removalText(work, work.removal ?? "")}</p>
       <button type="button" class="btn" onClick=${() => dismiss(work.id)}>${t("dismiss")}</button>
     </div>
     <${Leftovers} id=${work.id} />

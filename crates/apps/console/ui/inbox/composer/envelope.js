@@ -16,19 +16,18 @@ import { t } from "../messages.js";
 import { NEW_MAIL } from "../paths.js";
 import { saved, setEnvelope } from "../saved.js";
 import { t as tickets } from "../ticket/messages.js";
-import { isAddress, parseAddresses, proposeRecipients } from "./mail.js";
+import { isAddress, parseAddresses } from "./mail.js";
 
 /** @typedef {import("../ticket/page.js").Item} Item */
 /** @typedef {import("./mail.js").Envelope} Envelope */
 
-/** @type {import("./mail.js").Proposal} */
+/** @type {tickets.ProposedRecipients} */
 const NO_PROPOSAL = { to: [], cc: [], others: [] };
 
 /** Returns what the agent has chosen, and the proposal for the rest. @param {Item} item */
 export function currentEnvelope({ id, page }) {
   const chosen = saved(id, "envelope") ?? {};
-  const own = mailboxes().map(({ publicAddress }) => publicAddress);
-  const ofReply = page ? proposeRecipients(page.entries, page.ticket.customer, own) : NO_PROPOSAL;
+  const ofReply = page?.recipients ?? NO_PROPOSAL;
   const proposal = chosen.kind === "forward" ? NO_PROPOSAL : ofReply;
   const kind = chosen.kind ?? (proposal.cc.length > 0 ? "replyAll" : "reply");
   const {

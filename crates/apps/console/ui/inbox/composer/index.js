@@ -4,6 +4,7 @@
 import { setPresence } from "../../app/changes.js";
 import { useSuggestedReply } from "../../assist/drafts.js";
 import { icon } from "../../components/icon.js";
+import { t as common } from "../../components/messages.js";
 import { errorText } from "../../components/states.js";
 import { MessageText } from "../../components/text.js";
 import { isImage } from "../../lib/attachments.js";
@@ -25,6 +26,7 @@ import { t as tickets } from "../ticket/messages.js";
 import { t as phone } from "../voice/messages.js";
 import { isPhoneItem } from "../voice/softphone.js";
 import { isOnCall } from "../voice/store.js";
+import { isOvertaken, useReplyStart } from "./crossing.js";
 import { DraftFiles, useDroppedFiles } from "./draft-files.js";
 import { MailField } from "./editor.js";
 import { EnvelopeFields, currentEnvelope } from "./envelope.js";
@@ -148,6 +150,7 @@ function waysOf({ item, mode, isMail }) {
 function useSending(draft, handle, onSent) {
   const { item, mode, isMail } = draft;
   const action = useAction();
+  useReplyStart(item);
   const refuse = (/** @type {string} */ text) => setRefusal(item.id, { mode, text });
   /** @param {Way} way */
   function send(way) {
@@ -162,6 +165,8 @@ function useSending(draft, handle, onSent) {
     const { ticket } = item;
     if (ticket?.problem && mode === "reply")
       return void action.run(() => sendResolution(draft, ticket).catch((error) => refuse(errorText(error))));
+    if (mode === "reply" && !isForward && !refusalOf(item.id)?.isCollision && isOvertaken(item))
+      return setRefusal(item.id, { mode, text: t("notSent", { reason: common("errorAnswered") }), isCollision: true });
     const { status } = WAYS[way];
     onSent();
     if (way === "sendAndSnooze")

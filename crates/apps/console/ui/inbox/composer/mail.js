@@ -1,6 +1,4 @@
-// The rules for a mail that staff write: who it goes to, and how its draft becomes its body.
-//
-// Invariant: the mailbox's own address is never proposed, and neither is one that only a doubtful mail names.
+// The rules for a mail that staff write: its addresses, and how its draft becomes its body.
 
 /**
  * What the agent has chosen. Whatever is absent is proposed. `sequence` is the entry to forward, and `account` the mailbox
@@ -8,7 +6,6 @@
  * @typedef {{kind?: "reply" | "replyAll" | "forward", sequence?: number, account?: string, to?: string[], cc?: string[],
  *   bcc?: string[], subject?: string}} Envelope
  */
-/** `others` are offered, and added only by the agent. @typedef {{to: string[], cc: string[], others: string[]}} Proposal */
 
 /** @param {string} text */
 export const isAddress = (text) => /^[^\s@<>,;"]+@[^\s@<>,;".]+(\.[^\s@<>,;".]+)*$/.test(text) && text.length <= 254;
@@ -24,50 +21,6 @@ export function parseAddresses(text) {
 export function isWrittenMail({ mail, actorKind, delivery }) {
   const isByPerson = actorKind === "ACTOR_KIND_CUSTOMER" || actorKind === "ACTOR_KIND_STAFF";
   return !!mail && !mail.automatic && isByPerson && delivery?.state !== "REPLY_STATE_CANCELED";
-}
-
-/** An answer can go to `help+token@example.com`. @param {string} address */
-const withoutTag = (address) => address.toLowerCase().replace(/\+[^@]*@/, "@");
-
-/** @param {tickets.MailHeaders} mail */
-const addressesIn = ({ from, to, cc }) => [...(from ? [from] : []), ...to, ...cc].map(({ address }) => address);
-
-/**
- * Proposes the recipients of a reply to all. A plain reply leaves out `cc`. `to` is empty if the agent must choose.
- * @param {tickets.TicketEntry[]} entries @param {string} customer @param {string[]} ownAddresses @returns {Proposal}
- */
-export function proposeRecipients(entries, customer, ownAddresses) {
-  const isOwn = (/** @type {string} */ address) => ownAddresses.some((own) => withoutTag(own) === withoutTag(address));
-  const mails = entries.filter(isWrittenMail).flatMap(({ mail, actorKind, copiedFrom, public: isPublic }) => {
-    const isInbound = actorKind === "ACTOR_KIND_CUSTOMER";
-    // A merged ticket can have belonged to another customer, or to another user of the same contact form.
-    if (!mail || mail.forwarded || (copiedFrom && !isPublic)) return [];
-    // A mail that was split off can be a third party's.
-    const isForeign = !!copiedFrom && !addressesIn(mail).includes(customer);
-    const isTrusted = mail.warning === "SENDER_WARNING_UNSPECIFIED" && !isForeign;
-    return [{ ...mail, isInbound, isTrusted, isCopy: !!copiedFrom }];
-  });
-  const last = mails.at(-1);
-  const trusted = mails.findLast(({ isTrusted }) => isTrusted);
-  const isForm = last?.warning === "SENDER_WARNING_CONTACT_FORM";
-  const replyTo = last?.isInbound && !isForm && last.replyTo?.address;
-  /** @param {string[]} addresses @param {string[]} [taken] */
-  const usable = (addresses, taken = []) =>
-    [...new Set(addresses)].filter((address) => address && !isOwn(address) && !taken.includes(address));
-  const mentioned = [replyTo || "", ...(last && !isForm ? addressesIn(last) : []), customer];
-  const isSplitFromOther = !trusted && last?.isCopy && last.from?.address !== customer;
-  if (replyTo || isSplitFromOther) return { to: [], cc: [], others: usable(mentioned) };
-
-  const recipients = trusted?.to.map(({ address }) => address) ?? [];
-  const copies = trusted?.cc.map(({ address }) => address) ?? [];
-  const sender = trusted?.isInbound ? (trusted.replyTo ? [] : [trusted.from?.address ?? ""]) : recipients;
-  // If no recipient is the mailbox, one of them is a list or an alias that leads to it.
-  const hasAlias = trusted?.isInbound && ![...recipients, ...copies].some(isOwn);
-  // A participant has written to the customer, as in an imported comment. The answer is still for the customer.
-  const isForCustomer = hasAlias && recipients.includes(customer);
-  const to = usable(sender).length > 0 && !isForCustomer ? usable(sender) : usable([customer]);
-  const cc = usable(hasAlias ? [...sender, ...copies] : [...recipients, ...copies], to);
-  return { to, cc, others: usable(mentioned, [...to, ...cc]) };
 }
 
 /** @param {string} text */

@@ -45,6 +45,8 @@ import { offerUndo } from "./undo.js";
  * @property {boolean} [isInherited] An earlier page left it behind.
  */
 
+/** After a collision with a colleague's reply, sending again confirms the draft. @typedef {{mode: Mode, text: string, isCollision?: boolean}} Refusal */
+
 /** An older reply that an earlier page left behind returns to the draft, because it may no longer apply. */
 const INHERITED_AGE_MAX_MS = 3 * 60_000;
 /** How long a ticket's confirmed entry is kept for the timeline to load it. */
@@ -55,7 +57,7 @@ const entries = signal(/** @type {Entry[]} */ ([]));
 /** The conversations and tickets whose entries are being sent. @type {Set<string>} */
 const sending = new Set();
 /** Why text returned to a composer, by the key of its drafts. */
-const refusals = signal(/** @type {Record<string, {mode: Mode, text: string} | undefined>} */ ({}));
+const refusals = signal(/** @type {Record<string, Refusal | undefined>} */ ({}));
 
 const prefix = () => `desk.${me().name}/outbox/`;
 const unconfirmed = (/** @type {string} */ id) =>
@@ -77,7 +79,7 @@ export function unsentIn(id) {
 /** Returns the problem that a composer shows. @param {string} id */
 export const refusalOf = (id) => refusals.value[draftKey(id)];
 
-/** Sets or clears the problem that a composer shows. @param {string} id @param {{mode: Mode, text: string}} [refusal] */
+/** Sets or clears the problem that a composer shows. @param {string} id @param {Refusal} [refusal] */
 export function setRefusal(id, refusal) {
   if (refusal !== refusalOf(id)) refusals.value = { ...refusals.value, [draftKey(id)]: refusal };
 }
@@ -109,7 +111,10 @@ export function enqueue(written) {
 /** Waits until the entries of a conversation or a ticket are stored, so that a transfer or a close cannot overtake them. @param {string} id */
 export async function drained(id) {
   const before = refusalOf(id);
-  if (!(await until(() => unconfirmed(id).length === 0, 20_000))) throw new ApiError({ message: t("stillSending") });
+  // The replies of an asynchronous conversation go through its ticket.
+  const ids = findWork(id)?.summary.asynchronous ? [id, draftKey(id)] : [id];
+  if (!(await until(() => ids.flatMap(unconfirmed).length === 0, 20_000)))
+    throw new ApiError({ message: t("stillSending") });
   const refusal = refusalOf(id);
   if (refusal && refusal !== before) throw new ApiError({ message: refusal.text });
 }
@@ -197,7 +202,7 @@ function giveBack(refused, error) {
     if (missing.length === 0) return;
     for (const entry of missing.toReversed()) addToDraft(id, mode, entry, "before");
     if (envelope) setEnvelope(id, envelope);
-    setRefusal(id, { mode, text });
+    setRefusal(id, { mode, text, isCollision: error.reason === "ALREADY_ANSWERED" });
     const words = missing.flatMap((entry) => [entry.text, ...entry.files.map(({ name }) => name)]);
     if (!isOpenItem(id) || (isConversationId(id) && !findWork(id)))
       toast(`${text} “${excerpt(words.join(" ").trim(), 200)}”`, "bad");

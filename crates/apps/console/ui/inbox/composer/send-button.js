@@ -16,7 +16,7 @@ export const WAYS = /** @type {const} */ ({
   send: { status: undefined, icon: "send-horizontal" },
 });
 
-/** How the agent last sent a mail. A mail that stays open keeps taking their capacity, so the default resolves it. */
+/** How the agent last sent a mail. */
 export const mailWay = storedSignal("mail-way", /** @type {Way} */ ("sendAndResolve"));
 
 /**

@@ -1,8 +1,8 @@
-// Where a draft and its files go: into the agent's own chat, which needs no ticket, or into the ticket.
+// Where a draft and its files go: into the agent's own live chat, which needs no ticket, or into the ticket.
 
 import { navigate } from "../../app/router.js";
 import { me } from "../../app/session.js";
-import { toastError } from "../../components/toast.js";
+import { toast, toastError } from "../../components/toast.js";
 import { uploadAttachment } from "../../lib/attachments.js";
 import { newId } from "../../lib/connection.js";
 import { withMentionHandles } from "../../lib/names.js";
@@ -15,6 +15,8 @@ import { NEW_MAIL, isOpenItem, itemPath } from "../paths.js";
 import { draftFiles, saved, setDraft, setDraftFiles, setEnvelope } from "../saved.js";
 import { leave, setStatus, streamSequence } from "../ticket/actions.js";
 import { changeTicket } from "../ticket/data.js";
+import { t as tickets } from "../ticket/messages.js";
+import { asRead, hasCustomerCrossed } from "./crossing.js";
 import { currentEnvelope } from "./envelope.js";
 import { inlineImageIds, isAddress, textToHtml, toMailHtml } from "./mail.js";
 import { enqueue, setRefusal, toConversation, translationIn } from "./outbox.js";
@@ -107,13 +109,20 @@ export function sendDraft(draft, { status, snoozedUntilWallMs }) {
   // A note goes where colleagues read it at once. Only a ticket's note can have files.
   const isLiveNote = !ticket || (files.length === 0 && (isConsulting || !work?.summary.asynchronous));
   const isForward = isMail && currentEnvelope(item).kind === "forward";
+  // Colleagues can answer a message at the same time, which only the ticket detects.
+  const isLiveReply = !isMail && (!ticket || !work?.summary.asynchronous);
+  const read = status ? asRead(item) : item;
   /** @type {Entry} */
   let entry;
-  if (work && (mode === "note" ? isLiveNote : !isMail)) {
+  if (work && (mode === "note" ? isLiveNote : isLiveReply)) {
     entry = toConversation(work, mode, text, requestId, files);
-    if (status) entry.onSent = () => void setStatus(item, status, snoozedUntilWallMs).catch(toastError);
+    if (status)
+      entry.onSent = async () => {
+        if (await hasCustomerCrossed(read.work ?? work, requestId)) toast(tickets("staysOpen"), "accent");
+        else await setStatus(item, status, snoozedUntilWallMs).catch(toastError);
+      };
   } else {
-    const seen = { seenSequence: ticket?.lastSequence, seenConversationSequence: streamSequence(item) };
+    const seen = { seenSequence: read.ticket?.lastSequence, seenConversationSequence: streamSequence(read) };
     const request = { text, attachmentIds: files.map((file) => file.id), status, snoozedUntilWallMs, ...seen };
     const isTranslatable = mode === "reply" && text && !isForward;
     const translation = isTranslatable ? translationIn(work?.id ?? ticket?.ticketId ?? id) : undefined;

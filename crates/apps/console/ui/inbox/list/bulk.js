@@ -86,7 +86,11 @@ export function BulkActions({ listed, selection: { chosen, set }, onDone }) {
   /** @param {Update} update */
   async function apply({ changes, comment }) {
     if (!changes && !comment?.text) throw new ApiError({ message: t("nothingToChange") });
-    const revisions = chosen.map(({ ticketId, revision }) => ({ ticketId, revision }));
+    const revisions = chosen.map(({ ticketId, revision, lastSequence }) => ({
+      ticketId,
+      revision,
+      seenSequence: lastSequence,
+    }));
     const outcome = await write("TicketService/BulkUpdateTickets", {
       tickets: revisions,
       changes,

@@ -4,7 +4,7 @@ import { EXPORT_ROWS_MAX, checkExportable, toSheet } from "../../components/expo
 import { dateTime } from "../../lib/format.js";
 import { queueName } from "../../lib/names.js";
 import { channelName } from "../channels.js";
-import { customerOf, label, nameIn } from "../ticket/labels.js";
+import { customerOf, label } from "../ticket/labels.js";
 import { t } from "../ticket/messages.js";
 import { load } from "./listing.js";
 
@@ -27,7 +27,6 @@ export function toTicketSheet(all) {
       [t("assignee"), (ticket) => ticket.assigneeName || ticket.assignee],
       [t("queue"), (ticket) => queueName(ticket.queue)],
       [t("channel"), (ticket) => ticket.channelName || channelName(ticket.account)],
-      [t("department"), (ticket) => nameIn("departments", ticket.department)],
       [t("tags"), (ticket) => ticket.tags.join(", ")],
       [t("created"), (ticket) => dateTime(ticket.createdWallMs)],
       [t("lastUpdate"), (ticket) => dateTime(ticket.updatedWallMs)],

@@ -1,6 +1,6 @@
 // The second column: a view's tickets and the agent's own conversations, with order, filter and selection.
 
-import { missingCells as silentCells, views } from "../../app/changes.js";
+import { followChats, missingCells as silentCells, views } from "../../app/changes.js";
 import { route, setQuery } from "../../app/router.js";
 import { hasRole } from "../../app/session.js";
 import { ExportButton } from "../../components/export.js";
@@ -85,6 +85,10 @@ function Rows({ rows: current, invited, selection }) {
   useLayoutEffect(() => setListed(ids));
   useLayoutEffect(() => () => setListed([]), []);
   useEffect(() => void root.current?.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest" }), [openId()]);
+  const chatIds = rows.flatMap(({ ticket, work }) =>
+    !work && ticket?.live && ticket.assignee ? [ticket.conversationId] : [],
+  );
+  useEffect(() => followChats(chatIds), [chatIds.toSorted().join()]);
   const lines = rows.flatMap((row, at) => {
     const line = itemRow(row, !!row.ticket && selection.has(row.ticket), selection.toggle);
     if (rows[at - 1]?.group === row.group) return [line];

@@ -19,7 +19,7 @@ export const GROUPS = /** @type {const} */ (["live", "wrapUp", "onHold", "remove
 export function conditionsOf({ channel, priority, queue, tag }) {
   return {
     ...(channel && { channels: [/** @type {tickets.TicketChannel} */ (channel)] }),
-    ...(priority && { priorities: [/** @type {tickets.TicketPriority} */ (priority)] }),
+    ...(priority && { priorities: [/** @type {api.Priority} */ (priority)] }),
     ...(queue && { queues: [queue] }),
     ...(tag && { tags: [tag] }),
   };

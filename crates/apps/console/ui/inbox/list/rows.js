@@ -1,5 +1,6 @@
 // The rows of the list: tickets, the agent's own conversations, and invitations from colleagues.
 
+import { chatWaits } from "../../app/changes.js";
 import { me } from "../../app/session.js";
 import { icon } from "../../components/icon.js";
 import { Avatar, plain, stripFormatting } from "../../components/text.js";
@@ -61,10 +62,20 @@ function workBadge(work) {
   const [stage, since] = [shownStage(work), waitingSinceMs(work)];
   if (stage !== "active") return html`<span class="badge">${icon(STAGE_ICONS[stage])}${t(stage)}</span>`;
   if (isPhoneLine(work.summary.account)) return phoneBadge(work);
-  if (since === undefined) return html`<span class="badge">${icon("check")}${t("replied")}</span>`;
+  return waitBadge(since, work.warning === "WARNING_FIRST_REPLY");
+}
+
+/** Returns since when a customer waits, or 0. A ticket lags behind its live chat. @param {tickets.Ticket} ticket */
+function ticketWaitMs({ live, assignee, conversationId, waitingSinceWallMs }) {
+  const latest = live && assignee ? chatWaits.value[conversationId] : undefined;
+  return Number(latest ?? waitingSinceWallMs);
+}
+
+/** Shows how long a chat has awaited a reply, or that it has one. @param {number | undefined} since */
+function waitBadge(since, isLate = false) {
+  if (!since) return html`<span class="badge">${icon("check")}${t("replied")}</span>`;
   const waitedMs = connection.now() - since;
-  const tone =
-    waitedMs >= WAIT_BAD_MS || work.warning === "WARNING_FIRST_REPLY" ? "bad" : waitedMs >= WAIT_WARN_MS ? "warn" : "";
+  const tone = waitedMs >= WAIT_BAD_MS || isLate ? "bad" : waitedMs >= WAIT_WARN_MS ? "warn" : "";
   return html`<span class="badge num ${tone}" title=${t("waitingForReply")}>
     ${icon("timer")}<span class="sr">${t("waitingForReply")} </span>${stopwatch(waitedMs)}
   </span>`;
@@ -76,6 +87,8 @@ function ticketBadge(ticket) {
   if (ticket.withBot) return html`<span class="badge violet">${icon("bot")}${t("bot")}</span>`;
   if (ticket.status === "TICKET_STATUS_SNOOZED")
     return html`<span class="badge">${icon("alarm-clock")}${dateTime(ticket.snoozedUntilWallMs)}</span>`;
+  const isChat = ticket.live && ticket.preview && !isPhoneLine(ticket.account);
+  if (isChat && isWorkable(ticket)) return waitBadge(ticketWaitMs(ticket));
   const target = urgentTarget(ticket);
   return isWorkable(ticket) && Number(target?.dueWallMs) > 0
     ? html`<${SlaBadge} target=${target} />`
@@ -103,7 +116,7 @@ function preview({ id, ticket, work }) {
 function unreadMark({ ticket, work }) {
   const count = work ? unreadCount(work) : 0;
   if (count > 0) return html`<span class="count">${count}<span class="sr"> ${t("unread")}</span></span>`;
-  const isWaiting = !work && ticket?.awaitsReply && isWorkable(ticket);
+  const isWaiting = !work && ticket && ticketWaitMs(ticket) > 0 && isWorkable(ticket);
   return isWaiting && html`<span class="dot accent" role="img" aria-label=${t("waitingForReply")} />`;
 }
 

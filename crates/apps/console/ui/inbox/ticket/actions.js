@@ -57,8 +57,8 @@ export async function setStatus(item, status, snoozedUntilWallMs) {
 /** Assigns a waiting ticket to the user, with its conversation if they have an agent. @param {tickets.Ticket} ticket */
 export async function pick(ticket) {
   const { ticketId } = ticket;
-  if (me().agent) {
-    await requireSession();
+  if (me().agent || !ticket.live) {
+    if (ticket.live) await requireSession();
     await write("TicketService/PickTicket", { ticketId }).catch((error) => {
       if (error.reason === "NOT_OWNER") Object.assign(error, { reason: "", message: t("pickedByColleague") });
       throw explained(error);

@@ -4,7 +4,6 @@ const VALUES = /** @type {const} */ ([
   "subject",
   "priority",
   "type",
-  "department",
   "assignee",
   "customerLevel",
   "problemId",

@@ -122,7 +122,7 @@ function Description({ spec, draft, variables, isNote }) {
 export function CreateDialog({ variables, onClose, ...origin }) {
   const { conversationId, parentId, profile } = origin;
   const settings = useQuery(refreshCatalog, []);
-  const { type, priority, department, assignee, addTags } = changeFields(t("automatic"));
+  const { type, priority, queue, assignee, addTags } = changeFields(t("automatic"));
   const above = [
     ...customerFields(origin),
     field("subject", t("subject"), {
@@ -143,7 +143,7 @@ export function CreateDialog({ variables, onClose, ...origin }) {
     field("internal", t("hideFromCustomer"), { kind: "flag", when: hasCustomer }),
     type,
     priority,
-    department,
+    queue,
     assignee,
     addTags,
     ...(parentId ? [] : customFields(["changes", "fields"])),

@@ -8,7 +8,7 @@ import { connection } from "../../lib/connection.js";
 import { html, useState } from "../../lib/preact.js";
 import { toTicketSheet } from "../list/export.js";
 import { CreateDialog } from "./create.js";
-import { catalog, refreshCatalog, useLiveQuery } from "./data.js";
+import { useLiveQuery } from "./data.js";
 import { TicketLinks } from "./labels.js";
 import { t } from "./messages.js";
 
@@ -20,8 +20,6 @@ async function listAll(filters) {
     filters.map((filter) => connection.call("TicketService/ListTickets", { filter, pageSize: 100 })),
   );
   const rows = pages.flatMap((page) => page.tickets).sort((a, b) => Number(b.updatedWallMs) - Number(a.updatedWallMs));
-  // Without the settings, a row shows its department's key.
-  if (rows.length > 0 && !catalog.peek()) await refreshCatalog().catch(() => {});
   return { rows, missingCells: [...new Set(pages.flatMap((page) => page.missingCells))] };
 }
 

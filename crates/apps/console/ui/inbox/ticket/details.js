@@ -39,7 +39,9 @@ function Overview({ ticket }) {
     mayEscalate(ticket) &&
     html`<button type="button" class="btn small" onClick=${() => escalate(ticket)}>${icon("trending-up")}${t("escalate")}</button>`;
   return html`<${Section} title=${t("overview")} aside=${escalation}><dl class="facts">
+    ${fact(t("waitingSince"), ticket.awaitsReply && isActive(ticket) && !ticket.live && dateTime(ticket.waitingSinceWallMs))}
     ${fact(t("first_response"), sla?.firstResponse?.state ?? "", html`<${SlaBadge} target=${sla?.firstResponse} />`)}
+    ${fact(t("next_response"), sla?.nextResponse?.state ?? "", html`<${SlaBadge} target=${sla?.nextResponse} />`)}
     ${fact(t("resolution"), sla?.resolution?.state ?? "", html`<${SlaBadge} target=${sla?.resolution} />`)}
     ${fact(t("slaPolicy"), sla?.policy ?? "")}
     ${fact(t("source"), label(ticket.source))}

@@ -1,4 +1,4 @@
-// The dialogs that snooze, assign, move, merge and split a ticket.
+// The dialogs that snooze, assign, move, merge and split a ticket, and change its customer.
 
 import { navigate } from "../../app/router.js";
 import { me } from "../../app/session.js";
@@ -22,9 +22,10 @@ import { SEARCH_DELAY_MS } from "../composer/suggestions.js";
 import { TargetPicker } from "../directory.js";
 import { itemPath } from "../paths.js";
 import { mergeDrafts } from "../saved.js";
+import { absenceText } from "./absence.js";
 import { changeTicket, write } from "./data.js";
 import { staffOptions } from "./fields.js";
-import { customerOf, isMerged, label } from "./labels.js";
+import { customerOf, isActive, isMerged, label } from "./labels.js";
 import { t } from "./messages.js";
 import { snoozeTimes } from "./snooze.js";
 
@@ -32,13 +33,14 @@ import { snoozeTimes } from "./snooze.js";
 /** @typedef {{ticket: tickets.Ticket, onClose: () => void}} Props */
 
 const CHOICES_MAX = 50;
+const FORWARD_PREFIX = /^((fwd?|wg|转发|轉寄)\s*[:：]\s*)+/i;
 
 /** @param {{label: string, choices: Choice[], value: string | undefined, onChange: (value: string) => void}} props */
 function Choices({ label: name, choices, value, onChange }) {
   if (choices.length === 0) return html`<p class="none muted" role="status">${t("noChoices")}</p>`;
   return html`<div role="radiogroup" aria-label=${name}>${choices.map(
     (choice) => html`<label key=${choice.value} class="target">
-      <input type="radio" name="choice" checked=${choice.value === value} onChange=${() => onChange(choice.value)} />
+      <input type="radio" name=${name} checked=${choice.value === value} onChange=${() => onChange(choice.value)} />
       <span class="clip medium">${plain(choice.name)}</span> <span class="clip grow muted sm">${plain(choice.detail ?? "")}</span>
     </label>`,
   )}</div>`;
@@ -90,6 +92,7 @@ function AssignDialog({ ticket, onClose }) {
     detail: [
       namesakes.get(name)?.length !== 1 && `@${value}`,
       value === ticket.assignee && t("assignee"),
+      absenceText(value),
       isInvited(value) && t("notJoined"),
     ]
       .filter(Boolean)
@@ -132,7 +135,8 @@ function MergeDialog({ ticket, onClose }) {
   const { ticketId, account, customer } = ticket;
   const [text, setText] = useState("");
   const [chosen, setChosen] = useState("");
-  const requestId = useMemo(newId, [chosen]);
+  const [way, setWay] = useState("notify");
+  const requestId = useMemo(newId, [chosen, way]);
   const query = text.trim();
   const found = useQuery(
     async (signal) => {
@@ -145,8 +149,15 @@ function MergeDialog({ ticket, onClose }) {
   );
   const into = found.data?.find((other) => other.ticketId === chosen);
   const isSameCustomer = into?.account === account && into.customer === customer;
+  const areMails = [ticket, into].every((one) => one?.channel === "TICKET_CHANNEL_EMAIL");
+  const isOtherSender = !!into && (areMails ? into.customer !== customer : !isSameCustomer);
+  const sender = { name: customerOf(ticket) };
+  const isNotified = isActive(ticket) && ticket.channel !== "TICKET_CHANNEL_PHONE";
+  const ways = [{ value: "notify", name: t(isNotified ? "mergeNotify" : "mergeSilently", sender) }];
+  if (areMails) ways.push({ value: "copy", name: t("mergeCopy", sender) });
+  const copySender = isOtherSender && areMails && way === "copy";
   async function merge() {
-    await write("TicketService/MergeTickets", { requestId, ticketId, intoTicketId: chosen });
+    await write("TicketService/MergeTickets", { requestId, ticketId, intoTicketId: chosen, copySender });
     mergeDrafts(ticketId, chosen, isSameCustomer);
     toast(t("mergedInto", { id: chosen }));
     navigate(itemPath(chosen), { replace: true });
@@ -167,7 +178,11 @@ function MergeDialog({ ticket, onClose }) {
       into &&
       !isSameCustomer &&
       html`<div class="banner warn" role="alert">${icon("triangle-alert")}
-        <p class="wrap">${t("mergeOtherCustomer", { name: customerOf(into) })}</p></div>`
+        <p class="wrap">${t(copySender ? "mergeCopyWarning" : "mergeOtherCustomer", { name: customerOf(into) })}</p></div>`
+    }
+    ${
+      isOtherSender &&
+      html`<div class="full"><${Choices} label=${sender.name} choices=${ways} value=${copySender ? "copy" : "notify"} onChange=${setWay} /></div>`
     }
   <//>`;
 }
@@ -210,6 +225,37 @@ export function askForSplit(ticketId, message) {
       const { ticket } = await write("TicketService/SplitTicket", { requestId, ticketId, sequence, subject });
       toast(t("ticketCreated", { id: ticket?.ticketId ?? "" }));
       navigate(itemPath(ticket?.ticketId));
+    },
+  });
+}
+
+/** Gives a request to another customer, in whose new ticket it continues. @param {tickets.Ticket} ticket */
+export function askForCustomer(ticket) {
+  const { ticketId } = ticket;
+  const requestId = newId();
+  const isEmail = ticket.channel === "TICKET_CHANNEL_EMAIL";
+  const maxlength = LIMITS["tickets.ChangeTicketCustomerRequest.subject.bytes"];
+  showForm({
+    title: t("changeCustomer"),
+    description: t("changeCustomerText", { name: customerOf(ticket) }),
+    submitLabel: t("changeCustomer"),
+    initial: { customer: "", customerName: "", subject: ticket.subject.replace(FORWARD_PREFIX, "") },
+    fields: [
+      field("customer", isEmail ? t("newCustomerEmail") : t("customerAddress"), {
+        attributes: { required: true, type: isEmail ? "email" : "text", spellcheck: false },
+      }),
+      field("customerName", t("customerName"), { attributes: { dir: "auto" } }),
+      field("subject", t("subject"), {
+        hint: t("changeCustomerSubjectHint"),
+        attributes: { required: true, maxlength, dir: "auto" },
+      }),
+    ],
+    async submit(values) {
+      const changed = await write("TicketService/ChangeTicketCustomer", { requestId, ticketId, ...values });
+      const id = changed.ticket?.ticketId ?? "";
+      mergeDrafts(ticketId, id, false);
+      toast(t("customerChanged", { id }));
+      navigate(itemPath(id), { replace: true });
     },
   });
 }

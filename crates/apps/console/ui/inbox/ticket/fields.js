@@ -26,8 +26,8 @@ export function enumOptions(values) {
 export const statusOptions = () =>
   enumOptions(["TICKET_STATUS_OPEN", "TICKET_STATUS_PENDING", "TICKET_STATUS_RESOLVED"]);
 export const channelOptions = () => enumOptions(LISTS["tickets.TicketChannel"]);
-export const priorityOptions = () => enumOptions(LISTS["tickets.TicketPriority"]);
-/** @param {"departments" | "types"} list @returns {Option[]} */
+export const priorityOptions = () => enumOptions(LISTS["api.Priority"]);
+/** @param {"types"} list @returns {Option[]} */
 export const optionsIn = (list) => catalog.value?.settings?.[list].map(({ key, name }) => [key, name]) ?? [];
 /** @returns {Option[]} */
 export const staffOptions = () =>
@@ -53,7 +53,7 @@ export function listField(path, title, stored = []) {
 
 /** The fields that set the values under `changes`. An empty one sets nothing. @param {string} blank @param {Input<tickets.TicketChanges>} [stored] */
 export function changeFields(blank, stored = {}) {
-  /** @param {"status" | "priority" | "type" | "department"} name @param {Option[]} options */
+  /** @param {"status" | "priority" | "type" | "queue"} name @param {Option[]} options */
   const select = (name, options) =>
     field(`changes.${name}`, t(name), {
       options: [["", blank], ...options],
@@ -63,7 +63,7 @@ export function changeFields(blank, stored = {}) {
     status: select("status", statusOptions()),
     priority: select("priority", priorityOptions()),
     type: select("type", optionsIn("types")),
-    department: select("department", optionsIn("departments")),
+    queue: select("queue", optionsFor(idsOf("queue"), queueName)),
     assignee: field("changes.assignee", t("assignee"), {
       options: [["", blank], [UNASSIGNED, t("unassigned")], ...staffOptions()],
       read: () => (stored.assignee === "" ? UNASSIGNED : stored.assignee),
@@ -83,7 +83,6 @@ export function conditionFields(path, stored = {}) {
     statuses: checks("statuses", t("status"), enumOptions(STATUSES)),
     priorities: checks("priorities", t("priority"), priorityOptions()),
     types: checks("types", t("type"), optionsIn("types")),
-    departments: checks("departments", t("department"), optionsIn("departments")),
     sources: checks("sources", t("source"), sources),
     accounts: checks("accounts", t("account"), optionsFor(catalog.value?.accounts ?? [], accountName)),
     channels: checks("channels", t("channel"), channelOptions()),

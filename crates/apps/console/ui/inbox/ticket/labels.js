@@ -6,7 +6,7 @@ import { addressText } from "../../customers/summary.js";
 import { connection } from "../../lib/connection.js";
 import { dateTime, duration, number } from "../../lib/format.js";
 import { useTick } from "../../lib/hooks.js";
-import { readable } from "../../lib/names.js";
+import { queueName, readable } from "../../lib/names.js";
 import { html } from "../../lib/preact.js";
 import { itemPath } from "../paths.js";
 import { catalog } from "./data.js";
@@ -19,8 +19,8 @@ const TONES = {
   TICKET_STATUS_PENDING: "violet",
   TICKET_STATUS_SNOOZED: "teal",
   TICKET_STATUS_RESOLVED: "ok",
-  TICKET_PRIORITY_HIGH: "warn",
-  TICKET_PRIORITY_URGENT: "bad",
+  PRIORITY_HIGH: "warn",
+  PRIORITY_URGENT: "bad",
   SLA_STATE_WARNING: "warn",
   SLA_STATE_MET: "ok",
   SLA_STATE_BREACHED: "bad",
@@ -48,7 +48,7 @@ export function label(key, values, fallback = key) {
   return t.optional(key, values) ?? fallback;
 }
 
-/** Returns the name of a department, a type or a field, or its key if it was removed. @param {"departments" | "types" | "fields"} list @param {string} key */
+/** Returns the name of a type or a field, or its key if it was removed. @param {"types" | "fields"} list @param {string} key */
 export function nameIn(list, key) {
   return catalog.value?.settings?.[list].find((entry) => entry.key === key)?.name ?? readable(key);
 }
@@ -92,7 +92,7 @@ export function SlaBadge({ target }) {
 
 /** Returns the target with the next deadline, or else a missed one, or else the last one. @param {tickets.Ticket} ticket */
 export function urgentTarget({ sla }) {
-  const targets = [sla?.firstResponse, sla?.resolution].filter((target) => !!target);
+  const targets = [sla?.firstResponse, sla?.nextResponse, sla?.resolution].filter((target) => !!target);
   return (
     targets.find(({ dueWallMs }) => Number(dueWallMs) > 0 && dueWallMs === sla?.dueWallMs) ??
     targets.find(({ state }) => state === "SLA_STATE_BREACHED") ??
@@ -101,10 +101,11 @@ export function urgentTarget({ sla }) {
 }
 
 /** The badges that set a ticket apart from an ordinary one. @param {tickets.Ticket} ticket */
-export function marks({ problem, parentId, internal, tier, withSupervisor, spam }) {
+export function marks({ problem, parentId, internal, tier, withSupervisor, spam, released }) {
   const kind = problem ? t("problem") : parentId ? t("subtask") : internal && t("internal");
   return html`${kind && html`<span class="badge outline">${kind}</span>`}
     ${spam && html`<span class="badge bad">${t("spam")}</span>`}
+    ${released && html`<span class="badge warn">${t("released")}</span>`}
     ${tier > 1 && html`<span class="badge warn">${t("tierNumber", { tier })}</span>`}
     ${withSupervisor && html`<span class="badge warn">${t("withSupervisor")}</span>`}`;
 }
@@ -114,7 +115,7 @@ export function TicketLinks({ rows }) {
   return html`<ul class="ticket-links">${rows.map(
     (ticket) => html`<li key=${ticket.ticketId}><a href=${itemPath(ticket.ticketId)}>
       <span class="row"><span class="grow clip medium">${plain(ticket.subject)}</span>${stateBadge(ticket.status)}</span>
-      <span class="clip muted sm">${ticket.ticketId} · ${plain(ticket.assigneeName || nameIn("departments", ticket.department))}</span>
+      <span class="clip muted sm">${ticket.ticketId} · ${plain(ticket.assigneeName || queueName(ticket.queue))}</span>
     </a></li>`,
   )}</ul>`;
 }

@@ -76,7 +76,7 @@ export function CommonValues({ item, ticket }) {
   const priorities = priorityOptions().map(([value, name]) => ({
     label: name,
     checked: value === priority,
-    onSelect: () => changeTicket(ticket, { priority: /** @type {tickets.TicketPriority} */ (value) }).catch(toastError),
+    onSelect: () => changeTicket(ticket, { priority: /** @type {api.Priority} */ (value) }).catch(toastError),
   }));
   /** @param {string} text */
   const face = (text) => html`<span class="clip">${plain(text)}</span>${icon("chevron-down", "s")}`;
@@ -90,7 +90,7 @@ export function CommonValues({ item, ticket }) {
     <//></dd>
     ${fact(t("until"), Number(snoozedUntilWallMs) > 0 && dateTime(snoozedUntilWallMs))}
     ${dialogRow(t("assignee"), ticket.assigneeName || ticket.assignee || t("unassigned"), () => askForAssignee(ticket))}
-    ${ticket.customer && dialogRow(t("queue"), queueName(queue) || "–", () => askForQueue(ticket))}
+    ${dialogRow(t("queue"), queueName(queue) || "–", () => askForQueue(ticket))}
     <dt>${t("priority")}</dt>
     <dd><${Menu} class="pick" label="${t("priority")}: ${label(priority)}" items=${priorities}>
       ${toneOf(priority) !== "neutral" && icon("chevrons-up", "s")}${face(label(priority))}
@@ -106,7 +106,6 @@ function formFields({ problem }) {
       attributes: { ...REQUIRED, maxlength: LIMITS["tickets.TicketChanges.subject.bytes"], dir: "auto" },
     }),
     field("type", t("type"), { options: optionsIn("types") }),
-    field("department", t("department"), { options: optionsIn("departments") }),
     field("customerLevel", t("customerLevel"), {
       when: () => !problem,
       attributes: { maxlength: LIMITS["requests.SHORT_BYTES_MAX"] },

@@ -30,13 +30,13 @@ export function actorName({ actorKind, actorName: name, actor }, customer = t("c
 function valueText(field, value, kind) {
   const prefix = {
     status: "TICKET_STATUS",
-    priority: "TICKET_PRIORITY",
+    priority: "PRIORITY",
     state: `${kind.replace("ENTRY_KIND_", "")}_STATE`,
   }[field];
   if (!value) return "–";
   if (prefix) return label(`${prefix}_${value.toUpperCase()}`, {}, value);
   if (field === "tags") return new Intl.ListFormat(language.value).format(value.split(","));
-  if (field === "type" || field === "department") return nameIn(`${field}s`, value);
+  if (field === "type") return nameIn("types", value);
   return field === "assignee" ? userName(value) : fieldName(field, value);
 }
 

@@ -74,14 +74,15 @@ export function optionFields({ name: adapter, options }, storedSecrets) {
  * @param {channels.GetChannelResponse} stored @param {channels.AdapterInfo[]} adapters
  * @returns {import("../../components/page.js").FieldGroup}
  */
-function connectionGroup({ settings, secretOptionsSet }, adapters) {
+function connectionGroup({ channel, settings, secretOptionsSet }, adapters) {
   const label = (/** @type {channels.AdapterInfo} */ { name, experimental }) =>
     experimental ? t("experimental", { name: typeName(name) }) : typeName(name);
   const privateHost = field("allowPrivateHost", shared("allowPrivateHost"), { kind: "flag" });
   const current = adapters.find(({ name }) => name === settings?.adapter);
   if (current) {
     const text = `${label(current)}: ${current.description} ${secretOptionsSet.length > 0 ? t("secretsAgain") : ""}`;
-    return { title: t("connection"), text, fields: [...optionFields(current, secretOptionsSet), privateHost] };
+    const fields = [...optionFields(current, secretOptionsSet), privateHost, ...aliasFields(channel)];
+    return { title: t("connection"), text, fields };
   }
   /** @type {import("../../components/draft.js").Option[]} */
   const options = adapters.map((adapter) => [adapter.name, `${label(adapter)}: ${adapter.description}`]);
@@ -91,6 +92,12 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
     text: t("connectionText"),
     fields: [choice, ...adapters.flatMap((adapter) => optionFields(adapter, [])), privateHost],
   };
+}
+
+/** Only a mailbox has aliases. @param {channels.GetChannelResponse["channel"]} channel */
+function aliasFields(channel) {
+  const attributes = { placeholder: "billing@example.com", spellcheck: false };
+  return channel?.email ? [field("aliases", t("aliases"), { kind: "lines", hint: t("aliasesHint"), attributes })] : [];
 }
 
 /** The lists of senders, which only a mailbox has. @param {channels.GetChannelResponse} stored */

@@ -5,6 +5,7 @@ import { field, valueAt } from "../../components/draft.js";
 import { agentName, fieldName, optionsFor } from "../../lib/names.js";
 import { LISTS } from "../../lib/server.js";
 import { namesIn } from "../routing/config.js";
+import { isMember, isRestricted } from "../routing/members.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../../components/draft.js").Option} Option */
@@ -22,12 +23,17 @@ function requirementsOf(config, queue) {
 }
 
 /** Returns the queues that only some agents serve. @param {unknown} config */
-const selectiveQueues = (config) => optionsOf(config, "queue").filter(([id]) => requirementsOf(config, id).length > 0);
+function selectiveQueues(config) {
+  return optionsOf(config, "queue").filter(
+    ([id]) => isRestricted(valueAt(config, ["queue", id])) || requirementsOf(config, id).length > 0,
+  );
+}
 
-/** Returns the queues for which an agent has the skills and languages. @param {unknown} config @param {string} agent */
+/** Returns the queues of which an agent is a member with the skills and languages. @param {unknown} config @param {string} agent */
 export function queuesOf(config, agent) {
   if (!valueAt(config, ["agent", agent])) return [];
-  return namesIn(config, "queue").filter((queue) =>
+  const joined = namesIn(config, "queue").filter((queue) => isMember(config, queue, agent));
+  return joined.filter((queue) =>
     requirementsOf(config, queue).every(
       ({ key, name, level }) => Number(valueAt(config, ["agent", agent, key, name])) >= Number(level),
     ),

@@ -11,12 +11,15 @@ import { AddButton, Page, PageForm } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
+import { useQuery } from "../../lib/hooks.js";
 import { deriveId, optionsFor, saveName, teamName } from "../../lib/names.js";
 import { html, useState } from "../../lib/preact.js";
 import { LIMITS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
-import { entryName, namesIn, useRouting } from "./config.js";
+import { loadUsers } from "../people/invite.js";
+import { entryName, loadRouting, namesIn, useRouting } from "./config.js";
 import { durationText } from "./duration.js";
+import { membersText } from "./members.js";
 import { t } from "./messages.js";
 import { announce, saveRouting, unlessContested } from "./save.js";
 import { KEYWORDS, SCHEMAS } from "./schemas.js";
@@ -63,14 +66,12 @@ function EntryList({ schema, path }) {
   const columns = (config) =>
     schema.columns.map(([heading, key, fallback]) => [
       t(heading),
-      (id) =>
-        key === "#id"
-          ? id
-          : summarize(
-              config,
-              valueAt(config, [schema.section, id, ...key.split(".").filter(Boolean)]) ?? fallback,
-              key,
-            ),
+      (id) => {
+        const entry = valueAt(config, [schema.section, id]);
+        if (key === "#id") return id;
+        if (key === "#members") return membersText(entry);
+        return summarize(config, valueAt(entry, key.split(".").filter(Boolean)) ?? fallback, key);
+      },
     ]);
   return html`<${Page} title=${t(title)} text=${t(text)}
     actions=${add && html`<${AddButton} label=${t(add)} onClick=${() => navigate(`${path}?new`)} />`}>
@@ -98,12 +99,12 @@ function EntryList({ schema, path }) {
   <//>`;
 }
 
-/** Edits the entry `name`, or adds one if there is no name. @param {SectionProps & {name?: string, initial: Routing}} props */
-function EntryForm({ schema, path, name, initial }) {
+/** Edits the entry `name`, or adds one if there is no name. @param {SectionProps & {name?: string, initial: Routing, users: auth.User[]}} props */
+function EntryForm({ schema, path, name, initial, users }) {
   const [base, setBase] = useState(initial);
   const existing = name === undefined ? undefined : valueAt(base.config, [schema.section, name]);
   const entry = existing ?? schema.blank;
-  const groups = schema.groups(base.config, entry);
+  const groups = schema.groups(base.config, entry, users, name);
   const fields = groups.flatMap((group) => group.fields);
   // A new entry's ID is not a key inside the entry, so its field is not among those that produce changes.
   const id = field("#id", t(schema.id?.[0] ?? "name"), {
@@ -147,10 +148,15 @@ function EntryForm({ schema, path, name, initial }) {
 /** @param {SectionProps & {name?: string}} props */
 function EntryPage(props) {
   const { schema, path, name } = props;
-  const query = useRouting();
-  const title = name ? titleOf(query.data?.config, schema.section, name) : t(schema.texts[2] ?? schema.texts[0]);
+  const query = useQuery(async () => {
+    const [routing, users] = await Promise.all([loadRouting(), schema.kind === "queue" ? loadUsers() : []]);
+    return { routing, users };
+  }, [schema]);
+  const title = name
+    ? titleOf(query.data?.routing.config, schema.section, name)
+    : t(schema.texts[2] ?? schema.texts[0]);
   return html`<${Page} title=${title} parent=${{ href: path, title: t(schema.texts[0]) }}>
-    ${whenLoaded(query, (routing) => html`<${EntryForm} ...${props} initial=${routing} />`)}
+    ${whenLoaded(query, ({ routing, users }) => html`<${EntryForm} ...${props} initial=${routing} users=${users} />`)}
   <//>`;
 }
 

@@ -6,6 +6,7 @@ import { optionsFor, skillName } from "../../lib/names.js";
 import { LISTS } from "../../lib/server.js";
 import { entryName, namesIn } from "./config.js";
 import { duration } from "./duration.js";
+import { staffFields } from "./members.js";
 import { t } from "./messages.js";
 
 /** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
@@ -20,7 +21,7 @@ import { t } from "./messages.js";
  * @property {"queue" | "skill"} [kind] Set if the name is kept outside the configuration. The ID is then derived from it.
  * @property {[heading: Key, path: string, fallback?: string][]} columns
  * @property {unknown} blank A new entry.
- * @property {(config: unknown, entry: unknown) => import("../../components/page.js").FieldGroup[]} groups
+ * @property {(config: unknown, entry: unknown, users: auth.User[], id?: string) => import("../../components/page.js").FieldGroup[]} groups
  */
 
 const STRATEGIES = LISTS["routing.STRATEGY"];
@@ -139,12 +140,26 @@ function targetField(queue) {
   });
 }
 
+/** Says when a queue's target applies to mail, as the server decides it. @param {unknown} config @param {string} [id] */
+function mailTargetHint(config, id) {
+  /** @typedef {{channel?: string, queue?: string}} Source */
+  const accounts = /** @type {Source[]} */ (Object.values(Object(valueAt(config, ["channel_account"]))));
+  const rules = /** @type {Source[]} */ (valueAt(config, ["intake"]) ?? []).filter((rule) => rule.queue === id);
+  const hasLiveWork = accounts.some(
+    ({ channel = "", queue }) =>
+      /^(web|app|voice)(-|$)/.test(channel) &&
+      (queue === id || rules.some((rule) => !rule.channel || rule.channel === channel)),
+  );
+  return t(hasLiveWork ? "withinLiveHint" : "withinMailHint");
+}
+
 /** @type {Schema["groups"]} */
-function queueGroups(config, queue) {
+function queueGroups(config, queue, users, id) {
+  const staff = staffFields(config, queue, users);
   const text = (/** @type {string} */ key, /** @type {Key} */ label, hint = "") =>
     field(["texts", key], t(label), { kind: "textarea", hint, attributes: { rows: 2 } });
   return [
-    { title: t("details"), text: t("queuePeopleText"), fields: [reference(config, "hours", "hours", "alwaysOpen")] },
+    { title: t("details"), fields: [reference(config, "hours", "hours", "alwaysOpen"), ...staff.members] },
     {
       title: t("routing"),
       text: t("routingText"),
@@ -162,8 +177,12 @@ function queueGroups(config, queue) {
     {
       title: t("targets"),
       text: t("durationHint"),
-      fields: [targetField(queue), duration("service_level.within", "within", "20s")],
+      fields: [
+        targetField(queue),
+        duration("service_level.within", "within", "20s", { hint: mailTargetHint(config, id) }),
+      ],
     },
+    { title: t("escalation"), text: t("escalationText"), fields: staff.tiers },
     ...timerGroups(queue),
     {
       title: t("texts"),
@@ -211,6 +230,7 @@ export const SCHEMAS = {
     blank: {},
     groups: queueGroups,
     columns: [
+      ["members", "#members"],
       ["skills", "skills"],
       ["languages", "languages"],
       ["strategy", "strategy", "longest-idle"],

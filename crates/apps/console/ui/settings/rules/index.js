@@ -136,7 +136,7 @@ function examples() {
       name: t("exampleGold"),
       trigger: "RULE_TRIGGER_CREATED",
       conditions: is("CONDITION_FIELD_CUSTOMER_LEVEL", "gold"),
-      actions: { changes: { priority: "TICKET_PRIORITY_HIGH" } },
+      actions: { changes: { priority: "PRIORITY_HIGH" } },
     },
   ];
 }

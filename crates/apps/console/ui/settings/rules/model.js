@@ -25,7 +25,6 @@ export function toRows(actions = {}) {
     note: actions.note,
     assignee: actions.assignToCaller ? THE_CALLER : assignee,
     queue: changes.queue,
-    department: changes.department,
     priority: specified(changes.priority),
     type: changes.type,
     addTags: changes.addTags?.join(", "),
@@ -61,8 +60,7 @@ export function toActions(rows) {
     changes: {
       assignee: assignee === THE_CALLER ? undefined : assignee === NO_ASSIGNEE ? "" : assignee,
       queue: text("queue"),
-      department: text("department"),
-      priority: /** @type {tickets.TicketPriority | undefined} */ (text("priority")),
+      priority: /** @type {api.Priority | undefined} */ (text("priority")),
       type: text("type"),
       addTags: splitValues(text("addTags") ?? ""),
       removeTags: splitValues(text("removeTags") ?? ""),

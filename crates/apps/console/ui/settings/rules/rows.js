@@ -20,19 +20,7 @@ import { actionName, actionOptions, conditionOptions, customField, enumText, fie
 
 const FIELDS = LISTS["tickets.ConditionField"].filter((field) => field !== "CONDITION_FIELD_CUSTOM");
 const ACTIONS = [
-  ...[
-    "reply",
-    "note",
-    "assignee",
-    "queue",
-    "department",
-    "addTags",
-    "removeTags",
-    "priority",
-    "type",
-    "status",
-    "snooze",
-  ],
+  ...["reply", "note", "assignee", "queue", "addTags", "removeTags", "priority", "type", "status", "snooze"],
   ...["keepOpen", "notify", "webhook", "level", "subject"],
 ];
 /** A ticket can get only one of these. */

@@ -68,7 +68,7 @@ export function conditionOptions({ field, key }) {
     case "CONDITION_FIELD_STATUS":
       return lowercaseOptions("TICKET_STATUS", STATUSES);
     case "CONDITION_FIELD_PRIORITY":
-      return lowercaseOptions("TICKET_PRIORITY", LISTS["tickets.TicketPriority"]);
+      return lowercaseOptions("PRIORITY", LISTS["api.Priority"]);
     case "CONDITION_FIELD_SOURCE":
       return lowercaseOptions("TICKET_SOURCE", LISTS["tickets.TicketSource"]);
     case "CONDITION_FIELD_ACCOUNT":
@@ -77,8 +77,6 @@ export function conditionOptions({ field, key }) {
       return targets.value.queues;
     case "CONDITION_FIELD_TYPE":
       return optionsIn("types");
-    case "CONDITION_FIELD_DEPARTMENT":
-      return optionsIn("departments");
     case "CONDITION_FIELD_ASSIGNEE":
       return staffOptions();
     case "CONDITION_FIELD_DISPOSITION":
@@ -104,8 +102,6 @@ export function actionOptions(kind) {
       return targets.value.queues;
     case "webhook":
       return targets.value.webhooks;
-    case "department":
-      return optionsIn("departments");
     case "type":
       return optionsIn("types");
     case "priority":

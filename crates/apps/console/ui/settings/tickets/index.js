@@ -192,7 +192,6 @@ function Visibility() {
 }
 
 const SECTIONS = /** @type {const} */ ([
-  ["departments", "departmentsTitle", "users", listsView("departmentsTitle", ["departments"])],
   ["agent-access", "visibilityTitle", "users", Visibility],
   ["ticket-fields", "fieldsTitle", "list", listsView("fieldsTitle", ["types", "fields"]), "fields"],
   ["sla", "slaTitle", "timer", listsView("slaTitle", ["slaPolicies"])],

@@ -2,10 +2,10 @@
 
 import { field } from "../../components/draft.js";
 import { catalog } from "../../inbox/ticket/data.js";
-import { REQUIRED, conditionFields, staffOptions } from "../../inbox/ticket/fields.js";
+import { REQUIRED, conditionFields } from "../../inbox/ticket/fields.js";
 import { label, nameIn } from "../../inbox/ticket/labels.js";
 import { t as tickets } from "../../inbox/ticket/messages.js";
-import { accountName, hoursName, optionsFor, queueName, userName } from "../../lib/names.js";
+import { accountName, hoursName, optionsFor, queueName } from "../../lib/names.js";
 import { LIMITS, LISTS } from "../../lib/server.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
@@ -28,8 +28,6 @@ const FIELD_KINDS = LISTS["tickets.FieldKind"];
 const optionsOf = (keys) => keys.map((key) => [key, t(key)]);
 /** @param {readonly Key[]} keys @param {string} value */
 const optionName = (keys, value) => optionsOf(keys).find(([key]) => key === value)?.[1] ?? value;
-/** @param {string[]} users */
-const userNames = (users) => users.map(userName).join(", ");
 /** @param {number} minutes */
 const target = (minutes) =>
   minutes === 0
@@ -40,8 +38,6 @@ const target = (minutes) =>
 
 const nameField = () =>
   field("name", shared("name"), { attributes: { ...REQUIRED, maxlength: LIMITS["requests.SHORT_BYTES_MAX"] } });
-/** @param {string} path @param {string} title @param {string} [hint] */
-const staffField = (path, title, hint) => field(path, title, { kind: "checks", options: staffOptions(), hint });
 /** @param {Key} name @param {number} max @param {Key} hint */
 const numberField = (name, max, hint) =>
   field(name, t(name), { kind: "number", hint: t(hint), attributes: { min: 0, max } });
@@ -68,7 +64,6 @@ function conditionsText({ conditions }) {
         [tickets("status"), conditions.statuses.map((value) => label(value))],
         [tickets("priority"), conditions.priorities.map((value) => label(value))],
         [tickets("type"), conditions.types.map((key) => nameIn("types", key))],
-        [tickets("department"), conditions.departments.map((key) => nameIn("departments", key))],
         [tickets("source"), conditions.sources.map((value) => label(value))],
         [t("channels"), conditions.channels.map((value) => label(value))],
         [tickets("account"), conditions.accounts.map(accountName)],
@@ -79,26 +74,6 @@ function conditionsText({ conditions }) {
     t("allTickets")
   );
 }
-
-/** @type {ListSpec<tickets.Department>} */
-const departments = {
-  blank: { key: "" },
-  columns: () => [
-    [shared("visibility"), (department) => t(department.private ? "membersOnly" : "allStaff")],
-    [t("members"), (department) => userNames(department.members)],
-    [tickets("tierNumber", { tier: 1 }), (department) => userNames(department.tier1)],
-    [tickets("tierNumber", { tier: 2 }), (department) => userNames(department.tier2)],
-    [tickets("tierNumber", { tier: 3 }), (department) => userNames(department.tier3)],
-  ],
-  fields: () => [
-    nameField(),
-    field("private", t("private"), { kind: "flag" }),
-    staffField("members", t("members")),
-    ...[1, 2, 3].map((tier) =>
-      staffField(`tier${tier}`, tickets("tierNumber", { tier }), t(tier === 1 ? "firstTierHint" : "higherTierHint")),
-    ),
-  ],
-};
 
 /** @type {ListSpec<tickets.TicketType>} */
 const types = {
@@ -133,14 +108,21 @@ const slaPolicies = {
   blank: { firstResponseMinutes: 60, resolutionMinutes: 480, warningPercent: 80, escalationMinutes: 60 },
   columns: () => [
     [t("conditions"), conditionsText],
-    [tickets("first_response"), (policy) => target(policy.firstResponseMinutes)],
+    [tickets("first_response"), (policy) => target(policy.firstResponseMinutes) || t("fromQueue")],
+    [
+      tickets("next_response"),
+      (policy) => target(policy.nextResponseMinutes || policy.firstResponseMinutes) || t("fromQueue"),
+    ],
     [tickets("resolution"), (policy) => target(policy.resolutionMinutes)],
-    [t("hours"), (policy) => hoursName(policy.hours) || t("always")],
+    [t("hours"), (policy) => hoursName(policy.hours) || t("fromQueue")],
   ],
   fields: (entry) => [
     nameField(),
-    field("hours", t("hours"), { options: [["", t("always")], ...optionsFor(catalog.value?.hours ?? [], hoursName)] }),
-    numberField("firstResponseMinutes", MINUTES_MAX, "zeroForNone"),
+    field("hours", t("hours"), {
+      options: [["", t("fromQueue")], ...optionsFor(catalog.value?.hours ?? [], hoursName)],
+    }),
+    numberField("firstResponseMinutes", MINUTES_MAX, "firstResponseHint"),
+    numberField("nextResponseMinutes", MINUTES_MAX, "nextResponseHint"),
     numberField("resolutionMinutes", MINUTES_MAX, "zeroForNone"),
     numberField("warningPercent", 99, "zeroForNone"),
     numberField("escalationMinutes", MINUTES_MAX, "escalationHint"),
@@ -148,4 +130,4 @@ const slaPolicies = {
   ],
 };
 
-export const TICKET_LISTS = { departments, types, fields, slaPolicies };
+export const TICKET_LISTS = { types, fields, slaPolicies };

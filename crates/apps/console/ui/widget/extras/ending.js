@@ -48,7 +48,9 @@ export function Ended({ conversation, onRestart }) {
   if (Number(items.at(-1)?.sequence ?? 0) < Number(conversation.summary.value?.lastSequence)) return null;
   const bot = items.find((item) => item.message?.author?.kind === "KIND_BOT")?.message?.author;
   const ticket = shownTicket(conversation)?.ticket;
-  const continues = !!ticket && ticket.status !== "TICKET_STATUS_RESOLVED";
+  // A parting message keeps the ticket open until the agent has wrapped up.
+  const isEndedByCustomer = items.at(-1)?.change?.by?.kind === "KIND_CUSTOMER";
+  const continues = !isEndedByCustomer && !!ticket && ticket.status !== "TICKET_STATUS_RESOLVED";
   const helper = !isSurveySkipped && !continues && (conversation.agent.value ?? bot);
   return html`<div class="stack after" tabindex="-1" ref=${helper ? undefined : catchFocus}>
     ${

@@ -52,7 +52,7 @@ impl TimerEffects {
             Event::Quarantined { .. } | Event::Unquarantined { .. } => {
                 self.quarantine_changed = true
             }
-            Event::Repinned { .. } | Event::RoutingClassesUpdated { .. } => {
+            Event::Repinned { .. } | Event::RoutingClassesUpdated { .. } | Event::Routed { .. } => {
                 self.config_changed = true
             }
             _ => {}
@@ -72,7 +72,9 @@ pub(super) fn cancels_timer(causes: &TimerEffects, timer: Timer) -> bool {
         Timer::FirstReplyReclaim | Timer::FirstReplyWarn => {
             causes.phase_changed || causes.item_added
         }
-        Timer::SilenceHold | Timer::SilenceWarn => causes.phase_changed || causes.item_added,
+        Timer::SilenceHold | Timer::SilenceWarn | Timer::SilenceClose => {
+            causes.phase_changed || causes.item_added
+        }
         Timer::OwnerLost => causes.phase_changed || causes.warned || causes.owner_changed,
         Timer::AbandonTimeout => causes.phase_changed || causes.presence || causes.item_added,
         Timer::PreferenceEnds => causes.phase_changed,
@@ -121,7 +123,7 @@ fn timers_leading_to(phase: &Phase) -> Option<&'static [Timer]> {
             _ => &[Timer::SilenceHold],
         },
         Phase::Closed(_) | Phase::WrapUp(_) => {
-            &[Timer::AbandonTimeout, Timer::HoldTimeout, Timer::WrapUpTimeout]
+            &[Timer::AbandonTimeout, Timer::HoldTimeout, Timer::SilenceClose, Timer::WrapUpTimeout]
         }
         // Matching can make offers during a tick, as in any other entry.
         Phase::Bot | Phase::Offered(_) | Phase::Active(_) => return None,
@@ -144,6 +146,8 @@ pub(super) fn conversation_of(event: &Event) -> Option<ConversationId> {
         | Event::Warned { conversation, .. }
         | Event::Quarantined { conversation, .. }
         | Event::MadeAsynchronous { conversation, .. }
+        | Event::RoutingUpdated { conversation, .. }
+        | Event::Routed { conversation, .. }
         | Event::Unquarantined { conversation } => Some(*conversation),
         _ => None,
     }

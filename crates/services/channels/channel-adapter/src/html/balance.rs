@@ -50,7 +50,7 @@ pub(super) fn balance(html: &str, history: History) -> Option<String> {
             return None;
         }
     }
-    // The parser closes the elements that are still open.
+    writer.write_end_tags();
     Some(writer.html)
 }
 
@@ -139,11 +139,15 @@ impl Writer {
         }
     }
 
-    /// Closes all open elements, and opens them again inside the history's element.
-    fn start_history(&mut self) {
+    fn write_end_tags(&mut self) {
         for element in self.open.iter().rev() {
             self.html.extend(["</", element.name, ">"]);
         }
+    }
+
+    /// Closes all open elements, and opens them again inside the history's element.
+    fn start_history(&mut self) {
+        self.write_end_tags();
         self.html.push_str(QUOTED);
         self.html.extend(self.open.iter().map(|element| element.start_tag.as_str()));
     }

@@ -13,10 +13,10 @@ use proto_api::v1::Refusal;
 use records::Records;
 use requests::errors::not_leader;
 use service_kit::{Entity as _, ServiceContext, Snapshot};
+use ticket_records::scan::{ANSWER_BYTES, mentioned_in};
 use tokio::time::timeout;
 
 use super::topics::{self, changed_ids};
-use crate::scan::{ANSWER_BYTES, mentioned_in};
 use crate::stored::{CellChanges, ChangedTicket, EntryRecord, ReplicaAnswer, TicketRecord};
 
 /// How long a read waits for a change.

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::Principal;
+use ticket_records::criteria::Criteria;
+use ticket_records::model::Policy;
 use tokio::time::Instant;
 
 use super::subscriber::Change;
-use crate::criteria::Criteria;
-use crate::model::Policy;
 use crate::v1::{InboxFocus, Ticket, TicketView};
 
 /// How long a change is kept. A client has this long to report a focus after it has begun to read.

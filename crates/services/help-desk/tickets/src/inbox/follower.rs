@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::join3;
 use parking_lot::Mutex;
 use proto_api::v1::Refusal;
+use ticket_records::counts;
 use tokio::time::{Instant, sleep};
 
 use super::Inbox;
@@ -17,7 +18,7 @@ use super::subscriber::{Change, CountState, Subscriber};
 use super::watcher::TICK_INTERVAL;
 use crate::stored::replica_query::Kind;
 use crate::stored::{CellChanges, ChangesQuery, CountQuery, ReplicaAnswer, ReplicaQuery};
-use crate::{counts, replica, views};
+use crate::{replica, views};
 
 /// The pause between two reads of changes, in which they are coalesced.
 const READ_PAUSE: Duration = Duration::from_millis(200);

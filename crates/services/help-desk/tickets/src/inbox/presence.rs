@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use service_kit::{NodeList, RemoteLists};
+use service_kit::RemoteLists;
 use tokio::time::Instant;
 
 use crate::stored::NodePresence;
 use crate::v1::{Presence, Ticket, Viewer};
 
 const TYPING_LIFETIME: Duration = Duration::from_secs(10);
-/// The number of entries that are sent. With the longest names, they still fit a peer call.
-const ENTRIES_MAX: usize = 2_000;
 
 /// The ticket that a stream's caller has open.
 #[derive(Clone, Default)]
@@ -90,25 +88,5 @@ impl Viewers {
         let all = self.0.get(ticket_id).into_iter().flat_map(BTreeMap::values);
         let viewers = all.filter(|viewer| viewer.user != user).cloned().collect();
         Presence { ticket_id: ticket_id.to_owned(), viewers }
-    }
-}
-
-impl NodePresence {
-    /// Returns a node's list, with at most [`ENTRIES_MAX`] entries.
-    pub(super) fn of(node: &str, mut open: Vec<Presence>) -> Self {
-        open.truncate(ENTRIES_MAX);
-        Self { node: node.to_owned(), open }
-    }
-}
-
-impl NodeList for NodePresence {
-    const METHOD: &'static str = "tickets.presence";
-
-    fn node(&self) -> &str {
-        &self.node
-    }
-
-    fn is_empty(&self) -> bool {
-        self.open.is_empty()
     }
 }

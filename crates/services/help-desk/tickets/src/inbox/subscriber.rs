@@ -11,17 +11,21 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto_api::v1::Principal;
+use service_kit::RequestFacts;
+use ticket_records::counts;
+use ticket_records::criteria::{AudienceCache, Criteria, KeyedAudience};
+use ticket_records::model::Policy;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::chats::Chats;
 use super::focus::{Focus, RecentChanges};
 use super::presence::{OpenTicket, Viewers};
 use super::topics;
-use crate::counts;
-use crate::criteria::{AudienceCache, Criteria, KeyedAudience};
-use crate::model::Policy;
 use crate::stored::{ChangedTicket, TopicChange, ViewCount};
-use crate::v1::{InboxFocus, Presence, Ticket, TicketUpdate, TicketView, WatchInboxResponse};
+use crate::v1::{
+    ChatWaits, InboxFocus, Presence, Ticket, TicketUpdate, TicketView, WatchInboxResponse,
+};
 
 /// The number of updates that can wait.
 const UPDATES_MAX: usize = 200;
@@ -140,6 +144,7 @@ struct State {
     missing_cells: Vec<String>,
     open_ticket: Option<OpenTicket>,
     sent_presence: Presence,
+    sent_chat_waits: ChatWaits,
 }
 
 impl State {
@@ -237,6 +242,7 @@ impl Subscriber {
             missing_cells: Vec::new(),
             open_ticket: None,
             sent_presence: Presence::default(),
+            sent_chat_waits: ChatWaits::default(),
         };
         Self { caller, state: Mutex::new(state), updated: Notify::new() }
     }
@@ -398,6 +404,28 @@ impl Subscriber {
         if presence != state.sent_presence {
             state.pending.presence = Some(presence.clone());
             state.sent_presence = presence;
+            self.updated.notify_one();
+        }
+    }
+
+    pub(super) fn lists_chats(&self) -> bool {
+        self.state.lock().focus.as_ref().is_some_and(|focus| !focus.chat_ids.is_empty())
+    }
+
+    /// Sends the waits of the chats in focus that the caller may see, if they have changed.
+    pub(super) fn show_chats(&self, chats: &Chats) {
+        let mut state = self.state.lock();
+        let mut waits = ChatWaits::default();
+        for id in state.focus.iter().flat_map(|focus| &focus.chat_ids) {
+            if let Some(chat) = chats.get(id)
+                && state.policy.may_see(&self.caller, &RequestFacts::of(chat))
+            {
+                waits.since_wall_ms.insert(id.clone(), chat.unanswered_since_wall_ms);
+            }
+        }
+        if waits != state.sent_chat_waits {
+            state.pending.chat_waits = Some(waits.clone());
+            state.sent_chat_waits = waits;
             self.updated.notify_one();
         }
     }

@@ -9,8 +9,8 @@ use proto_api::v1::{Principal, Refusal};
 use records::Query;
 use requests::CONVERSATION_GRANT;
 use service_kit::{Entity as _, Snapshot, agent_profile};
+use ticket_records::model::{Policy, is_supervisor, user_of};
 
-use crate::model::{Policy, is_supervisor, user_of};
 use crate::stored::{Notification, TicketRecord, TopicChange};
 use crate::v1::InboxTopic;
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use platform::AbortOnDrop;
 use proto_api::v1::Refusal;
 use service_kit::{Entity as _, ListAnnouncer, StaffUser, group_name};
+use ticket_records::model::Policy;
 use tokio::time::{Instant, sleep};
 
 use super::Inbox;
@@ -21,7 +22,6 @@ use super::follower::Follower;
 use super::presence::Viewers;
 use super::subscriber::{Subscriber, Tick};
 use super::topics::{self, USER_KIND, changed_ids};
-use crate::model::Policy;
 use crate::stored::{NodePresence, SavedViews};
 use crate::v1::InboxTopic;
 use crate::{Shared, views};
@@ -41,6 +41,8 @@ struct Watcher {
     followers: BTreeMap<u32, (Arc<Follower>, AbortOnDrop<()>)>,
     /// The task that syncs each watched live chat, by conversation ID.
     chats: BTreeMap<String, AbortOnDrop<()>>,
+    /// The task that reads the waits of live chats, while a client lists any.
+    chat_waits: Option<AbortOnDrop<()>>,
     /// The revision up to which the changes of the control group have been read.
     control_revision: u64,
     staff: Vec<StaffUser>,
@@ -56,6 +58,7 @@ pub(super) async fn run(inbox: Arc<Inbox>) {
         inbox,
         followers: BTreeMap::new(),
         chats: BTreeMap::new(),
+        chat_waits: None,
         control_revision: service.context.store.local_control().0.revision(),
         staff: service.staff.list().unwrap_or_default(),
         policy: None,
@@ -121,6 +124,12 @@ impl Watcher {
         self.follow_chats(chats);
         let viewers = Viewers::merge(&local, &self.inbox.remote_presence);
         let context = &self.inbox.service.context;
+        if !subscribers.iter().any(|subscriber| subscriber.lists_chats()) {
+            self.chat_waits = None;
+        } else if self.chat_waits.is_none() {
+            let reads = super::chats::run(self.inbox.clone());
+            self.chat_waits = Some(context.env.edge.spawn("inbox waits", reads).abort_on_drop());
+        }
         self.announcer.announce(context, NodePresence::of(&context.node_name, local));
         self.follow_control_group(&subscribers)?;
         let policy = self.current_policy()?;

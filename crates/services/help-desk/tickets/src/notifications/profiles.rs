@@ -7,12 +7,12 @@ use requests::errors::not_found;
 use service_kit::{
     CONTROL_GROUP, Transaction, authorize_private_host, locales, not_allowed, principal, require,
 };
+use ticket_records::model::hash;
 
 use super::texts::push_message;
-use crate::model::hash;
 use crate::stored::{Device, NotificationProfile};
-use crate::v1::NotificationTopic;
-use crate::{Service, Shared, v1};
+use crate::v1::{self, NotificationTopic};
+use crate::{Service, Shared};
 
 const DEVICES_MAX: usize = 10;
 const TOPICS: [NotificationTopic; 6] = [

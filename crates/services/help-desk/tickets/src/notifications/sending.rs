@@ -13,8 +13,8 @@ use service_kit::{
     Address, CONTROL_GROUP, Entity as _, HOUR_MS, MINUTE_MS, OutboxMail, OutboxMessage,
     RetryPolicy, STAFF_THREAD_PREFIX, SealedValue, Stored, Timer, Transaction, retry_on_conflict,
 };
+use ticket_records::digest::{self, AGE_MS_MAX, Recipient};
 
-use super::digest::{self, AGE_MS_MAX, Recipient};
 use super::texts::Summary;
 use crate::stored::{Device, Digest, DigestMedium, NotificationProfile, UnsentNotification};
 use crate::{Service, Shared};
@@ -116,10 +116,8 @@ impl Timer for DigestSender {
     }
 }
 
-impl Device {
-    fn subscription(&self) -> Subscription<'_> {
-        Subscription { endpoint: &self.endpoint, p256dh: &self.p256dh, auth: &self.auth }
-    }
+fn subscription_of(device: &Device) -> Subscription<'_> {
+    Subscription { endpoint: &device.endpoint, p256dh: &device.p256dh, auth: &device.auth }
 }
 
 impl Service {
@@ -219,7 +217,7 @@ impl Service {
         match self.push_clients.get(&context.env, &ca_file, device.allow_private_host).await {
             Ok(client) => {
                 let now_s = context.now_ms() / 1_000;
-                sender.send(client, device.subscription(), message.as_bytes(), now_s).await
+                sender.send(client, subscription_of(device), message.as_bytes(), now_s).await
             }
             Err(error) => Outcome::Unavailable(root_cause(&error)),
         }

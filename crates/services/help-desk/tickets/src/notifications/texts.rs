@@ -4,8 +4,8 @@
 //! that a customer has written, and no customer's name, leaves the cluster this way.
 
 use service_kit::locales;
+use ticket_records::model::{one_line, parse_id};
 
-use crate::model::{one_line, parse_id};
 use crate::v1::{NotificationKind, TicketNotification};
 
 /// The notifications that a push message names.
@@ -36,6 +36,7 @@ impl Summary<'_> {
     fn headline(&self, notification: &TicketNotification) -> String {
         let key = match notification.kind() {
             NotificationKind::Assigned => "server.notifications.assigned",
+            NotificationKind::Reassigned => "server.notifications.reassigned",
             NotificationKind::Escalated => "server.notifications.escalated",
             NotificationKind::Mention if !is_about_ticket(notification) => {
                 "server.notifications.mentionedInChat"

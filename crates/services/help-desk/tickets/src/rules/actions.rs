@@ -5,11 +5,11 @@ use records::Key;
 use service_kit::require;
 use text::is_blank;
 use ticket_model::fill_variables;
+use ticket_records::check;
+use ticket_records::model::{self, Policy};
 
-use crate::check;
 use crate::edit::Edit;
 use crate::messages::Comment;
-use crate::model::{self, Policy};
 use crate::v1::{
     EntryKind, Macro, NotificationKind, RuleActions, RuleOutcome, Ticket, TicketChanges,
     TicketSource, TicketStatus,
@@ -18,10 +18,8 @@ use crate::v1::{
 /// The kind of the records in which the `webhooks` service keeps its endpoints.
 const WEBHOOK_KIND: &str = "webhook";
 
-impl Policy {
-    fn has_webhook(&self, id: &str) -> bool {
-        self.control.0.get(&Key::new(WEBHOOK_KIND, id)).is_some()
-    }
+fn webhook_exists(policy: &Policy, id: &str) -> bool {
+    policy.control.0.get(&Key::new(WEBHOOK_KIND, id)).is_some()
 }
 
 impl Edit<'_> {
@@ -35,8 +33,8 @@ impl Edit<'_> {
             !is_valid(TicketChanges { queue: Some(queue.clone()), ..TicketChanges::default() })
         });
         changes.r#type.take_if(|key| check::type_key(policy, key).is_err());
-        changes.department.take_if(|key| check::department_key(policy, key).is_err());
-        changes.assignee.take_if(|name| !name.is_empty() && !self.may_involve(name));
+        let queue = changes.queue.as_ref().unwrap_or(&self.ticket.queue);
+        changes.assignee.take_if(|name| !name.is_empty() && !self.may_involve(name, queue));
         changes.fields.retain(|key, value| {
             let mut part = TicketChanges::default();
             part.fields.insert(key.clone(), value.clone());
@@ -45,12 +43,13 @@ impl Edit<'_> {
         *changes == wanted
     }
 
-    /// Returns false for a user who may not serve the customer, and for an agent on a survey
-    /// follow-up, which only a person can share with them.
-    fn may_involve(&self, name: &str) -> bool {
+    /// Returns false for a user who may not serve the customer in `queue`, and for an agent on a
+    /// survey follow-up, which only a person can share with them.
+    fn may_involve(&self, name: &str, queue: &str) -> bool {
         let is_survey = self.ticket.source() == TicketSource::Survey;
         let user = self.policy.eligible(name, &self.ticket.account);
         user.is_some_and(|user| !is_survey || model::is_supervisor(user.role))
+            && !self.policy.keeps_out(queue, name)
     }
 
     /// Keeps the ticket open, notifies staff and calls the webhook, for the rule or the macro with
@@ -71,7 +70,7 @@ impl Edit<'_> {
             outcomes.push(RuleOutcome::Noted);
         }
         let mut users = actions.notify.clone();
-        users.retain(|user| self.may_involve(user));
+        users.retain(|user| self.may_involve(user, &self.ticket.queue));
         let mut is_missing = users.len() < actions.notify.len();
         if actions.notify_assignee && !self.ticket.assignee.is_empty() {
             users.push(self.ticket.assignee.clone());
@@ -82,7 +81,7 @@ impl Edit<'_> {
         }
         let webhook_id = actions.webhook_id.as_str();
         if !webhook_id.is_empty() {
-            if self.policy.has_webhook(webhook_id) {
+            if webhook_exists(self.policy, webhook_id) {
                 self.emit("rule.called", &[("webhook", webhook_id), ("name", name)]);
                 outcomes.push(RuleOutcome::WebhookCalled);
             } else {
@@ -142,6 +141,6 @@ pub(super) fn check(policy: &Policy, given: &mut Option<RuleActions>) -> Result<
     check_variables("reply", &actions.reply)?;
     check_variables("note", &actions.note)?;
     actions.notify.iter().try_for_each(|user| check::user(policy, "notify", user))?;
-    let has_webhook = actions.webhook_id.is_empty() || policy.has_webhook(&actions.webhook_id);
+    let has_webhook = actions.webhook_id.is_empty() || webhook_exists(policy, &actions.webhook_id);
     require(has_webhook, "webhook_id", "is not that of a webhook")
 }

@@ -10,15 +10,17 @@ use requests::validate;
 use service_kit::{CONTROL_GROUP, Scan, Stored, principal, require};
 use text::is_blank;
 use ticket_model::fill_variables;
+use ticket_records::conditions::{self, Facts, RuleEvent};
+use ticket_records::model::{self, ACTIVE, Policy, user_of};
+use ticket_records::rules::LIST_ID;
 
-use super::conditions::{self, Facts, RuleEvent};
-use super::{LIST_ID, actions};
+use super::actions;
 use crate::customer::public_entries;
 use crate::list::{self, Selection};
-use crate::model::{self, ACTIVE, Policy, user_of};
+use crate::seen::ReadPosition;
 use crate::settings::await_local;
-use crate::stored::{EntryRecord, Job, JobKind, MacrosRecord, RulesRecord, TicketRecord};
-use crate::update::{self, ReadPosition, Update};
+use crate::stored::{EntryRecord, MacrosRecord, RulesRecord, TicketRecord};
+use crate::update::{self, Update};
 use crate::v1::{
     self, ActorKind, ConditionField, Macro, Rule, RuleMatch, RuleTrigger, Ticket, TicketFilter,
     TicketStatus,
@@ -116,13 +118,7 @@ async fn set_rules(
         }
         let labels = Vec::from_iter(record.rules.iter().map(|rule| [&rule.rule_id, &rule.name]));
         check_list("rules", &labels, record.encoded_len())?;
-        let mut writes = store.replace(&record, request.revision).await?;
-        let mut changed = record.rules.iter().filter(|rule| !stored.contains(rule));
-        if changed.any(|rule| rule.trigger().is_timed() && !rule.disabled) {
-            let job =
-                Job::new("rules".to_owned(), JobKind::PlanRules, String::new(), policy.now_ms);
-            writes.put(&job);
-        }
+        let writes = store.replace(&record, request.revision).await?;
         Ok((writes, v1::SetRulesResponse {}))
     };
     let response = store.write(call, CONTROL_GROUP, &request.request_id, write).await?;
@@ -213,14 +209,6 @@ async fn preview(
     Ok(v1::PreviewRuleResponse { matches, examined, missing_cells: answers.missing_cells })
 }
 
-impl Policy {
-    /// Returns true if a ticket meets the conditions of a macro.
-    pub(crate) fn offers_macro(&self, candidate: &Macro, ticket: &Ticket) -> bool {
-        Facts { policy: self, ticket, rule_event: &RuleEvent::default() }
-            .meet(&candidate.conditions)
-    }
-}
-
 async fn stored_macros(service: &Service) -> Result<Stored<MacrosRecord>, Refusal> {
     Ok(Stored::or_defaults(service.context.store.get_or_local::<MacrosRecord>(LIST_ID).await?))
 }
@@ -292,19 +280,16 @@ async fn apply_to(
     if wanted.assign_to_caller {
         changes.assignee = Some(user);
     }
-    let hands_over = changes.assignee.is_some() || changes.queue.is_some();
+    let note = v1::NewComment { text: wanted.note.clone(), ..Default::default() };
+    service.policy()?.check_mentions(&note, changes.queue.as_ref().unwrap_or(&ticket.queue))?;
     let update = Update {
         // Each ticket has its own receipt, so a retry repeats only what is missing.
         request_id: model::hash(&[&request.request_id, &ticket.ticket_id]),
         ticket_id: ticket.ticket_id.clone(),
         changes: update::checked(service, changes, call).await?,
         comment: has_reply.then(|| update::public_comment(text, Vec::new())),
-        assigns: has_reply && !hands_over && request.tickets.len() == 1,
-        seen: ReadPosition {
-            sequence: target.seen_sequence,
-            item: target.seen_conversation_sequence,
-            conversation_id: String::new(),
-        },
+        is_bulk: request.tickets.len() > 1,
+        seen: ReadPosition::new(target.seen_sequence, target.seen_conversation_sequence),
         applied_macro: Some(applied.clone()),
         ..Update::default()
     };

@@ -2,18 +2,16 @@
 //!
 //! An event repeats what the transcript shows, so handling it twice is harmless. What the transcript
 //! does not show stays as it was first recorded: whether the segment began as a live chat, whether a
-//! reply was due, when its customer left a message, and a reply that was sent from the ticket or
-//! undone there.
+//! reply was due, and when its customer left a message.
+//!
+//! Invariant: only a live segment has a target. Other customers wait on their ticket's clock.
 
 use proto_api::v1::Refusal;
-use service_kit::{BusinessTime, FeedEvent, Snapshot, TOPIC_FACT, Transaction, reply_target_ms};
+use service_kit::{BusinessTime, FeedEvent, Snapshot, TOPIC_FACT, Transaction};
 use types::routing_config::ServiceLevelDefinition;
 
 use super::targets::{Times, times};
-use super::{
-    Data, RATING_INDEX, TICKET_RESTATED, agent_names, business_time, capped, is_interruptible,
-    load_permille, periods,
-};
+use super::{Data, RATING_INDEX, business_time, capped, is_interruptible, load_permille, periods};
 use crate::Reporting;
 use crate::facts::{self, FactKey, Series};
 use crate::measures::REPEAT_WINDOW_MS;
@@ -29,8 +27,6 @@ struct Update<'a> {
     time: &'a BusinessTime,
     /// The earlier segments of the conversation.
     earlier: &'a [Fact],
-    /// The target if the segment is asynchronous.
-    reply_target_ms: u64,
 }
 
 impl Update<'_> {
@@ -47,12 +43,19 @@ impl Update<'_> {
         if is_undecided {
             self.decide(fact);
         }
-        // The first message chose the queue, so the visit to this one does not count.
-        if outcome == "classified" {
+        // The first message or the ticket chose another queue, so the visit to this one does not count.
+        let has_result = fact.is_answered || fact.met_service_level.is_some();
+        if outcome == "classified" || (outcome == "routed" && !has_result) {
             fact.is_offered = false;
             fact.met_service_level = None;
             fact.business_met_service_level = None;
         }
+    }
+
+    /// Returns true if the segment takes the place of a first visit that does not count.
+    fn replaces_first(&self) -> bool {
+        matches!(self.data.text("origin"), "classified" | "routed")
+            && self.earlier.last().is_some_and(|before| before.is_first && !before.is_offered)
     }
 
     fn start(&self, fact: &mut Fact) {
@@ -64,8 +67,7 @@ impl Update<'_> {
         fact.is_call = data.flag("call");
         fact.is_first = match data.text("origin") {
             "opened" => is_requested,
-            "classified" => self.earlier.last().is_some_and(|before| before.is_first),
-            _ => false,
+            _ => self.replaces_first(),
         };
         fact.follows_agent = self.earlier.iter().any(|before| before.is_answered);
         fact.is_spam |= self.earlier.iter().any(|before| before.is_spam);
@@ -73,19 +75,10 @@ impl Update<'_> {
         if data.number("segment") == Some(0) {
             fact.set_bot_outcome(BotOutcome::Open);
         }
-        let threshold_ms = if fact.is_asynchronous {
-            Some(self.reply_target_ms)
-        } else {
-            data.number("thresholdMs")
-        };
-        if let Some(threshold_ms) = threshold_ms.filter(|_| fact.is_offered) {
-            fact.await_answer(self.time, fact.opened_wall_ms, threshold_ms);
+        let has_target = fact.is_offered && !fact.is_asynchronous;
+        if let Some(threshold_ms) = data.number("thresholdMs").filter(|_| has_target) {
+            fact.await_answer(self.time, threshold_ms);
         }
-    }
-
-    /// Returns the time from the segment's start to its first reply, unless that was undone.
-    fn response_ms(&self, fact: &Fact) -> Option<u64> {
-        self.data.number("responseMs").filter(|_| !fact.is_reply_undone)
     }
 
     fn note_handling(&self, fact: &mut Fact) {
@@ -101,19 +94,24 @@ impl Update<'_> {
             fact.is_left_message = true;
             fact.is_asynchronous = true;
         }
-        if !data.text("agent").is_empty() {
+        // A supervisor who is no agent answers by replying.
+        if !data.text("agent").is_empty() || data.number("replyMs").is_some() {
             let accepted_ms = started_ms + wait_ms.unwrap_or_default();
             let reply = data.number("replyMs").map(|ms| times(self.time, accepted_ms, ms));
             fact.is_answered = true;
-            if !fact.is_reply_undone {
-                fact.reply_ms = reply.map(|reply| reply.calendar_ms);
-                fact.business_reply_ms = reply.map_or(0, |reply| reply.business_ms);
-            }
+            fact.reply_ms = reply.map(|reply| reply.calendar_ms);
+            fact.business_reply_ms = reply.map_or(0, |reply| reply.business_ms);
         }
         if let Some((since_start_ms, ms)) =
-            self.response_ms(fact).zip(data.number("firstResponseMs"))
+            data.number("responseMs").zip(data.number("firstResponseMs"))
         {
             let queued_ms = (started_ms + since_start_ms).saturating_sub(ms);
+            // Cell time can stand still while a mail waits. Its ticket uses the wall clock too.
+            let ms = if fact.is_asynchronous {
+                ms.max(self.wall_ms.saturating_sub(queued_ms))
+            } else {
+                ms
+            };
             note_first_response(fact, self.earlier, times(self.time, queued_ms, ms));
         }
     }
@@ -135,11 +133,8 @@ impl Update<'_> {
     fn decide(&self, fact: &mut Fact) {
         let data = self.data;
         let started_ms = fact.opened_wall_ms;
-        let is_live = !fact.is_asynchronous;
-        if fact.is_left_message || (is_live && (fact.is_answered || fact.is_abandoned)) {
+        if fact.is_left_message || fact.is_answered || fact.is_abandoned {
             self.decide_live(fact);
-        } else if let Some(ms) = self.response_ms(fact).filter(|_| !is_live) {
-            fact.answer_after(times(self.time, started_ms, ms));
         } else if let Some(ms) = data.number("durationMs") {
             fact.give_up_after(times(self.time, started_ms, ms));
         }
@@ -228,17 +223,11 @@ impl Reporting {
         let mut earlier = periods(records, writes, SERIES, number)?;
         let is_new = earlier.iter().all(|fact| fact.index != index);
         earlier.retain(|fact| fact.index < index);
-        let sla_ms = if is_new && data.flag("asynchronous") {
-            self.context.links.tickets.get()?.sla_reply_ms(queue)?
-        } else {
-            None
-        };
         let update = Update {
             data,
             wall_ms: entry.wall_ms,
             time: &business_time(config, queue),
             earlier: &earlier,
-            reply_target_ms: reply_target_ms(config, queue, data.number("thresholdMs"), sla_ms),
         };
         let mut names = vec![(Channel, channel), (Region, data.text("region"))];
         names.extend((index != 0).then_some((Queue, queue)));
@@ -259,183 +248,21 @@ impl Reporting {
             fact.load_permille = load.unwrap_or_default();
             true
         })?;
-        let is_classified = data.text("origin") == "classified";
-        if is_classified || earlier.iter().any(|fact| fact.ended_wall_ms == 0) {
+        let replaces_first = update.replaces_first();
+        if replaces_first || earlier.iter().any(|fact| fact.ended_wall_ms == 0) {
             facts::update_all(records, writes, SERIES, number, &[], entry.wall_ms, |fact| {
                 if fact.index < index && fact.ended_wall_ms == 0 {
                     end_unreported(fact, entry.wall_ms);
                 }
-                fact.is_first &= !(is_classified && fact.index + 1 == index);
+                fact.is_first &= !(replaces_first && fact.index + 1 == index);
                 fact.index < index
             })?;
         }
+        if !topic.is_empty() {
+            facts::label_waits(records, writes, number, entry.wall_ms)?;
+        }
         record_return(records, writes, cell, entry)
     }
-
-    /// Lets a reply that staff sent from a ticket answer the segment in which the customer waits. Its
-    /// author need not have accepted it, and it can have ended, as when the ticket was assigned by hand.
-    pub(super) fn record_ticket_reply(
-        &self,
-        records: &Snapshot,
-        writes: &mut Transaction,
-        number: u64,
-        entry: &FeedEvent,
-    ) -> Result<(), Refusal> {
-        let data = Data(&entry.event);
-        let all = periods(records, writes, SERIES, number)?;
-        let Some((open, earlier)) = all.split_last() else {
-            return Ok(());
-        };
-        // A mail that has returned from a snooze has no target, but replying to it is work.
-        let has_returned = open.is_interruptible && open.threshold_ms == 0;
-        let is_work = !open.is_answered && (open.is_left_message || has_returned);
-        let needs_reply = is_undecided(open) || is_work;
-        let is_replacement = open.is_reply_undone && open.reply_ms.is_none();
-        let is_unanswered = open.is_waiting || (open.is_left_message && open.reply_ms.is_none());
-        let is_outlasted = open.ended_wall_ms != 0 && is_unanswered && !is_replacement;
-        let is_counted = is_replacement || is_outlasted || (needs_reply && open.ended_wall_ms == 0);
-        if !open.is_asynchronous || !is_counted {
-            return Ok(());
-        }
-        let config = self.context.cluster.routing_config();
-        let time = business_time(config.as_deref(), data.text("queue"));
-        let since = |from_ms: u64| times(&time, from_ms, entry.wall_ms.saturating_sub(from_ms));
-        let first = all.iter().find(|fact| fact.is_offered).unwrap_or(open);
-        let names = if open.is_answered && !is_replacement && !is_outlasted {
-            Vec::new()
-        } else {
-            agent_names(config.as_deref(), data.text("replier"))
-        };
-        let key = FactKey { series: SERIES, number, index: open.index };
-        facts::update(records, writes, key, &names, entry.wall_ms, |fact| {
-            note_first_response(fact, earlier, since(first.opened_wall_ms));
-            if is_outlasted {
-                answer_after_end(fact, entry.wall_ms);
-                return true;
-            }
-            let waited = since(fact.opened_wall_ms);
-            if !fact.is_left_message && fact.threshold_ms != 0 {
-                fact.answer_after(waited);
-            }
-            if is_replacement {
-                let reply = since(fact.opened_wall_ms + u64::from(fact.wait_ms));
-                fact.reply_ms = Some(reply.calendar_ms);
-                fact.business_reply_ms = reply.business_ms;
-            }
-            if !fact.is_answered && !fact.is_left_message {
-                fact.wait_ms = waited.calendar_ms;
-                fact.business_wait_ms = waited.business_ms;
-            }
-            if !std::mem::replace(&mut fact.is_answered, true) {
-                fact.reply_ms = Some(0);
-            }
-            true
-        })
-    }
-
-    /// Takes a reply that was undone out of its segment, unless an earlier reply there still stands.
-    pub(super) fn record_undo(
-        &self,
-        records: &Snapshot,
-        writes: &mut Transaction,
-        number: u64,
-        entry: &FeedEvent,
-    ) -> Result<(), Refusal> {
-        let data = Data(&entry.event);
-        let replied_ms = data.number("repliedWallMs").unwrap_or(entry.wall_ms);
-        let previous_ms = data.number("previousReplyWallMs").unwrap_or_default();
-        let all = periods(records, writes, SERIES, number)?;
-        let Some(own) = all.iter().rfind(|fact| fact.opened_wall_ms <= replied_ms) else {
-            return Ok(());
-        };
-        let had_ended = (1..replied_ms).contains(&own.ended_wall_ms) && own.reply_ms.is_none();
-        if !own.is_asynchronous || had_ended || previous_ms >= own.opened_wall_ms {
-            return Ok(());
-        }
-        let config = self.context.cluster.routing_config();
-        let time = business_time(config.as_deref(), data.text("queue"));
-        let key = FactKey { series: SERIES, number, index: own.index };
-        facts::update(records, writes, key, &[], entry.wall_ms, |fact| {
-            withdraw_reply(fact, &time);
-            true
-        })
-    }
-}
-
-/// Gives a segment that has ended to the author of its reply, without the times of an earlier agent.
-fn answer_after_end(fact: &mut Fact, wall_ms: u64) {
-    if fact.is_waiting {
-        fact.end_wait_at(wall_ms, true);
-    }
-    fact.is_answered = true;
-    fact.reply_ms = Some(0);
-    fact.handle_ms = 0;
-    fact.wrap_up_ms = 0;
-}
-
-/// Makes a segment wait for its reply again. One that has ended counts as it would without a reply.
-fn withdraw_reply(fact: &mut Fact, time: &BusinessTime) {
-    fact.is_reply_undone = true;
-    fact.reply_ms = None;
-    fact.business_reply_ms = 0;
-    fact.response_ms = None;
-    fact.business_response_ms = 0;
-    if fact.threshold_ms == 0 || fact.is_left_message {
-        return;
-    }
-    let opened_ms = fact.opened_wall_ms;
-    match fact.ended_wall_ms {
-        0 => fact.await_answer(time, opened_ms, u64::from(fact.threshold_ms)),
-        ended_ms => fact.give_up_after(times(time, opened_ms, ended_ms.saturating_sub(opened_ms))),
-    }
-}
-
-/// Counts a mail or a message as waiting again after a gap in the feed, because its ticket says so.
-pub(super) fn record_waiting(
-    records: &Snapshot,
-    writes: &mut Transaction,
-    number: u64,
-    wall_ms: u64,
-) -> Result<(), Refusal> {
-    facts::update_all(records, writes, SERIES, number, &[], wall_ms, |fact| {
-        let is_waiting = fact.is_asynchronous && is_undecided(fact);
-        is_waiting && !std::mem::replace(&mut fact.is_waiting, true)
-    })
-}
-
-/// Continues or ends the wait of each conversation that a ticket's event lists as unanswered. The last
-/// segment keeps its target, although it has ended, so that a snooze neither stops nor restarts it.
-pub(super) fn record_unanswered(
-    records: &Snapshot,
-    writes: &mut Transaction,
-    cell: u32,
-    entry: &FeedEvent,
-) -> Result<(), Refusal> {
-    let data = Data(&entry.event);
-    let continues = data.text("wait") == "open" || entry.event.kind == TICKET_RESTATED;
-    let listed = data.text("unanswered").split(',').filter_map(Series::locate);
-    for (_, _, number) in listed.filter(|location| location.1 == cell) {
-        let all = periods(records, writes, SERIES, number)?;
-        let Some(last) = all.last().filter(|last| has_ended_unanswered(last)) else {
-            continue;
-        };
-        let key = FactKey { series: SERIES, number, index: last.index };
-        facts::update(records, writes, key, &[], entry.wall_ms, |fact| {
-            if continues {
-                fact.resume_wait();
-            } else if fact.is_waiting {
-                fact.end_wait_at(entry.wall_ms, data.text("wait") == "answered");
-            }
-            true
-        })?;
-    }
-    Ok(())
-}
-
-/// Returns true for a mail or a message that has a target, and whose segment ended without a reply.
-fn has_ended_unanswered(fact: &Fact) -> bool {
-    let has_target = fact.is_asynchronous && !fact.is_left_message && fact.threshold_ms != 0;
-    has_target && fact.ended_wall_ms != 0 && fact.reply_ms.is_none() && fact.response_ms.is_none()
 }
 
 /// Marks the customer's previous conversation as repeated, if they have returned soon after it.

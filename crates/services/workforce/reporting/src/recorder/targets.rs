@@ -1,4 +1,4 @@
-//! Whether a fact meets the time within which its customer is to be answered.
+//! Whether a live chat or a call meets its queue's service level.
 
 use service_kit::BusinessTime;
 use types::routing_config::ServiceLevelDefinition;
@@ -45,55 +45,21 @@ impl Fact {
         service_level_bp(&totals, definition).map(|level| level != 0)
     }
 
-    /// Starts to wait for an answer that is due `threshold_ms` after `from_wall_ms`.
-    pub(super) fn await_answer(
-        &mut self,
-        time: &BusinessTime,
-        from_wall_ms: u64,
-        threshold_ms: u64,
-    ) {
+    /// Starts to wait for an answer that is due `threshold_ms` after the segment's start.
+    pub(super) fn await_answer(&mut self, time: &BusinessTime, threshold_ms: u64) {
         // A threshold of 0 would mean that there is no target.
         let threshold_ms = threshold_ms.max(1);
-        let due_wall_ms = time.after(from_wall_ms, threshold_ms);
+        let due_wall_ms = time.after(self.opened_wall_ms, threshold_ms);
         self.is_waiting = true;
         self.threshold_ms = capped(threshold_ms);
-        self.target_delay_ms = capped(from_wall_ms.saturating_sub(self.opened_wall_ms));
         self.business_due_ms = capped(due_wall_ms.saturating_sub(self.opened_wall_ms));
-        self.met_service_level = None;
-        self.business_met_service_level = None;
-    }
-
-    /// Waits again, for the answer that was due before.
-    pub(super) fn resume_wait(&mut self) {
-        self.is_waiting = true;
-        self.met_service_level = None;
-        self.business_met_service_level = None;
-    }
-
-    /// Ends a wait that was resumed. Without an answer, it counts only if it was already late.
-    pub(super) fn end_wait_at(&mut self, wall_ms: u64, is_answered: bool) {
-        let outcome = |is_calendar_time: bool| {
-            let is_in_time = wall_ms <= self.due_wall_ms(is_calendar_time)?;
-            (is_answered || !is_in_time).then_some(is_in_time)
-        };
-        let (calendar, business) = (outcome(true), outcome(false));
-        self.is_waiting = false;
-        self.met_service_level = calendar;
-        self.business_met_service_level = business;
-    }
-
-    /// Ends the wait with an answer after these calendar and business times.
-    pub(super) fn answer_after(&mut self, times: Times) {
-        self.is_waiting = false;
-        self.met_service_level = Some(times.calendar_ms <= self.threshold_ms);
-        self.business_met_service_level = Some(times.business_ms <= self.threshold_ms);
     }
 
     /// Ends the wait without an answer. It counts only if it was already late, so that moving or
-    /// closing a request never removes a miss.
+    /// closing a chat never removes a miss.
     pub(super) fn give_up_after(&mut self, times: Times) {
-        self.answer_after(times);
-        self.met_service_level.take_if(|is_met| *is_met);
-        self.business_met_service_level.take_if(|is_met| *is_met);
+        self.is_waiting = false;
+        self.met_service_level = (times.calendar_ms > self.threshold_ms).then_some(false);
+        self.business_met_service_level = (times.business_ms > self.threshold_ms).then_some(false);
     }
 }

@@ -258,8 +258,7 @@ async fn get_schedule(
     if request.include_colleagues {
         for (other, shifts) in service.published(wall_ms, None).await? {
             let can_swap = setup.profile(&other).is_ok_and(|colleague| {
-                colleague.site == profile.site
-                    && setup.uncovered_queue(profile, colleague).is_none()
+                colleague.site == profile.site && setup.uncovered_queue(agent, &other).is_none()
             });
             if other != agent && can_swap {
                 let shifts =

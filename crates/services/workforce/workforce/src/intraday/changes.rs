@@ -74,11 +74,7 @@ pub(super) fn is_on_reserve(profile: &AgentProfile, shifts: &[ScheduledShift]) -
 
 impl Setup {
     /// Returns a queue that the giver of a shift serves and the taker cannot.
-    pub(super) fn uncovered_queue(
-        &self,
-        giver: &AgentProfile,
-        taker: &AgentProfile,
-    ) -> Option<&str> {
+    pub(super) fn uncovered_queue(&self, giver: &str, taker: &str) -> Option<&str> {
         let mut queues = self.config.queues.keys().map(|queue| queue.as_str());
         queues.find(|queue| self.covers(giver, queue) && !self.covers(taker, queue))
     }
@@ -157,8 +153,10 @@ impl Workforce {
                     format!("the shift of {giver} has changed since the swap was requested");
                 return Err(not_allowed(message));
             }
-            if let Some(queue) = setup.uncovered_queue(setup.profile(giver)?, setup.profile(taker)?)
-            {
+            // Either agent may have been removed since the swap was requested.
+            setup.profile(giver)?;
+            setup.profile(taker)?;
+            if let Some(queue) = setup.uncovered_queue(giver, taker) {
                 let message =
                     format!("{taker} cannot serve the queue {queue}, which {giver} serves");
                 return Err(not_allowed(message));

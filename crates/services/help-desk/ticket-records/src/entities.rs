@@ -3,15 +3,16 @@
 //! A ticket has one index key for each *dimension* that it belongs to, such as its assignee or a
 //! tag. The key continues with the status and a *position* that sorts across cells, so a view is a
 //! merge of a few short range scans. A dimension that can be large also has a *segment* before the
-//! position, so that a view skips the queues, accounts and departments that it does not show.
+//! position, so that a view skips the queues and accounts that it does not show.
 //!
 //! Invariant: the IDs of a ticket's entries, notifications and merge cursors start with
 //! [`parts_prefix`], so that they can be deleted with it.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use service_kit::block_list::without_alias;
-use service_kit::{Address, DAY_MS, DataClass, Entity, Order, Scan};
+use service_kit::{Address, CustomerAccess, DAY_MS, DataClass, Entity, Order, Scan};
 
 use crate::model;
 use crate::stored::{
@@ -20,15 +21,16 @@ use crate::stored::{
     RoutingState, SavedViews, Signature, SyncTask, TicketRecord,
 };
 use crate::v1::{
-    ActorKind, EntryKind, NotificationKind, Ticket, TicketEntry, TicketSource, TicketStatus,
+    ActorKind, EntryKind, NotificationKind, ReplyDelivery, ReplyState, Ticket, TicketEntry,
+    TicketSource, TicketStatus,
 };
 
 /// The index prefix of the notifications for all supervisors.
-pub(crate) const SUPERVISORS_PREFIX: &str = "supervisors\t";
+pub const SUPERVISORS_PREFIX: &str = "supervisors\t";
 /// The ID of a record that exists once in each cell.
-pub(crate) const SINGLETON_ID: &str = "cell";
+pub const SINGLETON_ID: &str = "cell";
 /// How long a compensation without approval counts toward its customer's limit.
-pub(crate) const PAYOUT_WINDOW_MS: u64 = 30 * DAY_MS;
+pub const PAYOUT_WINDOW_MS: u64 = 30 * DAY_MS;
 /// The largest time that fits a position.
 const TIME_MAX: u64 = 9_999_999_999_999;
 /// Added to the time in the position of a waiting live chat. Other times are below it.
@@ -45,24 +47,34 @@ const INVOLVED_KEYS_MAX: usize = 8;
 
 /// A set of tickets that has its own index range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dimension<'a> {
+pub enum Dimension<'a> {
+    /// All tickets. Their positions sort by the latest change.
     All,
     /// All tickets. Their positions sort by age.
     Oldest,
     /// The tickets whose SLA clock runs. Their positions sort by deadline.
     Due,
+    /// The tickets that are problems.
     Problems,
+    /// The tickets that have missed a deadline.
     Breached,
+    /// The tickets that were escalated.
     Escalated,
+    /// The tickets with a compensation that awaits approval.
     AwaitingApproval,
+    /// The tickets that are marked as spam.
     Spam,
     /// Unassigned tickets do not have this one. They are in segments of their own.
     Assignee(&'a str),
     /// One of the users other than the assignee who were most recently involved.
     Involved(&'a str),
+    /// The tickets of the identity with this [`customer_key`].
     Customer(&'a str),
+    /// The sub-tasks of a ticket.
     Parent(&'a str),
+    /// The tickets that are linked to a problem.
     Problem(&'a str),
+    /// The tickets that have a tag.
     Tag(&'a str),
     /// Only active tickets have this one, which saves space.
     Type(&'a str),
@@ -70,7 +82,7 @@ pub(crate) enum Dimension<'a> {
 
 impl Dimension<'_> {
     /// Returns the prefix of the keys of all statuses. Values contain no control characters.
-    pub(crate) fn prefix(self) -> String {
+    pub fn prefix(self) -> String {
         let (letter, value) = match self {
             Self::All => ('a', ""),
             Self::Oldest => ('l', ""),
@@ -92,7 +104,7 @@ impl Dimension<'_> {
     }
 
     /// Returns the prefix of the keys of one status, which the segment or the position follows.
-    pub(crate) fn status_prefix(self, status: TicketStatus) -> String {
+    pub fn status_prefix(self, status: TicketStatus) -> String {
         format!("{}{}", self.prefix(), status as i32)
     }
 
@@ -103,8 +115,8 @@ impl Dimension<'_> {
     }
 
     /// Returns a ticket's position. Lists show the highest first.
-    pub(crate) fn position(self, ticket: &Ticket) -> String {
-        let is_waiting_chat = ticket.live && ticket.assignee.is_empty() && !ticket.with_bot;
+    pub fn position(self, ticket: &Ticket) -> String {
+        let is_waiting_chat = ticket.live && ticket.is_unassigned() && !ticket.with_bot;
         let pinned = if is_waiting_chat { PINNED_TIME } else { 0 };
         let time = match self {
             Self::Due => TIME_MAX.saturating_sub(ticket.deadline_ms()),
@@ -117,9 +129,9 @@ impl Dimension<'_> {
 
 impl Audience {
     /// Returns a text that is equal for audiences that differ only in who is involved.
-    pub(crate) fn key(&self) -> String {
-        let Self { account, queue, site, department, for_supervisors, involved: _ } = self;
-        format!("{account}\0{queue}\0{site}\0{department}\0{for_supervisors}")
+    pub fn key(&self) -> String {
+        let Self { account, queue, site, for_supervisors, involved: _ } = self;
+        format!("{account}\0{queue}\0{site}\0{for_supervisors}")
     }
 }
 
@@ -127,7 +139,8 @@ impl Audience {
 /// `Criteria::may_pass_in_segment` tests.
 fn segment(record: &TicketRecord) -> String {
     let ticket = record.ticket();
-    let values = format!("{} {} {}", ticket.channel, ticket.assignee.is_empty(), ticket.with_bot);
+    let Ticket { channel, released, with_bot, .. } = ticket;
+    let values = format!("{channel} {} {released} {with_bot}", ticket.assignee.is_empty());
     let hash = model::hash(&[&record.audience().key(), &values]);
     format!("{SEGMENT_MARK}{}", &hash[..SEGMENT_DIGITS])
 }
@@ -170,84 +183,87 @@ fn dimension_keys(record: &TicketRecord) -> Vec<String> {
 }
 
 /// Returns the hash that stands for an identity in keys.
-pub(crate) fn customer_key(identity: &Address) -> String {
+pub fn customer_key(identity: &Address) -> String {
     model::hash(&[&identity.account, &identity.customer])
 }
 
-pub(crate) fn parts_prefix(ticket_id: &str) -> String {
+/// Returns the prefix of the IDs of the records that are deleted with a ticket.
+pub fn parts_prefix(ticket_id: &str) -> String {
     format!("{ticket_id}/")
 }
 
 /// Selects a ticket's parts of one kind.
-pub(crate) fn parts<E: Entity>(ticket_id: &str) -> Scan {
+pub fn parts<E: Entity>(ticket_id: &str) -> Scan {
     Scan::prefix(E::KIND, Order::Id, &parts_prefix(ticket_id))
 }
 
 /// Selects a ticket's entries, starting at `sequence`.
-pub(crate) fn entries_from(ticket_id: &str, sequence: u32) -> Scan {
+pub fn entries_from(ticket_id: &str, sequence: u32) -> Scan {
     Scan { start: part_id(ticket_id, sequence), ..parts::<EntryRecord>(ticket_id) }
 }
 
 /// Selects a ticket's entries, newest first.
-pub(crate) fn newest_entries(ticket_id: &str, limit: u32) -> Scan {
+pub fn newest_entries(ticket_id: &str, limit: u32) -> Scan {
     Scan { reverse: true, limit, ..parts::<EntryRecord>(ticket_id) }
 }
 
-pub(crate) fn part_id(ticket_id: &str, sequence: u32) -> String {
+/// Returns the ID of a ticket's part. Such IDs sort by sequence.
+pub fn part_id(ticket_id: &str, sequence: u32) -> String {
     format!("{ticket_id}/{sequence:010}")
 }
 
 /// Returns the unique key of the ticket that a customer has for a cause.
-pub(crate) fn cause_key(customer: &Address, cause: &str) -> String {
+pub fn cause_key(customer: &Address, cause: &str) -> String {
     format!("k{}", model::hash(&[&customer.account, &customer.customer, cause]))
 }
 
-pub(crate) fn envelope_id(customer: &Address, message_id: &str) -> String {
+/// Returns the ID of the envelope of a customer's message.
+pub fn envelope_id(customer: &Address, message_id: &str) -> String {
     format!("{}/{message_id}", customer_key(customer))
 }
 
 /// Returns the index key of a message's entry. The customer and staff choose their IDs separately.
-pub(crate) fn message_key(ticket_id: &str, author: ActorKind, message_id: &str) -> String {
+pub fn message_key(ticket_id: &str, author: ActorKind, message_id: &str) -> String {
     format!("m{ticket_id}/{}/{message_id}", author as i32)
 }
 
 /// Returns the index key of the entries and the envelopes of mails with this Message-ID.
-pub(crate) fn mail_key(mail_id: &str) -> String {
+pub fn mail_key(mail_id: &str) -> String {
     format!("r{}", model::hash(&[mail_id]))
 }
 
 /// Returns the index key of a customer's entries in the tickets of other identities.
-pub(crate) fn owner_key(owner: &Address) -> String {
+pub fn owner_key(owner: &Address) -> String {
     format!("o{}", customer_key(owner))
 }
 
 /// Returns the index key of the mails that were received from a normalized address.
-pub(crate) fn sender_key(address: &str) -> String {
+pub fn sender_key(address: &str) -> String {
     format!("f{}", model::hash(&[address]))
 }
 
 /// Returns the index key of the tickets that were marked as spam with an entry of the block list.
-pub(crate) fn spam_key(block_id: &str) -> String {
+pub fn spam_key(block_id: &str) -> String {
     format!("x{block_id}")
 }
 
 /// Returns the index key of the tickets of the addresses that are aliases of `base`.
-pub(crate) fn alias_key(base: &Address) -> String {
+pub fn alias_key(base: &Address) -> String {
     format!("v{}", customer_key(base))
 }
 
 /// Returns the address that an identity is an alias of, or the identity itself.
-pub(crate) fn base_of(identity: &Address) -> Address {
+pub fn base_of(identity: &Address) -> Address {
     Address { account: identity.account.clone(), customer: without_alias(&identity.customer) }
 }
 
 /// Returns the index key of the mails that name a normalized address as a further recipient.
-pub(crate) fn recipient_key(address: &str) -> String {
+pub fn recipient_key(address: &str) -> String {
     format!("c{}", model::hash(&[address]))
 }
 
 /// Returns the index prefix of a user's notifications.
-pub(crate) fn user_prefix(user: &str) -> String {
+pub fn user_prefix(user: &str) -> String {
     format!("user/{user}\t")
 }
 
@@ -262,44 +278,65 @@ pub(crate) fn mentions_key(ticket_id: &str) -> String {
 }
 
 impl TicketRecord {
-    pub(crate) fn ticket(&self) -> &Ticket {
+    /// Returns the ticket's public values.
+    pub fn ticket(&self) -> &Ticket {
         static EMPTY: LazyLock<Ticket> = LazyLock::new(Ticket::default);
         self.ticket.as_ref().unwrap_or(&EMPTY)
     }
 
-    pub(crate) fn routing(&self) -> &RoutingState {
+    /// Returns the state of the ticket's conversations.
+    pub fn routing(&self) -> &RoutingState {
         static EMPTY: LazyLock<RoutingState> = LazyLock::new(RoutingState::default);
         self.routing.as_ref().unwrap_or(&EMPTY)
     }
 
-    pub(crate) fn exchange(&self) -> &Exchange {
+    /// Returns where the exchange with the customer stands.
+    pub fn exchange(&self) -> &Exchange {
         static EMPTY: LazyLock<Exchange> = LazyLock::new(Exchange::default);
         self.exchange.as_ref().unwrap_or(&EMPTY)
     }
 
-    pub(crate) fn mail(&self) -> &MailThread {
+    /// Returns the mail thread, which is empty for a ticket without mail.
+    pub fn mail(&self) -> &MailThread {
         static EMPTY: LazyLock<MailThread> = LazyLock::new(MailThread::default);
         self.mail.as_ref().unwrap_or(&EMPTY)
     }
 
     /// Returns the `OpenRequest.thread` with which a new conversation joins the ticket.
-    pub(crate) fn thread_key(&self) -> String {
+    pub fn thread_key(&self) -> String {
         match self.routing().thread.as_str() {
             "" => format!("{}{}", model::TICKET_THREAD, self.ticket().ticket_id),
             thread => thread.to_owned(),
         }
     }
 
-    pub(crate) fn audience(&self) -> Audience {
+    /// Returns the values that decide which staff see the ticket.
+    pub fn audience(&self) -> Audience {
         let ticket = self.ticket();
         Audience {
             account: ticket.account.clone(),
             queue: ticket.queue.clone(),
             site: ticket.site.clone(),
-            department: ticket.department.clone(),
             for_supervisors: ticket.source() == TicketSource::Survey,
             involved: [&self.involved[..], std::slice::from_ref(&ticket.assignee)].concat(),
         }
+    }
+
+    /// Returns who may see the ticket's customer and act for them.
+    pub fn customer_access(&self) -> CustomerAccess {
+        if !self.shows_customer {
+            CustomerAccess::None
+        } else if self.staff_creator.is_empty() {
+            CustomerAccess::FromCustomer
+        } else {
+            CustomerAccess::FromStaff(self.staff_creator.clone())
+        }
+    }
+
+    /// Notes that the customer has made the request, or has written in it.
+    pub fn mark_requested(&mut self) {
+        self.shows_customer = true;
+        self.staff_creator.clear();
     }
 }
 
@@ -325,7 +362,7 @@ service_kit::entity!(|record| TicketRecord {
 
 impl EntryRecord {
     /// Creates a comment that has no ticket, position, actor or time yet.
-    pub(crate) fn comment(text: &str, is_public: bool) -> Self {
+    pub fn comment(text: &str, is_public: bool) -> Self {
         let entry = TicketEntry {
             kind: EntryKind::Comment.into(),
             text: text.to_owned(),
@@ -335,17 +372,19 @@ impl EntryRecord {
         Self { entry: Some(entry), ..Self::default() }
     }
 
-    pub(crate) fn entry(&self) -> &TicketEntry {
+    /// Returns the entry's public values.
+    pub fn entry(&self) -> &TicketEntry {
         static EMPTY: LazyLock<TicketEntry> = LazyLock::new(TicketEntry::default);
         self.entry.as_ref().unwrap_or(&EMPTY)
     }
 
-    pub(crate) fn entry_mut(&mut self) -> &mut TicketEntry {
+    /// Returns the entry's public values for a change.
+    pub fn entry_mut(&mut self) -> &mut TicketEntry {
         self.entry.get_or_insert_default()
     }
 
     /// Returns the customer who owns the entry's files.
-    pub(crate) fn owner_in(&self, ticket: &Ticket) -> Address {
+    pub fn owner_in(&self, ticket: &Ticket) -> Address {
         match self.owner.clone() {
             Some(owner) => Address { account: owner.account, customer: owner.customer },
             None => ticket.identity(),
@@ -353,7 +392,7 @@ impl EntryRecord {
     }
 
     /// Points the entry's relation at an earlier entry of the same ticket.
-    pub(crate) fn refer_to(&mut self, earlier: &TicketEntry) {
+    pub fn refer_to(&mut self, earlier: &TicketEntry) {
         if let Some(relation) = &mut self.entry_mut().relation {
             relation.sequence = earlier.sequence;
             relation.excerpt = earlier.excerpt();
@@ -380,6 +419,21 @@ impl EntryRecord {
     fn mail_key(&self) -> Option<String> {
         let mail = self.mail.as_ref().filter(|_| self.entry().copied_from.is_empty())?;
         (!mail.mail_id.is_empty()).then(|| mail_key(&mail.mail_id))
+    }
+
+    /// Returns the state of the delivery, or `Unspecified` if there is none.
+    pub fn reply_state(&self) -> ReplyState {
+        self.entry().delivery.as_ref().map_or(ReplyState::Unspecified, ReplyDelivery::state)
+    }
+
+    /// Returns the IDs of the entry's files, including a mail's HTML and its original.
+    pub fn file_ids(&self) -> BTreeSet<&String> {
+        let mut ids = BTreeSet::from_iter(self.entry().attachments.iter().map(|file| &file.id));
+        if let Some(mail) = &self.mail {
+            ids.extend([&mail.html_file_id, &mail.original_file_id]);
+        }
+        ids.retain(|id| !id.is_empty());
+        ids
     }
 }
 
@@ -486,7 +540,8 @@ service_kit::entity!(|payouts| Payouts {
 });
 
 impl ReplyAddress {
-    pub(crate) fn identity(&self) -> Address {
+    /// Returns the customer whose address this is.
+    pub fn identity(&self) -> Address {
         let owner = self.owner.clone().unwrap_or_default();
         Address { account: owner.account, customer: owner.customer }
     }
@@ -503,7 +558,7 @@ service_kit::entity!(|record| ReplyAddress {
 
 impl Job {
     /// Returns a job that is due at once.
-    pub(crate) fn new(id: String, kind: JobKind, subject: String, now_ms: u64) -> Self {
+    pub fn new(id: String, kind: JobKind, subject: String, now_ms: u64) -> Self {
         let kind = kind.into();
         Self { id, kind, subject, due_wall_ms: now_ms, created_wall_ms: now_ms, ..Self::default() }
     }
@@ -522,3 +577,19 @@ service_kit::entity!(|job| Job {
 });
 
 service_kit::entity!(|views| SavedViews { kind: "ticket_views", id: views.owner.clone() });
+
+impl Exchange {
+    /// Returns true if the customer has the last word, and staff have never replied.
+    pub fn is_unanswered(&self) -> bool {
+        self.last_author() == ActorKind::Customer
+            && self.customer_sequence != 0
+            && self.reply_sequence == 0
+    }
+}
+
+impl Restatement {
+    /// Returns a restatement that is due at once.
+    pub fn of(id: &str) -> Self {
+        Self { id: id.to_owned(), due_wall_ms: 1, ..Self::default() }
+    }
+}

@@ -9,8 +9,8 @@ use requests::errors::field_invalid;
 use service_kit::{queue_config, queue_hours, require};
 
 use crate::check;
+use crate::clock::business_time;
 use crate::model::{Policy, label};
-use crate::sla::business_time;
 use crate::v1::{
     Comparison, ConditionField, FieldKind, RuleCondition, RuleConditions, RuleTrigger, Ticket,
     TicketChanges,
@@ -23,28 +23,33 @@ fn normalize(text: &str) -> String {
 
 /// What has just happened to a ticket.
 #[derive(Debug, Default)]
-pub(crate) struct RuleEvent {
+pub struct RuleEvent {
     /// The customer's new messages, normalized.
-    pub(super) texts: Vec<String>,
+    pub texts: Vec<String>,
     /// The code of a disposition that was just set, or empty.
-    pub(super) disposition: String,
+    pub disposition: String,
 }
 
 impl RuleEvent {
-    pub(super) fn add_text(&mut self, text: &str) {
+    /// Adds a new message by the customer.
+    pub fn add_text(&mut self, text: &str) {
         self.texts.push(normalize(text));
     }
 }
 
 /// Everything that conditions examine.
-pub(crate) struct Facts<'a> {
-    pub(crate) policy: &'a Policy,
-    pub(crate) ticket: &'a Ticket,
-    pub(crate) rule_event: &'a RuleEvent,
+pub struct Facts<'a> {
+    /// The configuration and the time.
+    pub policy: &'a Policy,
+    /// The ticket as it is now.
+    pub ticket: &'a Ticket,
+    /// What has just happened to it.
+    pub rule_event: &'a RuleEvent,
 }
 
 impl Facts<'_> {
-    pub(crate) fn meet(&self, conditions: &Option<RuleConditions>) -> bool {
+    /// Returns true if the conditions hold, or if there are none.
+    pub fn meet(&self, conditions: &Option<RuleConditions>) -> bool {
         conditions.as_ref().is_none_or(|RuleConditions { all, any }| {
             all.iter().all(|condition| self.holds(condition))
                 && (any.is_empty() || any.iter().any(|condition| self.holds(condition)))
@@ -94,7 +99,6 @@ impl Facts<'_> {
             ConditionField::Status => label(ticket.status().as_str_name()),
             ConditionField::Priority => label(ticket.priority().as_str_name()),
             ConditionField::Type => ticket.r#type.clone(),
-            ConditionField::Department => ticket.department.clone(),
             ConditionField::Assignee => ticket.assignee.clone(),
             ConditionField::Custom => {
                 ticket.fields.get(&condition.key).cloned().unwrap_or_default()
@@ -144,7 +148,7 @@ fn compare(actual: &str, wanted: &str) -> Option<Ordering> {
 }
 
 /// Checks that conditions can hold. A macro has the trigger `Unspecified`.
-pub(super) fn check(
+pub fn check(
     policy: &Policy,
     trigger: RuleTrigger,
     conditions: &Option<RuleConditions>,
@@ -207,7 +211,6 @@ fn check_value(policy: &Policy, condition: &RuleCondition, value: &str) -> Resul
         }
         ConditionField::Assignee => policy.user(value).is_some(),
         ConditionField::Type => return check::type_key(policy, value),
-        ConditionField::Department => return check::department_key(policy, value),
         ConditionField::Custom => {
             let mut changes = TicketChanges::default();
             changes.fields.insert(condition.key.clone(), value.to_owned());

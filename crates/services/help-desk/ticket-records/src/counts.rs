@@ -5,28 +5,22 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::Arc;
-use std::time::Duration;
 
 use prost::Message as _;
 use proto_api::v1::{Principal, Refusal};
-use records::Records;
 use service_kit::Snapshot;
-use tokio::time::{Instant, timeout_at};
 
 use crate::criteria::{AudienceCache, Criteria, KeyedAudience};
 use crate::model::Policy;
 use crate::scan::{self, READS_MAX, Segment, TicketRange};
 use crate::stored::{CallerViews, CountQuery, TicketRecord, ViewCount, ViewCounts};
 use crate::v1::{TicketStatus, TicketView};
-use crate::{Service, search_index};
 
-const COUNT_MAX: usize = 100;
-/// How long the searches of one query may take together.
-const SEARCH_WAIT: Duration = Duration::from_secs(2);
+/// The count beyond which a view only says that it has more tickets.
+pub const COUNT_MAX: usize = 100;
 
 /// Returns the part of a query that asks for the counts of one caller's views.
-pub(crate) fn caller_views(caller: &Principal, views: &[TicketView]) -> CallerViews {
+pub fn caller_views(caller: &Principal, views: &[TicketView]) -> CallerViews {
     CallerViews {
         caller: Some(caller.clone()),
         filters: views.iter().map(|view| view.filter.clone().unwrap_or_default()).collect(),
@@ -34,7 +28,7 @@ pub(crate) fn caller_views(caller: &Principal, views: &[TicketView]) -> CallerVi
 }
 
 /// Adds the count of one cell to a view.
-pub(crate) fn add(view: &mut TicketView, cell: &ViewCount) {
+pub fn add(view: &mut TicketView, cell: &ViewCount) {
     let total = view.count + cell.count;
     view.count = total.min(COUNT_MAX as u32);
     view.has_more |= cell.has_more || total > view.count;
@@ -190,7 +184,7 @@ impl Counter<'_> {
 }
 
 /// Counts the views that do not search for words. The others get an empty count.
-fn count_lists(
+pub fn count_lists(
     records: &Snapshot,
     policy: &Policy,
     query: CountQuery,
@@ -215,43 +209,7 @@ fn count_lists(
     Ok(all)
 }
 
-/// Counts the hits of a search. If the index does not answer, the count says that there may be more.
-async fn count_hits(
-    service: &Service,
-    cell: u32,
-    criteria: &Criteria<'_>,
-    deadline: Instant,
-) -> ViewCount {
-    let hits = search_index::hits(service, cell, criteria, COUNT_MAX + 1);
-    match timeout_at(deadline, hits).await {
-        Ok(Ok(hits)) => Tally { found: hits.len(), reads: 0 }.into_count(),
-        _ => ViewCount { count: 0, has_more: true },
-    }
-}
-
-/// Answers a query from a snapshot of a cell.
-pub(crate) async fn answer(
-    service: &Service,
-    cell: u32,
-    records: Records,
-    query: &CountQuery,
-) -> Result<Vec<ViewCounts>, Refusal> {
-    let policy = Arc::new(service.policy()?);
-    let read = {
-        let policy = policy.clone();
-        let query = query.clone();
-        move |records: &Snapshot| count_lists(records, &policy, query)
-    };
-    let mut all = service.context.store.read(records, read).await?;
-    let deadline = Instant::now() + SEARCH_WAIT;
-    for (views, counts) in query.callers.iter().zip(&mut all) {
-        let Some(caller) = &views.caller else { continue };
-        for (filter, count) in views.filters.iter().zip(&mut counts.views) {
-            let criteria = Criteria::new(&policy, caller, filter.clone());
-            if criteria.is_search() {
-                *count = count_hits(service, cell, &criteria, deadline).await;
-            }
-        }
-    }
-    Ok(all)
+/// Returns the count of a view whose search has found this many tickets.
+pub fn of_hits(found: usize) -> ViewCount {
+    Tally { found, reads: 0 }.into_count()
 }

@@ -8,24 +8,28 @@ use service_kit::{DAY_MS, MINUTE_MS, queue_config, require};
 use crate::model::Policy;
 use crate::v1::{CustomField, FieldKind, TicketChanges, TicketConditions, TicketStatus};
 
-pub(crate) const TAGS_MAX: usize = 16;
-pub(crate) const SUBJECT_BYTES_MAX: usize = 256;
-pub(crate) const COMMENT_BYTES_MAX: usize = 16 * 1024;
+/// The most tags that a ticket has.
+pub const TAGS_MAX: usize = 16;
+/// The longest subject.
+pub const SUBJECT_BYTES_MAX: usize = 256;
+/// The longest comment.
+pub const COMMENT_BYTES_MAX: usize = 16 * 1024;
 const TAG_BYTES_MAX: usize = 64;
 
-pub(crate) fn count(field: &str, entries: usize, limit: usize) -> Result<(), Refusal> {
+/// Checks that a list has at most `limit` entries.
+pub fn count(field: &str, entries: usize, limit: usize) -> Result<(), Refusal> {
     let problem = format!("must have at most {limit} entries");
     require(entries <= limit, field, problem)
 }
 
 /// Checks that a name is that of an enabled staff user.
-pub(crate) fn user(policy: &Policy, field: &'static str, name: &str) -> Result<(), Refusal> {
+pub fn user(policy: &Policy, field: &'static str, name: &str) -> Result<(), Refusal> {
     let problem = format!("names {name}, who is not an enabled staff user");
     require(policy.user(name).is_some(), field, problem)
 }
 
 /// Checks that a user exists and may serve an account's customers.
-pub(crate) fn eligible(
+pub fn eligible(
     policy: &Policy,
     field: &'static str,
     name: &str,
@@ -37,7 +41,7 @@ pub(crate) fn eligible(
 }
 
 /// Normalizes and checks tags.
-pub(crate) fn tags(field: &'static str, tags: &mut [String]) -> Result<(), Refusal> {
+pub fn tags(field: &'static str, tags: &mut [String]) -> Result<(), Refusal> {
     tags.iter_mut().try_for_each(|tag| {
         *tag = normalize::tag(tag);
         validate::max_bytes(field, tag, TAG_BYTES_MAX)?;
@@ -53,14 +57,10 @@ fn one_of(field: &str, key: &str, known: Vec<&String>) -> Result<(), Refusal> {
     require(known.iter().any(|known| *known == key), field, problem)
 }
 
-pub(crate) fn type_key(policy: &Policy, key: &str) -> Result<(), Refusal> {
+/// Checks that a key is that of a configured ticket type.
+pub fn type_key(policy: &Policy, key: &str) -> Result<(), Refusal> {
     let known = policy.settings.types.iter().map(|ticket_type| &ticket_type.key);
     one_of("type", key, known.collect())
-}
-
-pub(crate) fn department_key(policy: &Policy, key: &str) -> Result<(), Refusal> {
-    let known = policy.settings.departments.iter().map(|department| &department.key);
-    one_of("department", key, known.collect())
 }
 
 fn field_value(field: &CustomField, value: &str) -> Result<(), Refusal> {
@@ -94,14 +94,13 @@ fn status(policy: &Policy, changes: &TicketChanges) -> Result<(), Refusal> {
 }
 
 /// Checks changes against the settings. Problems and conversations are not looked up.
-pub(crate) fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<(), Refusal> {
+pub fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<(), Refusal> {
     status(policy, changes)?;
     if let Some(queue) = &changes.queue {
         let found = policy.routing.as_deref().and_then(|config| queue_config(config, queue));
         require(found.is_some(), "queue", "is not in the routing configuration")?;
     }
     (changes.r#type.iter()).try_for_each(|key| type_key(policy, key))?;
-    (changes.department.iter()).try_for_each(|key| department_key(policy, key))?;
     if !changes.assignee().is_empty() {
         user(policy, "assignee", changes.assignee())?;
     }
@@ -117,8 +116,8 @@ pub(crate) fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<()
     Ok(())
 }
 
-/// Normalizes and checks the tags of conditions. Their departments and types need not exist.
-pub(crate) fn conditions(conditions: &mut Option<TicketConditions>) -> Result<(), Refusal> {
+/// Normalizes and checks the tags of conditions. Their queues and types need not exist.
+pub fn conditions(conditions: &mut Option<TicketConditions>) -> Result<(), Refusal> {
     let Some(conditions) = conditions else { return Ok(()) };
     tags("tags", &mut conditions.tags)
 }

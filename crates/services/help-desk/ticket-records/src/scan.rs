@@ -20,7 +20,7 @@ use crate::v1::{Ticket, TicketStatus};
 /// The number of tickets that are examined to fill one page, or to count one view, in one cell.
 pub(crate) const READS_MAX: usize = 1_000;
 /// The size at which an answer takes no further ticket, so that it fits a peer call.
-pub(crate) const ANSWER_BYTES: usize = service_kit::PEER_PAYLOAD_BYTES_MAX / 2;
+pub const ANSWER_BYTES: usize = service_kit::PEER_PAYLOAD_BYTES_MAX / 2;
 /// The number of tickets that are read from a range in order to sort them differently.
 const SORTED_MAX: u32 = 500;
 /// The largest step in which a range is read. The first step is one ticket.
@@ -125,14 +125,14 @@ pub(crate) fn mentioning(records: &Snapshot, user: &str) -> Result<Vec<TicketRec
 }
 
 /// Returns the users that a ticket's notes have mentioned in the last 30 days.
-pub(crate) fn mentioned_in(records: &Snapshot, ticket_id: &str) -> Result<Vec<String>, Refusal> {
+pub fn mentioned_in(records: &Snapshot, ticket_id: &str) -> Result<Vec<String>, Refusal> {
     let mentions = records.scan::<Notification>(mentions_scan(ticket_id))?.items;
     let users = mentions.into_iter().flat_map(|stored| stored.value.users);
     Ok(Vec::from_iter(BTreeSet::from_iter(users)))
 }
 
 /// Returns a scan of the notifications for a ticket's newest mentions.
-pub(crate) fn mentions_scan(ticket_id: &str) -> Scan {
+pub fn mentions_scan(ticket_id: &str) -> Scan {
     let scan = Scan::index_key(Notification::KIND, &mentions_key(ticket_id));
     Scan { reverse: true, limit: SORTED_MAX, ..scan }
 }
@@ -228,7 +228,7 @@ impl Merge<'_> {
 }
 
 /// Returns up to `size` selected tickets from below the position `token`.
-pub(crate) fn page(
+pub fn page(
     records: &Snapshot,
     criteria: &Criteria<'_>,
     token: &str,

@@ -29,7 +29,7 @@ const COLLECTED_MAX: u32 = 100;
 /// The digests in one transaction. Each has about 2 KiB at most.
 const DIGESTS_MAX: usize = 200;
 /// The age at which a notification is no longer sent, as after a restore.
-pub(crate) const AGE_MS_MAX: u64 = DAY_MS;
+pub const AGE_MS_MAX: u64 = DAY_MS;
 
 service_kit::entity!(|unsent| UnsentNotification {
     kind: "ticket_unsent_notification",
@@ -51,7 +51,7 @@ service_kit::entity!(|profile| NotificationProfile {
 });
 
 /// Stores a notification, and has it sent to its recipients other than the user `actor`.
-pub(crate) fn put(writes: &mut Transaction, notification: &Notification, actor: &str) {
+pub fn put(writes: &mut Transaction, notification: &Notification, actor: &str) {
     let wall_ms = notification.notification.as_ref().map_or(0, |content| content.wall_ms);
     writes.put(notification).put(&UnsentNotification {
         notification_id: notification.id(),
@@ -62,7 +62,9 @@ pub(crate) fn put(writes: &mut Transaction, notification: &Notification, actor: 
 
 fn topic_of(kind: NotificationKind) -> NotificationTopic {
     match kind {
-        NotificationKind::Assigned | NotificationKind::Escalated => NotificationTopic::Assignments,
+        NotificationKind::Assigned | NotificationKind::Reassigned | NotificationKind::Escalated => {
+            NotificationTopic::Assignments
+        }
         NotificationKind::Mention => NotificationTopic::Mentions,
         NotificationKind::SlaWarning | NotificationKind::SlaBreached => NotificationTopic::Sla,
         NotificationKind::Rule => NotificationTopic::Rules,
@@ -73,7 +75,7 @@ fn topic_of(kind: NotificationKind) -> NotificationTopic {
 
 impl NotificationProfile {
     /// Returns the user's choice for a topic, or else the default.
-    pub(crate) fn choice(&self, topic: NotificationTopic) -> NotificationChoice {
+    pub fn choice(&self, topic: NotificationTopic) -> NotificationChoice {
         let chosen = self.choices.iter().find(|choice| choice.topic() == topic);
         chosen.copied().unwrap_or(NotificationChoice {
             topic: topic.into(),
@@ -84,17 +86,18 @@ impl NotificationProfile {
 }
 
 /// An enabled user, and how they are reached.
-pub(crate) struct Recipient {
+pub struct Recipient {
     /// The user with a supervisor's limits.
     principal: Principal,
     /// The mail address. May be empty.
-    pub(crate) email: String,
-    pub(crate) profile: NotificationProfile,
+    pub email: String,
+    /// The user's choices and devices.
+    pub profile: NotificationProfile,
 }
 
 impl Recipient {
     /// Looks a user up in the local replica of the control group.
-    pub(crate) fn find(
+    pub fn find(
         staff: &dyn StaffDirectory,
         control: &Snapshot,
         name: &str,
@@ -159,7 +162,7 @@ impl Digest {
     }
 
     /// Removes the notifications that have been sent or skipped, and schedules the others.
-    pub(crate) fn remove(&mut self, notification_ids: &[String], now_ms: u64) {
+    pub fn remove(&mut self, notification_ids: &[String], now_ms: u64) {
         self.notification_ids.retain(|id| !notification_ids.contains(id));
         self.has_more = false;
         self.failures = 0;
@@ -172,7 +175,7 @@ impl Digest {
 
 /// Returns the transactions that move a cell's next unsent notifications into digests. They must
 /// commit in order. Repeating them adds nothing twice.
-pub(crate) fn collect(
+pub fn collect(
     records: &Snapshot,
     control: &Snapshot,
     policy: &Policy,
@@ -257,7 +260,7 @@ fn is_for(notification: &Notification, user: &Principal, policy: &Policy) -> boo
 }
 
 /// Returns the notifications of a digest that are still worth sending, newest first.
-pub(crate) fn unread(
+pub fn unread(
     records: &Snapshot,
     policy: &Policy,
     recipient: &Recipient,
@@ -295,6 +298,7 @@ fn is_relevant(
     let ticket = record.ticket();
     let is_overtaken = match content.kind() {
         NotificationKind::Assigned => ticket.assignee != user.name || !ticket.is_active(),
+        NotificationKind::Reassigned => ticket.assignee == user.name,
         NotificationKind::SlaWarning | NotificationKind::SlaBreached => !ticket.is_active(),
         _ => false,
     };

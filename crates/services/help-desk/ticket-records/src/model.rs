@@ -4,27 +4,30 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use proto_api::v1::{Principal, Refusal, Role};
-use requests::errors::field_invalid;
+use requests::errors::{RefusalExt as _, field_invalid};
 use service_kit::{
     AgentVisibility, RequestFacts, StaffDirectory, StaffUser, account_config, agent_profile,
+    require,
 };
-pub(crate) use service_kit::{one_line, short_hash as hash};
-pub(crate) use ticket_model::{ACTIVE, TIER_MAX, allows, label};
-use types::routing_config::{ChannelAccountConfig, RoutingConfig};
+use types::routing_config::{ChannelAccountConfig, QueueConfig, RoutingConfig};
 
 use crate::stored::{Audience, TicketRecord};
-use crate::v1::{Department, TicketChannel, TicketSettings};
+use crate::v1::{NewComment, Ticket, TicketChannel, TicketSettings};
+
+pub use service_kit::{one_line, short_hash as hash};
+pub use ticket_model::{ACTIVE, TIER_MAX, allows, label};
 
 /// The start of an `OpenRequest.thread` that names a ticket.
-pub(crate) const TICKET_THREAD: &str = "ticket:";
+pub const TICKET_THREAD: &str = "ticket:";
 const MENTIONS_MAX: usize = 10;
 
-pub(crate) fn format_id(cell: u32, number: u64) -> String {
+/// Returns a ticket's ID in the canonical form, such as `T1-1042`.
+pub fn format_id(cell: u32, number: u64) -> String {
     format!("T{cell}-{number}")
 }
 
 /// Returns an ID's cell and its canonical form. The ID may start with `#`, and may lack the `T`.
-pub(crate) fn parse_id(id: &str) -> Result<(u32, String), Refusal> {
+pub fn parse_id(id: &str) -> Result<(u32, String), Refusal> {
     let parse = || {
         let id = id.trim();
         let id = id.strip_prefix('#').unwrap_or(id);
@@ -36,54 +39,86 @@ pub(crate) fn parse_id(id: &str) -> Result<(u32, String), Refusal> {
 }
 
 /// Returns the name under which a staff user or an API key appears in tickets.
-pub(crate) fn user_of(caller: &Principal) -> String {
+pub fn user_of(caller: &Principal) -> String {
     match caller.role() {
         Role::Integration => caller.label(),
         _ => caller.name.clone(),
     }
 }
 
-pub(crate) fn is_supervisor(role: Role) -> bool {
+/// Returns true for supervisors and administrators.
+pub fn is_supervisor(role: Role) -> bool {
     matches!(role, Role::Supervisor | Role::Admin)
 }
 
 /// Everything outside a ticket that the rules depend on.
-pub(crate) struct Policy {
-    pub(crate) settings: TicketSettings,
-    pub(crate) routing: Option<Arc<RoutingConfig>>,
-    pub(crate) cluster: Arc<dyn service_kit::ClusterView>,
+pub struct Policy {
+    /// The stored settings, or the defaults.
+    pub settings: TicketSettings,
+    /// The active routing configuration. Absent while the node starts.
+    pub routing: Option<Arc<RoutingConfig>>,
+    /// The node's view of the cluster, which decides who sees a request.
+    pub cluster: Arc<dyn service_kit::ClusterView>,
     /// The control group, from which only an edit reads the rules.
-    pub(crate) control: service_kit::Snapshot,
-    pub(crate) staff: Arc<dyn StaffDirectory>,
+    pub control: service_kit::Snapshot,
+    /// The staff users.
+    pub staff: Arc<dyn StaffDirectory>,
     /// Absent until the service that provides it has started.
-    pub(crate) channels: Option<Arc<dyn service_kit::Channels>>,
-    pub(crate) now_ms: u64,
-    pub(crate) era: service_kit::Era,
+    pub channels: Option<Arc<dyn service_kit::Channels>>,
+    /// The current time, in Unix milliseconds.
+    pub now_ms: u64,
+    /// The store's era, in which new entries are numbered.
+    pub era: service_kit::Era,
 }
 
 impl Policy {
-    pub(crate) fn department(&self, key: &str) -> Option<&Department> {
-        self.settings.departments.iter().find(|department| department.key == key)
+    /// Returns a queue's configuration.
+    pub fn queue(&self, name: &str) -> Option<&QueueConfig> {
+        service_kit::queue_config(self.routing.as_deref()?, name)
     }
 
-    pub(crate) fn account(&self, name: &str) -> Option<&ChannelAccountConfig> {
+    /// Returns true if a queue exists and is private.
+    pub fn is_private(&self, queue: &str) -> bool {
+        self.queue(queue).is_some_and(|queue| queue.staff.private)
+    }
+
+    /// Returns an account's default queue, or an empty string if there is no such account.
+    pub fn default_queue(&self, account: &str) -> String {
+        self.account(account).map(|account| account.queue.to_string()).unwrap_or_default()
+    }
+
+    /// Returns true if an enabled user, or an agent without a user, would see a ticket as its assignee.
+    pub fn may_own(&self, user: &str, ticket: &Ticket) -> bool {
+        let principal = match self.user(user) {
+            Some(user) => user.principal(),
+            None if self.agent_of(user).is_empty() => return false,
+            None => {
+                Principal { role: Role::Agent.into(), agent: user.to_owned(), ..Default::default() }
+            }
+        };
+        let given = RequestFacts::given_on(&ticket.account);
+        self.may_see(&principal, &RequestFacts { queue: &ticket.queue, ..given })
+    }
+
+    /// Returns a channel account's configuration.
+    pub fn account(&self, name: &str) -> Option<&ChannelAccountConfig> {
         account_config(self.routing.as_deref()?, name)
     }
 
     /// Returns an enabled staff user.
-    pub(crate) fn user(&self, name: &str) -> Option<StaffUser> {
+    pub fn user(&self, name: &str) -> Option<StaffUser> {
         self.staff.get(name).ok().flatten()
     }
 
     /// Returns an enabled staff user, unless the account's residency excludes their agent's site.
-    pub(crate) fn eligible(&self, name: &str, account: &str) -> Option<StaffUser> {
+    pub fn eligible(&self, name: &str, account: &str) -> Option<StaffUser> {
         let request = RequestFacts::given_on(account);
         self.user(name).filter(|user| self.may_see(&user.principal(), &request))
     }
 
     /// Returns the user name and the name for display under which an agent appears in tickets. An
     /// agent without a user, such as a program, appears under its own ID.
-    pub(crate) fn names_of_agent(&self, agent: &str) -> (String, String) {
+    pub fn names_of_agent(&self, agent: &str) -> (String, String) {
         if agent.is_empty() {
             return (String::new(), String::new());
         }
@@ -98,7 +133,7 @@ impl Policy {
     }
 
     /// Returns the agent as which an assignee works, or an empty string if there is none.
-    pub(crate) fn agent_of(&self, assignee: &str) -> String {
+    pub fn agent_of(&self, assignee: &str) -> String {
         if assignee.is_empty() {
             return String::new();
         }
@@ -111,28 +146,19 @@ impl Policy {
     }
 
     /// Returns true if the same sites may serve the customers of both accounts.
-    pub(crate) fn has_same_residency(&self, one: &str, other: &str) -> bool {
+    pub fn has_same_residency(&self, one: &str, other: &str) -> bool {
         let residency = |name: &str| self.account(name).map(|account| &account.residency);
         one == other || residency(one).is_some_and(|one| Some(one) == residency(other))
     }
 
-    /// Returns true if the caller is a member of a department that shares its tickets in every queue.
-    /// The default department does not unless it is private, because every ticket starts there.
-    pub(crate) fn shares_with(&self, department: &Department, caller: &Principal) -> bool {
-        let default = self.settings.departments.first();
-        let is_default = default.is_none_or(|default| default.key == department.key);
-        department.has(&caller.name) && (department.private || !is_default)
-    }
-
     /// Returns true if [`Self::admits`] is certain to give the same results under both policies.
-    pub(crate) fn has_same_rights(&self, other: &Self) -> bool {
+    pub fn has_same_rights(&self, other: &Self) -> bool {
         self.routing.as_ref().map(Arc::as_ptr) == other.routing.as_ref().map(Arc::as_ptr)
-            && self.settings.departments == other.settings.departments
             && self.agent_visibility() == other.agent_visibility()
     }
 
     /// Returns true if the caller may see a ticket. Staff who see a ticket may also change it.
-    pub(crate) fn shows(&self, caller: &Principal, record: &TicketRecord) -> bool {
+    pub fn shows(&self, caller: &Principal, record: &TicketRecord) -> bool {
         if caller.role() != Role::Customer {
             return self.admits(caller, &record.audience());
         }
@@ -148,35 +174,34 @@ impl Policy {
             && (&ticket.account, &ticket.customer) == (&caller.account, &caller.name)
     }
 
-    pub(crate) fn agent_visibility(&self) -> AgentVisibility {
+    /// Returns the setting that says which tickets agents see.
+    pub fn agent_visibility(&self) -> AgentVisibility {
         AgentVisibility::from_wire(self.settings.agent_visibility)
     }
 
-    pub(crate) fn may_see(&self, caller: &Principal, request: &RequestFacts<'_>) -> bool {
+    /// Returns true if the caller may see a request under the configured setting.
+    pub fn may_see(&self, caller: &Principal, request: &RequestFacts<'_>) -> bool {
         self.cluster.may_see(self.routing.as_deref(), self.agent_visibility(), caller, request)
     }
 
     /// Returns true if a staff user or an API key belongs to an audience. `search_index` turns this
     /// into search filters.
-    pub(crate) fn admits(&self, caller: &Principal, audience: &Audience) -> bool {
+    pub fn admits(&self, caller: &Principal, audience: &Audience) -> bool {
         self.admits_under(self.agent_visibility(), caller, audience)
     }
 
     /// Like [`Self::admits`], under another setting than the configured one.
-    pub(crate) fn admits_under(
+    pub fn admits_under(
         &self,
         setting: AgentVisibility,
         caller: &Principal,
         audience: &Audience,
     ) -> bool {
-        let department = self.department(&audience.department);
         let request = RequestFacts {
             account: &audience.account,
             queue: &audience.queue,
             site: &audience.site,
             is_involved: audience.involved.contains(&caller.name),
-            is_in_department: department.is_some_and(|own| self.shares_with(own, caller)),
-            is_private: department.is_some_and(|department| department.private),
             is_for_supervisors: audience.for_supervisors,
             ..RequestFacts::default()
         };
@@ -184,7 +209,7 @@ impl Policy {
     }
 
     /// Returns the staff users that a text names with `@`, in any case.
-    pub(crate) fn mentions(&self, text: &str, account: &str) -> Vec<String> {
+    pub fn mentions(&self, text: &str, ticket: &Ticket) -> Vec<String> {
         let is_part = |c: char| c.is_ascii_alphanumeric() || "@._-".contains(c);
         let words = text.split(|c| !is_part(c));
         let names = words.filter_map(|word| word.strip_prefix('@')).take(100);
@@ -193,10 +218,39 @@ impl Policy {
         for name in names.map(|name| name.trim_end_matches('.')) {
             // User names are unique regardless of case.
             let user = (staff.iter().flatten()).find(|user| user.name.eq_ignore_ascii_case(name));
-            let user = user.and_then(|user| self.eligible(&user.name, account));
+            let user = user.filter(|user| self.may_own(&user.name, ticket)).cloned();
             found.extend(user.map(|user| user.name).filter(|name| !found.contains(name)));
         }
         found.truncate(MENTIONS_MAX);
         found
     }
+
+    /// Returns true if a queue hides its tickets from a user, even if they are involved.
+    pub fn keeps_out(&self, queue: &str, user: &str) -> bool {
+        let request = RequestFacts { queue, is_involved: true, ..RequestFacts::default() };
+        self.user(user).is_some_and(|user| !self.may_see(&user.principal(), &request))
+    }
+
+    /// Refuses a field that names a user that a queue keeps out.
+    pub fn check_member(&self, field: &str, queue: &str, user: &str) -> Result<(), Refusal> {
+        let problem = format!("names {user}, who is not a member of the private queue {queue}");
+        require(!self.keeps_out(queue, user), field, problem.as_str())
+            .map_err(|refused| refused.with("cause", "notMember"))
+    }
+
+    /// Refuses a note that mentions a user that a queue keeps out.
+    pub fn check_mentions(&self, comment: &NewComment, queue: &str) -> Result<(), Refusal> {
+        if comment.public || !self.is_private(queue) {
+            return Ok(());
+        }
+        let named = self.mentions(&comment.text, &Ticket::default());
+        named.iter().try_for_each(|user| self.check_member("text", queue, user))
+    }
+}
+
+/// Moves or adds a value to the end of a list, and drops the oldest beyond `limit`.
+pub fn push_recent(list: &mut Vec<String>, value: &str, limit: usize) {
+    list.retain(|existing| existing != value);
+    list.push(value.to_owned());
+    list.drain(..list.len().saturating_sub(limit));
 }

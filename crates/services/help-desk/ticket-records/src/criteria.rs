@@ -11,22 +11,26 @@ use crate::stored::{Audience, TicketRecord};
 use crate::v1::{Ticket, TicketConditions, TicketFilter, TicketStatus};
 
 /// A filter together with its caller.
-pub(crate) struct Criteria<'a> {
-    pub(crate) policy: &'a Policy,
-    pub(crate) caller: &'a Principal,
-    pub(crate) filter: TicketFilter,
+pub struct Criteria<'a> {
+    /// Decides what the caller may see.
+    pub policy: &'a Policy,
+    /// Who asks for the list.
+    pub caller: &'a Principal,
+    /// The filter of the view or of the request.
+    pub filter: TicketFilter,
     /// Conditions that a request adds to those of its view.
-    pub(crate) narrowing: Option<TicketConditions>,
+    pub narrowing: Option<TicketConditions>,
     /// Selects only this ticket's sub-tasks, unless it is empty.
-    pub(crate) parent_id: String,
+    pub parent_id: String,
     /// The caller's user name.
-    pub(crate) user: String,
+    pub user: String,
     /// The key of the filter's customer, or empty.
-    pub(crate) customer: String,
+    pub customer: String,
 }
 
 impl<'a> Criteria<'a> {
-    pub(crate) fn new(policy: &'a Policy, caller: &'a Principal, filter: TicketFilter) -> Self {
+    /// Creates criteria that add nothing to the filter.
+    pub fn new(policy: &'a Policy, caller: &'a Principal, filter: TicketFilter) -> Self {
         let identity = (!filter.customer.is_empty()).then(|| Address {
             account: filter.account.clone(),
             customer: filter.customer.clone(),
@@ -43,22 +47,26 @@ impl<'a> Criteria<'a> {
     }
 
     /// Returns the sets of conditions, all of which must hold.
-    pub(crate) fn conditions(&self) -> impl Iterator<Item = &TicketConditions> {
+    pub fn conditions(&self) -> impl Iterator<Item = &TicketConditions> {
         self.filter.conditions.iter().chain(&self.narrowing)
     }
 
-    pub(crate) fn is_search(&self) -> bool {
+    /// Returns true if the filter has words, which need the search index.
+    pub fn is_search(&self) -> bool {
         !self.filter.query.trim().is_empty()
     }
 
     /// Returns true if a ticket passes the filter. The filter's `query` and `mentioned` need other
     /// records, so the caller checks those.
-    pub(crate) fn passes(&self, ticket: &Ticket) -> bool {
+    pub fn passes(&self, ticket: &Ticket) -> bool {
         let filter = &self.filter;
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
         ticket.meets(&filter.conditions)
             && ticket.meets(&self.narrowing)
-            && filter.assignee.as_ref().is_none_or(|user| *user == ticket.assignee)
+            && filter
+                .assignee
+                .as_ref()
+                .is_none_or(|user| *user == ticket.assignee || (user.is_empty() && ticket.released))
             && (!filter.mine || ticket.assignee == self.user)
             && is(&filter.account, &ticket.account)
             && is(&filter.customer, &ticket.customer)
@@ -74,7 +82,7 @@ impl<'a> Criteria<'a> {
     }
 
     /// Returns true if a ticket [passes](Self::passes) the filter and the caller may see it.
-    pub(crate) fn contains(&self, record: &TicketRecord) -> bool {
+    pub fn contains(&self, record: &TicketRecord) -> bool {
         self.passes(record.ticket()) && self.policy.shows(self.caller, record)
     }
 
@@ -86,16 +94,18 @@ impl<'a> Criteria<'a> {
             allows(&conditions.queues, &sample.queue)
                 && allows(&conditions.channels, &sample.channel)
                 && allows(&conditions.accounts, &sample.account)
-                && allows(&conditions.departments, &sample.department)
         };
         self.conditions().all(holds)
-            && filter.assignee.as_ref().is_none_or(|user| user.is_empty() == is_unassigned)
+            && filter
+                .assignee
+                .as_ref()
+                .is_none_or(|user| user.is_empty() == is_unassigned || sample.released)
             && (!filter.mine || !is_unassigned)
             && (!filter.without_bot || !sample.with_bot)
     }
 
     /// Returns the statuses that can pass the filter, the active ones first.
-    pub(crate) fn statuses(&self) -> Vec<TicketStatus> {
+    pub fn statuses(&self) -> Vec<TicketStatus> {
         let mut statuses = [&ACTIVE[..], &[TicketStatus::Resolved, TicketStatus::Merged]].concat();
         statuses.retain(|status| {
             self.conditions().all(|conditions| allows(&conditions.statuses, &(*status as i32)))
@@ -104,7 +114,7 @@ impl<'a> Criteria<'a> {
     }
 
     /// Returns the dimension that has all selected tickets in the order of the list.
-    pub(crate) fn order(&self) -> Dimension<'static> {
+    pub fn order(&self) -> Dimension<'static> {
         if self.filter.oldest_first {
             Dimension::Oldest
         } else if self.filter.by_due_time {
@@ -141,22 +151,24 @@ impl<'a> Criteria<'a> {
     }
 }
 
-/// An audience with its [key](Audience::key), which is computed once for many callers.
-pub(crate) struct KeyedAudience {
+/// An audience with its key, which is computed once for many callers.
+pub struct KeyedAudience {
     key: String,
-    pub(crate) audience: Audience,
+    /// The audience from which the key was computed.
+    pub audience: Audience,
 }
 
 impl KeyedAudience {
-    pub(crate) fn new(audience: Audience) -> Self {
+    /// Computes an audience's key.
+    pub fn new(audience: Audience) -> Self {
         Self { key: audience.key(), audience }
     }
 }
 
 /// Remembers which audiences one caller belongs to under one policy. It has one entry for each
-/// combination of queue, account, site and department that occurs.
+/// combination of queue, account and site that occurs.
 #[derive(Default)]
-pub(crate) struct AudienceCache(BTreeMap<String, bool>);
+pub struct AudienceCache(BTreeMap<String, bool>);
 
 impl AudienceCache {
     /// Returns true if the caller belongs to the audience even without being involved.
@@ -176,12 +188,7 @@ impl AudienceCache {
     }
 
     /// Returns the result of [`Policy::admits`].
-    pub(crate) fn admits(
-        &mut self,
-        policy: &Policy,
-        caller: &Principal,
-        keyed: &KeyedAudience,
-    ) -> bool {
+    pub fn admits(&mut self, policy: &Policy, caller: &Principal, keyed: &KeyedAudience) -> bool {
         if keyed.audience.involved.contains(&caller.name) {
             policy.admits(caller, &keyed.audience)
         } else {

@@ -48,7 +48,7 @@ fn with_payout(
 ///
 /// # Errors
 /// Fails if the control group cannot be reached, or if other requests keep changing the total.
-pub(crate) async fn reserve(
+pub async fn reserve(
     store: &Store,
     user: &str,
     payout: &AgentPayout,

@@ -1,0 +1,47 @@
+//! The entries of the block list, and the sweeps that apply them to tickets.
+
+use proto_api::v1::Principal;
+use service_kit::block_list::BLOCK_KIND;
+
+use crate::stored::{BlockRecord, BlockSweep};
+use crate::v1::Block;
+
+impl BlockRecord {
+    /// Returns the entry as staff see it.
+    pub fn block(&self) -> Block {
+        self.block.clone().unwrap_or_default()
+    }
+}
+
+service_kit::entity!(|record| BlockRecord {
+    kind: BLOCK_KIND,
+    reserved: true,
+    id: record.block().id,
+    index_keys: vec![record.block().position()],
+    expires_at_ms: record.block().expires_wall_ms,
+});
+
+impl BlockSweep {
+    /// Creates a sweep that marks the tickets that match an entry.
+    pub fn marking(block_id: &str, caller: &Principal, now_ms: u64) -> Self {
+        Self {
+            block_id: block_id.to_owned(),
+            caller: Some(caller.clone()),
+            due_wall_ms: now_ms.max(1),
+            created_wall_ms: now_ms,
+            ..Self::default()
+        }
+    }
+
+    /// Creates a sweep that restores the tickets of a removed entry.
+    pub fn restoring(block_id: &str, caller: &Principal, now_ms: u64) -> Self {
+        Self { restores: true, ..Self::marking(block_id, caller, now_ms) }
+    }
+}
+
+service_kit::entity!(|sweep| BlockSweep {
+    kind: "block_sweep",
+    reserved: true,
+    id: sweep.block_id.clone(),
+    due_at_ms: sweep.due_wall_ms,
+});

@@ -1,0 +1,44 @@
+//! The stored records of tickets, the rules of each record, and the queries over a snapshot of them.
+//!
+//! The `tickets` service combines these into edits, and has the RPCs and the timers.
+//!
+//! - Records: [`stored`] has the messages, and [`entities`] their keys, timers and retention.
+//! - Configuration: [`model::Policy`] is everything outside a ticket that the rules depend on, such
+//!   as the [`settings`]. [`check`] validates values against it.
+//! - Parts of a ticket: [`clock`], [`mail`], `routing` and `imported`.
+//! - Views: [`criteria`] selects tickets, [`scan`] reads a page of them, and [`counts`] counts them.
+//! - Automation: [`rules`] and their [`conditions`].
+//! - Staff: `absence`, `presence`, [`agent_payouts`], and the [`digest`] of their notifications.
+//! - Customers: `blocks` and [`reply_address`].
+
+mod absence;
+pub mod agent_payouts;
+mod blocks;
+pub mod check;
+pub mod clock;
+pub mod conditions;
+pub mod counts;
+pub mod criteria;
+pub mod digest;
+pub mod entities;
+mod imported;
+pub mod mail;
+pub mod model;
+mod presence;
+pub mod reply_address;
+mod routing;
+pub mod rules;
+pub mod scan;
+pub mod settings;
+
+use ticket_model::v1;
+
+// The nesting matches the package, because stored messages refer to public ones.
+#[allow(missing_docs, clippy::all, reason = "generated code")]
+mod store {
+    /// The stored messages.
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/antiphon.tickets.store.v1.rs"));
+    }
+}
+pub use self::store::v1 as stored;

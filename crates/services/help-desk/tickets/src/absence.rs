@@ -1,0 +1,142 @@
+//! The absence policy: how long a customer waits for their ticket's assignee.
+//!
+//! After that time the ticket is released. It keeps its assignee, but is offered to its queue and
+//! listed as unassigned. Signing out releases nothing.
+//!
+//! Invariant: no customer waits for an agent without limit, and no active ticket stays with a user
+//! who cannot open it.
+
+use mutants::mutant;
+use proto_api::v1::{Refusal, Role};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::{not_found, permission_denied};
+use service_kit::{CONTROL_GROUP, DAY_MS, MINUTE_MS, Transaction, principal, require};
+
+use crate::edit::{Actor, Edit};
+use crate::settings::await_local;
+use crate::stored::Absence;
+use crate::v1::{self, Ticket, TicketChanges, TicketChannel};
+use crate::{Service, Shared};
+
+/// How long a customer on a messenger waits for the assignee.
+const MESSENGER_WAIT_MS: u64 = 5 * MINUTE_MS;
+/// The least time to write a mail after taking its ticket, or after being given an overdue one.
+const WRITING_MS: u64 = 30 * MINUTE_MS;
+const ABSENCE_MS_MAX: u64 = 2 * 366 * DAY_MS;
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::SetAbsenceRequest => set(service, request, call).await,
+});
+
+impl Edit<'_> {
+    /// Unassigns an active ticket that has lost its assignee.
+    pub(crate) fn drop_lost_assignee(&mut self) {
+        if self.ticket.is_active() && self.policy.has_lost_assignee(&self.ticket) {
+            let actor = std::mem::replace(&mut self.actor, Actor::system());
+            let is_import = self.routing.is_dormant && self.record.imported.is_some();
+            self.apply(&TicketChanges {
+                assignee: Some(String::new()),
+                ..TicketChanges::default()
+            });
+            self.routing.is_dormant = is_import;
+            self.actor = actor;
+        }
+    }
+
+    /// Releases the ticket if that is due, and ends a release after the customer's wait. Returns when
+    /// the release is due in Unix milliseconds, or 0 if none is planned.
+    pub(crate) fn plan_release(&mut self, before: Option<&Ticket>) -> u64 {
+        let now_ms = self.policy.now_ms;
+        let open = self.routing.open.first();
+        // The engine decides how long these wait.
+        if open.is_some_and(|open| open.is_live || open.is_with_bot) {
+            return 0;
+        }
+        if self.has_responded && self.actor.user == self.ticket.assignee {
+            self.routing.claimed_wall_ms = now_ms;
+        }
+        if self.has_responded || before.is_some_and(|before| !before.is_workable()) {
+            self.routing.assigned_wall_ms = now_ms;
+        }
+        let ticket = &self.ticket;
+        let owes_call = self.routing.awaits_call || open.is_some_and(|open| open.awaits_callback);
+        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || owes_call);
+        let waits_for_assignee = is_waiting && !ticket.assignee.is_empty();
+        let due_ms = if waits_for_assignee { self.release_due_ms() } else { None };
+        let stays_released = waits_for_assignee && ticket.released && !self.has_responded;
+        let is_released = stays_released || due_ms.is_some_and(|due_ms| due_ms <= now_ms);
+        self.reassigns |= is_released != self.ticket.released && !mutant!(ReleaseNotRouted);
+        self.ticket.released = is_released;
+        due_ms.filter(|_| !is_released).unwrap_or(0)
+    }
+
+    /// Like [`Self::plan_release`] for an unedited import, whose wait counts from the import. A
+    /// person who awaits their invitation has until the deadline.
+    pub(crate) fn plan_import_release(&mut self) -> u64 {
+        self.ticket.released = false;
+        if self.policy.user(&self.ticket.assignee).is_none() && !self.ticket.is_breached() {
+            return 0;
+        }
+        self.routing.assigned_wall_ms =
+            self.clock.wait.as_ref().map_or(0, |wait| wait.since_wall_ms);
+        self.plan_release(None)
+    }
+
+    /// Returns when the customer stops waiting for the assignee, or `None` if they are no agent.
+    fn release_due_ms(&self) -> Option<u64> {
+        let policy = self.policy;
+        let ticket = &self.ticket;
+        let claimed_ms = self.routing.claimed_wall_ms;
+        let is_claimed = claimed_ms > ticket.waiting_since_wall_ms;
+        // A user who takes a ticket during their absence gets the usual time for it.
+        let absence = policy.absence(&ticket.assignee);
+        let is_away = absence.is_some_and(|away| !is_claimed || claimed_ms <= away.from_wall_ms);
+        if is_away || policy.has_lost_assignee(ticket) {
+            return Some(policy.now_ms);
+        }
+        if policy.agent_of(&ticket.assignee).is_empty() {
+            return None;
+        }
+        let time = self.business_time();
+        let since_ms = self.routing.assigned_wall_ms.max(ticket.waiting_since_wall_ms);
+        let half_ms = time.between(since_ms, ticket.reply_due_ms()) / 2;
+        let wait_ms = if ticket.channel() == TicketChannel::Messenger {
+            MESSENGER_WAIT_MS
+        } else if is_claimed || half_ms == 0 {
+            half_ms.max(WRITING_MS)
+        } else {
+            half_ms
+        };
+        Some(time.after(since_ms, wait_ms))
+    }
+}
+
+async fn set(
+    service: &Service,
+    request: &v1::SetAbsenceRequest,
+    call: &ForwardCall,
+) -> Result<v1::SetAbsenceResponse, Refusal> {
+    let caller = principal(call)?;
+    let context = &service.context;
+    let name = if request.user.is_empty() { &caller.name } else { &request.user };
+    let user = service.staff.get(name)?.ok_or_else(|| not_found("user", name))?;
+    let supervises = caller.role() != Role::Agent && context.supervises_agent(caller, &user.agent);
+    if user.name != caller.name && !supervises {
+        return Err(permission_denied("only their supervisor can set a colleague's absence"));
+    }
+    let now_ms = context.now_ms();
+    let until_wall_ms = request.away_until_wall_ms;
+    let is_valid = until_wall_ms == 0 || (now_ms..now_ms + ABSENCE_MS_MAX).contains(&until_wall_ms);
+    require(is_valid, "away_until_wall_ms", "must be within the next two years")?;
+    let absence = Absence { user: user.name, from_wall_ms: now_ms, until_wall_ms };
+    let store = &context.store;
+    let earlier = store.local_control().get::<Absence>(name)?;
+    let rule = || async {
+        let mut writes = Transaction::default();
+        writes.put(&absence);
+        Ok((writes, v1::SetAbsenceResponse {}))
+    };
+    let response = store.write(call, CONTROL_GROUP, &request.request_id, rule).await?;
+    await_local::<Absence>(store, name, earlier.map_or(0, |earlier| earlier.revision)).await;
+    Ok(response)
+}

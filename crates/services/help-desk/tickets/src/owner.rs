@@ -1,0 +1,133 @@
+//! Who a ticket belongs to, and taking one.
+//!
+//! Invariant: only a person, a rule or the [absence policy](crate::absence) changes the assignee.
+//! An accept, a pick and a transfer are a person's acts. A lost session is not.
+
+use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_internal::raft::v1::ForwardCall;
+use requests::errors::permission_denied;
+use service_kit::{not_allowed, principal};
+use ticket_records::model::user_of;
+
+use crate::edit::{Actor, Edit, require_editable};
+use crate::follow::{is_declined, taken};
+use crate::v1::{self, ActorKind, NotificationKind, TicketChanges};
+use crate::{Service, Shared};
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::PickTicketRequest => pick(service, request, call).await,
+});
+
+impl Edit<'_> {
+    /// Assigns a user if they may have the ticket. An empty name unassigns it.
+    pub(crate) fn assign(&mut self, name: &str) {
+        let display_name = match self.policy.user(name) {
+            _ if name.is_empty() => String::new(),
+            Some(user) if self.policy.may_own(name, &self.ticket) => user.display_name,
+            _ => return,
+        };
+        let is_by_staff = self.actor.kind == ActorKind::Staff;
+        // A rule that repeats the assignment for every message must not put off the release.
+        if is_by_staff || name != self.ticket.assignee {
+            self.reassigns |= self.ticket.released;
+            self.routing.is_left_open |= is_by_staff && self.ticket.with_bot;
+            self.set_assignee(name.to_owned(), display_name);
+        }
+    }
+
+    fn set_assignee(&mut self, name: String, display_name: String) {
+        let now_ms = self.policy.now_ms;
+        self.routing.assigned_wall_ms = now_ms;
+        self.routing.claimed_wall_ms = if name == self.actor.user { now_ms } else { 0 };
+        self.routing.is_dormant &= !name.is_empty() || self.ticket.assignee.is_empty();
+        self.ticket.released = false;
+        self.ticket.assignee = name;
+        self.ticket.assignee_name = display_name;
+    }
+
+    /// Records that a person has given the conversation to an agent, or to no one.
+    pub(crate) fn follow_agent(&mut self, agent: &str) {
+        let (name, display_name) = self.policy.names_of_agent(agent);
+        // The engine did not know the ticket's queue yet, so it has not checked the agent.
+        if self.reassigns && !self.policy.may_own(&name, &self.ticket) {
+            return;
+        }
+        let before = self.ticket.clone();
+        self.involve(&name);
+        self.followed_assignee.clone_from(&name);
+        self.set_assignee(name, display_name);
+        self.log_changes(&before);
+    }
+
+    /// Tells a user that the ticket is no longer theirs, unless this edit notifies them anyway.
+    pub(crate) fn tell_former_assignee(&mut self, user: &str) {
+        let is_notified =
+            self.notifications.iter().flat_map(|sent| &sent.users).any(|told| told == user);
+        if user != self.ticket.assignee && !is_notified && self.policy.user(user).is_some() {
+            self.notify(NotificationKind::Reassigned, &[user.to_owned()]);
+        }
+    }
+}
+
+impl Service {
+    /// Gives a ticket's conversation to the caller's agent. An asynchronous one that they cannot take
+    /// now follows the ticket later.
+    async fn pick_conversation(
+        &self,
+        id: &str,
+        conversation_id: &str,
+        caller: &Principal,
+    ) -> Result<(), Refusal> {
+        let Some(open) = self.sync_open(id, conversation_id).await? else {
+            return Ok(());
+        };
+        let record = self.read(id).await?.1.value;
+        let ticket = record.ticket();
+        if open.asynchronous && !ticket.is_unassigned() && ticket.assignee != caller.name {
+            return Err(taken());
+        }
+        if caller.agent.is_empty() {
+            let refused = not_allowed("only a user who works as an agent can take a live chat");
+            return if open.asynchronous { Ok(()) } else { Err(refused) };
+        }
+        // A route that arrived after the pick would overrule it.
+        self.route(&record, &open).await?;
+        match self.pick(&caller.agent, conversation_id).await {
+            Ok(()) => self.sync_open(id, conversation_id).await.map(drop),
+            Err(refused) if refused.reason() == ErrorReason::NotOwner => Err(taken()),
+            Err(refused) if open.asynchronous && is_declined(&refused) => Ok(()),
+            Err(refused) => Err(refused),
+        }
+    }
+}
+
+async fn pick(
+    service: &Service,
+    request: &v1::PickTicketRequest,
+    call: &ForwardCall,
+) -> Result<v1::PickTicketResponse, Refusal> {
+    let caller = principal(call)?;
+    let (cell, id) = service.locate(&request.ticket_id)?;
+    let user = user_of(caller);
+    let rule = || async {
+        let (_, mut found) = service.visible(&id, caller).await?;
+        let ticket = found.value.ticket();
+        require_editable(ticket)?;
+        if !service.policy()?.may_own(&user, ticket) {
+            return Err(permission_denied("only a staff user can take a ticket"));
+        }
+        if !ticket.conversation_id.is_empty() {
+            Box::pin(service.pick_conversation(&id, &ticket.conversation_id, caller)).await?;
+            found = service.read(&id).await?.1;
+        }
+        let policy = service.policy()?;
+        let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));
+        if edit.ticket.assignee != user && !edit.ticket.is_unassigned() {
+            return Err(taken());
+        }
+        edit.apply(&TicketChanges { assignee: Some(user.clone()), ..TicketChanges::default() });
+        let (writes, ticket) = service.finish(edit)?;
+        Ok((writes, v1::PickTicketResponse { ticket: Some(ticket) }))
+    };
+    service.context.store.write(call, cell, &request.request_id, rule).await
+}
