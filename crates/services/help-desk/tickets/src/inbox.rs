@@ -61,6 +61,7 @@ pub(crate) struct Inbox {
     is_ready: watch::Sender<bool>,
     changes: ChangeReader,
     recent: Mutex<RecentChanges>,
+    viewer_changes: Mutex<topics::ViewerChanges>,
     remote_presence: Arc<RemoteLists<NodePresence>>,
 }
 
@@ -82,6 +83,7 @@ pub(crate) fn register(service: &Shared, registry: &mut Registry) {
         is_ready: watch::Sender::new(false),
         changes: ChangeReader::default(),
         recent: Mutex::default(),
+        viewer_changes: Mutex::default(),
         remote_presence: Arc::default(),
     });
     let peers = &service.context.peers;

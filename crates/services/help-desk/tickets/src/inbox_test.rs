@@ -292,6 +292,25 @@ async fn consultation_reaches_those_who_have_its_ticket_open() {
     assert!(sam.read(2).await.topics.is_empty());
 }
 
+#[tokio::test(start_paused = true)]
+async fn consultation_reaches_a_viewer_who_reports_its_ticket_only_afterwards() {
+    let node = Node::start();
+    let chat = |number, id: &str| {
+        ticket(number, TRAVEL, |ticket| id.clone_into(&mut ticket.conversation_id))
+    };
+    node.put(1, [chat(1, "c1-7"), chat(2, "c1-8")]).await;
+    let mut grace = node.watch(GRACE).await;
+    let puts = vec![Record::new(Key::new(requests::CONVERSATION_GRANT, "c1-7/zoe"), Vec::new())];
+    node.memory.groups[1].apply(&Txn { puts, quota_bytes: u64::MAX, ..Txn::default() });
+    assert!(grace.read(2).await.topics.is_empty());
+
+    node.call(GRACE, presence(&grace, "T1-2", false)).await.unwrap();
+    assert!(grace.read(2).await.topics.is_empty());
+    node.call(GRACE, presence(&grace, "T1-1", false)).await.unwrap();
+    assert_eq!(grace.read(2).await.topics, [InboxTopic::Consultations as i32]);
+    assert!(grace.read(30).await.topics.is_empty());
+}
+
 /// Limits Grace's stream to one view and some tickets.
 async fn set_focus(node: &Node, watch: &Watch, view_id: &str, ids: &[&str]) {
     let focus = Some(InboxFocus {

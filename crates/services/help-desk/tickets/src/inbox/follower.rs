@@ -110,6 +110,7 @@ impl Follower {
         }
         // A focus that is set after a stream has skipped these changes must find them here.
         self.inbox.recent.lock().extend(&tickets, Instant::now());
+        self.inbox.viewer_changes.lock().extend(&changes.topics);
         let publish = move || {
             for subscriber in subscribers {
                 subscriber.add_tickets(cell, &tickets);

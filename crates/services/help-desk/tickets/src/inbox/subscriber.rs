@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::chats::Chats;
 use super::focus::{Focus, RecentChanges};
 use super::presence::{OpenTicket, Viewers};
-use super::topics;
+use super::topics::{self, ViewerChanges};
 use crate::stored::{ChangedTicket, TopicChange, ViewCount};
 use crate::v1::{
     ChatWaits, InboxFocus, Presence, Ticket, TicketUpdate, TicketView, WatchInboxResponse,
@@ -96,6 +96,7 @@ pub(super) struct Tick<'a> {
     pub(super) policy: &'a Arc<Policy>,
     pub(super) missing_cells: &'a [String],
     pub(super) viewers: &'a Viewers,
+    pub(super) viewer_changes: &'a Mutex<ViewerChanges>,
 }
 
 /// What has happened in a cell since a stream's last count there began.
@@ -143,6 +144,8 @@ struct State {
     sent_views: Vec<TicketView>,
     missing_cells: Vec<String>,
     open_ticket: Option<OpenTicket>,
+    /// The open ticket's conversation at the last tick. May be empty.
+    viewed_conversation_id: String,
     sent_presence: Presence,
     sent_chat_waits: ChatWaits,
 }
@@ -210,6 +213,16 @@ impl State {
         true
     }
 
+    /// Adds the topics that the stream has skipped before the caller was a viewer of their open
+    /// conversation.
+    fn catch_up_as_viewer(&mut self, changes: &Mutex<ViewerChanges>) {
+        let conversation_id = self.open_ticket.as_ref().map_or("", |open| &open.conversation_id);
+        if conversation_id != self.viewed_conversation_id {
+            conversation_id.clone_into(&mut self.viewed_conversation_id);
+            self.topics.extend(changes.lock().topics_of(conversation_id));
+        }
+    }
+
     /// Takes room for one more update, and returns false if there is none.
     fn reserve(&mut self, is_urgent: bool) -> bool {
         if is_urgent {
@@ -241,6 +254,7 @@ impl Subscriber {
             sent_views: Vec::new(),
             missing_cells: Vec::new(),
             open_ticket: None,
+            viewed_conversation_id: String::new(),
             sent_presence: Presence::default(),
             sent_chat_waits: ChatWaits::default(),
         };
@@ -387,6 +401,7 @@ impl Subscriber {
         let state = &mut *guard;
         state.adopt(tick.policy);
         state.allowance = (state.allowance + ORDINARY_UPDATES_PER_TICK).min(ORDINARY_UPDATES_MAX);
+        state.catch_up_as_viewer(tick.viewer_changes);
         let now = Instant::now();
         if !state.topics.is_empty() && state.pending.topics.is_empty() && now >= state.next_topics {
             state.pending.topics = Vec::from_iter(std::mem::take(&mut state.topics));

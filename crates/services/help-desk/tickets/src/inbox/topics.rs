@@ -3,7 +3,7 @@
 //! Most of the records belong to other services. Only their kinds and the forms of their IDs are
 //! known here, and a test checks that the kinds exist.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use proto_api::v1::{Principal, Refusal};
 use records::Query;
@@ -18,6 +18,10 @@ pub(super) const STAFF: &str = "staff";
 const SUPERVISORS: &str = "supervisors";
 /// The number of recipients beyond which a topic goes to all staff.
 const RECIPIENTS_MAX: usize = 100;
+/// The number of changes for viewers that a node keeps, which suffices for 100 a second while a client
+/// takes ten seconds to report its open ticket.
+const VIEWER_CHANGES_MAX: usize = 1_000;
+const VIEWERS_PREFIX: &str = "conversation/";
 
 /// The kind of a staff user's record. It also changes when the user signs in.
 pub(crate) const USER_KIND: &str = "user";
@@ -54,7 +58,29 @@ fn team(name: &str) -> String {
 
 /// Returns the recipient that stands for the staff who have a conversation's ticket open.
 pub(super) fn viewers(conversation_id: &str) -> String {
-    format!("conversation/{conversation_id}")
+    format!("{VIEWERS_PREFIX}{conversation_id}")
+}
+
+/// The latest changes for the viewers of conversations, oldest first.
+///
+/// A client reads a conversation's lists before its stream knows that it has the ticket open. The
+/// stream then finds here what it has skipped in between.
+#[derive(Default)]
+pub(super) struct ViewerChanges(VecDeque<TopicChange>);
+
+impl ViewerChanges {
+    pub(super) fn extend(&mut self, changes: &[TopicChange]) {
+        let for_viewers =
+            changes.iter().filter(|change| change.recipient.starts_with(VIEWERS_PREFIX));
+        self.0.extend(for_viewers.cloned());
+        self.0.drain(..self.0.len().saturating_sub(VIEWER_CHANGES_MAX));
+    }
+
+    /// Returns the topics that have changed for the viewers of a conversation.
+    pub(super) fn topics_of(&self, conversation_id: &str) -> impl Iterator<Item = i32> {
+        let recipient = viewers(conversation_id);
+        self.0.iter().filter(move |change| change.recipient == recipient).map(|change| change.topic)
+    }
 }
 
 fn all_staff(_id: &str) -> Vec<String> {

@@ -133,7 +133,12 @@ impl Watcher {
         self.announcer.announce(context, NodePresence::of(&context.node_name, local));
         self.follow_control_group(&subscribers)?;
         let policy = self.current_policy()?;
-        let tick = Tick { policy: &policy, missing_cells: &missing_cells, viewers: &viewers };
+        let tick = Tick {
+            policy: &policy,
+            missing_cells: &missing_cells,
+            viewers: &viewers,
+            viewer_changes: &self.inbox.viewer_changes,
+        };
         for subscriber in
             in_turn(&subscribers, Subscriber::awaits_broadcasts).take(BROADCASTS_PER_TICK)
         {
