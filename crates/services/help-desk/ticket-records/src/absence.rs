@@ -23,6 +23,7 @@ impl Policy {
     pub fn misses_assignee(&self, record: &TicketRecord) -> bool {
         let ticket = record.ticket();
         self.waits_for_absentee(ticket)
+            || self.waits_for_outsider(record)
             || match record.rule_state {
                 Some(_) => self.has_lost_assignee(ticket),
                 None => self.import_has_lost_assignee(ticket),
@@ -33,6 +34,17 @@ impl Policy {
     fn waits_for_absentee(&self, ticket: &Ticket) -> bool {
         let is_waiting = ticket.is_workable() && ticket.awaits_reply && !ticket.is_unassigned();
         is_waiting && self.absence(&ticket.assignee).is_some()
+    }
+
+    /// Returns true if a ticket's customer waits for an agent who gets no offers from its queue.
+    fn waits_for_outsider(&self, record: &TicketRecord) -> bool {
+        let ticket = record.ticket();
+        let routing = record.routing();
+        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || routing.owes_call());
+        is_waiting
+            && !ticket.is_unassigned()
+            && !routing.is_taken_from_outside
+            && self.is_assigned_outside_queue(ticket)
     }
 
     /// Unassigns an active import that has lost its assignee. An edit would start its rules, and keep

@@ -10,6 +10,11 @@ impl RoutingState {
         ticket.is_workable() && needs_someone && self.is_routed && !self.is_dormant
     }
 
+    /// Returns true if the customer waits to be called.
+    pub fn owes_call(&self) -> bool {
+        self.awaits_call || self.open.first().is_some_and(|open| open.awaits_callback)
+    }
+
     /// Returns true if the ticket ends its conversation. The engine ends one that falls silent.
     pub fn ends(&self, open: &OpenConversation, ticket: &Ticket) -> bool {
         let is_unneeded = open.is_empty && !self.needs_conversation(ticket);

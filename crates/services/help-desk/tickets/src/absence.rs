@@ -3,8 +3,8 @@
 //! After that time the ticket is released. It keeps its assignee, but is offered to its queue and
 //! listed as unassigned. Signing out releases nothing.
 //!
-//! Invariant: no customer waits for an agent without limit, and no active ticket stays with a user
-//! who cannot open it.
+//! Invariant: no customer waits for an agent without limit, or for an offer to an agent who is not a
+//! member of the queue. No active ticket stays with a user who cannot open it.
 
 use mutants::mutant;
 use proto_api::v1::{Refusal, Role};
@@ -59,8 +59,7 @@ impl Edit<'_> {
             self.routing.assigned_wall_ms = now_ms;
         }
         let ticket = &self.ticket;
-        let owes_call = self.routing.awaits_call || open.is_some_and(|open| open.awaits_callback);
-        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || owes_call);
+        let is_waiting = ticket.is_workable() && (ticket.awaits_reply || self.routing.owes_call());
         let waits_for_assignee = is_waiting && !ticket.assignee.is_empty();
         let due_ms = if waits_for_assignee { self.release_due_ms() } else { None };
         let stays_released = waits_for_assignee && ticket.released && !self.has_responded;
@@ -91,7 +90,11 @@ impl Edit<'_> {
         // A user who takes a ticket during their absence gets the usual time for it.
         let absence = policy.absence(&ticket.assignee);
         let is_away = absence.is_some_and(|away| !is_claimed || claimed_ms <= away.from_wall_ms);
-        if is_away || policy.has_lost_assignee(ticket) {
+        // The router never offers a ticket outside its queue, so only an agent who took it there is
+        // waited for.
+        let is_taken = is_claimed && self.routing.is_taken_from_outside;
+        let gets_no_offer = !is_taken && policy.is_assigned_outside_queue(ticket);
+        if is_away || gets_no_offer || policy.has_lost_assignee(ticket) {
             return Some(policy.now_ms);
         }
         if policy.agent_of(&ticket.assignee).is_empty() {

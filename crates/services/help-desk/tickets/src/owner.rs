@@ -43,6 +43,8 @@ impl Edit<'_> {
         self.ticket.released = false;
         self.ticket.assignee = name;
         self.ticket.assignee_name = display_name;
+        self.routing.is_taken_from_outside = self.routing.claimed_wall_ms != 0
+            && self.policy.is_assigned_outside_queue(&self.ticket);
     }
 
     /// Records that a person has given the conversation to an agent, or to no one.

@@ -6,6 +6,7 @@ use proto_api::v1::{ErrorReason, OpenRequest, Principal, Priority};
 use proto_internal::raft::v1::RouteConversationRequest;
 use proto_internal::raft::v1::route_conversation_request::Assignee;
 use service_kit::DAY_MS;
+use types::ids::AgentId;
 use types::routing_config::QueueStaff;
 
 use crate::copy::ANSWERED_REASON;
@@ -174,8 +175,58 @@ async fn move_to_the_queue_of_other_agents_hands_the_ticket_over() {
         fixture.update(&id, |request| request.changes = moved).await.unwrap();
         fixture.pass(0).await;
         assert_eq!(fixture.ticket(&id).await.assignee, expected);
-        assert_eq!(route_of(&fixture, &id).await.assignee.is_none(), expected.is_empty());
+        assert_eq!(route_of(&fixture, &id).await.assignee.is_some(), member == GRACE);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_who_leaves_a_public_queue_has_their_waiting_tickets_released_at_once() {
+    let team = |name: &str| QueueStaff { teams: [name.to_owned()].into(), ..members(&[FELIX]) };
+    for is_by_team in [false, true] {
+        let fixture = Fixture::start();
+        let set_team = |name: &str| {
+            fixture.node.edit_routing(|routing| {
+                name.clone_into(
+                    &mut routing.agents.get_mut(&AgentId::new(GRACE).unwrap()).unwrap().team,
+                );
+            })
+        };
+        set_team("blue");
+        fixture.set_queue_staff(QUEUE, team("blue"));
+        let id = receive_mail(&fixture, "one").await;
+        fixture.call(GRACE, take(&id)).await.unwrap();
+        fixture.pass(1).await;
+        assert!(!fixture.ticket(&id).await.released);
+        if is_by_team {
+            set_team("green");
+        } else {
+            fixture.set_queue_staff(QUEUE, members(&[FELIX]));
+        }
+        fixture.pass(1).await;
+        let ticket = fixture.ticket(&id).await;
+        assert_eq!((&*ticket.assignee, ticket.released), (GRACE, true));
+        assert_eq!(route_of(&fixture, &id).await.assignee, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_outside_the_queue_keeps_what_they_took_until_the_customer_writes_again() {
+    let fixture = Fixture::start();
+    fixture.set_queue_staff(QUEUE, members(&[FELIX]));
+    let id = receive_mail(&fixture, "one").await;
+    assign(&fixture, &id, GRACE).await;
+    fixture.pass(1).await;
+    assert!(fixture.ticket(&id).await.released);
+    fixture.call(GRACE, take(&id)).await.unwrap();
+    fixture.pass(10).await;
+    assert!(!fixture.ticket(&id).await.released);
+    fixture.call(GRACE, answer(&id, Status::Open)).await.unwrap();
+    fixture.pass(DAY).await;
+    assert!(!fixture.ticket(&id).await.is_unassigned());
+    receive_mail(&fixture, "two").await;
+    let ticket = fixture.ticket(&id).await;
+    assert_eq!((&*ticket.assignee, ticket.released), (GRACE, true));
+    assert_eq!(route_of(&fixture, &id).await.assignee, None);
 }
 
 #[tokio::test(start_paused = true)]
