@@ -1,6 +1,6 @@
 // One whole conversation between a customer's browser and an agent's, by keyboard alone.
 
-import { transcript as deskTranscript, takeTimeToRead } from "./support/desk.js";
+import { transcript as deskTranscript } from "./support/desk.js";
 import { PASSWORD, expect, test } from "./support/fixtures.js";
 import { publishHostPage, transcript, widgetOf } from "./support/widget.js";
 
@@ -76,7 +76,6 @@ test("a customer and an agent complete a chat by keyboard alone @gate", async ({
     await expect(desk.getByText(/is typing/)).toBeAttached();
     await enter(shop, message, ", please.");
     await expect(deskTranscript(desk)).toContainText("Saturday, please.");
-    await takeTimeToRead(desk);
     await enter(desk, reply, "Done.");
     await expect(transcript(widget)).toContainText("Done.");
   });

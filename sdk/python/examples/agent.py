@@ -20,8 +20,6 @@ async def handle(session: AsyncAgentSession, event: api.AgentSessionResponse) ->
             return
         if any(character.isdigit() for character in message.text):
             await session.reply(conversation_id, "Thank you. I have changed your flight.")
-            # The ticket stays open if the customer has written in the two seconds before a close.
-            await asyncio.sleep(2.5)
             await session.close_conversation(conversation_id)
         else:
             await session.reply(conversation_id, "Of course. What is your booking number?")

@@ -206,6 +206,17 @@ class Agents(Case):
         self.assertEqual(session.owner_epoch("c1-1"), 2)
         self.assertRaisesRegex(AntiphonError, "NOT_OWNER", session.reply, "c1-2", "hi")
 
+    def test_a_close_states_the_last_item_that_the_application_has_received(self) -> None:
+        node = self.node(AgentSession=[[AGENT_WELCOME, assigned("c1-1", 1, 2), HANG]])
+        session = self.client(node).log_in("ann")
+        for event in session:
+            if event.conversation or event.item:
+                session.close_conversation("c1-1")
+            if event.item and event.item.item.sequence == 2:
+                break
+        positions = [it.get("readSequence") for it in node.requests["CloseConversation"]]
+        self.assertEqual(positions, [None, 1, 2])
+
     def test_heartbeats_continue_until_the_session_is_refused(self) -> None:
         heartbeats = [{}, {}, refusal("STALE_SESSION")]
         node = self.node(AgentSession=[[AGENT_WELCOME, HANG]], Heartbeat=heartbeats)

@@ -111,10 +111,14 @@ export class AgentSession {
     return writes.run(() => this.call("AgentService/Reply", request));
   }
 
-  /** Closes a conversation, after any replies that are still being sent. Wrap-up follows if the queue has it. */
+  /**
+   * Closes a conversation, after any replies that are still being sent. Wrap-up follows if the queue has it.
+   * The messages that `events` has yielded count as read. A later one from the customer keeps the ticket open.
+   */
   async close(conversationId: string): Promise<void> {
     const { ownerEpoch, writes } = this.#ownership(conversationId);
-    await writes.run(() => this.call("AgentService/CloseConversation", { conversationId, ownerEpoch }));
+    const readSequence = this.#assigned.get(conversationId)?.sequence || undefined;
+    await writes.run(() => this.call("AgentService/CloseConversation", { conversationId, ownerEpoch, readSequence }));
   }
 
   async finishWrapUp(conversationId: string): Promise<void> {

@@ -51,6 +51,3 @@ export async function attach(page, file) {
     page.getByRole("list", { name: "Attached files" }).getByRole("listitem").filter({ hasText: file.name }),
   ).toContainText(/\d [kM]B/);
 }
-
-/** Lets the customer's latest message age. The server counts one as unread for two seconds, so it would keep its ticket open. */
-export const takeTimeToRead = (page) => page.waitForTimeout(2_000);

@@ -14,7 +14,7 @@ pub use types::ids::ASSIGNMENT_SKILLS_MAX;
 use types::ids::{
     AccountId, AgentId, Body, CellId, CellTime, ConversationId, CustomerKey, DeviceId, LanguageId,
     LogIndex, MachineVersion, OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion,
-    Session, SiteId, SkillId, StaffId, ThreadId,
+    Sequence, Session, SiteId, SkillId, StaffId, ThreadId,
 };
 use types::routing_config::{
     AgentProfile, CustomerAttribute, Level, Pool, Priority, Residency, VersionedRoutingConfig,
@@ -368,6 +368,8 @@ pub struct Close {
     /// Whether the agent requests wrap-up time. Only used if the queue's wrap-up mode is on
     /// request.
     pub wrap_up: bool,
+    /// The last item that the party has read, if they state it. The closing item records it.
+    pub read_sequence: Option<Sequence>,
 }
 
 /// Omits the reason text.
@@ -378,6 +380,7 @@ impl fmt::Debug for Close {
             .field("request_id", &self.request_id)
             .field("by", &self.by)
             .field("wrap_up", &self.wrap_up)
+            .field("read_sequence", &self.read_sequence)
             .finish_non_exhaustive()
     }
 }

@@ -102,6 +102,7 @@ pub(crate) fn hash_open(open: &Open) -> u64 {
     fingerprint.body(open.body.as_ref()).hash()
 }
 
+/// Excludes the read position, because it may have advanced when the request is retried.
 pub(crate) fn hash_close(close: &Close) -> u64 {
     Fingerprint::new("close").text(&close.reason).number(u64::from(close.wrap_up)).hash()
 }

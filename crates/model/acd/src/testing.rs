@@ -452,6 +452,7 @@ impl TestAcd {
             by,
             reason: String::new(),
             wrap_up: false,
+            read_sequence: None,
         }))
     }
 

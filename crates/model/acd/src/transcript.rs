@@ -138,6 +138,8 @@ pub enum ItemKind {
         by: Author,
         /// The reason given for closing, at most 1 KiB. Never shown to the customer.
         reason: Option<Box<str>>,
+        /// The last item that the party had read, if they stated it.
+        read_sequence: Option<Sequence>,
     },
 }
 
@@ -174,7 +176,7 @@ impl Item {
     pub fn replier(&self) -> Option<&Author> {
         let author = match &self.kind {
             ItemKind::Message(message) => &message.author,
-            ItemKind::Closed { by, reason } if reason.as_deref() == Some(ANSWERED_REASON) => by,
+            ItemKind::Closed { by, reason, .. } if reason.as_deref() == Some(ANSWERED_REASON) => by,
             _ => return None,
         };
         author.is_staff().then_some(author)

@@ -32,7 +32,7 @@ use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
 use types::ids::{
     Attachment, Body, CellId, CellTime, ConversationId, IdError, LogIndex, OfferId, OwnerEpoch,
-    RequestId, RoutingConfigVersion, Session,
+    RequestId, RoutingConfigVersion, Sequence, Session,
 };
 use types::routing_config::{CustomerAttribute, Level, Priority, VersionedRoutingConfig};
 use types::version::NEWEST_VERSION;
@@ -173,15 +173,18 @@ fn conversation_commands() -> BoxedStrategy<Command> {
                 Command::CustomerPresence(CustomerPresence { conversation, attached, our_fault })
             }
         ),
-        (owner_actions(), texts(), any::<bool>()).prop_map(|(action, reason, wrap_up)| {
-            Command::Close(Close {
-                conversation: action.conversation,
-                request_id: action.request_id,
-                by: action.by,
-                reason,
-                wrap_up,
-            })
-        }),
+        (owner_actions(), texts(), any::<bool>(), any::<Option<u64>>()).prop_map(
+            |(action, reason, wrap_up, read)| {
+                Command::Close(Close {
+                    conversation: action.conversation,
+                    request_id: action.request_id,
+                    by: action.by,
+                    reason,
+                    wrap_up,
+                    read_sequence: read.map(Sequence),
+                })
+            }
+        ),
         (conversations(), request_ids(), any::<u32>(), texts()).prop_map(
             |(conversation, request_id, score, comment)| Command::Rate(Rate {
                 conversation,
@@ -562,7 +565,7 @@ fn ticket_commands() -> BoxedStrategy<Command> {
             assignee,
         })
     });
-    let reads = option::of(any::<u64>().prop_map(types::ids::Sequence));
+    let reads = option::of(any::<u64>().prop_map(Sequence));
     let answers = (conversations(), request_ids(), actors(), option::of(bodies()), reads);
     let answers =
         answers.prop_map(|(conversation, request_id, author, body, unless_unread_after)| {

@@ -11,8 +11,10 @@ mod actions;
 mod open;
 mod state;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use proto_api::v1::{self as api, agent_session_request};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -144,6 +146,8 @@ pub struct AgentSession {
 pub struct AgentSessionHandle {
     core: Arc<ClientCore>,
     commands: mpsc::Sender<SessionCommand>,
+    /// The last item that [`AgentSession::next`] has returned, for each assigned conversation.
+    read_sequences: Arc<Mutex<BTreeMap<String, u64>>>,
 }
 
 impl AgentSession {
@@ -157,12 +161,34 @@ impl AgentSession {
         let state = state::AgentSessionState::new(&core, login);
         let work = stream_driver::run_stream(core.clone(), state, command_rx, events);
         spawn.spawn("desk", Box::pin(work));
-        Self { handle: AgentSessionHandle { core, commands }, events: event_rx }
+        let handle = AgentSessionHandle { core, commands, read_sequences: Arc::default() };
+        Self { handle, events: event_rx }
     }
 
     /// Waits for the next event. Returns `None` after [`AgentSessionEvent::Ended`].
     pub async fn next(&mut self) -> Option<AgentSessionEvent> {
-        self.events.recv().await
+        let event = self.events.recv().await?;
+        self.advance_read_position(&event);
+        Some(event)
+    }
+
+    fn advance_read_position(&self, event: &AgentSessionEvent) {
+        let mut read_sequences = self.handle.read_sequences.lock();
+        match event {
+            AgentSessionEvent::Assigned(assigned) => {
+                if let (Some(summary), Some(last)) = (&assigned.conversation, assigned.items.last())
+                {
+                    read_sequences.insert(summary.conversation_id.clone(), last.sequence);
+                }
+            }
+            AgentSessionEvent::Item { conversation_id, item } => {
+                read_sequences.insert(conversation_id.clone(), item.sequence);
+            }
+            AgentSessionEvent::Removed(removed) => {
+                read_sequences.remove(&removed.conversation_id);
+            }
+            _ => {}
+        }
     }
 
     /// Returns a handle, so that one task can perform actions while another reads events.
@@ -293,13 +319,16 @@ impl AgentSessionHandle {
     }
 
     /// Closes a conversation. Whether wrap-up follows depends on the queue's configuration.
+    ///
+    /// The items that [`AgentSession::next`] has returned count as read. A later message from the
+    /// customer keeps the ticket open.
     pub async fn close(
         &self,
         conversation_id: &str,
         owner_epoch: u64,
         reason: &str,
     ) -> Result<api::ActionDone, ActionError> {
-        let close = close_request(conversation_id, owner_epoch, reason);
+        let close = self.close_request(conversation_id, owner_epoch, reason);
         self.perform(agent_session_request::Request::Close(close)).await
     }
 
@@ -312,7 +341,7 @@ impl AgentSessionHandle {
     ) -> Result<api::ActionDone, ActionError> {
         let close = api::CloseConversationRequest {
             wrap_up: true,
-            ..close_request(conversation_id, owner_epoch, reason)
+            ..self.close_request(conversation_id, owner_epoch, reason)
         };
         self.perform(agent_session_request::Request::Close(close)).await
     }
@@ -407,17 +436,19 @@ impl AgentSessionHandle {
             tracing::debug!("dropped an indicator: the agent session is busy or has ended");
         }
     }
-}
 
-fn close_request(
-    conversation_id: &str,
-    owner_epoch: u64,
-    reason: &str,
-) -> api::CloseConversationRequest {
-    api::CloseConversationRequest {
-        conversation_id: conversation_id.to_owned(),
-        owner_epoch,
-        reason: reason.to_owned(),
-        ..Default::default()
+    fn close_request(
+        &self,
+        conversation_id: &str,
+        owner_epoch: u64,
+        reason: &str,
+    ) -> api::CloseConversationRequest {
+        api::CloseConversationRequest {
+            conversation_id: conversation_id.to_owned(),
+            owner_epoch,
+            reason: reason.to_owned(),
+            read_sequence: self.read_sequences.lock().get(conversation_id).copied(),
+            ..Default::default()
+        }
     }
 }

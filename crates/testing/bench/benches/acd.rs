@@ -334,6 +334,7 @@ fn life_cycle(log: &mut BenchCell, open: Open) -> u32 {
         reason: String::new(),
         // Email has no wrap-up unless the agent asks for it.
         wrap_up: true,
+        read_sequence: None,
     }));
     let request_id = request(log.index + 1);
     log.apply(Command::FinishWrapUp(OwnerAction { conversation: id, request_id, by: agent_actor }));

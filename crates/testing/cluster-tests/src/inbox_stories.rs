@@ -3,8 +3,8 @@
 //! Days pass on the wall clock, which tickets and channels follow. The `acd` tests let them pass for
 //! the engine's timers.
 
+mod closing;
 mod owners;
-
 mod private_queue;
 
 use std::sync::atomic::Ordering;

@@ -127,6 +127,8 @@ class AsyncAgentSession(AsyncStream[Event]):
         self._service = AgentService(caller)
         self._delivered = Delivered()
         self._owned: dict[str, _Ownership] = {}
+        # The last item that the application has received. `_delivered` includes the queued ones.
+        self._read_sequences: dict[str, int] = {}
         self._heartbeat_interval = 5.0
 
     @property
@@ -184,6 +186,15 @@ class AsyncAgentSession(AsyncStream[Event]):
                     raise
                 log.warning("%s", error)
 
+    async def receive(self, timeout: float | None = None) -> Event | None:
+        """Returns the next event, and counts its item as read. See `AsyncStream.receive`."""
+        event = await super().receive(timeout)
+        if event and event.item:
+            self._read_sequences[event.item.conversation_id] = event.item.item.sequence
+        elif event and event.removed:
+            self._read_sequences.pop(event.removed.conversation_id, None)
+        return event
+
     async def accept(self, offer: api.Offer) -> str:
         """Accepts an offer, and returns the conversation's ID."""
         accepted = await self._service.accept_offer(
@@ -224,14 +235,20 @@ class AsyncAgentSession(AsyncStream[Event]):
             )
 
     async def close_conversation(self, conversation_id: str, reason: str = "") -> None:
-        """Closes a conversation, after the replies that are being sent."""
+        """Closes a conversation, after the replies that are being sent.
+
+        The items that the application has received count as read. A later message from the
+        customer keeps the ticket open.
+        """
         ownership = self._ownership(conversation_id)
+        read_sequence = self._read_sequences.get(conversation_id)
         async with ownership.lock:
             await self._service.close_conversation(
                 **self._identity(),
                 conversation_id=conversation_id,
                 owner_epoch=ownership.epoch,
                 reason=reason,
+                read_sequence=read_sequence,
             )
 
     async def set_status(self, ready: bool, reason: str = "") -> None:

@@ -601,6 +601,7 @@ class CloseConversationRequest(Model):
     owner_epoch: int = 0
     reason: str = ""
     wrap_up: bool = False
+    read_sequence: int | None = None
 
 class CloseConversationResponse(Model): ...
 
@@ -1137,6 +1138,7 @@ class ConversationChange(Model):
     by: Author = UNSET
     text: str = ""
     to_agent: str = ""
+    read_sequence: int | None = None
 
 class InternalNote(Model):
     number: int = 0

@@ -3,7 +3,7 @@
 //! Invariant: answered correspondence is offered to no one and ends without wrap-up, but never over a
 //! message of the customer that the author had not read.
 
-use super::close::end_with_reason;
+use super::close::{Closing, end_without_wrap_up};
 use super::send::{find_sent_message, store_message};
 use super::{author_of, check_body, check_not_quarantined, find, wrong_state};
 use crate::command::Answer;
@@ -54,7 +54,8 @@ pub(super) fn answer(
 
 /// Ends a conversation in which nothing is left to answer.
 pub(super) fn end_answered(batch: &mut EventBatch<'_>, conversation: &Conversation, by: Author) {
-    end_with_reason(batch, conversation, Ending::Closed, by, Some(ANSWERED_REASON));
+    let closing = Closing { by, reason: Some(ANSWERED_REASON), read_sequence: None };
+    end_without_wrap_up(batch, conversation, Ending::Closed, closing);
 }
 
 /// Counts the end of a customer's wait in the current queue, unless it has ended before.

@@ -3,6 +3,8 @@
 //! Invariant: ending a conversation leaves no open offer, reserved capacity or owner behind,
 //! regardless of its phase and of who ends it. Wrap-up is completed in `handling`.
 
+use types::ids::Sequence;
+
 use super::wrap_up::{self, Exit};
 use super::{
     author_of, cached_result, check_length, check_not_quarantined, check_ownership, check_unsealed,
@@ -59,7 +61,8 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
             } else {
                 Exit::Other
             };
-            close_into_wrap_up(batch, conversation, by, reason, exit);
+            let closing = Closing { by, reason, read_sequence: close.read_sequence };
+            close_into_wrap_up(batch, conversation, closing, exit);
         }
     }
     if let Actor::Supervisor { supervisor } = &close.by {
@@ -75,15 +78,16 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
 /// abandons counted separately. One to which staff have replied during the wait is closed instead.
 ///
 /// If the customer has disconnected, their wait ends at the disconnect, not when the timeout
-/// expires. `closing` is the party and the reason for the closing item.
+/// expires.
 pub(super) fn abandon(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     by: Author,
     reason: Option<&str>,
 ) {
+    let closing = Closing { by, reason, read_sequence: None };
     if conversation.has_current_reply() {
-        return end_with_reason(batch, conversation, Ending::Closed, by, reason);
+        return end_without_wrap_up(batch, conversation, Ending::Closed, closing);
     }
     let abandoned_at = conversation.abandoned_at(batch.now());
     let channel = batch.state.pinned_channel(conversation);
@@ -97,7 +101,7 @@ pub(super) fn abandon(
             CounterDelta::Abandoned { wait_ms, within: wait_ms <= threshold_ms, short },
         );
     }
-    end_with_reason(batch, conversation, Ending::Abandoned { short }, by, reason);
+    end_without_wrap_up(batch, conversation, Ending::Abandoned { short }, closing);
 }
 
 /// Ends a conversation because a timer expired.
@@ -108,22 +112,34 @@ pub(super) fn end(
     by: Author,
 ) {
     wrap_up::start_detached(batch, conversation, Exit::Other);
-    end_with_reason(batch, conversation, how, by, None);
+    let closing = Closing { by, reason: None, read_sequence: None };
+    end_without_wrap_up(batch, conversation, how, closing);
 }
 
-/// Builds the transcript item that records who closed a conversation and why.
-fn closed_item(by: Author, reason: Option<&str>) -> ItemKind {
-    ItemKind::Closed { by, reason: reason.map(Box::from) }
+/// Who closes a conversation, why, and how much of it they have read.
+pub(super) struct Closing<'a> {
+    pub(super) by: Author,
+    pub(super) reason: Option<&'a str>,
+    pub(super) read_sequence: Option<Sequence>,
+}
+
+impl Closing<'_> {
+    /// Builds the last item of the transcript.
+    fn item(&self) -> ItemKind {
+        let reason = self.reason.map(Box::from);
+        ItemKind::Closed { by: self.by.clone(), reason, read_sequence: self.read_sequence }
+    }
 }
 
 /// Ends a conversation without wrap-up.
-pub(super) fn end_with_reason(
+pub(super) fn end_without_wrap_up(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
     how: Ending,
-    by: Author,
-    reason: Option<&str>,
+    closing: Closing<'_>,
 ) {
+    let item = closing.item();
+    let Closing { by, reason, .. } = closing;
     let epoch = batch.state.next_epoch(conversation);
     if let Phase::Offered(offered) = &conversation.phase {
         let customer_left = by == Author::Customer || matches!(how, Ending::Abandoned { .. });
@@ -131,7 +147,7 @@ pub(super) fn end_with_reason(
         batch.end_offers(conversation, offered, outcome);
     }
     batch.end_work(conversation);
-    batch.push_item(conversation, closed_item(by.clone(), reason));
+    batch.push_item(conversation, item);
     let agent = conversation.phase.owner().cloned();
     let by_owner = matches!((&by, &agent), (Author::Agent(by), Some(owner)) if by == owner);
     let is_answered = reason == Some(ANSWERED_REASON);
@@ -191,8 +207,7 @@ pub(super) fn count_handled_on_hold(
 fn close_into_wrap_up(
     batch: &mut EventBatch<'_>,
     conversation: &Conversation,
-    by: Author,
-    reason: Option<&str>,
+    closing: Closing<'_>,
     exit: Exit,
 ) {
     // The wrap-up phase needs a remote agent's reservation, which a hold has released.
@@ -200,11 +215,11 @@ fn close_into_wrap_up(
     let can_stay = guest.is_none_or(|guest| guest.request_number.is_some());
     let Some(wrap_up) = wrap_up::owed(batch, conversation, exit).filter(|_| can_stay) else {
         wrap_up::start_detached(batch, conversation, exit);
-        return end_with_reason(batch, conversation, Ending::Closed, by, reason);
+        return end_without_wrap_up(batch, conversation, Ending::Closed, closing);
     };
     let (epoch, agent) = (batch.state.next_epoch(conversation), wrap_up.agent.clone());
     batch.end_work(conversation);
-    batch.push_item(conversation, closed_item(by, reason));
+    batch.push_item(conversation, closing.item());
     batch.set_phase(conversation, Phase::WrapUp(wrap_up), epoch);
     batch.set_owner(conversation, Some(agent), epoch);
 }

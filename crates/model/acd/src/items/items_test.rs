@@ -104,8 +104,13 @@ fn events() -> impl Strategy<Value = ItemKind> {
         names().prop_map(|queue| ItemKind::TransferredToQueue { queue: name(&queue) }),
         names().prop_map(|agent| ItemKind::TransferredToAgent { agent: name(&agent) }),
         (notice, ".{0,200}").prop_map(|(kind, text)| ItemKind::Notice { kind, text: text.into() }),
-        (authors(), proptest::option::of(".{0,60}"))
-            .prop_map(|(by, reason)| ItemKind::Closed { by, reason: reason.map(Box::from) }),
+        (authors(), proptest::option::of(".{0,60}"), any::<Option<u64>>()).prop_map(
+            |(by, reason, read)| ItemKind::Closed {
+                by,
+                reason: reason.map(Box::from),
+                read_sequence: read.map(Sequence)
+            }
+        ),
     ]
 }
 

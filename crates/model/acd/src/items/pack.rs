@@ -52,6 +52,8 @@ const WITH_INSTANCE: u8 = 0x20;
 const WITH_ATTACHMENTS: u8 = 0x40;
 /// Flag: the closing item has a reason.
 const WITH_REASON: u8 = 0x10;
+/// Flag: the closing item has a read position.
+const WITH_READ_SEQUENCE: u8 = 0x20;
 
 /// The data shared by all packed items of a transcript: base timestamps and the string table.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -145,8 +147,11 @@ pub(super) fn pack(item: &Item, context: &mut PackContext) -> Arc<[u8]> {
             head.byte(notice_byte(*kind));
             head.number(context.intern(text));
         }
-        ItemKind::Closed { by, reason } => {
+        ItemKind::Closed { by, reason, read_sequence } => {
             head.author(by, context);
+            if let Some(read) = read_sequence {
+                head.number(read.0);
+            }
             tail = reason.as_deref().unwrap_or_default().as_bytes();
         }
     }
@@ -202,7 +207,7 @@ pub(super) fn unpack(packed: &[u8], context: &PackContext) -> Option<Item> {
         NOTICE => {
             ItemKind::Notice { kind: notice_kind(reader.byte()?)?, text: reader.text(context)? }
         }
-        CLOSED => ItemKind::Closed { by: reader.author(context)?, reason: reader.reason(first)? },
+        CLOSED => reader.closed(first, context)?,
         _ => return None,
     };
     reader.0.is_empty().then_some(Item { sequence, at, wall_ms, kind })
@@ -404,12 +409,16 @@ impl<'b> Reader<'b> {
         })
     }
 
-    fn reason(&mut self, first: u8) -> Option<Option<Box<str>>> {
-        if first & WITH_REASON == 0 {
-            return Some(None);
-        }
-        let reason = std::str::from_utf8(self.rest()).ok()?;
-        Some(Some(reason.into()))
+    fn closed(&mut self, first: u8, context: &PackContext) -> Option<ItemKind> {
+        let by = self.author(context)?;
+        let read_sequence =
+            if first & WITH_READ_SEQUENCE == 0 { None } else { Some(Sequence(self.number()?)) };
+        let reason = if first & WITH_REASON == 0 {
+            None
+        } else {
+            Some(std::str::from_utf8(self.rest()).ok()?.into())
+        };
+        Some(ItemKind::Closed { by, reason, read_sequence })
     }
 }
 
@@ -428,7 +437,10 @@ fn kind_byte(kind: &ItemKind) -> u8 {
         ItemKind::TransferredToQueue { .. } => TO_QUEUE,
         ItemKind::TransferredToAgent { .. } => TO_AGENT,
         ItemKind::Notice { .. } => NOTICE,
-        ItemKind::Closed { reason, .. } => CLOSED | flag(reason.is_some(), WITH_REASON),
+        ItemKind::Closed { reason, read_sequence, .. } => {
+            let with_read_sequence = flag(read_sequence.is_some(), WITH_READ_SEQUENCE);
+            CLOSED | with_read_sequence | flag(reason.is_some(), WITH_REASON)
+        }
     }
 }
 

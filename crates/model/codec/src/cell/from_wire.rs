@@ -17,7 +17,9 @@ use acd::command::{
 };
 use proto_internal::store::v1::{self as pb, entry::Command as Stored};
 use types::buckets::{BucketSet, OwnedBuckets};
-use types::ids::{CellId, CellTime, LogIndex, OwnerEpoch, QueueId, RoutingConfigVersion, Session};
+use types::ids::{
+    CellId, CellTime, LogIndex, OwnerEpoch, QueueId, RoutingConfigVersion, Sequence, Session,
+};
 use types::routing_config::VersionedRoutingConfig;
 
 use super::{assignment, cross_cell, migration, ticket};
@@ -297,6 +299,7 @@ fn close(stored: &pb::Close) -> DecodeResult<Close> {
         by: actor(stored.by.as_ref())?,
         reason: stored.reason.clone(),
         wrap_up: stored.wrap_up,
+        read_sequence: stored.read_sequence.map(Sequence),
     })
 }
 

@@ -253,6 +253,7 @@ fn close(close: &Close) -> pb::Close {
         by: Some(actor_to_wire(&close.by)),
         reason: close.reason.clone(),
         wrap_up: close.wrap_up,
+        read_sequence: close.read_sequence.map(|read| read.0),
     }
 }
 

@@ -294,6 +294,7 @@ fn item(stored: &pb::TranscriptItem) -> DecodeResult<Item> {
         Kind::Closed(by) => ItemKind::Closed {
             by: author(Some(by))?,
             reason: stored.closed_reason.as_deref().map(Box::from),
+            read_sequence: stored.closed_read_sequence.map(Sequence),
         },
     };
     Ok(Item {

@@ -263,12 +263,15 @@ pub(crate) fn item(item: &Item) -> pb::TranscriptItem {
         }
         ItemKind::Closed { by, .. } => Kind::Closed(author(by)),
     };
-    let closed_reason = match &item.kind {
-        ItemKind::Closed { reason, .. } => reason.as_deref().map(str::to_owned),
-        _ => None,
+    let (closed_reason, closed_read_sequence) = match &item.kind {
+        ItemKind::Closed { reason, read_sequence, .. } => {
+            (reason.as_deref().map(str::to_owned), read_sequence.map(|read| read.0))
+        }
+        _ => (None, None),
     };
     pb::TranscriptItem {
         closed_reason,
+        closed_read_sequence,
         sequence: item.sequence.0,
         at_ms: item.at.0,
         wall_ms: item.wall_ms,

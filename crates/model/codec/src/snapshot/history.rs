@@ -358,6 +358,7 @@ impl History {
             by,
             reason: "done".to_owned(),
             wrap_up: true,
+            read_sequence: None,
         }))
     }
 

@@ -84,6 +84,7 @@ pub fn bot_action(request: &BotActionRequest) -> Result<Command, Refusal> {
             by: author,
             reason: reason.clone(),
             wrap_up: false,
+            read_sequence: None,
         }),
         None => return Err(field_invalid("action", "is required")),
     })
@@ -237,6 +238,7 @@ pub fn close(request: CloseRequest) -> Result<Command, Refusal> {
         by: Actor::Customer,
         reason: request.reason,
         wrap_up: false,
+        read_sequence: None,
     }))
 }
 
@@ -250,6 +252,7 @@ pub fn end(request: EndConversationRequest) -> Result<Command, Refusal> {
         },
         reason: request.reason,
         wrap_up: false,
+        read_sequence: request.unless_unread_after.map(Sequence),
     }))
 }
 
@@ -423,6 +426,7 @@ fn conversation_action(request: &Request, identity: &AgentIdentity) -> Result<Co
             by: identity.actor(action.session, action.owner_epoch),
             reason: action.reason.clone(),
             wrap_up: action.wrap_up,
+            read_sequence: action.read_sequence.map(Sequence),
         }),
         _ => {
             return Err(field_invalid("request", "is not an action on a conversation"));

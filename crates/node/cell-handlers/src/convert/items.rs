@@ -185,7 +185,8 @@ fn change(
             }
         }
         ItemKind::Notice { text, .. } => change(ChangeKind::Notice, text.to_string()),
-        ItemKind::Closed { by, .. } => ConversationChange {
+        ItemKind::Closed { by, read_sequence, .. } => ConversationChange {
+            read_sequence: read_sequence.map(|read| read.0),
             by: Some(speakers.author(by, look_up)),
             ..if speakers.abandoned {
                 change(ChangeKind::Abandoned, String::new())

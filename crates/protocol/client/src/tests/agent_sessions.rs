@@ -137,6 +137,22 @@ async fn heartbeats_use_server_interval() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn close_states_the_last_item_that_the_caller_has_received() {
+    let fake = FakeCluster::new(ALL);
+    fake.store(CUSTOMER, "1", "hello");
+    fake.shared.lock().unwrap().has_assignment = true;
+    let mut session = agent_session(&fake);
+    session.close("c1-1", 1, "").await.unwrap();
+    events_until(&mut session, |event| *event == AgentSessionEvent::Ready).await;
+    fake.store(CUSTOMER, "2", "cancel");
+    session.reply("c1-1", 1, "done").await.unwrap();
+    session.close("c1-1", 1, "").await.unwrap();
+    events_until(&mut session, |event| matches!(event, AgentSessionEvent::Item { .. })).await;
+    session.close("c1-1", 1, "").await.unwrap();
+    assert_eq!(fake.shared.lock().unwrap().close_positions, [None, Some(1), Some(2)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn refused_reply_is_returned_as_draft() {
     let fake = FakeCluster::new(ALL);
     let stale = refusal(ErrorReason::StaleOwnerEpoch, 0);

@@ -104,6 +104,8 @@ pub struct ClusterState {
     pub hellos: Vec<api::LogInRequest>,
     /// Number of heartbeats received from agent sessions.
     pub heartbeats: usize,
+    /// The read position of each close that an agent session has sent.
+    pub close_positions: Vec<Option<u64>>,
     /// The open offers to include in an agent session's snapshot.
     pub offers: Vec<api::Offer>,
     /// Whether the fake's only conversation is listed as assigned in the snapshot that an agent

@@ -100,6 +100,7 @@ async fn conditional_close_is_refused_until_the_customers_message_is_read() {
             by: Actor::Customer,
             reason: String::new(),
             wrap_up: false,
+            read_sequence: None,
         });
         cell.unless_unread_after(read).submit(close)
     };

@@ -117,6 +117,7 @@ async fn close_does_not_overtake_waiting_messages() {
         by: Actor::Customer,
         reason: String::new(),
         wrap_up: false,
+        read_sequence: None,
     }));
     let after = fixture.cell.submit(fixture.send_command(opened[0], "after"));
     let sequences: Vec<u64> = join_all(before).await.iter().map(sequence).collect();

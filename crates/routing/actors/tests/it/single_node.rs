@@ -130,6 +130,7 @@ async fn ended_conversation_actor_is_passivated_after_rate_limit_window() {
         by: Actor::Customer,
         reason: String::new(),
         wrap_up: false,
+        read_sequence: None,
     });
     fixture.cell.execute(close).await.expect("closed");
     tokio::time::sleep(Duration::from_secs(9)).await;
@@ -150,6 +151,7 @@ async fn actor_is_passivated_when_conversation_ends_before_detach() {
         by: Actor::Customer,
         reason: String::new(),
         wrap_up: false,
+        read_sequence: None,
     });
     fixture.cell.execute(close).await.expect("closed");
     drop(attached);

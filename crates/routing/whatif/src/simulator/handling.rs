@@ -148,6 +148,7 @@ impl<'p> Simulator<'p> {
             by,
             reason: String::new(),
             wrap_up: self.workload.customers[at].wrap_up_ms > 0,
+            read_sequence: None,
         };
         let _ = self.propose(cells::cell_index(conversation.cell), Command::Close(close));
     }

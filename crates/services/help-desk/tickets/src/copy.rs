@@ -70,6 +70,8 @@ pub(crate) struct Piece {
     author: Author,
     /// The agent who receives a transfer. Otherwise empty.
     to_agent: String,
+    /// The last item that the author of an end had read, if they stated it.
+    read_sequence: Option<u64>,
     /// The entry to add. An envelope can replace it.
     pub(crate) content: EntryRecord,
     pub(crate) has_envelope: bool,
@@ -82,6 +84,7 @@ impl Piece {
         let mut content = EntryRecord::comment("", true);
         let entry = content.entry_mut();
         let mut to_agent = String::new();
+        let mut read_sequence = None;
         let (kind, author) = match item.content {
             Some(Content::Message(message)) => {
                 entry.text = message.text;
@@ -103,6 +106,7 @@ impl Piece {
                 };
                 entry.text = change.text;
                 to_agent = change.to_agent;
+                read_sequence = change.read_sequence;
                 (kind, change.by)
             }
             None => (PieceKind::Ignored, None),
@@ -114,6 +118,7 @@ impl Piece {
             wall_ms: item.wall_ms,
             author: author.unwrap_or_default(),
             to_agent,
+            read_sequence,
             content,
             has_envelope: false,
             is_repeat: false,
@@ -128,6 +133,7 @@ impl Piece {
             wall_ms: note.wall_ms,
             author: note.author.unwrap_or_default(),
             to_agent: String::new(),
+            read_sequence: None,
             content: EntryRecord::comment(&note.text, false),
             has_envelope: false,
             is_repeat: false,
@@ -609,13 +615,19 @@ impl Copier<'_, '_> {
         if edit.routing.awaits_call && !is_by_staff && !stops_waiting {
             return None;
         }
-        if is_service(&piece.author) || edit.routing.is_kept {
+        if is_service(&piece.author) {
+            return None;
+        }
+        let id = &self.conversation.conversation_id;
+        let is_read_known = piece.read_sequence.is_some_and(|item| edit.mark_read_until(id, item));
+        if edit.routing.is_kept {
             return None;
         }
         let last_author = edit.exchange.last_author();
         let has_left_bot =
             cursor.has_left_bot || self.conversation.state() == ConversationState::Abandoned;
         match piece.author.kind() {
+            _ if is_read_known => {}
             _ if is_by_staff => edit.mark_seen_before_close(piece.wall_ms),
             AuthorKind::Customer if last_author == ActorKind::Bot && !has_left_bot => {
                 edit.mark_seen_until(piece.wall_ms);

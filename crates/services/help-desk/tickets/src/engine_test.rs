@@ -211,7 +211,20 @@ impl Engine {
     }
 
     pub(crate) fn close(&self, id: &str, by: api::Author, reason: &str) -> Result<(), Refusal> {
-        self.append(id, change(Change::Closed, by, ""))?;
+        self.close_having_read(id, by, reason, None)
+    }
+
+    pub(crate) fn close_having_read(
+        &self,
+        id: &str,
+        by: api::Author,
+        reason: &str,
+        read_sequence: Option<u64>,
+    ) -> Result<(), Refusal> {
+        let kind = Change::Closed.into();
+        let item =
+            api::ConversationChange { kind, by: Some(by), read_sequence, ..Default::default() };
+        self.append(id, Content::Change(item))?;
         self.edit(id, |found| {
             found.summary.set_state(State::Closed);
             found.summary.ended_wall_ms = self.clock.now_ms();
@@ -296,7 +309,8 @@ impl Engine {
         if self.has_unread(id, request.unless_unread_after) {
             return Err(contended());
         }
-        self.close(id, author(By::Supervisor, &request.supervisor), &request.reason)
+        let by = author(By::Supervisor, &request.supervisor);
+        self.close_having_read(id, by, &request.reason, request.unless_unread_after)
     }
 
     fn find(&self, id: &str) -> Result<Conversation, Refusal> {

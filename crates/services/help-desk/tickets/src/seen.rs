@@ -56,8 +56,7 @@ impl Service {
         let resolve = |edit: &mut Edit| {
             let (user, _) = edit.policy.names_of_agent(&job.text);
             let is_kept = edit.routing.is_dormant && edit.has_unseen() && !edit.ticket.is_phone();
-            let is_in_chat = edit.exchange.customer_conversation_id == job.subject
-                && edit.exchange.customer_item != u64::MAX;
+            let is_in_chat = edit.has_latest_message_in(&job.subject);
             if !(is_kept && is_in_chat && edit.ticket.is_workable() && edit.ticket.assignee == user)
             {
                 return Ok(false);
@@ -121,8 +120,38 @@ impl Edit<'_> {
         }
     }
 
-    /// Marks what staff had the time to read before they closed a conversation at `wall_ms`. Their
-    /// last reply has not answered a later message either.
+    /// Applies the read position of a close, which is `item` of that conversation. Returns false if
+    /// it decides nothing, because the latest thing to see is not in that transcript.
+    pub(crate) fn mark_read_until(&mut self, conversation_id: &str, item: u64) -> bool {
+        if !self.has_latest_message_in(conversation_id) {
+            return false;
+        }
+        if item < self.exchange.customer_item {
+            if self.ticket.is_workable() {
+                self.keep_waiting();
+            }
+            return true;
+        }
+        if self.ticket.undelivered {
+            return false;
+        }
+        self.mark_seen();
+        // A quick reply has left the customer waiting, in case its author had missed the message.
+        if self.exchange.reply_sequence > self.exchange.customer_sequence {
+            self.end_wait(self.now_ms, None);
+            self.exchange.set_last_author(ActorKind::Staff);
+        }
+        true
+    }
+
+    /// Returns true if the customer's latest message is an item of this conversation.
+    fn has_latest_message_in(&self, conversation_id: &str) -> bool {
+        self.exchange.customer_conversation_id == conversation_id
+            && self.exchange.customer_item != u64::MAX
+    }
+
+    /// Marks what staff had the time to read before they closed a conversation at `wall_ms`, without
+    /// a read position. Their last reply has not answered a later message either.
     pub(crate) fn mark_seen_before_close(&mut self, wall_ms: u64) {
         self.mark_seen_until(wall_ms.saturating_sub(REACTION_MS));
         if self.has_unseen() && self.ticket.is_workable() {

@@ -193,6 +193,66 @@ async fn reply_in_the_conversation_does_not_answer_the_message_that_crossed_it()
 }
 
 #[tokio::test(start_paused = true)]
+async fn close_that_has_read_the_last_message_resolves_at_once() {
+    for (account, replies) in
+        [("web-us", false), ("web-us", true), (MESSENGER, false), (MESSENGER, true)]
+    {
+        let fixture = Fixture::start();
+        let engine = &fixture.engine;
+        let (conversation, id) = ask(&fixture, account).await;
+        engine.pick(&conversation, GRACE).unwrap();
+        let read = engine.say(&conversation, By::Customer, "ann", "Booking-17");
+        if replies {
+            engine.say(&conversation, By::Agent, GRACE, "Changed");
+        }
+        engine.close_having_read(&conversation, author(By::Agent, GRACE), "", Some(read)).unwrap();
+        fixture.pass(1).await;
+        let ticket = fixture.ticket(&id).await;
+        assert_eq!(ticket.status(), Status::Resolved, "{account}, {replies}");
+        assert!(!ticket.awaits_reply);
+        assert_eq!(engine.list(false), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_that_has_not_read_the_last_message_keeps_the_ticket_open_however_old_it_is() {
+    for (account, replies) in
+        [("web-us", false), ("web-us", true), (MESSENGER, false), (MESSENGER, true)]
+    {
+        let fixture = Fixture::start();
+        let engine = &fixture.engine;
+        let (conversation, id) = ask(&fixture, account).await;
+        engine.pick(&conversation, GRACE).unwrap();
+        let read = engine.say(&conversation, By::Customer, "ann", "No-cancel!") - 1;
+        fixture.pass(1).await;
+        if replies {
+            engine.say(&conversation, By::Agent, GRACE, "Changed");
+        }
+        engine.close_having_read(&conversation, author(By::Agent, GRACE), "", Some(read)).unwrap();
+        fixture.pass(1).await;
+        let ticket = fixture.ticket(&id).await;
+        assert!(ticket.is_workable() && ticket.awaits_reply, "{account}, {replies}");
+        assert_eq!(engine.list(false).len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_without_a_read_position_resolves_only_what_its_author_had_time_to_read() {
+    for has_time in [false, true] {
+        let fixture = Fixture::start();
+        let (conversation, id) = ask(&fixture, "web-us").await;
+        fixture.engine.pick(&conversation, GRACE).unwrap();
+        fixture.engine.say(&conversation, By::Customer, "ann", "No-cancel!");
+        if has_time {
+            fixture.pass(1).await;
+        }
+        fixture.engine.close(&conversation, author(By::Agent, GRACE), "").unwrap();
+        fixture.pass(1).await;
+        assert_eq!(fixture.ticket(&id).await.status() == Status::Resolved, has_time);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn parting_message_is_resolved_by_the_agents_wrap_up_but_not_by_its_timer() {
     for (principal, is_resolved) in [(format!("agent:{GRACE}"), true), ("system".to_owned(), false)]
     {

@@ -95,6 +95,7 @@ fn fill_backlog_to(acd: &mut TestAcd, count: u64) {
             by: Actor::Customer,
             reason: String::new(),
             wrap_up: false,
+            read_sequence: None,
         };
         // Apply directly to the state machine. Checking every invariant after each entry would take
         // minutes.
@@ -177,6 +178,7 @@ fn retry_for_archived_conversation_gets_original_reply_from_archive() {
         by: Actor::Customer,
         reason: "bye".into(),
         wrap_up: false,
+        read_sequence: None,
     };
     acd.submit(Command::Close(close)).unwrap();
     let other = Command::Send(acd.send_command(id, Actor::Customer, "one more thing"));

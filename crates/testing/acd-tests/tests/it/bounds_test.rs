@@ -57,6 +57,7 @@ fn close_and_decline_reasons_are_stored() {
         by: acd.owner_actor(active),
         reason: "solved".into(),
         wrap_up: false,
+        read_sequence: None,
     };
     acd.submit(Command::Close(close)).unwrap();
     let mut items = acd.conversation(active).items.iter();

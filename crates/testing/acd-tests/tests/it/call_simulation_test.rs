@@ -108,7 +108,14 @@ impl Center {
                 Phase::Active(active) if now.since_ms(active.since) >= handle_s * 1_000 => {
                     let (by, request_id) = (self.acd.owner_actor(id), self.acd.next_request_id());
                     let reason = String::new();
-                    let close = Close { conversation: id, request_id, by, reason, wrap_up: false };
+                    let close = Close {
+                        conversation: id,
+                        request_id,
+                        by,
+                        reason,
+                        wrap_up: false,
+                        read_sequence: None,
+                    };
                     self.submit(Command::Close(close));
                     self.open.remove(&id);
                     self.outcome.other_handled += u64::from(!is_call);

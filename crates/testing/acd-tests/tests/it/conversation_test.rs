@@ -315,6 +315,7 @@ fn wrap_up_has_five_modes() {
                 by,
                 reason: String::new(),
                 wrap_up: requested,
+                read_sequence: None,
             };
             acd.submit(Command::Close(close)).unwrap();
             id

@@ -116,7 +116,14 @@ fn retried_close_gets_original_reply_despite_stale_epoch() {
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     let (request_id, by) = (acd.next_request_id(), acd.owner_actor(id));
-    let close = Close { conversation: id, request_id, by, reason: String::new(), wrap_up: false };
+    let close = Close {
+        conversation: id,
+        request_id,
+        by,
+        reason: String::new(),
+        wrap_up: false,
+        read_sequence: None,
+    };
     let first = acd.submit(Command::Close(close.clone()));
     assert_eq!(first, Ok(CommandResult::Nothing));
     assert_eq!(acd.submit(Command::Close(close)), first);

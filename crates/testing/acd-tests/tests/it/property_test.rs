@@ -202,6 +202,7 @@ fn conversation_command(acd: &mut TestAcd, step: &Step, chosen: StepTarget) -> C
                 by,
                 reason: String::new(),
                 wrap_up: false,
+                read_sequence: None,
             })
         }
     }

@@ -297,7 +297,14 @@ fn no_reason_makes_a_close_count_as_a_reply() {
         let mut acd = TestAcd::new();
         let conversation = routed(&mut acd, "zoe", Assignee::Anyone);
         let (request_id, reason) = (rid("close"), reason.to_owned());
-        let close = Close { conversation, request_id, by: supervisor(), reason, wrap_up: false };
+        let close = Close {
+            conversation,
+            request_id,
+            by: supervisor(),
+            reason,
+            wrap_up: false,
+            read_sequence: None,
+        };
         acd.submit(Command::Close(close)).unwrap();
         assert_eq!(acd.state().totals(&queue("sales")).asynchronous_handled, 0);
     }

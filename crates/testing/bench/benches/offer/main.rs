@@ -131,6 +131,7 @@ impl BenchCell {
             by: by.clone(),
             reason: String::new(),
             wrap_up: true,
+            read_sequence: None,
         }));
         self.apply_command(Command::FinishWrapUp(OwnerAction {
             conversation: owned.conversation,

@@ -11,6 +11,7 @@ import { LIMITS } from "../../lib/server.js";
 import { askForNotifications } from "../alerts.js";
 import { settings } from "../catalog.js";
 import { withinBytes } from "../composer/completion.js";
+import { readSequence } from "../composer/crossing.js";
 import { drained, enqueue, setRefusal, toConversation, unsentIn } from "../composer/outbox.js";
 import { invitations, isConsultation, refreshInvitations } from "../invitations.js";
 import { t } from "../messages.js";
@@ -132,7 +133,7 @@ export async function moveOn(id) {
 /** @param {Work} work @param {boolean} wrapUp Asks for wrap-up in a queue that grants it on request. */
 export async function resolve(work, wrapUp = false) {
   await drained(work.id);
-  await act("AgentService/CloseConversation", { ...asOwner(work), wrapUp });
+  await act("AgentService/CloseConversation", { ...asOwner(work), wrapUp, readSequence: readSequence(work) });
   await moveOn(work.id);
 }
 

@@ -13,6 +13,9 @@ import { hasDraft, saved, setSaved } from "../saved.js";
 /** A person who is typing has not read a message that is younger than this. */
 const REACTION_MS = 2_000;
 
+/** @param {{wallMs: Int64}} message */
+const isRecent = ({ wallMs }) => connection.now() - Number(wallMs) < REACTION_MS;
+
 /** Remembers what was on the screen when the draft of a reply was begun. @param {Item} item */
 export function useReplyStart({ id, ticket, work }) {
   const isBegun = hasDraft(id, "reply");
@@ -50,7 +53,6 @@ export function asRead(item) {
   const { id, page, ticket, work } = item;
   const start = saved(id, "replyStart");
   if (!start || !ticket) return item;
-  const isRecent = (/** @type {{wallMs: Int64}} */ { wallMs }) => connection.now() - Number(wallMs) < REACTION_MS;
   const entry = page?.entries.find(
     (other) => other.sequence > start.entry && other.actorKind === "ACTOR_KIND_CUSTOMER" && isRecent(other),
   );
@@ -62,6 +64,22 @@ export function asRead(item) {
     ticket: entry ? { ...ticket, lastSequence: entry.sequence - 1 } : ticket,
     work: work && firstUnread ? { ...work, items: work.items.slice(0, work.items.indexOf(firstUnread)) } : work,
   };
+}
+
+/**
+ * Returns the last item that the agent has read of a conversation as it was shown. A customer's message that has only
+ * just appeared is unread, unless the agent has joined or replied since.
+ * @param {import("../agent/work.js").Work} shown
+ */
+export function readSequence(shown) {
+  /** @param {api.TranscriptItem} item */
+  const isOwn = ({ message, change }) => {
+    const author = message?.author ?? change?.by;
+    return author?.kind === "KIND_AGENT" && author.name === me().agent;
+  };
+  const actedAt = Number((findWork(shown.id) ?? shown).items.findLast(isOwn)?.sequence ?? 0);
+  const unread = shown.items.find((item) => Number(item.sequence) > actedAt && isFromCustomer(item) && isRecent(item));
+  return unread ? Number(unread.sequence) - 1 : Number(shown.items.at(-1)?.sequence ?? 0);
 }
 
 /**

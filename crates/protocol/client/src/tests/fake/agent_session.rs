@@ -152,6 +152,10 @@ async fn handle_request(
         }
         Some(agent_session_request::Request::Reply(reply)) => (reply.request_id, Some(reply.text)),
         Some(agent_session_request::Request::Accept(accept)) => (accept.request_id, None),
+        Some(agent_session_request::Request::Close(close)) => {
+            service.fake.shared.lock().unwrap().close_positions.push(close.read_sequence);
+            (close.request_id, None)
+        }
         _ => return,
     };
     let (refusal, swallowed) = {
