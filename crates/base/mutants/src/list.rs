@@ -45,12 +45,18 @@ impl MutantInfo {
     ///
     /// `VoteByCommitted` needs a leader to fail before the others learn what it committed, while
     /// its successor lacks those entries. Only one of about 30 fault kinds causes this.
+    ///
+    /// The mutants with `none` are triggered by the workload alone. Without faults, the inbox's audit
+    /// reports them after two minutes instead of thirty.
     #[must_use]
     pub fn required_faults(&self) -> &'static str {
         match self.mutant {
             Mutant::VoteByCommitted => "partial-append",
             Mutant::RollbackUnnoticed => "disk-rollback",
             Mutant::TrustOwnClock => "far-clock",
+            Mutant::LostSessionUnassigns | Mutant::ReleaseNotRouted | Mutant::MergedWaitCounts => {
+                "none"
+            }
             _ => "all",
         }
     }

@@ -12,6 +12,7 @@ mod credentials;
 pub mod customers;
 pub mod erasures;
 mod inbox;
+mod neglected;
 mod operators;
 mod pending_call;
 pub mod purges;

@@ -406,7 +406,7 @@ mod tests {
     #[test]
     fn faults_required_by_mutants_exist() {
         for mutant in mutants::ALL {
-            let known = parse_kinds(mutant.required_faults()).is_ok_and(|kinds| !kinds.is_empty());
+            let known = parse_kinds(mutant.required_faults()).is_ok();
             assert!(known, "{} needs {}", mutant.name, mutant.required_faults());
         }
     }

@@ -447,7 +447,8 @@ impl Simulation {
     /// Checks the tickets and their replies, while some of them still wait for staff.
     fn audit_inbox(&mut self) -> Result<(), Violated> {
         let are_disks_intact = self.are_disks_intact();
-        let audit = move |ctx| load::audit_inbox(ctx, are_disks_intact);
+        let had_faults = !self.faults.counts.is_empty();
+        let audit = move |ctx| load::audit_inbox(ctx, had_faults, are_disks_intact);
         let mut auditor = SimOperator::new("auditor", &self.shared);
         let is_done = auditor.spawn(&mut self.world, &self.cluster, audit);
         self.run_until(AUDIT_TIMEOUT_MS, "the inbox can be read", |_| {

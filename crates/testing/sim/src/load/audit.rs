@@ -29,6 +29,8 @@ use crate::invariants::{CheckFailure, CheckResult, owners_kept};
 /// Time limit for the inbox to settle, in microseconds. When the last fault ends, the cluster's time
 /// can step back by 20 minutes, which delays every timer that is set.
 const SETTLE_TIMEOUT_US: u64 = 30 * 60 * 1_000_000;
+/// The same limit for a run without faults, in which only the provider's outages delay work.
+const FAULTLESS_SETTLE_TIMEOUT_US: u64 = 2 * 60 * 1_000_000;
 /// The pause between the first two readings. It doubles after each further one.
 const PAUSE_MIN: Duration = Duration::from_secs(4);
 const PAUSE_MAX: Duration = Duration::from_secs(240);
@@ -50,11 +52,12 @@ fn require_complete(is_complete: bool) -> Result<(), Unreadable> {
 
 /// Reads the inbox until it has settled, and reports a violation if it does not. `are_disks_intact` is
 /// false if a fault may have destroyed a spooled message.
-pub async fn audit_inbox(ctx: ClientCtx, are_disks_intact: bool) {
+pub async fn audit_inbox(ctx: ClientCtx, had_faults: bool, are_disks_intact: bool) {
     let ctx = ClientCtx { name: clerk_name(0), ..ctx };
     let checker = ctx.checker();
     let agent = User::sign_in(&ctx, Role::Agent).await;
-    let deadline_us = ctx.now_us() + SETTLE_TIMEOUT_US;
+    let timeout_us = if had_faults { SETTLE_TIMEOUT_US } else { FAULTLESS_SETTLE_TIMEOUT_US };
+    let deadline_us = ctx.now_us() + timeout_us;
     let mut pause = PAUSE_MIN;
     loop {
         let is_last = ctx.now_us() > deadline_us;

@@ -10,24 +10,25 @@ use std::time::Duration;
 
 use channels::v1::{GetChannelRequest, SetChannelRequest};
 use client::api::OpenRequest;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use platform::Network;
 use platform::memory::MemoryDisk;
 use service_kit::Address;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::routing_config::{CLERKS, clerk_name};
 use super::triage::{self, TOPICS};
-use super::{ClientCtx, ClientProfile, SITES, WorkloadState, customers, staff};
+use super::{ClientCtx, ClientProfile, SITES, WorkloadState, customers, neglected, staff};
 use crate::cluster::Cluster;
 use crate::invariants::requests_answered::INDIRECT_PREFIX;
 use crate::invariants::waiting_noticed::LEAD;
 use crate::provider::{self, MAILBOX, MESSENGER, Provider};
 use crate::world::{HostId, World};
 
-/// The customers of the mailbox. With a third, their failing replies could open the channel's breaker
-/// for minutes.
+/// The customers of the mailbox who get replies. With a third, their failing replies could open the
+/// channel's breaker for minutes.
 const MAIL_CUSTOMERS: [&str; 2] = ["ann@example.com", "bob@example.com"];
 /// The customers of the messenger.
 const MESSENGER_CUSTOMERS: [&str; 2] = ["wen", "li"];
@@ -62,7 +63,9 @@ pub(super) fn start(world: &mut World, cluster: &Cluster, shared: &WorkloadState
         for account in [MAILBOX, MESSENGER] {
             spawn(Box::pin(connect_channel(patient(account), account)));
         }
-        spawn(Box::pin(triage::add_rules(patient("admin"))));
+        let rules = triage::add_rules(patient("admin"));
+        let mails = neglected::write_mails(patient(neglected::CUSTOMER), provider.clone());
+        spawn(Box::pin(rules.then(|()| mails)));
         spawn(Box::pin(cause_outages(patient("provider"), provider.clone())));
         for name in MAIL_CUSTOMERS {
             spawn(Box::pin(write_mails(patient(name), provider.clone())));
@@ -76,8 +79,9 @@ pub(super) fn start(world: &mut World, cluster: &Cluster, shared: &WorkloadState
             let name = clerk_name(number);
             let profile = ClientProfile::draw(&env.random);
             let clerk = ClientCtx::new(&env, nearest, &shared, &name, profile);
-            spawn(Box::pin(staff::run_sessions(clerk.clone())));
-            spawn(Box::pin(staff::run_clerk(clerk)));
+            let leave = Arc::new(Notify::new());
+            spawn(Box::pin(staff::run_sessions(clerk.clone(), leave.clone())));
+            spawn(Box::pin(staff::run_clerk(clerk, leave)));
         }
         spawn(Box::pin(staff::run_lead(patient(LEAD))));
         std::future::pending::<()>().await;
@@ -97,7 +101,7 @@ pub(super) fn text_of(ctx: &ClientCtx, number: u64) -> String {
     format!("{INDIRECT_PREFIX} {} {topic} {number}", ctx.name)
 }
 
-fn identity(ctx: &ClientCtx, account: &str) -> Address {
+pub(super) fn identity(ctx: &ClientCtx, account: &str) -> Address {
     Address { account: account.to_owned(), customer: ctx.name.clone() }
 }
 

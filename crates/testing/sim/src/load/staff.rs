@@ -1,10 +1,11 @@
 //! Simulated users of the inbox, who work through `TicketService` with their own tokens.
 //!
 //! Clerks pick tickets, reply, set tickets aside, undo replies, merge tickets and release spam. They
-//! are logged in but never ready, so they get no offers. A lead resolves the oldest tickets in bulk,
-//! because more arrive than the agents and the clerks can answer.
+//! are logged in but never ready, so they get no offers, and some log out right after a pick. A lead
+//! resolves the oldest tickets in bulk, because more arrive than the agents and the clerks can answer.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use auth::v1::{AddUserRequest, SignInRequest};
@@ -19,12 +20,13 @@ use tickets::v1::{
     MergeTicketsRequest, PickTicketRequest, ReplyToTicketRequest, Ticket, TicketChanges,
     TicketChannel, TicketConditions, TicketFilter, TicketRevision, TicketSource, TicketStatus,
 };
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::agents::LoginCall;
 use super::inbox::{rest, text_of};
 use super::routing_config::MAIL_QUEUE;
-use super::{ClientCtx, triage};
+use super::{ClientCtx, neglected, triage};
 use crate::invariants::offers_private;
 use crate::params::CLOCK_OFFSET_MS_MAX;
 use crate::world::BEGIN_MS;
@@ -171,9 +173,9 @@ fn has_expired(result: Result<(), CallError>) -> bool {
     result.is_err_and(|error| error.reason == ErrorReason::TokenExpired)
 }
 
-/// Logs a clerk's agent in, which they must be to pick a conversation, and now and then out, whatever
-/// work they have. Never returns.
-pub(super) async fn run_sessions(ctx: ClientCtx) {
+/// Logs a clerk's agent in, which they must be to pick a conversation, and out again, whatever work
+/// they have: now and then, and when `leave` is notified. Never returns.
+pub(super) async fn run_sessions(ctx: ClientCtx, leave: Arc<Notify>) {
     loop {
         let agent = ctx.name.clone();
         let login = AgentLogin { agent, device_id: String::new(), session: 0, ready: false };
@@ -186,8 +188,10 @@ pub(super) async fn run_sessions(ctx: ClientCtx) {
                     logging_in.on_event(&event);
                 }
             };
-            if timeout(length, follow).await.is_ok() {
-                break;
+            tokio::select! {
+                biased;
+                () = follow => break,
+                _ = timeout(length, leave.notified()) => {}
             }
             if logging_in.has_session() && !ctx.winding_down() {
                 let handle = session_stream.handle();
@@ -199,22 +203,22 @@ pub(super) async fn run_sessions(ctx: ClientCtx) {
     }
 }
 
-/// Works on one ticket after another until the run winds down.
-pub(super) async fn run_clerk(ctx: ClientCtx) {
+/// Works on one ticket after another until the run winds down. `leave` ends the clerk's session.
+pub(super) async fn run_clerk(ctx: ClientCtx, leave: Arc<Notify>) {
     let mut clerk = User::sign_in(&ctx, Role::Agent).await;
     for number in 1_u64.. {
         rest(&ctx, CLERK_SPEEDUP).await;
         if ctx.winding_down() {
             return;
         }
-        if has_expired(work(&clerk, text_of(&ctx, number)).await) {
+        if has_expired(work(&clerk, text_of(&ctx, number), &leave).await) {
             clerk = User::sign_in(&ctx, Role::Agent).await;
         }
     }
 }
 
 /// Performs one task. `text` is for a reply.
-async fn work(clerk: &User<'_>, text: String) -> Result<(), CallError> {
+async fn work(clerk: &User<'_>, text: String, leave: &Notify) -> Result<(), CallError> {
     let ctx = clerk.ctx;
     let mut conditions = TicketConditions::default();
     match ctx.random.below(12) {
@@ -233,6 +237,7 @@ async fn work(clerk: &User<'_>, text: String) -> Result<(), CallError> {
     for ticket in &tickets {
         ctx.check(&ticket.conversation_id, offers_private::check_read(&ctx.name, ticket));
     }
+    tickets.retain(|ticket| !neglected::is_neglected(ctx, ticket));
     if tickets.is_empty() {
         return Ok(());
     }
@@ -247,6 +252,10 @@ async fn work(clerk: &User<'_>, text: String) -> Result<(), CallError> {
             let pick = PickTicketRequest { ticket_id: ticket_id.clone(), ..Default::default() };
             clerk.record_assignment(&ticket_id, &ctx.name);
             clerk.call(pick).await?;
+            if ctx.one_in(3) {
+                leave.notify_one();
+                return Ok(());
+            }
             reply(clerk, ticket_id, text).await
         }
         _ => reply(clerk, ticket_id, text).await,
@@ -322,7 +331,8 @@ async fn shorten_backlog(lead: &User<'_>) -> Result<(), CallError> {
     let (open, _) = lead.list_all("", TicketFilter { conditions, ..Default::default() }).await?;
     let waiting = open.iter().filter(|ticket| {
         let needs_no_one = !ticket.awaits_reply && !ticket.assignee.is_empty();
-        !ticket.live && (needs_no_one || !ticket.conversation_id.is_empty())
+        let has_settled = needs_no_one || !ticket.conversation_id.is_empty();
+        !ticket.live && has_settled && !neglected::is_neglected(ctx, ticket)
     });
     let mut remaining = Vec::new();
     let mut counts = BTreeMap::<i32, usize>::new();
@@ -352,7 +362,11 @@ async fn shorten_backlog(lead: &User<'_>) -> Result<(), CallError> {
         };
         lead.call(request).await?;
     }
-    if remaining.is_empty() || ctx.winding_down() {
+    if ctx.winding_down() {
+        return Ok(());
+    }
+    neglected::merge_reminder(lead, &open).await?;
+    if remaining.is_empty() {
         return Ok(());
     }
     triage::change(lead, remaining[ctx.random.below(remaining.len() as u64) as usize]).await

@@ -18,7 +18,7 @@ use crate::invariants::waiting_noticed::LEAD;
 /// A rule moves a ticket to the private queue if its customer writes this word.
 const PRIVATE_TOPIC: &str = "complaint";
 /// A rule assigns a ticket to the absent agent if its customer writes this word.
-const ABSENTEE_TOPIC: &str = "invoice";
+pub(super) const ABSENTEE_TOPIC: &str = "invoice";
 /// The topics of each customer's successive messages. A short run reaches only the first few.
 pub(super) const TOPICS: [&str; 5] = ["order", "parcel", PRIVATE_TOPIC, ABSENTEE_TOPIC, "refund"];
 
