@@ -151,6 +151,41 @@ test("a newcomer takes WeChat down, and the conversation moves to the mailbox an
   });
 });
 
+test("a newcomer starts a surge in Frankfurt, and the other sites take a share", async ({ demo, page, context }) => {
+  test.slow();
+  await page.goto(demo.url);
+  const guide = page.getByRole("complementary");
+  await guide.getByRole("button", { name: "Surge in Frankfurt" }).click();
+  await expect(guide.getByText("Customers so far: 40 of 40")).toBeVisible({ timeout: 90_000 });
+  const { agents } = await demo.api("SupervisorService/ListAgents", { pageSize: 100 });
+  const local = agents.filter(({ site }) => site === "fra").map(({ agent }) => agent);
+  const { conversations } = await demo.api("SupervisorService/ListConversations", { queue: "travel-en" });
+  const chat = conversations.findLast(({ account, agent }) => account === "web-de" && local.includes(agent));
+  expect(chat.site).toBe("fra");
+  await expectAccessible(page, "demo-surge");
+  const [board] = await Promise.all([
+    context.waitForEvent("page"),
+    guide.getByRole("link", { name: "Watch the wallboard" }).click(),
+  ]);
+  for (const site of ["Shanghai", "Virginia"]) {
+    await expect(board.getByRole("img", { name: `Frankfurt to ${site}:` })).toBeVisible({ timeout: 60_000 });
+    await expect(board.getByRole("group", { name: site })).toContainText(/Occupancy[\d.]*[1-9][\d.]*%/);
+  }
+  await expect(board.getByRole("group", { name: "Frankfurt" })).toContainText(/mean wait\d:\d\d/);
+  await expectAccessible(board, "wallboard-surge");
+  await board.getByRole("region", { name: "Sites" }).getByRole("button", { name: /table/i }).click();
+  await expect(board.getByRole("row", { name: /^Frankfurt/ })).toContainText(/Virginia \d+Shanghai \d+/);
+  await expectAccessible(board, "wallboard-surge-table");
+
+  await test.step("a chat that stayed in Frankfurt says why", async () => {
+    await board.goto(new URL(`/conversations/${chat.conversationId}`, board.url()).href);
+    await board.getByRole("tab", { name: "Routing" }).click();
+    await expect(board.getByText("Frankfurt had the best free agent:")).toBeVisible();
+    await expect(board.getByText(/^Virginia: /)).toBeVisible();
+    await expectAccessible(board, "conversation-sites");
+  });
+});
+
 test("without the demo, the page says so", async ({ page, cluster }) => {
   await page.goto(cluster.url);
   await expect(page.getByRole("status")).toContainText("without --no-demo");

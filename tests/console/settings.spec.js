@@ -133,6 +133,34 @@ test("a form changes only its own keys, and a concurrent edit is a conflict @gat
   });
 });
 
+test("a queue is balanced across sites, or prefers the customer's site", async ({ page, cluster }) => {
+  const queue = `sites-${newId().slice(0, 6)}`;
+  await extendRoutingConfig(cluster.api, `[queue.${queue}]\nlocal_wait = "0s"\n`);
+  const [choice, wait] = [input(page, "Sites"), input(page, "Wait for a local agent up to")];
+  async function save() {
+    await button(page, "Save").click();
+    await page.getByRole("link", { name: shownAs(queue), exact: true }).click();
+    return (await activeRouting(cluster)).config.queue[queue].local_wait;
+  }
+  await signIn(page, cluster.url, "admin", `/settings/queues/${queue}`);
+  await expect(choice.locator(":checked")).toHaveText("Balance across sites");
+  await expect(wait).toBeHidden();
+
+  await choice.selectOption({ label: "Prefer the customer's site" });
+  await expect(wait).toHaveValue("10");
+  await expectAccessible(page, "settings-queue-sites");
+  for (const invalid of ["", "0"]) {
+    await wait.fill(invalid);
+    expect(await wait.evaluate((element) => element.validity.valid)).toBe(false);
+  }
+  await fillNumber(wait, "25");
+  expect(await save()).toBe("25s");
+
+  await expect(wait).toHaveValue("25");
+  await choice.selectOption({ label: "Balance across sites" });
+  expect(await save()).toBeUndefined();
+});
+
 test("a lead finds the settings, types opening hours and sends refunds to a queue", async ({ page, cluster }) => {
   const name = `billing-${newId().slice(0, 6)}`;
   await signIn(page, cluster.url, "admin", "/settings/queues?new");

@@ -142,6 +142,9 @@ test("the figures equal the report's, and a supervisor acts on the alerts @gate"
     await expect(
       page.getByRole("img", { name: `Shanghai to Frankfurt: ${conversations} conversations` }),
     ).toBeVisible();
+    const { regionWaits } = await api("WallboardService/GetWallboard");
+    const wait = stopwatch(regionWaits.find(({ region }) => region === "sha").asaMs / 1000);
+    await expect(region(page, "Sites").getByRole("group", { name: "Shanghai" })).toContainText(`mean wait${wait}`);
   });
 
   await test.step("set the thresholds", async () => {

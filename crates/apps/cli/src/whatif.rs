@@ -9,6 +9,7 @@
 
 mod html;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -28,9 +29,7 @@ use time_units::HOUR_MS;
 use whatif::analysis::{
     QueueResults, RunSummary, WhatIfError, WhatIfReport, analyze_with_progress, routing_config,
 };
-use whatif::recording::{
-    BackupRecorder, CoverageError, Recorder, ReplayedDecisions, assign_cells_to_directories,
-};
+use whatif::recording::{BackupRecorder, CoverageError, Recorder, assign_cells_to_directories};
 use whatif::simulator::CellLatency;
 
 use crate::args::{SourceArgs, StoredBackupArgs, WhatifArgs};
@@ -88,8 +87,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.output {
         OutputFormat::Json => {
             let mut stats = serde_json::to_value(&answer).map_err(anyhow::Error::from)?;
-            stats["decisions"] =
-                serde_json::to_value(recorder.decisions()).map_err(anyhow::Error::from)?;
+            stats["recomputedOffers"] = recorder.recomputed_offers().into();
             stats["fromMs"] = covered.start.into();
             stats["toMs"] = covered.end.into();
             out!("{stats:#}\n");
@@ -97,7 +95,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
         OutputFormat::Table => out!("{}", tables(&answer)),
     }
     let mut notes = notes(&recorder, &answer, requested);
-    notes.extend(source_notes(args, &recorder.decisions()));
+    notes.push(source_note(args, &recorder));
     for note in &notes {
         eprintln!("{note}");
     }
@@ -120,16 +118,14 @@ fn warning(answer: &WhatIfReport) -> String {
     format!("\nwarning: {UNRELIABLE}\n  {measures}\ntry: {UNRELIABLE_HINT}\n")
 }
 
-/// Returns notes on how far the source of the history can be trusted.
-fn source_notes(args: &WhatifArgs, decisions: &ReplayedDecisions) -> Vec<String> {
+/// Returns a note on how far the source of the history can be trusted.
+fn source_note(args: &WhatifArgs, recorder: &Recorder) -> String {
     if !args.backup.is_empty() {
         let note = "read from a backup: agents' availability is inferred from their conversations, and refused customers are missing; mail and messages count once for each conversation, unlike in the reports";
-        return vec![note.to_owned()];
+        return note.to_owned();
     }
-    let offers = format_number(decisions.offers);
-    let mut notes = vec![format!("{offers} logged offers were recomputed, and all matched")];
-    notes.extend((decisions.choices > 0).then(|| describe_cell_choices(decisions)));
-    notes
+    let offers = format_number(recorder.recomputed_offers());
+    format!("{offers} logged offers were recomputed, and all matched")
 }
 
 /// Reconstructs the history from a backup, whose archive is extracted into a temporary directory.
@@ -299,21 +295,6 @@ fn read_failure(error: &VerifyError) -> CliError {
     }
 }
 
-/// Describes whether the logged decisions on which cell to ask for an agent can be reproduced:
-/// recomputing each from its logged inputs should select the same cell.
-fn describe_cell_choices(decisions: &ReplayedDecisions) -> String {
-    let made = pluralize(decisions.choices, "choice", "choices");
-    let made = format!("{made} of remote cell recomputed from the logged inputs");
-    match decisions.choices_changed {
-        0 => format!("{made}, and all matched"),
-        some => format!(
-            "{made}, and {} differed: this version ranks cells differently from the version that \
-             wrote the log",
-            format_number(some)
-        ),
-    }
-}
-
 /// Returns the error for a requested period that begins before the history that can be replayed.
 /// Once the start of a cell's log is deleted, there is no initial state to apply its audit journal
 /// to.
@@ -390,7 +371,7 @@ fn tables(answer: &WhatIfReport) -> String {
         "NEW>",
     ]);
     let names = scenarios.iter().flat_map(|stats| stats.queues.keys());
-    let names: std::collections::BTreeSet<&String> = names.collect();
+    let names: BTreeSet<&String> = names.collect();
     for name in names {
         let stats = scenarios.map(|stats| stats.queues.get(name).cloned().unwrap_or_default());
         let abandoned = stats.each_ref().map(|queue| queue.abandoned.to_string());
@@ -405,7 +386,38 @@ fn tables(answer: &WhatIfReport) -> String {
         let cells = [name.clone(), arrivals].into_iter().chain(abandoned).chain(levels);
         queues.add_row(cells.chain(waits));
     }
-    format!("{}\n{}{}", render_table(&table), render_table(&queues), warning(answer))
+    let mut sites = new_table(&["SITE", "ACTUAL>", "BASELINE>", "NEW CONFIG>"]);
+    for (name, cells) in site_rows(scenarios) {
+        sites.add_row([name].into_iter().chain(cells));
+    }
+    let tables = [&table, &sites, &queues].map(render_table);
+    format!("{}{}", tables.join("\n"), warning(answer))
+}
+
+/// Returns each site's occupancy, its customers' mean wait and the sites that served them, as labels
+/// with a value for each run.
+fn site_rows(runs: [&RunSummary; 3]) -> Vec<(String, [String; 3])> {
+    let sites = runs.iter().flat_map(|run| &run.sites);
+    let names: BTreeMap<&String, &String> = sites.map(|(id, site)| (id, &site.name)).collect();
+    let mut rows = Vec::new();
+    for (id, name) in &names {
+        let results = runs.map(|run| run.sites.get(*id).cloned().unwrap_or_default());
+        let occupancy = results.each_ref().map(|site| format_percent(site.occupancy));
+        rows.push((format!("{name}: occupancy of its agents"), occupancy));
+        let waits = results.each_ref().map(|site| match site.arrived {
+            0 => "-".to_owned(),
+            _ => format_clock(site.mean_wait_ms),
+        });
+        rows.push((format!("{name}: mean wait of its customers"), waits));
+        for (agents_id, agents_name) in &names {
+            let served = results.each_ref().map(|site| site.served_by.get(*agents_id).copied());
+            if served.iter().any(Option::is_some) {
+                let cells = served.map(|count| format_number(count.unwrap_or(0)));
+                rows.push((format!("{name}: served by {agents_name}"), cells));
+            }
+        }
+    }
+    rows
 }
 
 /// Formats the number of abandoned conversations and the abandonment rate.
@@ -435,6 +447,8 @@ fn format_mean_wait(queue: &QueueResults) -> String {
 
 #[cfg(test)]
 mod tests {
+    use whatif::analysis::SiteResults;
+
     use super::*;
 
     fn args(config: &std::path::Path, data: &[&str]) -> WhatifArgs {
@@ -502,6 +516,36 @@ mod tests {
         for part in ["12 (12.0%)", "3 (3.0%)", "82.6% in 20 s", "95.0%", UNRELIABLE] {
             assert!(shown.contains(part), "{part}:\n{shown}");
         }
+    }
+
+    #[test]
+    fn site_rows_show_occupancy_waits_and_who_served() {
+        let frankfurt = SiteResults {
+            name: "Frankfurt".to_owned(),
+            arrived: 7,
+            mean_wait_ms: 12_000,
+            served_by: [("iad".to_owned(), 7)].into(),
+            ..SiteResults::default()
+        };
+        let virginia = SiteResults {
+            name: "Virginia".to_owned(),
+            occupancy: Some(4_250),
+            ..SiteResults::default()
+        };
+        let sites = [("fra".to_owned(), frankfurt), ("iad".to_owned(), virginia)];
+        let changed = RunSummary { sites: sites.into(), ..RunSummary::default() };
+        let rows = site_rows([&RunSummary::default(), &RunSummary::default(), &changed]);
+        let lines = rows.iter().map(|(label, cells)| format!("{label} {}", cells.join(" ")));
+        assert_eq!(
+            Vec::from_iter(lines),
+            [
+                "Frankfurt: occupancy of its agents - - -".to_owned(),
+                format!("Frankfurt: mean wait of its customers - - {}", format_clock(12_000)),
+                "Frankfurt: served by Virginia 0 0 7".to_owned(),
+                "Virginia: occupancy of its agents - - 42.5%".to_owned(),
+                "Virginia: mean wait of its customers - - -".to_owned(),
+            ]
+        );
     }
 
     #[test]

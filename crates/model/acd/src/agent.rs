@@ -65,8 +65,8 @@ pub struct Agent {
     /// When the agent last finished handling a conversation, or their first sign-in if they have
     /// handled none.
     pub idle_since: CellTime,
-    /// The log index of the last offer to the agent, or 0 if there was none.
-    pub last_offer_index: LogIndex,
+    /// The last offer to the agent.
+    pub last_offer: Turn,
     /// The number of conversations handled since the record was created.
     pub handled: u64,
     /// Total handle time on this cell's conversations, including wrap-up, in milliseconds. Work for
@@ -82,7 +82,7 @@ pub struct Agent {
     /// The state of the agent's shift, according to the clocks of a majority of nodes.
     pub shift: Shift,
     /// Queues whose conversations would probably not finish before the agent's shift ends. The
-    /// agent still gets work from other queues, even those with identical routing requirements.
+    /// agent gets them only if no colleague is free.
     pub no_time_queues: Vec<QueueId>,
     /// Missed-offer backoff state, for each channel on which the agent has missed an offer.
     pub backoffs: Vec<ChannelBackoff>,
@@ -99,6 +99,15 @@ pub struct Agent {
     /// The agent's limits and earned skills, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<Box<ActiveLimits>>,
+}
+
+/// When an agent was offered work. The default stands for never.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+pub struct Turn {
+    /// The log index of the offer, which orders the agents of one cell.
+    pub index: LogIndex,
+    /// The time of the offer, by which other cells compare their agents.
+    pub at: CellTime,
 }
 
 /// Wrap-up for a conversation that has left the agent, for example by a transfer. It uses capacity
@@ -270,7 +279,7 @@ impl Agent {
             lease_since: CellTime(0),
             silent_since: CellTime(0),
             idle_since: CellTime(0),
-            last_offer_index: LogIndex(0),
+            last_offer: Turn::default(),
             handled: 0,
             worked_ms: 0,
             hourly_usage: Vec::new(),
@@ -373,11 +382,6 @@ impl Agent {
     pub fn wants_work(&self) -> bool {
         self.status == AgentStatus::Ready
             && !matches!(self.next_status, Some(AgentStatus::NotReady { .. }))
-    }
-
-    /// Returns true if a conversation from `queue` would finish before the agent's shift ends.
-    pub fn has_time_for(&self, queue: &QueueId) -> bool {
-        !self.no_time_queues.contains(queue)
     }
 
     /// Returns the backoff state for a channel, if the agent has missed an offer on it.

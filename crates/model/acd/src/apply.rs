@@ -113,6 +113,10 @@ impl Cell {
                 let send = |send: &Send| run.command(&Command::Send(send.clone()), None);
                 Ok(CommandResult::Batch(sends.iter().map(send).collect()))
             }
+            Command::Batch(commands) => {
+                let replies = commands.iter().map(|command| run.command(command, None));
+                Ok(CommandResult::Batch(replies.collect()))
+            }
             command => run.command(command, entry.txn.as_deref()),
         };
         let classes_left = run.update_routing_classes();
@@ -120,8 +124,10 @@ impl Cell {
         let parking_left = run.update_parked();
         run.follow_calls();
         run.state.refresh_kept_agents();
+        run.defer_matches();
         let agent_arrived = matches!(entry.command, Command::LogIn(_) | Command::SetStatus(_));
         let matches_left = !(agent_arrived && mutant!(IdleBesideWork)) && run.run_matching();
+        run.state.indexes.resumed_matches.clear();
         run.seal_early();
         let never = mutant!(MatchingNeverEnds);
         run.state.meta.more_due =
@@ -146,8 +152,6 @@ impl ApplyContext<'_> {
         if !matches!(entry.command, Command::LeaderStarted(_)) && entry.wall_ms > 0 {
             meta.wall_ms = entry.wall_ms;
         }
-        // The queued requests of other cells expire without an event.
-        self.state.indexes.is_kept_stale |= !self.state.indexes.queued_requests.is_empty();
     }
 
     fn time(&self) -> Time {
@@ -367,6 +371,26 @@ impl ApplyContext<'_> {
             match outcome {
                 Ok(events) => self.evolve(events),
                 Err(_) => drop(self.handle_defect(Some(index))),
+            }
+        }
+    }
+
+    /// Defers the matches of the conversations that this entry has queued, where other cells may have
+    /// a better agent.
+    fn defer_matches(&mut self) {
+        if self.state.meta.shared_queues.is_empty() {
+            return;
+        }
+        let queued = self.events.iter().filter_map(|event| match event {
+            Event::Opened { conversation } => Some(conversation.id),
+            Event::PhaseChanged { conversation, phase: Phase::Queued(_), .. }
+            | Event::QueueEntered { conversation, .. } => Some(*conversation),
+            _ => None,
+        });
+        for conversation in Vec::from_iter(queued) {
+            let found = self.state.conversation(conversation);
+            if found.is_some_and(|found| self.state.should_defer_match(found)) {
+                self.evolve(vec![Event::MatchDeferred { conversation }]);
             }
         }
     }

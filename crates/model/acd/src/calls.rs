@@ -6,14 +6,15 @@
 //! Invariant: between entries, the kept agents are a function of the stored state. `capacity` applies
 //! them to every path that gives out work, including the requests of other cells.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::agent::Agent;
 use super::capacity::{Load, can_ever_hold, check_accepts_work};
 use super::conversation::{Conversation, Phase};
-use super::cross_cell::{QUEUED_REQUEST_TTL_MS, QueuedRemoteRequest};
+use super::cross_cell::QueuedRemoteRequest;
 use super::indexes::QueueSortKey;
 use super::matching::is_skipped;
+use super::remote_routing::KindOfWork;
 use super::routing_classes::{ClassId, RoutingClass, WorkKind};
 use super::state::State;
 use super::transcript::{HoldReason, ItemKind};
@@ -40,7 +41,7 @@ type KeptAgents = BTreeMap<AgentId, KeptFor>;
 #[derive(Clone, Copy)]
 enum WaitingCall<'s> {
     Local(&'s Conversation),
-    /// Another cell's call, which keeps an agent there as well.
+    /// Another cell's call, which keeps no agent anywhere else.
     Remote(&'s QueuedRemoteRequest),
 }
 
@@ -75,9 +76,9 @@ impl<'s> WaitingCall<'s> {
             }
             Self::Remote(request) => {
                 let rules = state.queue_config(state.meta.config_version, &request.queue);
-                let cost_ms = rules.map_or(0, |rules| rules.agent_penalty_ms(&agent.profile));
+                let cost_ms = rules.map_or(0, |rules| rules.cost_ms(&agent.profile));
                 !request.skipped_agents.contains(&agent.name)
-                    && cost_ms <= request.key.waited_ms(request.refreshed_at)
+                    && request.max_cost_ms.is_none_or(|max_ms| cost_ms <= max_ms)
             }
         }
     }
@@ -101,7 +102,8 @@ impl State {
         if !std::mem::take(&mut self.indexes.is_kept_stale) {
             return;
         }
-        let after = self.agents_to_keep();
+        let (after, calls) = self.agents_to_keep();
+        self.indexes.calls_with_kept_agent = calls;
         let before = std::mem::replace(&mut self.indexes.kept_for_calls, after.clone());
         for name in before.keys().chain(after.keys()) {
             if before.get(name) != after.get(name) {
@@ -110,8 +112,9 @@ impl State {
         }
     }
 
-    /// Chooses an agent for each waiting call. Calls for a specific agent go first.
-    fn agents_to_keep(&self) -> KeptAgents {
+    /// Chooses an agent for each waiting call. Calls for a specific agent go first. Also returns this
+    /// cell's calls for any agent that keep one.
+    fn agents_to_keep(&self) -> (KeptAgents, BTreeSet<LogIndex>) {
         let keys = self.indexes.waiting_calls.iter().take(CALLS_MAX);
         let calls = keys.filter_map(|key| Some((key.priority, self.waiting_call(key)?)));
         let (own, shared): (Vec<_>, Vec<_>) =
@@ -121,13 +124,13 @@ impl State {
             let (queue, channel) = call.queue_and_channel();
             if let Some(agent) = call.only_agent().and_then(|name| self.agents.get(name))
                 && could_take_when_free(self, agent, channel)
-                && agent.has_time_for(queue)
                 && self.is_skilled_for(&agent.profile, queue)
                 && self.is_member(&agent.name, queue)
             {
                 kept.insert(agent.name.clone(), KeptFor::OwnCall);
             }
         }
+        let mut served = BTreeSet::new();
         let mut lines = BTreeMap::<ClassId, VecDeque<Candidate<'_>>>::new();
         for (priority, call) in shared {
             let classes = &self.indexes.classes;
@@ -136,18 +139,25 @@ impl State {
                 continue;
             };
             let line = lines.entry(id).or_insert_with(|| self.candidates_in(class));
-            let (queue, _) = call.queue_and_channel();
             let chosen = line.iter().position(|Candidate { agent, chat_priority }| {
                 !kept.contains_key(&agent.name)
                     && chat_priority.is_none_or(|chat| priority <= chat)
-                    && agent.has_time_for(queue)
                     && call.admits(self, agent)
             });
             if let Some(candidate) = chosen.and_then(|at| line.remove(at)) {
                 kept.insert(candidate.agent.name.clone(), KeptFor::SharedCall);
+                if let WaitingCall::Local(found) = call {
+                    served.insert(found.id.index);
+                }
             }
         }
-        kept
+        (kept, served)
+    }
+
+    /// Returns true if a waiting call of this kind could keep an agent here.
+    pub(crate) fn can_keep_agent(&self, kind: KindOfWork<'_>) -> bool {
+        let class = self.existing_class(kind).filter(|_| kind.channel.is_voice());
+        class.is_some_and(|(_, class)| !self.candidates_in(class).is_empty())
     }
 
     /// Returns the call at a queue position, unless it cannot be offered now.
@@ -157,12 +167,12 @@ impl State {
             return (!self.is_paused(&found.queue)).then_some(WaitingCall::Local(found));
         };
         let request = self.cross_cell.reservations.get(&offer.cell)?.queued.get(&offer.n)?;
-        let is_current = request.is_refreshed_within(self.meta.now, QUEUED_REQUEST_TTL_MS);
-        is_current.then_some(WaitingCall::Remote(request))
+        Some(WaitingCall::Remote(request))
     }
 
     /// Returns the agents that a call of this class may keep, those with the fewest live chats
-    /// first. An agent who is on a call is left out, because that call may be long.
+    /// first, and those whose shift is ending last. An agent who is on a call is left out, because that
+    /// call may be long.
     fn candidates_in(&self, class: &RoutingClass) -> VecDeque<Candidate<'_>> {
         let available = class.available.sets().flat_map(|(_, group)| &group.keys);
         let names = available.map(|rank| &rank.agent).chain(&class.busy);
@@ -182,7 +192,11 @@ impl State {
             let eligible = chats.iter().filter(|(id, _)| index.class_memberships.contains_key(id));
             let chat_priority = eligible.map(|(_, priority)| *priority).min();
             let work = index.load.competing_with(self, &class.key.channel);
-            ranked.push(((work.count, work.used, name), Candidate { agent, chat_priority }));
+            let is_leaving = !agent.no_time_queues.is_empty();
+            ranked.push((
+                (is_leaving, work.count, work.used, name),
+                Candidate { agent, chat_priority },
+            ));
         }
         ranked.sort_unstable_by_key(|(rank, _)| *rank);
         ranked.into_iter().map(|(_, candidate)| candidate).collect()

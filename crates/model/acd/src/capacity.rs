@@ -8,15 +8,13 @@ use std::cmp::Ordering;
 
 use mutants::mutant;
 
-use super::agent::{Agent, Shift};
+use super::agent::{Agent, Shift, Turn};
 use super::calls::KeptFor;
 use super::conversation::Conversation;
 use super::routing_classes::ClassKey;
 use super::routing_decisions::{Exclusion, RankMetric, RankedCandidate};
 use super::state::State;
-use types::ids::{
-    AccountId, AgentId, CellTime, ChannelId, LogIndex, QueueId, RoutingConfigVersion, SiteId,
-};
+use types::ids::{AccountId, AgentId, CellTime, ChannelId, QueueId, RoutingConfigVersion, SiteId};
 use types::routing_config::{AgentProfile, ChannelConfig, Requirement, Residency, Strategy};
 
 /// Upper bound on the number of additional conversations counted for one agent.
@@ -205,7 +203,7 @@ impl AgentRank {
         let (load, score) = match class.strategy {
             Strategy::LongestIdle => (LoadRatio::NONE, 0),
             Strategy::LeastLoad => (load, 0),
-            Strategy::RoundRobin => (LoadRatio::NONE, signed(agent.last_offer_index.0)),
+            Strategy::RoundRobin => (LoadRatio::NONE, signed(agent.last_offer.index.0)),
             Strategy::BestSkill => (LoadRatio::NONE, -signed(level_sum(class, agent))),
             Strategy::TierOrder => (LoadRatio::NONE, agent.profile.tier.into()),
             Strategy::Weighted => (LoadRatio::NONE, weighted_score(class, agent, load)),
@@ -220,25 +218,34 @@ impl AgentRank {
         self == other && units(self) == units(other)
     }
 
-    /// Converts the rank to the form that a routing decision records for `strategy`.
-    pub(crate) fn to_candidate(&self, strategy: Strategy) -> RankedCandidate {
-        let score = self.score.unsigned_abs();
-        let small = u32::try_from(score).unwrap_or(u32::MAX);
+    /// Converts an agent's rank to the form that routing decisions record and that cells compare.
+    pub(crate) fn to_candidate(
+        &self,
+        strategy: Strategy,
+        agent: &Agent,
+        queue: &QueueId,
+        now: CellTime,
+    ) -> RankedCandidate {
+        let small = u32::try_from(self.score.unsigned_abs()).unwrap_or(u32::MAX);
         let metric = match strategy {
             Strategy::LongestIdle => RankMetric::Idle,
             Strategy::LeastLoad => {
                 RankMetric::Load { used: self.load.used, capacity: self.load.capacity }
             }
-            Strategy::RoundRobin => RankMetric::LastOffer(LogIndex(score)),
+            Strategy::RoundRobin => {
+                let had_offer = agent.last_offer != Turn::default();
+                RankMetric::SinceOffer(had_offer.then(|| now.since_ms(agent.last_offer.at)))
+            }
             Strategy::BestSkill => RankMetric::Levels(small),
             Strategy::TierOrder => RankMetric::Tier(u8::try_from(small).unwrap_or(u8::MAX)),
-            Strategy::Weighted => RankMetric::Weighted(self.score),
+            Strategy::Weighted => RankMetric::Weighted(signed(now.0).saturating_sub(self.score)),
         };
         RankedCandidate {
             agent: self.agent.clone(),
             metric,
             count: self.count,
-            idle_since: self.idle_since,
+            idle_ms: now.since_ms(self.idle_since),
+            is_short_on_time: agent.no_time_queues.contains(queue),
         }
     }
 }
@@ -276,12 +283,6 @@ fn weighted_score(class: &ClassKey, agent: &Agent, load: LoadRatio) -> i64 {
 pub fn is_eligible(agent: &Agent, requires: &[Requirement]) -> bool {
     let mut requires = requires.iter();
     requires.all(|requirement| requirement.is_met_by(&agent.profile))
-}
-
-/// Returns true if an agent meets the requirements and has enough time left in their shift for a
-/// conversation from `queue`.
-pub(crate) fn may_serve(agent: &Agent, queue: &QueueId, requires: &[Requirement]) -> bool {
-    is_eligible(agent, requires) && agent.has_time_for(queue)
 }
 
 impl State {

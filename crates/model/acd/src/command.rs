@@ -3,7 +3,7 @@
 //! A command carries every input that its decision needs other than the state. The decisions are in
 //! `decide`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -22,19 +22,21 @@ use types::routing_config::{
 
 use crate::agent::Shift;
 use crate::archive::ArchivedUpto;
-use crate::cell_selection::CellSelection;
 use crate::checkpoint::ChainHashes;
-use crate::cross_cell::{RemoteAgentCriteria, ReservationOutcome, ReservationReply};
 use crate::limits::SetLimits;
 use crate::purge::Purge;
 
 mod asynchronous;
+mod cross_cell;
 mod migration;
 mod pick;
 mod supervisor;
 mod ticket;
 
 pub use asynchronous::{KeepWaiting, OutOfHours, PostNotice};
+pub use cross_cell::{
+    MatchLocally, ReleaseReservation, RemoteRequestAnswered, RequestRemoteAgent, Reserve,
+};
 pub use migration::{CUSTOMERS_MAX, CustomerThread, GiveAgents, TakeRegion};
 pub use pick::Pick;
 pub use supervisor::{Assign, Requeue};
@@ -158,7 +160,7 @@ pub enum Command {
     RequestRemoteAgent(RequestRemoteAgent),
     /// Records the other cell's reply to a remote agent request. Proposed by the leader.
     RemoteRequestAnswered(RemoteRequestAnswered),
-    /// Cancels a remote agent request that timed out, so that another can start. Proposed by the
+    /// Cancels a remote agent request that has timed out or is no longer useful. Proposed by the
     /// leader.
     CancelRemoteRequest(OfferId),
     /// Records that another cell has committed the release of the agent capacity that it had
@@ -194,6 +196,18 @@ pub enum Command {
     /// Removes erased customers from the state and from the archive's digests. Proposed by the
     /// leader at the request of a replica's archive.
     Purge(Arc<Purge>),
+    /// Names the queues for which other cells have agents. Proposed by the leader.
+    ShareQueues(BTreeSet<QueueId>),
+    /// Ends the deferral of a conversation's match, because no other cell has a better agent.
+    /// Proposed by the leader.
+    MatchLocally(MatchLocally),
+    /// Removes the requests of an unreachable cell from this cell's queues, because it could not
+    /// release an agent. That cell sends them again when it returns. Proposed by the leader.
+    DequeueRemoteRequests(CellId),
+    /// Applies several commands that [may be batched](Command::may_be_batched), in order. Each is
+    /// accepted or refused on its own, and the result is a `CommandResult::Batch`. Proposed by the
+    /// leader.
+    Batch(Vec<Command>),
 }
 
 /// The first entry of a leader's term.
@@ -210,6 +224,30 @@ pub struct LeaderStarted {
 }
 
 impl Command {
+    /// Returns the commands of a [`Command::Batch`], or else this command alone.
+    pub fn parts(&self) -> &[Self] {
+        match self {
+            Self::Batch(commands) => commands,
+            command => std::slice::from_ref(command),
+        }
+    }
+
+    /// Returns true for the commands of cross-cell routing that a [`Command::Batch`] may contain.
+    pub fn may_be_batched(&self) -> bool {
+        matches!(
+            self,
+            Self::RequestRemoteAgent(_)
+                | Self::RemoteRequestAnswered(_)
+                | Self::CancelRemoteRequest(_)
+                | Self::RemoteRequestReleased(_)
+                | Self::Reserve(_)
+                | Self::ReleaseReservation(_)
+                | Self::ShareQueues(_)
+                | Self::MatchLocally(_)
+                | Self::DequeueRemoteRequests(_)
+        )
+    }
+
     /// Returns the ID of the conversation that the command targets. Returns `None` for other
     /// commands, including responses to offers.
     pub fn conversation(&self) -> Option<ConversationId> {
@@ -234,6 +272,7 @@ impl Command {
             Self::Assign(action) => Some(action.conversation),
             Self::Pick(action) => Some(action.conversation),
             Self::RequestRemoteAgent(action) => Some(action.conversation),
+            Self::MatchLocally(action) => Some(action.conversation),
             Self::LeaderStarted(_)
             | Self::Tick(_)
             | Self::MatchMore
@@ -259,6 +298,9 @@ impl Command {
             | Self::SetShift(_)
             | Self::SetLimits(_)
             | Self::SendBatch(_)
+            | Self::Batch(_)
+            | Self::ShareQueues(_)
+            | Self::DequeueRemoteRequests(_)
             | Self::OverflowQueue(_)
             | Self::RemoteRequestAnswered(_)
             | Self::CancelRemoteRequest(_)
@@ -913,51 +955,6 @@ pub struct OverflowQueue {
     /// Limits the command to waiting conversations that may be served only at these sites. If
     /// unrestricted, the command applies to all conversations.
     pub within: Residency,
-}
-
-/// The command that starts a remote agent request for a waiting conversation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RequestRemoteAgent {
-    /// The ID of the waiting conversation.
-    pub conversation: ConversationId,
-    /// The cell to request an agent from.
-    pub agent_cell: CellId,
-    /// Whether the request waits in that cell's queue if no agent is available. Otherwise it is
-    /// refused.
-    pub queued: bool,
-    /// Why that cell was selected, or `None` if the conversation waits for a specific agent of that
-    /// cell.
-    pub selection: Option<Arc<CellSelection>>,
-}
-
-/// The command that records the other cell's reply to a remote agent request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RemoteRequestAnswered {
-    /// The ID of the remote agent request.
-    pub offer: OfferId,
-    /// The reply from the agent's cell.
-    pub reply: ReservationReply,
-}
-
-/// The command that reserves a local agent for another cell.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reserve {
-    /// The ID of the remote agent request. A repeated request gets the same reply.
-    pub offer: OfferId,
-    /// Every request for an agent that the requesting cell has sent to this one with a number lower
-    /// than this has been released.
-    pub released_below: u64,
-    /// The criteria that the agent must meet.
-    pub criteria: RemoteAgentCriteria,
-}
-
-/// The command that releases another cell's reservation on a local agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReleaseReservation {
-    /// The ID of the remote agent request.
-    pub offer: OfferId,
-    /// How the reservation ended.
-    pub outcome: ReservationOutcome,
 }
 
 /// A presence report for a remote agent who is reserved for conversations of this cell or has some

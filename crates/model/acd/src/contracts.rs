@@ -11,14 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use mutants::mutant;
 
 use super::agent::Agent;
-use super::available_agents::AvailableAgent;
 use super::capacity::Load;
 use super::conversation::Conversation;
 use super::indexes::AgentIndex;
 use super::refusal::Refusal;
-use super::routing_classes::{ClassId, RoutingClass};
+use super::routing_classes::RoutingClass;
 use super::state::State;
-use types::ids::{AgentId, QueueId, SiteId};
+use types::ids::{AgentId, SiteId};
 use types::routing_config::Pool;
 
 impl State {
@@ -197,24 +196,11 @@ impl State {
         bound.fold(free, u32::saturating_add)
     }
 
-    /// Returns how many more conversations from `queue` the available agents of a routing class
-    /// could take in total, given their shifts and outsourcing contract limits.
-    pub(crate) fn class_spare_capacity(
-        &self,
-        id: ClassId,
-        class: &RoutingClass,
-        queue: &QueueId,
-    ) -> u32 {
-        let late = self.indexes.classes.short_on_time_for(queue);
-        let late = late.filter_map(|agent| {
-            let index = self.indexes.agents.get(agent)?;
-            index.class_memberships.get(&id)?.as_ref()
-        });
-        let late: Vec<&AvailableAgent> = late.collect();
+    /// Returns how many more conversations the available agents of a routing class could take in
+    /// total, given the limits of outsourcing contracts.
+    pub(crate) fn class_spare_capacity(&self, class: &RoutingClass) -> u32 {
         let spares = class.available.sets().map(|(contract, set)| {
-            let theirs = late.iter().filter(|free| free.contract == *contract);
-            let late_capacity: u64 = theirs.map(|free| u64::from(free.spare_capacity)).sum();
-            let spare = set.spare_capacity.saturating_sub(late_capacity);
+            let spare = set.spare_capacity;
             let left = contract.as_ref();
             let left = left.and_then(|site| self.contract_headroom(site));
             left.map_or(spare, |left| spare.min(left.into()))

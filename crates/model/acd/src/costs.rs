@@ -2,8 +2,8 @@
 //! waiting time) for a conversation of another cell.
 //!
 //! An agent whose cost exceeds the conversation's budget is never selected. If all agents cost the
-//! same, the queue's normal strategy decides. The routing configuration defines the costs, and
-//! `cell_selection` chooses the cell.
+//! same, the queue's normal strategy decides. The routing configuration defines the costs, and the
+//! `router` crate chooses the cell.
 
 use super::agent::Agent;
 use super::indexes::AgentIndex;
@@ -11,42 +11,17 @@ use super::remote_routing::KindOfWork;
 use super::routing_classes::RoutingClass;
 use super::state::State;
 use types::ids::{AgentId, QueueId};
-use types::routing_config::{AgentProfile, QueueConfig};
-
-/// The highest routing cost (the configured penalty for using an agent of another cell) that a
-/// conversation accepts, in milliseconds of waiting.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CostBudget {
-    /// The expected wait in the conversation's own cell. It is compared with the whole penalty for
-    /// using the agent, including the part for their site. `None` means no limit.
-    ExpectedWait(Option<u64>),
-    /// How long a request queued in this cell had waited when its sender last refreshed it. The
-    /// penalty for the agent's site is already subtracted, so this is compared only with the rest
-    /// of the agent's cost.
-    QueuedWait(u64),
-}
-
-impl CostBudget {
-    fn allows(self, rules: &QueueConfig, agent: &AgentProfile) -> bool {
-        match self {
-            Self::ExpectedWait(wait_ms) => {
-                wait_ms.is_none_or(|wait_ms| rules.cost_ms(agent) <= wait_ms)
-            }
-            Self::QueuedWait(waited_ms) => rules.agent_penalty_ms(agent) <= waited_ms,
-        }
-    }
-}
 
 impl State {
     /// Returns the available agent of a routing class with the lowest penalty (routing cost) for a
-    /// conversation of another cell, if that is within the budget. Never returns one of
+    /// conversation of another cell, if that is at most `max_cost_ms`. Never returns one of
     /// `skipped_agents`, and breaks ties by offer order.
     pub(crate) fn cheapest_agent<'s>(
         &'s self,
         class: &'s RoutingClass,
         queue: &QueueId,
         skipped_agents: &[AgentId],
-        budget: CostBudget,
+        max_cost_ms: Option<u64>,
     ) -> Option<&'s AgentId> {
         let classes = &self.indexes.classes;
         let first = || {
@@ -67,7 +42,9 @@ impl State {
         };
         best.filter(|name| {
             let agent = self.agents.get(*name);
-            agent.is_some_and(|agent| budget.allows(rules, &agent.profile))
+            agent.is_some_and(|agent| {
+                max_cost_ms.is_none_or(|ms| rules.cost_ms(&agent.profile) <= ms)
+            })
         })
     }
 

@@ -7,12 +7,16 @@
 //! from the state (`State::pending_cross_cell_messages`), so a new leader resumes where the
 //! previous one stopped.
 //!
+//! A conversation that waits for any agent can have a request to each other cell. The first
+//! reservation that its cell logs wins, and the other requests are released.
+//!
 //! Invariants: requests are numbered without gaps for each pair of cells. Only a release frees a
 //! reservation, and a released request stays released even if messages arrive late or twice.
 //!
 //! The `router` crate chooses which cell to send a request to, and the leader sends the messages.
 
 mod abandoned_cell;
+mod exchange;
 mod ranges;
 mod reconcile;
 mod remote_presence;
@@ -23,23 +27,22 @@ use std::sync::Arc;
 use mutants::mutant;
 use serde::Serialize;
 
-use super::agent::DetachedWrapUp;
+use super::agent::{DetachedWrapUp, Turn};
 use super::cell_selection::CellSelection;
 use super::command::{ReleaseReservation, RemoteAgentPresence, Reserve};
 use super::conversation::{Conversation, Phase};
-use super::costs::CostBudget;
 use super::indexes::QueueSortKey;
 use super::remote_routing::KindOfWork;
 use super::routing_classes::WorkKind;
 use super::routing_decisions::RoutingAlternatives;
-use super::staffing_index::DutyLevel;
 use super::state::State;
 use types::ids::{
     AgentId, CellId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, QueueId,
     RoutingConfigVersion, Session,
 };
-use types::routing_config::{Priority, Residency};
+use types::routing_config::{Priority, QueueConfig, Residency};
 
+pub use exchange::{BATCH_COMMANDS_MAX, Exchange, Grant};
 pub use ranges::RangeSet;
 pub use reconcile::{SharedWork, UnknownWork};
 pub use remote_presence::{PRESENCE_QUERY_MAX, RemoteAgentSession};
@@ -50,13 +53,11 @@ pub const REMOTE_REQUESTS_MAX: usize = 4_096;
 /// separate the ranges, so there is at most one more range than open requests.
 pub const RANGES_MAX: usize = REMOTE_REQUESTS_MAX + 1;
 
-/// Maximum number of requests from one cell that may wait in one queue, or in one agent's personal
-/// queue, of another cell. It is small because only the first few conversations of a long queue
-/// need to compete for agents there.
-pub const QUEUED_REQUESTS_MAX: usize = 4;
-/// Time in milliseconds after which a queued remote request that was not refreshed is no longer
-/// matched. The requesting cell may be down, and would then never release the reserved capacity.
-pub const QUEUED_REQUEST_TTL_MS: u64 = 30_000;
+/// The first tiebreaker in the sort key of another cell's request. It is above every log index.
+pub(crate) const FIRST_REQUEST_INDEX: LogIndex = LogIndex(1 << 63);
+/// The least improvement of a queued request's rank or cost budget that is logged, in milliseconds.
+/// Smaller differences come from the network's delay.
+const REQUEUE_GAIN_MS: u64 = 1_000;
 
 /// The state of the work that a cell shares with other cells.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -195,12 +196,13 @@ pub struct QueuedRemoteRequest {
     pub only_agent: Option<AgentId>,
     /// Agents who must not be offered the conversation.
     pub skipped_agents: Vec<AgentId>,
-    /// The request's sort key in the queue. The key's `index` field is the index of the log entry
-    /// that queued the request.
+    /// The request's sort key in the queue.
     pub key: QueueSortKey,
-    /// When the other cell last resent the request to keep it alive, on this cell's clock. A
-    /// refresh within half of `QUEUED_REQUEST_TTL_MS` is not written to the log.
-    pub refreshed_at: CellTime,
+    /// The highest routing cost that the request accepted when it was last logged, in milliseconds.
+    /// If time alone raised it, a replica that has just loaded a snapshot would match too early.
+    pub max_cost_ms: Option<u64>,
+    /// Whether the request is for a call that keeps an agent here free of new chats.
+    pub keeps_agent: bool,
 }
 
 /// Capacity of a local agent that is reserved for a conversation of another cell.
@@ -231,6 +233,9 @@ pub struct Reservation {
     /// Whether no customer waited live when the reservation was made, so that a call may interrupt it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
+    /// The agent's last offer before this reservation, which is restored if the reservation is not
+    /// used.
+    pub previous_offer: Turn,
 }
 
 /// The criteria that a remote agent must meet to serve a conversation.
@@ -259,8 +264,9 @@ pub struct RemoteAgentCriteria {
     /// The conversation's priority in the other cell's queue, if it should wait there when no agent
     /// is available.
     pub queue_priority: Option<RemoteQueuePriority>,
-    /// The estimated wait in the conversation's own cell, in milliseconds. An agent is not reserved
-    /// if the configured penalty for using them (routing cost) is higher. `None` means no limit.
+    /// The estimated wait in the conversation's own cell, or its wait so far if that is longer, in
+    /// milliseconds. An agent is not reserved if the configured penalty for using them (routing cost)
+    /// is higher. `None` means no limit.
     pub max_cost_ms: Option<u64>,
     /// Whether no customer waits live in the conversation, so that a call may interrupt it.
     pub deferred: bool,
@@ -273,20 +279,12 @@ impl RemoteAgentCriteria {
     }
 
     /// Returns the kind of work that is requested.
-    pub(crate) fn kind(&self) -> KindOfWork<'_> {
+    pub fn kind(&self) -> KindOfWork<'_> {
         KindOfWork {
             queue: &self.queue,
             channel: &self.channel,
             overflow_steps: self.overflow_steps,
             residency: &self.residency,
-        }
-    }
-
-    /// Returns the highest penalty for using an agent (routing cost) that this request accepts.
-    pub(crate) fn cost_budget(&self) -> CostBudget {
-        match self.queue_priority {
-            Some(position) => CostBudget::QueuedWait(position.waited_ms),
-            None => CostBudget::ExpectedWait(self.max_cost_ms),
         }
     }
 
@@ -311,8 +309,18 @@ pub struct RemoteQueuePriority {
     /// Whether the conversation waits for the named agent even while they are absent.
     pub for_assignee: bool,
     /// The time waited plus any head start (boost), in milliseconds. The router subtracts the
-    /// configured penalty for being served by another cell.
-    pub waited_ms: u64,
+    /// configured penalty for being served by another cell, which can make it negative.
+    pub waited_ms: i64,
+    /// Whether the conversation is a call that should keep an agent there free of new chats. The state
+    /// sets it if the call keeps no local agent, and the router leaves it set for one cell.
+    pub keeps_agent: bool,
+}
+
+impl RemoteQueuePriority {
+    /// Returns the rank of the conversation on the clock of the cell in which it is queued.
+    pub(crate) fn rank(&self, now: CellTime) -> i64 {
+        i64::try_from(now.0).unwrap_or(i64::MAX).saturating_sub(self.waited_ms)
+    }
 }
 
 /// Selects which agents may be reserved for a conversation.
@@ -359,7 +367,7 @@ pub enum ReservationReply {
     /// The request was already finished (released), so no agent is reserved for it.
     AlreadyReleased,
     /// No agent is available, and the request waits in the other cell's queue. The requesting cell
-    /// logs nothing and sends the request again.
+    /// logs nothing, and gets a [`Grant`] once an agent is free.
     Queued,
 }
 
@@ -387,23 +395,35 @@ impl QueuedRemoteRequest {
         }
     }
 
-    /// Returns true if a repeated request has the same criteria as this queued one.
-    pub(crate) fn matches_criteria(&self, criteria: &RemoteAgentCriteria) -> bool {
-        let class = criteria
-            .queue_priority
-            .map(|position| (position.asynchronous, position.priority, position.due_wall_ms));
+    /// Returns true if a repeated request has the same criteria and no better rank than this one.
+    pub(crate) fn matches_criteria(&self, criteria: &RemoteAgentCriteria, now: CellTime) -> bool {
+        let Some(position) = criteria.queue_priority else {
+            return false;
+        };
+        let key = &self.key;
         (self.conversation, &self.queue, self.overflow_steps)
             == (criteria.conversation, &criteria.queue, criteria.overflow_steps)
             && self.residency == criteria.residency
-            && Some((self.key.asynchronous, self.key.priority, self.key.due_wall_ms)) == class
+            && (key.asynchronous, key.priority, key.due_wall_ms)
+                == (position.asynchronous, position.priority, position.due_wall_ms)
+            && key.rank <= position.rank(now).saturating_add_unsigned(REQUEUE_GAIN_MS)
+            && self.keeps_agent == position.keeps_agent
             && self.only_agent.as_ref() == criteria.only_agent()
             && self.skipped_agents == criteria.skipped_agents
     }
 
-    /// Returns true if the requesting cell refreshed the request within the last `within_ms`
-    /// milliseconds.
-    pub(crate) fn is_refreshed_within(&self, now: CellTime, within_ms: u64) -> bool {
-        now.since_ms(self.refreshed_at) <= within_ms
+    /// Returns true if a repeated request accepts much more cost, and some agent could still cost more
+    /// than this one accepts. The budget grows with the wait, so it is logged ever more rarely.
+    fn has_outgrown_budget(&self, criteria: &RemoteAgentCriteria, rules: &QueueConfig) -> bool {
+        let Some(logged_ms) = self.max_cost_ms else {
+            return false;
+        };
+        let site_ms =
+            rules.local_wait_by_site_ms.values().fold(rules.local_wait_ms, |a, b| a.max(*b));
+        let highest_ms = rules.costs.iter().fold(site_ms, |sum, cost| sum.saturating_add(cost.ms));
+        let next_ms = logged_ms.saturating_add(REQUEUE_GAIN_MS.max(logged_ms / 8));
+        logged_ms < highest_ms
+            && criteria.max_cost_ms.is_none_or(|ms| ms >= next_ms.min(highest_ms))
     }
 }
 
@@ -434,6 +454,13 @@ impl InboundReservations {
     pub fn is_released(&self, n: u64) -> bool {
         n < self.released_below || self.released.contains(n)
     }
+
+    /// Returns the highest number among the other cell's requests that this cell has logged.
+    pub fn last_number(&self) -> u64 {
+        let open = self.live.keys().next_back().max(self.queued.keys().next_back()).copied();
+        let released = self.released.iter().last().map(|(_, last)| last);
+        open.max(released).unwrap_or(0).max(self.released_below.saturating_sub(1))
+    }
 }
 
 impl CrossCellState {
@@ -448,7 +475,7 @@ impl CrossCellState {
     }
 
     /// Returns all requests of other cells that wait in this cell's queues.
-    pub(crate) fn all_queued_requests(
+    pub fn all_queued_requests(
         &self,
         agent_cell: CellId,
     ) -> impl Iterator<Item = (OfferId, &QueuedRemoteRequest)> {
@@ -541,25 +568,58 @@ impl State {
         })
     }
 
-    /// Returns true if a remote agent may be requested for a conversation. The conversation must be
-    /// waiting, and have either no pending request or only one that is queued in another cell.
-    pub fn may_request_remote_agent(&self, conversation: &Conversation) -> bool {
-        let has_pending_request = self.has_pending_request(conversation.id.index)
-            && !self.is_queued_remotely(conversation);
-        self.needs_agent(conversation, conversation.exclusive_agent())
-            && (!has_pending_request || mutant!(ClaimedTwice))
+    /// Returns true if an agent of `cell` may be requested for a conversation. It must be waiting, and
+    /// have no pending request to that cell. If it waits for a specific agent, it must have none at all.
+    pub fn may_request_remote_agent(&self, conversation: &Conversation, cell: CellId) -> bool {
+        let only_agent = conversation.exclusive_agent();
+        let mut pending = self.pending_requests(conversation.id.index);
+        let is_asked = pending.any(|(offer, _)| offer.agent_cell == cell || only_agent.is_some());
+        self.needs_agent(conversation, only_agent) && (!is_asked || mutant!(ClaimedTwice))
     }
 
-    /// Returns true if a conversation waits, or is about to wait, in another cell's queue.
-    pub fn is_queued_remotely(&self, conversation: &Conversation) -> bool {
-        self.queued_remote_request(conversation).is_some()
+    /// Returns true if this cell may open another request to `cell`.
+    pub fn has_room_for_request(&self, cell: CellId) -> bool {
+        let requests = self.cross_cell.remote_requests.get(&cell);
+        requests.is_none_or(|requests| requests.live.len() < REMOTE_REQUESTS_MAX)
     }
 
-    /// Returns the ID of the request through which a conversation waits in another cell's queue.
+    /// Returns the pending requests of the conversation at a log index, ordered by cell.
+    pub fn pending_requests(
+        &self,
+        index: LogIndex,
+    ) -> impl Iterator<Item = (OfferId, &RemoteAgentRequest)> {
+        let offers = self.indexes.pending_requests.get(&index).into_iter().flatten();
+        offers.filter_map(|offer| Some((*offer, self.cross_cell.remote_request(*offer)?)))
+    }
+
+    /// Returns the agents of `cell` that this cell's requests above the number `seen` have taken, or
+    /// are expected to take, each with the time of its request. A load report that has seen no later
+    /// request still lists them as free.
+    pub fn agents_claimed_after(
+        &self,
+        cell: CellId,
+        seen: u64,
+    ) -> impl Iterator<Item = (&AgentId, CellTime)> {
+        let requests = self.cross_cell.remote_requests.get(&cell).into_iter();
+        let later = requests.flat_map(move |peer| peer.live.range(seen.saturating_add(1)..));
+        later.filter_map(move |(_, request)| match &request.stage {
+            RemoteRequestStage::Pending { selection, .. } => {
+                let (chosen, agent) = selection.as_ref()?.chosen()?;
+                (chosen == cell).then_some((agent, request.since))
+            }
+            RemoteRequestStage::Reserved => {
+                Some((&self.remote_agent(request.conversation)?.agent, request.since))
+            }
+            RemoteRequestStage::Releasing(_) | RemoteRequestStage::WrapUp { .. } => None,
+        })
+    }
+
+    /// Returns the ID of a request through which a conversation waits in another cell's queue.
     pub(crate) fn queued_remote_request(&self, conversation: &Conversation) -> Option<OfferId> {
-        let offer = *self.indexes.pending_requests.get(&conversation.id.index)?;
-        let stage = &self.cross_cell.remote_request(offer)?.stage;
-        matches!(stage, RemoteRequestStage::Pending { queued: true, .. }).then_some(offer)
+        self.pending_requests(conversation.id.index).find_map(|(offer, request)| {
+            matches!(request.stage, RemoteRequestStage::Pending { queued: true, .. })
+                .then_some(offer)
+        })
     }
 
     /// Returns true if a conversation has a pending remote agent request.
@@ -602,12 +662,8 @@ impl State {
             let offer = *offer;
             match &claim.stage {
                 RemoteRequestStage::Pending { only_agent, queued, .. } => {
-                    let request = self.reserve_command(
-                        offer,
-                        claim,
-                        only_agent.as_ref(),
-                        queued.then_some(now),
-                    );
+                    let request =
+                        self.reserve_command(offer, claim, only_agent.as_ref(), *queued, now);
                     due.extend(request.map(CrossCellMessage::Reserve));
                 }
                 RemoteRequestStage::WrapUp { agent, reserved: false } => {
@@ -644,28 +700,23 @@ impl State {
         }
         let peer = self.cross_cell.reservations.get(&request.offer.cell)?;
         let queued = peer.queued.get(&request.offer.n)?;
-        let is_still_queued = queued.matches_criteria(&request.criteria)
-            && queued.is_refreshed_within(now, QUEUED_REQUEST_TTL_MS / 2)
+        let rules = self.queue_config(self.meta.config_version, &queued.queue)?;
+        let is_still_queued = queued.matches_criteria(&request.criteria, now)
+            && !queued.has_outgrown_budget(&request.criteria, rules)
             && self.may_become_available(&request.criteria);
         is_still_queued.then_some(ReservationReply::Queued)
     }
 
-    /// Returns true if a local agent could serve the request now or after finishing other work.
+    /// Returns true if the request may wait here for an agent.
     ///
     /// As with local conversations, a request for a specific agent waits only while that agent is
-    /// present.
+    /// present, and any other request waits even if no one is signed in.
     pub(crate) fn may_become_available(&self, criteria: &RemoteAgentCriteria) -> bool {
-        if let Some(name) = criteria.only_agent() {
-            let agent = self.agents.get(name);
-            return agent.is_some_and(|agent| self.may_wait_for(agent, criteria.work()));
-        }
-        self.has_agent_on_duty(
-            &criteria.queue,
-            criteria.overflow_steps,
-            &criteria.residency,
-            DutyLevel::Ready,
-            &criteria.skipped_agents,
-        )
+        let Some(name) = criteria.only_agent() else {
+            let config = self.routing_config();
+            return config.is_some_and(|config| config.queues.contains_key(&criteria.queue));
+        };
+        self.agents.get(name).is_some_and(|agent| self.may_wait_for(agent, criteria.work()))
     }
 
     /// Returns the detached wrap-up of `agent` that the request belongs to.
@@ -722,7 +773,8 @@ impl State {
         offer: OfferId,
         claim: &RemoteAgentRequest,
         only_agent: Option<&AgentId>,
-        queued: Option<CellTime>,
+        queued: bool,
+        now: CellTime,
     ) -> Option<Reserve> {
         let conversation = self.conversations.get(&claim.conversation)?;
         let selector = match (only_agent, conversation.is_waiting()) {
@@ -742,9 +794,10 @@ impl State {
             Phase::Queued(waiting) => waiting.prefer.clone(),
             _ => None,
         };
-        let query = match &claim.stage {
-            RemoteRequestStage::Pending { selection, .. } => {
-                selection.as_ref().map(|selection| selection.query)
+        let waited_ms = self.waited_ms(conversation, now);
+        let max_cost_ms = match &claim.stage {
+            RemoteRequestStage::Pending { selection: Some(selection), .. } => {
+                Some(selection.max_cost_ms.max(now.since_ms(conversation.entered_at)))
             }
             _ => None,
         };
@@ -766,14 +819,16 @@ impl State {
                 selector,
                 prefer,
                 skipped_agents: passed.map(|passed| passed.agent.clone()).collect(),
-                queue_priority: queued.map(|now| RemoteQueuePriority {
+                queue_priority: queued.then(|| RemoteQueuePriority {
                     asynchronous: conversation.is_behind_live_chats(),
                     priority: conversation.priority,
                     due_wall_ms: conversation.sort_deadline_ms(),
                     for_assignee: conversation.waits_for_assignee(),
-                    waited_ms: self.waited_ms(conversation, now),
+                    waited_ms: i64::try_from(waited_ms).unwrap_or(i64::MAX),
+                    keeps_agent: conversation.is_call()
+                        && !self.indexes.calls_with_kept_agent.contains(&conversation.id.index),
                 }),
-                max_cost_ms: query.filter(|query| !query.queued).map(|query| query.max_cost_ms),
+                max_cost_ms,
                 deferred: conversation.is_behind_live_chats(),
             },
         })

@@ -20,6 +20,9 @@ pub const TICK_MAX: usize = 256;
 /// How often a conversation that is held during a remote agent's call asks their cell to resume it,
 /// in milliseconds.
 pub const REMOTE_CALL_POLL_MS: u64 = 3_000;
+/// The longest time for which a conversation passes up a local agent, in milliseconds. With its commit,
+/// this bounds what a slow cell can cost a customer at 3 s.
+pub const MATCH_DEFERRAL_MS: u64 = 2_500;
 
 /// The timers of a conversation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +48,8 @@ pub enum Timer {
     AbandonTimeout,
     /// The exclusive period for the preferred agent ends.
     PreferenceEnds,
+    /// The router has not compared cells in time, so the conversation may take a local agent.
+    DeferralEnds,
     /// An agent who declined the conversation may be offered it again.
     SkipEnds,
     /// The conversation has waited long enough for the next overflow step, which makes more agents
@@ -78,6 +83,9 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
         Phase::Queued(waiting) => {
             if let Exclusivity::For { since, ms } = waiting.exclusivity {
                 first.add(state.meta.leader.extended_deadline(since, ms), Timer::PreferenceEnds);
+            }
+            if let Some(since) = state.meta.deferred_matches.get(&conversation.id.index) {
+                first.add(since.plus_ms(MATCH_DEFERRAL_MS), Timer::DeferralEnds);
             }
             for skipped in &conversation.skipped_agents {
                 first.add(skipped.until, Timer::SkipEnds);

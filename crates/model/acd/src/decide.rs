@@ -7,6 +7,7 @@ mod agent;
 mod answer;
 mod asynchronous;
 mod attributes;
+mod balancing;
 mod call_hold;
 mod checkpoint;
 mod classify;
@@ -71,9 +72,11 @@ pub(crate) fn decide(
     match command {
         Command::LeaderStarted(started) => Ok(leader::started(batch, started)),
         // `apply` handles these commands itself.
-        Command::Tick(_) | Command::MatchMore | Command::Txn(_) | Command::SendBatch(_) => {
-            Ok(CommandResult::Nothing)
-        }
+        Command::Tick(_)
+        | Command::MatchMore
+        | Command::Txn(_)
+        | Command::SendBatch(_)
+        | Command::Batch(_) => Ok(CommandResult::Nothing),
         Command::RaiseVersion(version) => Ok(leader::raise_version(batch, *version)),
         Command::AssignBuckets(buckets) => Ok(leader::hold_buckets(batch, buckets)),
         Command::ActivateRoutingConfig(config) => Ok(routing_config::adopt(batch, config)),
@@ -121,6 +124,11 @@ pub(crate) fn decide(
         Command::RemoteRequestReleased(offer) => Ok(cross_cell::confirm_release(batch, *offer)),
         Command::Reserve(reservation) => cross_cell::reserve(batch, reservation),
         Command::ReleaseReservation(message) => cross_cell::release_reservation(batch, message),
+        Command::ShareQueues(queues) => Ok(balancing::share_queues(batch, queues)),
+        Command::MatchLocally(action) => {
+            Ok(balancing::match_locally(batch, action.conversation, action.selection.clone()))
+        }
+        Command::DequeueRemoteRequests(cell) => Ok(cross_cell::dequeue_requests(batch, *cell)),
         Command::RemoteAgentPresence(message) => Ok(remote_lease::away(batch, message)),
         Command::GiveRegion(region) => Ok(migration::give_region(batch, region)),
         Command::TakeRegion(taken) => Ok(migration::take_region(batch, taken)),

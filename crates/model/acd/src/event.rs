@@ -8,6 +8,7 @@
 //! of fields and variants matters, here and in every type that they contain. The `hash_chain`
 //! module in `codec` explains how to change them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
@@ -28,8 +29,8 @@ use super::ticket_routing::TicketRouting;
 use super::transcript::{Item, RemarkItem};
 use types::buckets::OwnedBuckets;
 use types::ids::{
-    AgentId, CellTime, ConversationId, CustomerKey, LogIndex, MachineVersion, OfferId, OwnerEpoch,
-    QueueId, RoutingConfigVersion, Session, SiteId,
+    AgentId, CellId, CellTime, ConversationId, CustomerKey, LogIndex, MachineVersion, OfferId,
+    OwnerEpoch, QueueId, RoutingConfigVersion, Session, SiteId,
 };
 use types::routing_config::{Priority, VersionedRoutingConfig};
 
@@ -419,8 +420,7 @@ pub enum Event {
         /// The new reservation, or `None` if no agent is available.
         reservation: Option<Box<Reservation>>,
     },
-    /// Another cell's request was queued in this cell, or its position was updated. Not published,
-    /// because that cell polls.
+    /// Another cell's request was queued in this cell, or its position was updated. Not published.
     RemoteRequestQueued {
         /// The ID of the remote agent request.
         offer: OfferId,
@@ -480,6 +480,28 @@ pub enum Event {
         queue: Option<QueueId>,
         /// The ticket's priority, if the command has one.
         priority: Option<Priority>,
+    },
+    /// The set of queues for which other cells have agents changed. Not published.
+    QueuesShared {
+        /// The new set.
+        queues: BTreeSet<QueueId>,
+    },
+    /// A conversation skips local agents until the router has compared cells. Not published.
+    MatchDeferred {
+        /// The waiting conversation.
+        conversation: ConversationId,
+    },
+    /// A conversation whose match was deferred may take a local agent. Not published.
+    MatchResumed {
+        /// The waiting conversation.
+        conversation: ConversationId,
+        /// The cells that were compared, if the router got that far.
+        selection: Option<Arc<CellSelection>>,
+    },
+    /// The requests of another cell left this cell's queues without an answer. Not published.
+    RemoteRequestsDequeued {
+        /// The cell that made the requests.
+        cell: CellId,
     },
 }
 

@@ -73,6 +73,10 @@ pub(crate) fn evolve(state: &mut State, event: &Event) {
         | Event::RemoteWrapUpChanged { .. }
         | Event::ReservationAnswered { .. }
         | Event::RemoteRequestQueued { .. }
+        | Event::RemoteRequestsDequeued { .. }
+        | Event::QueuesShared { .. }
+        | Event::MatchDeferred { .. }
+        | Event::MatchResumed { .. }
         | Event::ReservationReleased { .. } => state.evolve_cross_cell(event),
         Event::OwnerChanged { .. } | Event::Ended { .. } | Event::Alarm(_) => {}
     }

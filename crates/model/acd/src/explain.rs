@@ -283,11 +283,8 @@ impl State {
             return CandidateStatus { agent, exclusion: Some(Exclusion::Residency), until: None };
         }
         let busy = can_take(self, agent, &self.load_of(&agent.name), channel).err();
-        let is_late =
-            conversation.exclusive_agent().is_none() && !agent.has_time_for(&conversation.queue);
         let is_kept = conversation.exclusive_agent().is_none()
             && is_kept_from_shared_work(self, agent, channel);
-        let busy = busy.or(is_late.then_some(Exclusion::OffShift));
         let busy = busy.or(is_kept.then_some(Exclusion::KeptForCall));
         let skipped = skipped_until(conversation, &agent.name);
         let exclusion = busy.or(skipped.map(|_| Exclusion::RecentlyDeclined));
@@ -416,9 +413,6 @@ impl State {
         }
         match self.channel_exclusion(agent, load, &waiting[0].channel) {
             Some((why, until)) => NotOfferedReason::Excluded(why, until),
-            None if !agent.has_time_for(queue) && !waiting.iter().any(own) => {
-                NotOfferedReason::Excluded(Exclusion::OffShift, None)
-            }
             None => NotOfferedReason::Next,
         }
     }

@@ -14,6 +14,7 @@ use super::archive::{ArchiveBacklog, BacklogEntry};
 use super::available_agents::{AgentCosts, AvailableAgent};
 use super::calls::KeptFor;
 use super::capacity::{AgentRank, Load, own_spare_capacity};
+use super::cell_selection::CellSelection;
 use super::conversation::{Conversation, Exclusivity, Offer, Phase};
 use super::routing_classes::{ClassId, ClassKey, RoutingClasses, WorkKind};
 use super::staffing_index::{StaffingEntry, StaffingIndex};
@@ -42,7 +43,7 @@ pub struct QueueSortKey {
     /// When the conversation first entered a queue, minus its head start (boost), in milliseconds.
     /// Lower is served first.
     pub rank: i64,
-    /// The log index of the conversation.
+    /// The log index of the conversation. Another cell's request has a number above all log indexes.
     pub index: LogIndex,
 }
 
@@ -67,7 +68,8 @@ impl QueueSortKey {
         u64::try_from(now.saturating_sub(self.rank)).unwrap_or(0)
     }
 
-    pub(crate) fn from_conversation(conversation: &Conversation) -> Self {
+    /// Returns the key of a conversation of this cell.
+    pub fn from_conversation(conversation: &Conversation) -> Self {
         Self {
             asynchronous: conversation.is_behind_live_chats(),
             priority: conversation.priority,
@@ -209,8 +211,11 @@ pub struct CellIndexes {
     pub(crate) unrouted: BTreeSet<(CellTime, LogIndex)>,
     /// The ended conversations that have not been archived yet.
     pub(crate) ended: ArchiveBacklog,
-    /// The pending remote agent requests, keyed by conversation.
-    pub(crate) pending_requests: BTreeMap<LogIndex, OfferId>,
+    /// The pending remote agent requests, keyed by conversation. It has at most one to each cell.
+    pub(crate) pending_requests: BTreeMap<LogIndex, BTreeSet<OfferId>>,
+    /// Why the current entry has ended each deferred match, for the offer that follows. Empty between
+    /// entries.
+    pub(crate) resumed_matches: BTreeMap<LogIndex, Arc<CellSelection>>,
     /// The remote agent requests that are pending or being released, and so need a message to the
     /// other cell.
     pub(crate) requests_to_send: BTreeSet<OfferId>,
@@ -234,6 +239,8 @@ pub struct CellIndexes {
     pub(crate) waiting_calls: BTreeSet<QueueSortKey>,
     /// The agents who get no new chat because a waiting call needs them.
     pub(crate) kept_for_calls: BTreeMap<AgentId, KeptFor>,
+    /// The calls of this cell that keep one of those agents.
+    pub(crate) calls_with_kept_agent: BTreeSet<LogIndex>,
     /// Whether the state has changed since `kept_for_calls` was computed.
     pub(crate) is_kept_stale: bool,
     /// The agents whose work has changed since their holds were last compared with their calls.

@@ -75,6 +75,6 @@ pub use archived::{RECENT_CONVERSATIONS_MAX, replay_archived_open};
 pub use decide::queue_for;
 #[cfg(any(test, debug_assertions))]
 pub use defects::{InjectedState, arm_defects};
-pub use remote_routing::{CellLoad, KindOfWork, WaitingConversation};
+pub use remote_routing::{CellLoad, FREE_AGENTS_MAX, FreeAgent, KindOfWork, WaitingConversation};
 pub use snapshot_records::{CellSnapshot, LoadError, SnapshotRecord};
 pub use state::State;

@@ -2,7 +2,8 @@
 //!
 //! Live chats are served before asynchronous work, and each by strict priority, then by deadline,
 //! then by boosted age, then by log index. When matching finishes, no available agent is eligible for
-//! a conversation that could be offered. See `event_batch` and `evolve` for the effects of an offer.
+//! a conversation that could be offered, unless its match is deferred. See `event_batch` and `evolve`
+//! for the effects of an offer.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, btree_set};
@@ -14,8 +15,7 @@ use super::calls::KeptFor;
 use super::capacity::{AgentRank, can_take};
 use super::cell_selection::CellSelection;
 use super::conversation::{Conversation, Exclusivity, Phase};
-use super::costs::CostBudget;
-use super::cross_cell::{QUEUED_REQUEST_TTL_MS, Reservation};
+use super::cross_cell::Reservation;
 use super::defects;
 use super::indexes::QueueSortKey;
 use super::routing_classes::{ClassId, ClassKey, RoutingClass, WorkKind};
@@ -47,7 +47,7 @@ pub(crate) struct Match {
     pub(crate) directive: Option<Box<RoutingDirective>>,
     /// The remote agent request that found the agent, if the agent is remote.
     pub(crate) remote_request: Option<OfferId>,
-    /// Why the remote agent's cell was selected.
+    /// The cells that were compared, if any.
     pub(crate) selection: Option<Arc<CellSelection>>,
 }
 
@@ -133,18 +133,15 @@ impl State {
     /// Returns a cursor for each waiting list that may have a match. Classes without an available
     /// agent are marked as having no match immediately.
     ///
-    /// Each queue has its own list, because an agent may have enough shift time left for one queue
-    /// but not for another.
+    /// Each queue has its own list, because the order of the agents depends on the queue.
     fn wait_list_cursors(&self, search: &mut MatchSearch) -> Vec<WaitListCursor<'_>> {
         let mut cursors = Vec::new();
         let classes = &self.indexes.classes;
         for id in classes.dirty() {
             let before = cursors.len();
-            if let Some(class) = classes.get(*id) {
-                let kinds = class.kinds.iter();
-                let served = kinds
-                    .filter(|((queue, _), _)| classes.available_for(class, queue).next().is_some());
-                cursors.extend(served.map(|(_, line)| WaitListCursor {
+            let class = classes.get(*id).filter(|class| classes.count_available_in(class) > 0);
+            if let Some(class) = class {
+                cursors.extend(class.kinds.values().map(|line| WaitListCursor {
                     source: WaitListSource::Class(*id, class),
                     keys: line.iter(),
                 }));
@@ -170,16 +167,10 @@ impl State {
     fn reservation_for(&self, offer: OfferId, line: WaitListSource<'_>) -> Option<Reservation> {
         let peer = self.cross_cell.reservations.get(&offer.cell)?;
         let request = peer.queued.get(&offer.n)?;
-        let request = Some(request)
-            .filter(|request| request.is_refreshed_within(self.meta.now, QUEUED_REQUEST_TTL_MS))?;
         let (chosen, alternatives) = match line {
             WaitListSource::Class(id, class) => {
-                // Use the wait as of the last refresh. If time alone could create a match, a
-                // replica that just loaded a snapshot and rescans every list would find it earlier
-                // than the others.
-                let budget = CostBudget::QueuedWait(request.key.waited_ms(request.refreshed_at));
-                let chosen =
-                    self.cheapest_agent(class, &request.queue, &request.skipped_agents, budget)?;
+                let (skipped, budget_ms) = (&request.skipped_agents, request.max_cost_ms);
+                let chosen = self.cheapest_agent(class, &request.queue, skipped, budget_ms)?;
                 let declined: Vec<&AgentId> = request.skipped_agents.iter().collect();
                 (chosen, self.alternatives_in(id, class, &request.queue, &declined))
             }
@@ -188,9 +179,10 @@ impl State {
                 (agent, RoutingAlternatives::single_candidate())
             }
         };
+        let agent = self.agents.get(chosen)?;
         Some(Reservation {
             agent: chosen.clone(),
-            session: self.agents.get(chosen)?.session?,
+            session: agent.session?,
             conversation: request.conversation,
             queue: request.queue.clone(),
             channel: request.channel.clone(),
@@ -200,6 +192,7 @@ impl State {
             for_wrap_up: false,
             for_take_over: false,
             deferred: request.key.asynchronous,
+            previous_offer: agent.last_offer,
         })
     }
 
@@ -218,11 +211,14 @@ impl State {
         let Phase::Queued(waiting) = &conversation.phase else {
             return None;
         };
+        if self.is_match_deferred(conversation.id) {
+            return None;
+        }
         let may_offer = |agent: &AgentId| {
             !is_skipped(conversation, agent) && self.is_still_admitted(agent, conversation)
         };
         if let Some(agent) = &waiting.prefer
-            && self.is_available_in(id, agent, &conversation.queue)
+            && self.is_available_in(id, agent)
             && may_offer(agent)
         {
             return Some((agent.clone(), RoutingMethod::Preferred));
@@ -246,13 +242,22 @@ impl State {
                 .is_some_and(|agent| self.check_admitted(agent, self.work_of(conversation)).is_ok())
     }
 
-    /// Returns true if an agent is available in a routing class and has enough shift time left for
-    /// `queue`.
-    pub(crate) fn is_available_in(&self, id: ClassId, agent: &AgentId, queue: &QueueId) -> bool {
+    /// Returns true if an agent is available in a routing class.
+    pub(crate) fn is_available_in(&self, id: ClassId, agent: &AgentId) -> bool {
         let (index, classes) = (self.indexes.agents.get(agent), &self.indexes.classes);
         let free = index.and_then(|index| index.class_memberships.get(&id)?.as_ref());
         free.is_some_and(|free| classes.is_within_contract(free))
-            && !classes.is_short_on_time(agent, queue)
+    }
+
+    /// Returns true if matching would offer a waiting conversation to a local agent now.
+    pub(crate) fn has_available_agent(&self, conversation: &Conversation) -> bool {
+        let classes = &self.indexes.classes;
+        let id = classes.cached(&WorkKind::from_conversation(self, conversation));
+        id.and_then(|id| classes.get(id)).is_some_and(|class| {
+            let mut free = classes.available_for(class, &conversation.queue);
+            class.waiting.contains(&QueueSortKey::from_conversation(conversation))
+                && free.any(|agent| !is_skipped(conversation, agent))
+        })
     }
 
     /// Returns true if an agent can take a conversation from their personal queue.
@@ -296,7 +301,7 @@ impl State {
             alternatives,
             directive: None,
             remote_request: None,
-            selection: None,
+            selection: self.indexes.resumed_matches.get(&index).cloned(),
         })
     }
 
@@ -322,7 +327,7 @@ impl State {
         };
         // The conversation is itself in the waiting list, which accounts for the first agent.
         let classes = &self.indexes.classes;
-        let spare = classes.count_available(class, &conversation.queue);
+        let spare = classes.count_available_in(class);
         let is_live = !conversation.is_behind_live_chats();
         let rivals = class.waiting.iter().take_while(|key| !(is_live && key.asynchronous));
         let spare = spare - rivals.take(spare).count();
@@ -388,25 +393,21 @@ impl State {
         declined: &[&AgentId],
     ) -> RoutingAlternatives {
         let (mut alternatives, classes) = (RoutingAlternatives::default(), &self.indexes.classes);
-        let late = classes.short_on_time_for(queue);
-        let skipped = declined.iter().copied().chain(late);
-        let skipped = skipped.filter_map(|agent| {
+        let skipped = declined.iter().copied().filter_map(|agent| {
             let index = self.indexes.agents.get(agent)?;
             let free = index.class_memberships.get(&id)?.as_ref()?;
             classes.is_within_contract(free).then_some(&free.key)
         });
         let skipped: BTreeSet<&AgentRank> = skipped.collect();
         alternatives.candidates = (classes.count_available_in(class) - skipped.len()) as u32;
-        let target = classes.available_in(class).filter(|key| !skipped.contains(key));
-        let target = target.take(CONSIDERED_MAX);
-        alternatives.considered = target.map(|key| key.to_candidate(class.key.strategy)).collect();
+        let target = classes.ranked_for(class, queue).filter(|key| !skipped.contains(key));
+        let considered = target.take(CONSIDERED_MAX).filter_map(|key| {
+            let agent = self.agents.get(&key.agent)?;
+            Some(key.to_candidate(class.key.strategy, agent, queue, self.meta.now))
+        });
+        alternatives.considered = considered.collect();
         for AgentRank { agent, .. } in skipped {
-            let why = if declined.contains(&agent) {
-                Exclusion::RecentlyDeclined
-            } else {
-                Exclusion::OffShift
-            };
-            alternatives.exclude(agent, why);
+            alternatives.exclude(agent, Exclusion::RecentlyDeclined);
         }
         let room = EXCLUSIONS_MAX - alternatives.excluded.len();
         let all = class.busy.len() + classes.count_blocked_by_contract(class);

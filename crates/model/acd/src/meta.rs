@@ -4,13 +4,15 @@
 //! Cell time never moves backward. All deadline extensions after a leader change are computed in
 //! this module. The `actors` crate decides which commands the leader proposes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::archive::ArchiveRecord;
 use super::checkpoint::{Checkpoint, Digest};
 use time_units::DAY_MS;
 use types::buckets::OwnedBuckets;
-use types::ids::{AccountId, CellId, CellTime, LogIndex, MachineVersion, RoutingConfigVersion};
+use types::ids::{
+    AccountId, CellId, CellTime, LogIndex, MachineVersion, QueueId, RoutingConfigVersion,
+};
 use types::routing_config::Residency;
 use types::version::FIRST_VERSION;
 
@@ -72,6 +74,11 @@ pub struct Meta {
     /// The latest hashes that a majority of voters agreed on, used to detect a diverged replica, if
     /// any.
     pub checkpoint: Option<Checkpoint>,
+    /// The queues for which other cells have agents, as the leader last found.
+    pub shared_queues: BTreeSet<QueueId>,
+    /// The conversations that pass up local agents until the router has compared cells, and since
+    /// when.
+    pub deferred_matches: BTreeMap<LogIndex, CellTime>,
 }
 
 /// The history of leader changes, used to extend timers after a failover.
@@ -143,6 +150,8 @@ impl Meta {
             open: 0,
             config_version: RoutingConfigVersion(0),
             aliases: BTreeMap::new(),
+            shared_queues: BTreeSet::new(),
+            deferred_matches: BTreeMap::new(),
             retained_residency: BTreeMap::new(),
             leader: LeaderRecord::default(),
             archive: ArchiveRecord::default(),

@@ -7,19 +7,23 @@
 use std::collections::BTreeSet;
 
 use super::agent::Agent;
-use super::capacity::{may_serve, spare_capacity};
+use super::capacity::{AgentRank, is_eligible, spare_capacity};
 use super::conversation::{Conversation, Exclusivity, Phase};
 use super::indexes::{QueueIndex, QueueSortKey};
 use super::matching::is_skipped;
-use super::routing_classes::{ClassId, RoutingClass};
+use super::routing_classes::{ClassId, ClassKey, RoutingClass};
+use super::routing_decisions::RankedCandidate;
 use super::staffing_index::DutyLevel;
 use super::state::State;
-use types::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex, OfferId, QueueId};
-use types::routing_config::{Priority, Residency};
+use types::ids::{AgentId, CellTime, ChannelId, ConversationId, LogIndex, QueueId};
+use types::routing_config::Residency;
 
 /// Maximum number of queue positions that one search scans. A search may have to skip conversations
 /// that wait for a specific agent or already have a pending request.
 const SCAN_MAX: usize = 1_024;
+/// Maximum number of free agents that a cell reports for one kind of work. That is more than take work
+/// between two reports.
+pub const FREE_AGENTS_MAX: usize = 32;
 
 /// A kind of work: the queue, channel, number of overflow steps and residency restriction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,8 +41,19 @@ pub struct KindOfWork<'s> {
 /// A waiting conversation and its queue sort key.
 pub type WaitingConversation<'s> = (QueueSortKey, &'s Conversation);
 
+/// An agent who could take a conversation now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FreeAgent {
+    /// The values by which the queue's strategy ranks the agent.
+    pub rank: RankedCandidate,
+    /// How many more such conversations the agent could take.
+    pub spare: u32,
+    /// The agent's total capacity in units.
+    pub capacity: u32,
+}
+
 /// The load that a cell reports to other cells for one kind of work.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CellLoad {
     /// How many more conversations the cell's agents could take now.
     pub idle: u32,
@@ -47,34 +62,70 @@ pub struct CellLoad {
     /// The fewest overflow steps (relaxations of the queue's requirements) at which an eligible
     /// agent is signed in, or `None` if there is no such agent.
     pub staffed_from: Option<u8>,
-    /// The fewest overflow steps (relaxations of the queue's requirements) at which an eligible
-    /// agent is ready, even if busy, or `None` if there is no such agent.
-    pub served_from: Option<u8>,
-    /// The priority of the live chat at the head of the queue, or `None` if none waits.
-    pub priority: Option<Priority>,
-    /// The wait of the conversation at the head of the queue, including any head start (boost)
-    /// credited to it, in milliseconds. 0 if the queue is empty.
-    pub waited_ms: u64,
+    /// True if the work is a call, and an agent could be kept free for it.
+    pub can_keep_agent: bool,
     /// The lowest configured penalty (routing cost) for giving another cell's conversation to an
     /// idle agent here, in milliseconds of waiting. `None` if all agents have the cost that the
     /// queue sets for their site.
     pub cost_ms: Option<u64>,
+    /// The best free agents among those with that cost, in offer order.
+    pub free: Vec<FreeAgent>,
 }
 
 impl State {
     /// Returns the load to report to other cells for a kind of work.
     pub fn cell_load_for(&self, kind: KindOfWork<'_>, now: CellTime) -> CellLoad {
         let KindOfWork { queue, residency, .. } = kind;
-        let (head, idle) = (self.queue_head(queue), self.idle_for(kind));
+        let idle = self.idle_for(kind);
+        let cost_ms = self.least_cost_ms(kind).filter(|_| idle > 0);
         CellLoad {
             idle,
             waiting: u32::try_from(self.waiting(queue)).unwrap_or(u32::MAX),
             staffed_from: self.staffed_from(queue, residency),
-            served_from: self.served_from(queue, residency),
-            priority: head.map(|head| head.priority),
-            waited_ms: head.map_or(0, |head| head.waited_ms(now)),
-            cost_ms: self.least_cost_ms(kind).filter(|_| idle > 0),
+            can_keep_agent: self.can_keep_agent(kind),
+            cost_ms,
+            free: if idle > 0 { self.free_agents(kind, cost_ms, now) } else { Vec::new() },
         }
+    }
+
+    /// Returns the load for this cell's own conversations, for which no agent has a cost.
+    pub fn own_load_for(&self, kind: KindOfWork<'_>, now: CellTime) -> CellLoad {
+        let free = self.free_agents(kind, None, now);
+        CellLoad { idle: self.idle_for(kind), free, ..CellLoad::default() }
+    }
+
+    /// Returns the first [`FREE_AGENTS_MAX`] agents in offer order who cost at most `max_cost_ms`.
+    fn free_agents(
+        &self,
+        kind: KindOfWork<'_>,
+        max_cost_ms: Option<u64>,
+        now: CellTime,
+    ) -> Vec<FreeAgent> {
+        let Some(rules) = self.routing_config().and_then(|config| config.queues.get(kind.queue))
+        else {
+            return Vec::new();
+        };
+        let describe = |rank: &AgentRank| {
+            let agent = self.agents.get(&rank.agent)?;
+            let load = &self.indexes.agents.get(&rank.agent)?.load;
+            max_cost_ms.is_none_or(|ms| rules.cost_ms(&agent.profile) <= ms).then(|| FreeAgent {
+                rank: rank.to_candidate(rules.strategy, agent, kind.queue, now),
+                spare: spare_capacity(self, agent, load, kind.channel),
+                capacity: agent.profile.capacity,
+            })
+        };
+        if let Some((_, class)) = self.existing_class(kind) {
+            let ranks = self.indexes.classes.ranked_for(class, kind.queue);
+            return ranks.filter_map(describe).take(FREE_AGENTS_MAX).collect();
+        }
+        let class = ClassKey::for_queue(kind.queue, rules, kind.channel, kind.overflow_steps);
+        let free = self.spare_capacities(kind).filter(|(_, spare)| *spare > 0);
+        let mut ranks = Vec::from_iter(free.map(|(agent, _)| {
+            let rank = AgentRank::new(&class, agent, &self.load_of(&agent.name));
+            (agent.no_time_queues.contains(kind.queue), rank)
+        }));
+        ranks.sort_unstable();
+        ranks.iter().filter_map(|(_, rank)| describe(rank)).take(FREE_AGENTS_MAX).collect()
     }
 
     /// Returns a conversation's wait, including any head start (boost) credited to it, in
@@ -83,21 +134,12 @@ impl State {
         QueueSortKey::from_conversation(conversation).waited_ms(now)
     }
 
-    /// Returns the sort key of the first live chat in a queue that is not waiting for a specific
-    /// agent.
-    pub fn queue_head(&self, queue: &QueueId) -> Option<QueueSortKey> {
-        let index = self.indexes.queues.get(queue);
-        let line = index.into_iter().flat_map(QueueIndex::live);
-        let mut line = line.take(SCAN_MAX);
-        let head = line.find(|key| {
-            let found = self.conversations.get(&key.index);
-            found.is_some_and(|found| found.exclusive_agent().is_none())
-        });
-        head.copied()
+    /// Returns the sort keys of the live chats in a queue, in service order.
+    pub fn live_chat_keys(&self, queue: &QueueId) -> impl Iterator<Item = &QueueSortKey> {
+        self.indexes.queues.get(queue).into_iter().flat_map(QueueIndex::live)
     }
 
-    /// Returns the waiting conversations for which a remote agent may be requested, grouped by kind
-    /// of work and in service order.
+    /// Returns the conversations that wait for any agent, grouped by kind of work and in service order.
     ///
     /// Grouping keeps an unstaffed kind of work from blocking the others. Returns nothing while
     /// local matching is still in progress, because it may find a local agent.
@@ -111,9 +153,7 @@ impl State {
             kinds.map(move |((queue, overflow_steps), line)| {
                 let waiting = line.iter().take(SCAN_MAX).filter_map(move |key| {
                     let found = self.conversations.get(&key.index)?;
-                    let for_any_agent =
-                        found.exclusive_agent().is_none() && self.may_request_remote_agent(found);
-                    for_any_agent.then_some((*key, &**found))
+                    self.needs_agent(found, None).then_some((*key, &**found))
                 });
                 let kind = KindOfWork {
                     queue,
@@ -170,10 +210,10 @@ impl State {
         if !self.can_report_idle_capacity(queue) {
             return 0;
         }
-        let Some((id, class)) = self.existing_class(kind) else {
+        let Some((_, class)) = self.existing_class(kind) else {
             return self.sum_within_contracts(self.spare_capacities(kind));
         };
-        self.class_spare_capacity(id, class, queue)
+        self.class_spare_capacity(class)
     }
 
     /// Returns true if any local agent could take another conversation of a queue and channel at
@@ -212,7 +252,7 @@ impl State {
             let requires = rules.requirements_at(overflow_steps.into());
             let eligible = self.agents.values().filter(move |agent| {
                 residency.allows(&agent.profile.site)
-                    && may_serve(agent, queue, requires)
+                    && is_eligible(agent, requires)
                     && self.is_member(&agent.name, queue)
             });
             eligible.map(move |agent| {
@@ -228,18 +268,6 @@ impl State {
         let classes = &self.indexes.classes;
         let id = classes.find(self.meta.config_version, kind, None)?;
         Some((id, classes.get(id)?))
-    }
-
-    /// Returns the pending remote agent requests that could be redirected to another cell, with
-    /// their start times.
-    ///
-    /// Requests for conversations in a personal queue are omitted, because they would only be sent
-    /// to the same agent again.
-    pub fn redirectable_requests(&self) -> impl Iterator<Item = (OfferId, CellTime)> {
-        let pending = self.indexes.pending_requests.iter();
-        let others = pending.filter(|(index, _)| !self.waits_in_personal_queue(**index));
-        others
-            .filter_map(|(_, offer)| Some((*offer, self.cross_cell.remote_request(*offer)?.since)))
     }
 
     /// Returns true if a transfer or assignment put a conversation in an agent's personal queue,

@@ -33,8 +33,8 @@ pub enum CommandResult {
     Reservation(ReservationReply),
     /// The result of a record transaction, which may have been refused.
     Txn(Box<records::TxnResult>),
-    /// The replies to the messages of a `Command::SendBatch`, in order. The hash chain serializes
-    /// them separately, because it covers only the code of a refusal.
+    /// The replies to the parts of a `Command::SendBatch` or `Command::Batch`, in order. The hash chain
+    /// serializes them separately, because it covers only the code of a refusal.
     Batch(#[serde(skip)] Vec<Reply>),
 }
 

@@ -373,16 +373,27 @@ impl RoutingClasses {
         }
     }
 
-    /// Returns the available agents of a class who have enough shift time left for `queue`, in
-    /// offer order.
+    /// Returns the ranks of a class's available agents, in offer order for `queue`. Agents whose shift
+    /// would end before its conversation come last.
+    pub(crate) fn ranked_for<'c>(
+        &'c self,
+        class: &'c RoutingClass,
+        queue: &QueueId,
+    ) -> impl Iterator<Item = &'c AgentRank> + Clone + use<'c> {
+        let late = self.short_on_time.get(queue);
+        let is_late = move |key: &&AgentRank| late.is_some_and(|late| late.contains(&key.agent));
+        let free = class.available.in_order(&self.at_contract_limit);
+        let last = free.clone().filter(is_late).take(late.map_or(0, BTreeSet::len));
+        free.filter(move |key| !is_late(key)).chain(last)
+    }
+
+    /// Returns the available agents of a class, in offer order for `queue`.
     pub(crate) fn available_for<'c>(
         &'c self,
         class: &'c RoutingClass,
         queue: &QueueId,
     ) -> impl Iterator<Item = &'c AgentId> + Clone + use<'c> {
-        let late = self.short_on_time.get(queue);
-        let free = class.available.in_order(&self.at_contract_limit).map(|key| &key.agent);
-        free.filter(move |agent| late.is_none_or(|late| !late.contains(*agent)))
+        self.ranked_for(class, queue).map(|key| &key.agent)
     }
 
     /// Returns the available agent of a class with the lowest routing cost for a queue, and that
@@ -398,29 +409,19 @@ impl RoutingClasses {
         skipped_agents: &[AgentId],
     ) -> Option<(u64, &'c AgentId)> {
         let late = self.short_on_time.get(queue);
-        let is_candidate = |key: &&AgentRank| {
-            late.is_none_or(|late| !late.contains(&key.agent))
-                && !skipped_agents.contains(&key.agent)
-        };
+        let is_late = |key: &AgentRank| late.is_some_and(|late| late.contains(&key.agent));
         let priced = class.available.grouped_by_costs(&self.at_contract_limit);
         let firsts = priced.filter_map(|(price, keys)| {
-            let first = keys.iter().find(is_candidate)?;
-            Some((*price.get(cost_index)?, first))
+            let mut candidates = keys.iter().filter(|key| !skipped_agents.contains(&key.agent));
+            let first =
+                candidates.clone().find(|key| !is_late(key)).or_else(|| candidates.next())?;
+            Some((*price.get(cost_index)?, is_late(first), first))
         });
-        let (cost_ms, first) = firsts.min()?;
+        let (cost_ms, _, first) = firsts.min()?;
         Some((cost_ms, &first.agent))
     }
 
-    /// Returns the available agents of a class in offer order, regardless of their remaining shift
-    /// time.
-    pub(crate) fn available_in<'c>(
-        &'c self,
-        class: &'c RoutingClass,
-    ) -> impl Iterator<Item = &'c AgentRank> {
-        class.available.in_order(&self.at_contract_limit)
-    }
-
-    /// Returns the number of available agents in a class, regardless of their remaining shift time.
+    /// Returns the number of available agents in a class.
     pub(crate) fn count_available_in(&self, class: &RoutingClass) -> usize {
         let open = class.available.unblocked(&self.at_contract_limit);
         open.map(|set| set.keys.len()).sum()
@@ -448,47 +449,14 @@ impl RoutingClasses {
         !is_full(&free.contract, &self.at_contract_limit)
     }
 
-    /// Returns the number of available agents in a class who have enough shift time left for
-    /// `queue`.
-    pub(crate) fn count_available(&self, class: &RoutingClass, queue: &QueueId) -> usize {
-        if self.is_any_short_on_time(queue) {
-            self.available_for(class, queue).count()
-        } else {
-            self.count_available_in(class)
-        }
-    }
-
-    /// Returns the agents whose shift would end before they could finish another conversation from
-    /// `queue`.
-    pub(crate) fn short_on_time_for(&self, queue: &QueueId) -> impl Iterator<Item = &AgentId> {
-        self.short_on_time.get(queue).into_iter().flatten()
-    }
-
-    /// Returns true if an agent's shift would end before they could finish another conversation
-    /// from `queue`.
-    pub(crate) fn is_short_on_time(&self, agent: &AgentId, queue: &QueueId) -> bool {
-        let late = self.short_on_time.get(queue);
-        late.is_some_and(|late| late.contains(agent))
-    }
-
-    pub(crate) fn is_any_short_on_time(&self, queue: &QueueId) -> bool {
-        self.short_on_time.contains_key(queue)
-    }
-
-    /// Records the queues for which an agent has too little shift time left. If the agent has time
-    /// for a queue again, all classes are searched again.
+    /// Records the queues for which an agent has too little shift time left.
     pub(crate) fn set_short_on_time(&mut self, agent: &AgentId, queues: &[QueueId]) {
-        let mut has_time_again = false;
-        self.short_on_time.retain(|queue, late| {
-            has_time_again |= !queues.contains(queue) && late.remove(agent);
+        self.short_on_time.retain(|_, late| {
+            late.remove(agent);
             !late.is_empty()
         });
         for queue in queues {
-            let late = self.short_on_time.entry(queue.clone()).or_default();
-            late.insert(agent.clone());
-        }
-        if has_time_again {
-            self.mark_all_dirty();
+            self.short_on_time.entry(queue.clone()).or_default().insert(agent.clone());
         }
     }
 

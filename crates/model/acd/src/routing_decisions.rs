@@ -41,7 +41,7 @@ pub enum Exclusion {
     /// The agent signed in recently, so their offers are spaced out, and the last one was too
     /// recent.
     Ramp,
-    /// The agent's shift is over, or would end before they could finish another conversation.
+    /// The agent's shift is over, or they are on a scheduled break.
     OffShift,
     /// The agent recently declined this conversation.
     RecentlyDeclined,
@@ -56,7 +56,8 @@ pub enum Exclusion {
     KeptForCall,
 }
 
-/// An available agent who was a candidate, with the values that the strategy compared.
+/// An available agent who was a candidate, with the values that the strategy compared. Its times are
+/// durations, because the clocks of two cells cannot be compared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RankedCandidate {
     /// The ID of the agent.
@@ -65,8 +66,10 @@ pub struct RankedCandidate {
     pub metric: RankMetric,
     /// The agent's number of current conversations if the strategy compares it, otherwise 0.
     pub count: u32,
-    /// When the agent last finished handling a conversation.
-    pub idle_since: CellTime,
+    /// The milliseconds since the agent last finished handling a conversation.
+    pub idle_ms: u64,
+    /// Whether the agent's shift would probably end before the conversation, which ranks them last.
+    pub is_short_on_time: bool,
 }
 
 /// The primary value by which a strategy ranks agents.
@@ -81,14 +84,13 @@ pub enum RankMetric {
         /// The total number of capacity units.
         capacity: u32,
     },
-    /// The log index of the last offer to the agent, or 0 if there was none.
-    LastOffer(LogIndex),
+    /// The milliseconds since the last offer to the agent, or `None` if there was none.
+    SinceOffer(Option<u64>),
     /// The sum of the agent's levels in the skills and languages that the queue requires.
     Levels(u32),
     /// The agent's tier.
     Tier(u8),
-    /// The agent's idle-since time adjusted by the configured weights, in milliseconds of cell
-    /// time.
+    /// The agent's idle time adjusted by the configured weights, in milliseconds.
     Weighted(i64),
 }
 
@@ -221,6 +223,6 @@ pub struct RoutingDecision {
     pub outcome: Option<OfferOutcome>,
     /// The party that made the decision and their reason, if a strategy did not make it.
     pub directive: Option<Box<RoutingDirective>>,
-    /// Why the agent's cell was selected, if the agent is remote.
+    /// The cells that were compared, if others could have served the conversation.
     pub selection: Option<Arc<CellSelection>>,
 }

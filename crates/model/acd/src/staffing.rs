@@ -4,7 +4,7 @@
 //! computed once and reused for all queues. See `explain` for why a particular conversation is
 //! waiting.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::agent::{Agent, Availability};
 use super::capacity::{Load, can_take, is_eligible};
@@ -58,7 +58,7 @@ pub struct QueueStaffing {
     pub not_responding: u32,
     /// Agents whose clients have stopped responding.
     pub unreachable: u32,
-    /// Agents whose shift is over or ends too soon for this queue's conversations.
+    /// Agents whose shift is over, or who are on a scheduled break.
     pub off_shift: u32,
     /// The combined occupancy of these agents, including work from other queues.
     pub occupancy: Occupancy,
@@ -81,9 +81,7 @@ pub(crate) struct StaffedAgents<'s> {
     all: Vec<StaffedAgent<'s>>,
     /// The positions in `all` of the agents who have each skill.
     by_skill: BTreeMap<&'s SkillId, Vec<usize>>,
-    /// The positions in `all` of the ready agents whose shift ends too soon for each queue.
-    short_on_time: BTreeMap<&'s QueueId, BTreeSet<usize>>,
-    /// The staffing for each set of requirements that was asked for, ignoring `short_on_time`.
+    /// The staffing for each set of requirements that was asked for.
     by_requirements: BTreeMap<Vec<Requirement>, QueueStaffing>,
 }
 
@@ -93,11 +91,6 @@ impl<'s> StaffedAgents<'s> {
         let position = self.all.len();
         for skill in agent.profile.skills.keys() {
             self.by_skill.entry(skill).or_default().push(position);
-        }
-        if staffed.availability == Availability::Ready {
-            for queue in &agent.no_time_queues {
-                self.short_on_time.entry(queue).or_default().insert(position);
-            }
         }
         self.all.push(staffed);
     }
@@ -129,15 +122,9 @@ impl<'s> StaffedAgents<'s> {
         let requires = queue.config.final_requirements();
         let is_open = !queue.config.staff.is_restricted();
         let known = self.by_requirements.get(requires).copied().filter(|_| is_open);
-        let mut staffing = known.unwrap_or_else(|| self.count_by_availability(queue, requires));
+        let staffing = known.unwrap_or_else(|| self.count_by_availability(queue, requires));
         if is_open && known.is_none() {
             self.by_requirements.insert(requires.to_vec(), staffing);
-        }
-        for position in self.short_on_time.get(&queue.name).into_iter().flatten() {
-            if self.serves(self.all[*position].agent, queue, requires) {
-                staffing.ready -= 1;
-                staffing.off_shift += 1;
-            }
         }
         staffing
     }

@@ -48,13 +48,11 @@ pub(crate) struct StaffingEntry {
     /// The sets of requirements that the agent meets.
     meets: Vec<Arc<[Requirement]>>,
     /// The queues and overflow steps whose requirements the agent meets, but of which they are no
-    /// member, or for which too little of the shift is left.
+    /// member.
     excluded: Vec<(QueueId, u8)>,
     /// The value of the `StaffingIndex`'s configuration change counter when the entry was computed,
     /// used to detect that it is stale.
     computed_at: Option<u64>,
-    /// The queues for which the agent had too little shift time left when the entry was computed.
-    no_time_queues: Vec<QueueId>,
 }
 
 /// The number of agents on duty for each queue.
@@ -62,7 +60,7 @@ pub(crate) struct StaffingEntry {
 pub(crate) struct StaffingIndex {
     /// The agents who meet each set of requirements.
     counts: Counts<Arc<[Requirement]>>,
-    /// The agents in `counts` who lack the membership or the shift time for a queue and overflow step.
+    /// The agents in `counts` who are no members of a queue, by overflow step.
     excluded: Counts<(QueueId, u8)>,
     /// The distinct sets of requirements in the active routing configuration, once computed.
     requirement_sets: Option<Vec<Arc<[Requirement]>>>,
@@ -244,9 +242,7 @@ impl State {
     pub(crate) fn update_staffing(&mut self, agent: &Agent, entry: &mut StaffingEntry) {
         let (duty_level, generation) =
             (DutyLevel::from_agent(agent), self.indexes.staffing.generation);
-        let is_known = duty_level == DutyLevel::Absent
-            || (entry.computed_at == Some(generation)
-                && entry.no_time_queues == agent.no_time_queues);
+        let is_known = duty_level == DutyLevel::Absent || entry.computed_at == Some(generation);
         if duty_level == entry.duty_level && is_known {
             return;
         }
@@ -258,7 +254,6 @@ impl State {
             entry.meets = sets.filter(|set| is_eligible(agent, set)).cloned().collect();
             entry.excluded = self.excluded_work(agent);
             entry.computed_at = Some(generation);
-            entry.no_time_queues.clone_from(&agent.no_time_queues);
         }
         self.indexes.staffing.insert(entry);
     }
@@ -277,12 +272,12 @@ impl State {
     }
 
     /// Returns every queue and overflow step whose requirements an agent meets, but of which they are
-    /// no member, or for which too little of their shift is left.
+    /// no member.
     fn excluded_work(&self, agent: &Agent) -> Vec<(QueueId, u8)> {
         let mut work = Vec::new();
         let queues = self.routing_config().into_iter().flat_map(|config| &config.queues);
         for (queue, rules) in queues {
-            if agent.has_time_for(queue) && self.is_member(&agent.name, queue) {
+            if self.is_member(&agent.name, queue) {
                 continue;
             }
             let steps = 0..=last_step(rules.overflow.len());

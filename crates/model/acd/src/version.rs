@@ -34,6 +34,9 @@ impl Command {
         match self {
             // A leader must be able to start its term and raise the version under any version.
             Self::LeaderStarted(_) | Self::RaiseVersion(_) => NO_VERSION,
+            Self::Batch(parts) => {
+                parts.iter().map(Self::required_version).fold(FIRST_VERSION, Ord::max)
+            }
             _ => FIRST_VERSION,
         }
     }

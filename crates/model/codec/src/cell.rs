@@ -4,6 +4,7 @@
 //! log itself is in the `storage` crate, and snapshots are in `snapshot`.
 
 pub(crate) mod assignment;
+pub mod balancing;
 pub mod cross_cell;
 pub(crate) mod from_wire;
 mod hash_chain;

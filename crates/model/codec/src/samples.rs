@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use acd::agent::Shift;
 use acd::archive::ArchivedUpto;
-use acd::cell_selection::{AgentQuery, CellLoadSample, CellSelection, RemoteQueueState};
+use acd::cell_selection::{CellLoadSample, CellSelection, CellVerdict};
 use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{
     Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, Classify, ClientInstance,
@@ -27,6 +27,7 @@ use acd::cross_cell::{
 };
 use acd::limits::{Limits, SetLimits};
 use acd::purge::{ArchiveRewrite, Purge, RewrittenRange};
+use acd::routing_decisions::{RankMetric, RankedCandidate};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::buckets::{BucketSet, OwnedBuckets, SET_BYTES};
@@ -330,6 +331,12 @@ fn remote_agent_responses() -> impl Strategy<Value = ReservationReply> {
 }
 
 fn cross_cell_commands() -> BoxedStrategy<Command> {
+    let parts = single_cross_cell_commands().prop_filter("batchable", Command::may_be_batched);
+    prop_oneof![4 => single_cross_cell_commands(), 1 => vec(parts, 0..3).prop_map(Command::Batch)]
+        .boxed()
+}
+
+fn single_cross_cell_commands() -> BoxedStrategy<Command> {
     let away = (names(), any::<u64>(), vec(offer_ids(), 0..4), lease_states());
     prop_oneof![
         (conversations(), any::<u32>(), cell_choices()).prop_map(|(conversation, cell, choice)| {
@@ -344,6 +351,12 @@ fn cross_cell_commands() -> BoxedStrategy<Command> {
             Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply })
         }),
         offer_ids().prop_map(Command::CancelRemoteRequest),
+        proptest::collection::btree_set(names(), 0..3).prop_map(Command::ShareQueues),
+        any::<u32>().prop_map(|cell| Command::DequeueRemoteRequests(CellId(cell))),
+        (conversations(), cell_choices()).prop_map(|(conversation, choice)| {
+            let selection = choice.map(Arc::new);
+            Command::MatchLocally(acd::command::MatchLocally { conversation, selection })
+        }),
         offer_ids().prop_map(Command::RemoteRequestReleased),
         (offer_ids(), any::<u64>(), agent_requirements()).prop_map(
             |(offer, released_below, criteria)| {
@@ -699,8 +712,9 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
         asynchronous: waited_ms % 2 == 0,
         due_wall_ms: !waited_ms,
         for_assignee: waited_ms % 3 == 0,
+        keeps_agent: waited_ms % 5 == 0,
         priority,
-        waited_ms,
+        waited_ms: waited_ms.cast_signed(),
     });
     let rules = (
         any::<u64>(),
@@ -731,31 +745,33 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
 }
 
 fn cell_choices() -> impl Strategy<Value = Option<CellSelection>> {
-    let line = (any::<u32>(), proptest::option::of(priorities()), any::<u64>());
-    let line = proptest::option::of(line);
-    let numbers = (any::<u32>(), any::<u64>(), any::<[bool; 2]>());
-    let sample = (any::<u32>(), proptest::option::of(any::<u64>()), numbers, line);
-    let sample = sample.prop_map(
-        |(cell, age_ms, (idle, cost_ms, [backing_off, outside_residency]), line)| CellLoadSample {
-            cell: CellId(cell),
-            age_ms,
-            idle,
-            cost_ms,
-            backing_off,
-            outside_residency,
-            queue: line.map(|(own_queued, priority, waited_ms)| RemoteQueueState {
-                own_queued,
-                priority,
-                waited_ms,
-            }),
-        },
-    );
-    let waits = (any::<u64>(), any::<u64>());
-    let query = (any::<u32>(), any::<bool>(), priorities(), waits);
-    let choice = (query, vec(sample, 0..12));
-    proptest::option::of(choice.prop_map(|((own, queued, priority, waits), samples)| {
-        let (max_cost_ms, waited_ms) = waits;
-        let query = AgentQuery { own_cell: CellId(own), queued, priority, max_cost_ms, waited_ms };
-        query.selection(samples)
-    }))
+    let verdicts = proptest::sample::select(vec![
+        CellVerdict::Chosen,
+        CellVerdict::Awaited,
+        CellVerdict::RankedLower,
+        CellVerdict::NoIdleAgent,
+        CellVerdict::TooCostly,
+        CellVerdict::NoEligibleAgent,
+        CellVerdict::Residency,
+        CellVerdict::TooManyRequests,
+        CellVerdict::NoRecentReport,
+    ]);
+    let best =
+        (names(), any::<u32>(), any::<bool>()).prop_map(|(agent, count, is_short_on_time)| {
+            let metric = RankMetric::SinceOffer((count % 2 == 0).then_some(count.into()));
+            RankedCandidate { agent, metric, count, idle_ms: (!count).into(), is_short_on_time }
+        });
+    let sample = (any::<(u32, Option<u64>, u32, u64)>(), verdicts, proptest::option::of(best));
+    let sample = sample.prop_map(|((cell, age_ms, idle, cost_ms), verdict, best)| CellLoadSample {
+        cell: CellId(cell),
+        verdict,
+        age_ms,
+        idle,
+        cost_ms,
+        best,
+    });
+    let choice = (any::<u64>(), vec(sample, 0..12));
+    proptest::option::of(
+        choice.prop_map(|(max_cost_ms, samples)| CellSelection::new(max_cost_ms, samples)),
+    )
 }

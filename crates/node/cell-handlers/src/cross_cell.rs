@@ -8,33 +8,28 @@
 use acd::command::Command;
 use acd::cross_cell::{PRESENCE_QUERY_MAX, RemoteAgentSession, SharedWork};
 use acd::reply::CommandResult;
-use codec::cell::cross_cell;
+use codec::cell::{balancing, cross_cell};
 use engine_requests::action_error;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
-    AgentPresenceRequest, AgentPresenceResponse, CellLoad, CellLoadRequest, CellLoadResponse,
-    CheckTransferTargetRequest, HandOverRegionRequest, ReconcileReservationsRequest,
-    ReconcileReservationsResponse, ReleaseReservationResponse, RemoteAgentPresenceResponse,
-    WorkKind,
+    AgentPresenceRequest, AgentPresenceResponse, CellLoadRequest, CellLoadResponse,
+    CheckTransferTargetRequest, HandOverRegionRequest, QueueReportsRequest, QueueReportsResponse,
+    ReconcileReservationsRequest, ReconcileReservationsResponse, RemoteAgentPresenceResponse,
+    ReservationExchangeRequest, ReservationExchangeResponse,
 };
-use proto_internal::store::v1::{
-    HandOverAgents, ReleaseReservation, RemoteAgentPresence, ReserveAgent, ReserveReply,
-    TakeOverRegion,
-};
+use proto_internal::store::v1::{HandOverAgents, RemoteAgentPresence, TakeOverRegion};
 use requests::errors::{internal, not_leader};
 use requests::methods::Handlers;
-use router::CATEGORIES_PER_REQUEST_MAX;
-use types::ids::{CellId, ChannelId, QueueId, Session};
+use router::reports::{answer_load_query, answer_queue_query};
+use types::ids::{CellId, Session};
 
 use super::LeaderHandler;
 use crate::convert;
 
 /// Declares the methods that other cells and the control group call.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
-    handlers.add::<ReserveAgent>(|leader, request, _| Box::pin(leader.reserve_agent(request)));
-    handlers.add::<ReleaseReservation>(|leader, request, _| {
-        Box::pin(leader.release_reservation(request))
-    });
+    handlers
+        .add::<ReservationExchangeRequest>(|leader, request, _| Box::pin(leader.exchange(request)));
     handlers.add::<RemoteAgentPresence>(|leader, request, _| {
         Box::pin(leader.record_remote_presence(request))
     });
@@ -47,6 +42,8 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
     handlers.add::<CellLoadRequest>(|leader, request, _| {
         Box::pin(async move { leader.idle_capacity(request) })
     });
+    handlers
+        .add::<QueueReportsRequest>(|leader, _, _| Box::pin(async move { leader.queue_reports() }));
     handlers.add::<CheckTransferTargetRequest>(|leader, request, _| {
         Box::pin(async move { leader.check_transfer(request) })
     });
@@ -57,32 +54,33 @@ pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
 }
 
 impl LeaderHandler {
-    async fn reserve_agent(&self, request: &ReserveAgent) -> Result<ReserveReply, Refusal> {
-        let query = cross_cell::reserve(request).map_err(decode_error)?;
-        let view = self.handle.view();
-        let before = view.with(|cell, _| {
-            let now = view.now_with_state(cell);
-            cell.state().existing_reply(&query, now)
-        });
-        if let Some(reply) = before.filter(|_| self.handle.is_serving()) {
-            return Ok(cross_cell::reservation_reply_to_wire(&reply));
-        }
-        match self.handle.execute(Command::Reserve(query)).await {
-            Ok(CommandResult::Reservation(reply)) => {
-                Ok(cross_cell::reservation_reply_to_wire(&reply))
-            }
-            Ok(_) => Err(internal("a remote agent request produced an unexpected result type")),
-            Err(error) => Err(action_error(&error)),
-        }
-    }
-
-    async fn release_reservation(
+    async fn exchange(
         &self,
-        request: &ReleaseReservation,
-    ) -> Result<ReleaseReservationResponse, Refusal> {
-        let release = cross_cell::release_reservation(request).map_err(decode_error)?;
-        self.commit(Command::ReleaseReservation(release)).await?;
-        Ok(ReleaseReservationResponse {})
+        request: &ReservationExchangeRequest,
+    ) -> Result<ReservationExchangeResponse, Refusal> {
+        let exchange = balancing::exchange(request).map_err(decode_error)?;
+        self.check_is_leader()?;
+        let view = self.handle.view();
+        let commands = view.with(|cell, _| {
+            cell.state().commands_for_exchange(&exchange, view.now_with_state(cell))
+        });
+        let results = if commands.is_empty() {
+            Vec::new()
+        } else {
+            match self.handle.execute(Command::Batch(commands.clone())).await {
+                Ok(CommandResult::Batch(results)) => results,
+                Ok(_) => return Err(internal("a batch produced an unexpected result type")),
+                Err(error) => return Err(action_error(&error)),
+            }
+        };
+        let replies = view.with(|cell, _| {
+            let now = view.now_with_state(cell);
+            cell.state().replies_to_exchange(&exchange, &commands, &results, now)
+        });
+        let replies = replies.iter().map(|reply| {
+            reply.as_ref().map(cross_cell::reservation_reply_to_wire).unwrap_or_default()
+        });
+        Ok(ReservationExchangeResponse { replies: replies.collect() })
     }
 
     async fn record_remote_presence(
@@ -149,35 +147,15 @@ impl LeaderHandler {
 
     fn idle_capacity(&self, query: &CellLoadRequest) -> Result<CellLoadResponse, Refusal> {
         self.check_is_leader()?;
-        let kinds = query.kinds.iter().take(CATEGORIES_PER_REQUEST_MAX);
         let view = self.handle.view();
-        let loads = view.with(|cell, _| {
-            let now = view.now_with_state(cell);
-            let of_kind = |kind: &WorkKind| {
-                let (queue, channel) = (QueueId::new(&kind.queue), ChannelId::new(&kind.channel));
-                let (queue, channel) = (queue.ok()?, channel.ok()?);
-                let widened = u8::try_from(kind.overflow_level).ok()?;
-                let residency = codec::routing_config::residency(&kind.residency).ok()?;
-                let kind = acd::KindOfWork {
-                    queue: &queue,
-                    channel: &channel,
-                    overflow_steps: widened,
-                    residency: &residency,
-                };
-                let load = cell.state().cell_load_for(kind, now);
-                Some(CellLoad {
-                    idle: load.idle,
-                    waiting: load.waiting,
-                    staffed_from_level: load.staffed_from.map(u32::from),
-                    ready_from_level: load.served_from.map(u32::from),
-                    waited_ms: load.waited_ms,
-                    priority: codec::routing_config::priority_to_wire(load.priority),
-                    cost_ms: load.cost_ms,
-                })
-            };
-            kinds.map(|kind| of_kind(kind).unwrap_or_default()).collect()
-        });
-        Ok(CellLoadResponse { loads })
+        view.with(|cell, _| answer_load_query(cell.state(), query, view.now_with_state(cell)))
+            .ok_or_else(|| internal("another cell sent a malformed load query"))
+    }
+
+    fn queue_reports(&self) -> Result<QueueReportsResponse, Refusal> {
+        self.check_is_leader()?;
+        let view = self.handle.view();
+        Ok(view.with(|cell, _| answer_queue_query(cell.state(), view.now_with_state(cell))))
     }
 }
 

@@ -19,12 +19,14 @@ use requests::errors::field_invalid;
 use requests::methods::{Handlers, Target};
 use requests::staff_scope::StaffScope;
 use requests::{limits, normalize, validate};
+use router::EwtSource as _;
 use types::ids::{AccountId, AgentId, ConversationId, CustomerKey, LogIndex, QueueId};
 use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert::{self, StateAt};
+use crate::queue_position::QueuePositions;
 use crate::staff_access::missing;
 
 /// Declares the reads. The edge sends those without a route to several cells and merges the results.
@@ -122,7 +124,7 @@ impl LeaderHandler {
                     })?;
                 let head: Vec<_> =
                     state.queued_conversations(&name).take(limits::QUEUE_HEAD_MAX).collect();
-                let waiting = convert::conversation_summaries(state, &head);
+                let waiting = self.positions.summaries(state, &head);
                 Ok(GetQueueResponse {
                     queue: Some(queue),
                     waiting,
@@ -181,7 +183,7 @@ impl LeaderHandler {
             let ids = view
                 .map(|view| [view.conversations, view.personal_queue].concat())
                 .unwrap_or_default();
-            let mut conversations = convert::conversation_summaries(state, &ids);
+            let mut conversations = self.positions.summaries(state, &ids);
             for wrap_up in state.agent(&name).iter().flat_map(|found| &found.wrap_ups) {
                 conversations.push(convert::wrap_up_summary(state, &name, wrap_up));
             }
@@ -221,7 +223,7 @@ impl LeaderHandler {
             tokio::task::yield_now().await;
             view.with(|cell, _| criteria.scan(cell.state(), &mut scan));
         }
-        let mut page = self.read_local(|state| criteria.list(scan, state));
+        let mut page = self.read_local(|state| criteria.list(scan, state, &self.positions));
         page.conversations.retain(|row| {
             row.state() != ConversationState::WrapUp
                 || validate::conversation(&row.conversation_id)
@@ -304,8 +306,15 @@ impl LeaderHandler {
         let found = self.find(id).await?;
         self.authorize_staff_read(call, &found).await?;
         let names = &|cell| self.cell_name(cell);
-        let mut explained =
-            self.read_local(|state| convert::explain_conversation(state, &found, names));
+        let mut explained = self.read_local(|state| {
+            let summary = self.positions.summary(state, &found);
+            let mut explained = convert::explain_conversation(state, &found, summary, names);
+            if explained.queue_depth > 0 {
+                explained.queue_depth +=
+                    self.positions.waiting_elsewhere(state.now(), &found.queue);
+            }
+            explained
+        });
         let caller = call.principal.as_deref();
         if caller.is_some_and(|caller| caller.role() == Role::Agent) {
             // The status and workload of colleagues are for supervisors.
@@ -463,7 +472,12 @@ impl ConversationFilter {
         }
     }
 
-    fn list(&self, scan: ListingScan, state: StateAt<'_>) -> ListConversationsResponse {
+    fn list(
+        &self,
+        scan: ListingScan,
+        state: StateAt<'_>,
+        positions: &QueuePositions,
+    ) -> ListConversationsResponse {
         let more = scan.keys.len() > self.size;
         let cell = state.meta().cell;
         let shown: Vec<PageCursor> = scan.keys.into_iter().take(self.size).collect();
@@ -479,7 +493,7 @@ impl ConversationFilter {
                 cursors.push(sort_key.token());
             }
         }
-        let mut conversations = convert::conversation_summaries(state, &ids);
+        let mut conversations = positions.summaries(state, &ids);
         for (summary, cursor) in conversations.iter_mut().zip(cursors) {
             summary.cursor = cursor;
         }

@@ -1,20 +1,22 @@
 //! Caches queue positions and estimated wait times (EWT), and measures the accuracy of the
 //! estimates.
 //!
+//! Positions and estimates cover all cells, from the reports that the router fetches each second.
 //! Each queue is scanned at most once per second, regardless of the number of readers. The estimate
-//! shown to a customer increases only if the previous one has elapsed, the queue had no agents, or
-//! the leader changed. `router` computes the estimates and `customer` sends them.
+//! shown to a customer increases only if the previous one has elapsed, the queue had no agents, the leader
+//! changed, or it was given before other cells had reported their arrivals. `router` computes the estimates and `customer` sends them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use acd::State;
 use acd::conversation::{Closed, Conversation, Ending, Exclusivity, Phase};
+use acd::indexes::QueueSortKey;
 use proto_api::v1::{ConversationSummary, WaitEstimate};
-use router::ewt::QueueRates;
-use router::ewt_estimator::{EwtEstimator, met};
+use router::ewt_estimator::{EwtEstimator, QueuePace, met};
+use router::reports::{QueueReports, RemoteQueues};
 use telemetry::metrics::{IntCounter, MetricDesc, MetricKind};
-use types::ids::{CellTime, ConversationId, LogIndex, QueueId};
+use types::ids::{CellId, CellTime, ConversationId, LogIndex, QueueId};
 
 use crate::convert::{self, StateAt};
 
@@ -25,6 +27,17 @@ const SCAN_INTERVAL_MS: u64 = 1_000;
 const SCANNED_PER_MS_MAX: u64 = 100;
 /// Number of conversations at the head of a queue whose positions are counted for each request.
 pub(super) const EXACT_POSITIONS_MAX: usize = 512;
+/// Maximum number of other cells' waiting chats for whose positions a scan estimates the wait.
+const REMOTE_WAITING_MAX: u64 = 100_000;
+/// How long after their arrival a customer's estimate may rise if chats wait in other cells, in
+/// milliseconds. It covers the first two updates of their stream.
+const FIRST_ESTIMATE_MS: u64 = 12_000;
+/// Number of positions behind the last for which a scan estimates the wait, for the customers who arrive
+/// before the next scan.
+const ARRIVALS_PER_SCAN_MAX: usize = 128;
+/// How long a new customer gets no estimate if other cells have ready agents, in milliseconds. One of
+/// them may be free, and would be offered the conversation by then.
+const REMOTE_OFFER_MS: u64 = 1_500;
 
 /// Counter of wait estimates given to customers, by whether they turned out to be accurate.
 pub const EWT_PREDICTIONS: MetricDesc = MetricDesc {
@@ -54,6 +67,8 @@ impl Default for EwtAccuracy {
 #[derive(Default)]
 pub(crate) struct QueuePositions {
     scans: Mutex<BTreeMap<QueueId, QueueScan>>,
+    /// Locked after `scans`, if both are needed.
+    remote: Mutex<RemoteQueues>,
     accuracy: Arc<EwtAccuracy>,
 }
 
@@ -61,13 +76,14 @@ pub(crate) struct QueuePositions {
 #[derive(Default)]
 struct QueueScan {
     at: Option<CellTime>,
-    /// The 1-based queue position of each waiting conversation, sorted by the log index in its ID.
+    /// The 1-based position of each waiting conversation among this cell's, sorted by the log index
+    /// in its ID.
     positions: Vec<(LogIndex, u32)>,
     /// The wait estimate for each position, starting at the head. Empty if no agent serves the
     /// queue.
     waits: Vec<WaitEstimate>,
     /// The rate at which the queue advances.
-    pace: Option<QueueRates>,
+    pace: QueuePace,
     recent: EwtEstimator,
     /// The wait estimates given to waiting customers, keyed by the log index in the conversation's
     /// ID.
@@ -86,24 +102,45 @@ impl QueuePositions {
     /// conversation that arrived after that scan counts as the last. Counting every position would
     /// take quadratic time when all waiting customers reconnect.
     pub(super) fn summary(&self, state: StateAt<'_>, found: &Conversation) -> ConversationSummary {
-        let waits = found.is_waiting() && !found.is_behind_live_chats();
-        let position = waits.then(|| {
+        let position = has_position(state, found).then(|| {
             let head = state.queued_live_chats(&found.queue);
             let mut head = (1..).zip(head.take(EXACT_POSITIONS_MAX));
-            head.find_map(|(position, id)| (id == found.id).then_some(position))
-                .or_else(|| self.position(state, found).map(u64::from))
-                .unwrap_or_else(|| state.waiting(&found.queue))
+            let local = head
+                .find_map(|(position, id)| (id == found.id).then_some(position))
+                .or_else(|| self.scanned_position(state, found).map(u64::from))
+                .unwrap_or_else(|| state.waiting(&found.queue));
+            local + self.ahead_elsewhere(state, found)
         });
         convert::summary_at(state, found, position.unwrap_or(0))
     }
 
+    /// Returns the summaries of several conversations for staff, in the given order.
+    pub(super) fn summaries(
+        &self,
+        state: StateAt<'_>,
+        ids: &[ConversationId],
+    ) -> Vec<ConversationSummary> {
+        convert::conversation_summaries(state, ids, &|found| self.ahead_elsewhere(state, found))
+    }
+
     /// Returns a waiting conversation's queue position as of the last scan.
     pub(super) fn position(&self, state: StateAt<'_>, found: &Conversation) -> Option<u32> {
+        let local = self.scanned_position(state, found).filter(|_| has_position(state, found))?;
+        u32::try_from(u64::from(local) + self.ahead_elsewhere(state, found)).ok()
+    }
+
+    fn scanned_position(&self, state: StateAt<'_>, found: &Conversation) -> Option<u32> {
         self.with(state, &found.queue, |scan| {
             let positions = &scan.positions;
             let at = positions.binary_search_by_key(&found.id.index, |(index, _)| *index);
             Some(positions[at.ok()?].1)
         })
+    }
+
+    /// Returns the number of live chats in other cells that are served before a conversation.
+    fn ahead_elsewhere(&self, state: StateAt<'_>, found: &Conversation) -> u64 {
+        let key = QueueSortKey::from_conversation(found);
+        self.remote().ahead_of(&found.queue, &key, state.now())
     }
 
     /// Returns the remaining wait that the customer at `position` would be shown, without recording
@@ -120,6 +157,13 @@ impl QueuePositions {
         {
             return None;
         }
+        let is_new = state.now().since_ms(found.entered_at) < REMOTE_OFFER_MS;
+        if is_new && position <= 1 && self.remote().has_ready_agent(&found.queue, state.now()) {
+            return None;
+        }
+        // The first estimate can miss chats that had just arrived in other cells.
+        let may_rise = state.now().since_ms(found.entered_at) < FIRST_ESTIMATE_MS
+            && self.remote().waiting(&found.queue, state.now()) > 0;
         self.with(state, &found.queue, |scan| {
             let wait = scan.estimate(position)?;
             let index = &found.id.index;
@@ -128,7 +172,7 @@ impl QueuePositions {
             if given.is_some_and(|quote| quote.since < found.returned_at) {
                 scan.given.remove(index);
             }
-            let given = scan.given.get(index);
+            let given = scan.given.get(index).filter(|_| !may_rise);
             Some(given.map_or(wait, |quote| quote.next(state.now(), wait)))
         })
     }
@@ -171,6 +215,10 @@ impl QueuePositions {
         self.scans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn remote(&self) -> MutexGuard<'_, RemoteQueues> {
+        self.remote.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Calls `read` with the cached data of a queue, rescanning the queue first if the data is
     /// stale.
     fn with<T>(
@@ -185,31 +233,45 @@ impl QueuePositions {
         let interval_ms = SCAN_INTERVAL_MS.max(scan.positions.len() as u64 / SCANNED_PER_MS_MAX);
         if scan.at.is_none_or(|at| now.since_ms(at) >= interval_ms) {
             scan.at = Some(now);
-            scan.rescan(state, queue);
+            scan.rescan(state, &self.remote(), queue);
             scan.record_outcome(state, queue, &self.accuracy);
         }
         read(scan)
     }
 }
 
+/// Returns true if a customer receives a position. A deferred match already has a free agent.
+fn has_position(state: StateAt<'_>, found: &Conversation) -> bool {
+    found.is_waiting() && !found.is_behind_live_chats() && !state.is_match_deferred(found.id)
+}
+
 impl router::EwtSource for QueuePositions {
-    fn rates(&self, state: &State, now: CellTime, queue: &QueueId) -> Option<QueueRates> {
+    fn rates(&self, state: &State, now: CellTime, queue: &QueueId) -> QueuePace {
         self.with(StateAt::new(state, now), queue, |scan| scan.pace)
+    }
+
+    fn waiting_elsewhere(&self, now: CellTime, queue: &QueueId) -> u64 {
+        self.remote().waiting(queue, now).min(REMOTE_WAITING_MAX)
+    }
+
+    fn record_queues(&self, cell: CellId, read_at: CellTime, reports: QueueReports) {
+        self.remote().update(cell, read_at, reports);
     }
 }
 
 impl QueueScan {
-    fn rescan(&mut self, state: StateAt<'_>, queue: &QueueId) {
+    fn rescan(&mut self, state: StateAt<'_>, remote: &RemoteQueues, queue: &QueueId) {
         let positions = (1..).zip(state.queued_live_chats(queue));
         self.positions = positions.map(|(position, id)| (id.index, position)).collect();
         self.positions.sort_unstable();
         self.waits.clear();
-        self.pace = self.recent.rates(&state, state.now(), queue);
-        let Some(pace) = self.pace else {
+        self.pace = self.recent.rates(&state, remote, state.now(), queue);
+        let Some(pace) = self.pace.all else {
             return;
         };
-        // Include one extra position for the next customer to arrive.
-        let waits = pace.waits_by_position().take(self.positions.len() + 1);
+        let elsewhere = remote.waiting(queue, state.now()).min(REMOTE_WAITING_MAX) as usize;
+        let waits =
+            pace.waits_by_position().take(self.positions.len() + elsewhere + ARRIVALS_PER_SCAN_MAX);
         self.waits.extend(
             waits.map(|wait| WaitEstimate { p50_ms: wait.p50_ms(), p80_ms: wait.p80_ms() }),
         );
@@ -242,7 +304,7 @@ impl QueueScan {
     }
 
     fn estimate(&self, position: u32) -> Option<WaitEstimate> {
-        // A conversation that arrived after the scan is treated as last in the queue.
+        // A position beyond those of the scan gets the longest estimate.
         let at = (position as usize).min(self.waits.len()).checked_sub(1)?;
         Some(self.waits[at])
     }

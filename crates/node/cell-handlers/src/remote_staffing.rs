@@ -140,12 +140,12 @@ impl PeerCells {
 
     /// Queries a cell's load for one kind of work. Returns `None` if the call fails or times out.
     async fn query_load(&self, cell: CellId, kind: &WorkKind) -> Option<CellLoad> {
-        let queries = CellLoadRequest { kinds: vec![kind.clone()] };
+        let queries = CellLoadRequest { kinds: vec![kind.clone()], ..CellLoadRequest::default() };
         let cell = PeerCall { timeout_ms: QUERY_TIMEOUT_MS, ..PeerCall::cell(cell) };
         let pending = self.call(cell, queries);
         let answer = timeout(Duration::from_millis(QUERY_TIMEOUT_MS), pending).await;
         match answer {
-            Ok(Ok(result)) => result.loads.first().copied(),
+            Ok(Ok(result)) => result.loads.into_iter().next(),
             _ => None,
         }
     }

@@ -53,7 +53,7 @@ impl LeaderClient for FakePeers {
             staffed_from_level: (self.staffed == Some(CellId(call.group))).then_some(0),
             ..CellLoad::default()
         };
-        Ok(encode(&CellLoadResponse { loads: vec![room; query.kinds.len()] }))
+        Ok(encode(&CellLoadResponse { loads: vec![room; query.kinds.len()], last_request: 0 }))
     }
 
     async fn open(&self, _first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {

@@ -201,7 +201,7 @@ impl LeaderHandler {
                     && !is_excluded(&agent.name)
                     && state.units_available_for(&agent.name, &queue, &channel).is_ok()
             });
-            let best = available.min_by_key(|agent| (agent.last_offer_index, agent.idle_since));
+            let best = available.min_by_key(|agent| (agent.last_offer.index, agent.idle_since));
             best.map(|agent| agent.name.to_string())
         });
         Ok(FindAvailableAgentResponse { agent: agent.unwrap_or_default() })

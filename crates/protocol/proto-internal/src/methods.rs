@@ -88,14 +88,14 @@ methods! { "Cell";
     RouteConversation(RouteConversationRequest) -> RouteConversationResponse;
     /// Records a staff author's reply.
     AnswerConversation(AnswerConversationRequest) -> AnswerConversationResponse;
-    /// Reserves one of the cell's agents for a conversation in another cell.
-    ReserveAgent(store::ReserveAgent) -> store::ReserveReply;
-    /// Releases another cell's reservation of one of the cell's agents.
-    ReleaseReservation(store::ReleaseReservation) -> ReleaseReservationResponse;
+    /// Delivers another cell's requests for agents, its releases and its grants.
+    ReservationExchange(ReservationExchangeRequest) -> ReservationExchangeResponse;
     /// Reports the presence of a remote agent who handles conversations in the cell.
     RemoteAgentPresence(store::RemoteAgentPresence) -> RemoteAgentPresenceResponse;
     /// Reads the cell's idle capacity and queue lengths.
     CellLoad(CellLoadRequest) -> CellLoadResponse;
+    /// Reads the staffing and the waiting chats of the cell's queues.
+    QueueReports(QueueReportsRequest) -> QueueReportsResponse;
     /// Checks whether one of the cell's agents can receive a direct transfer.
     CheckTransferTarget(CheckTransferTargetRequest) -> CheckTransferTargetResponse;
     /// Finds one of the cell's agents who can receive a transfer to a site.

@@ -21,6 +21,9 @@ use crate::leases::{LeaseTimeouts, SessionLease};
 /// Time without a heartbeat after which an agent's session ends, in milliseconds. It is the length
 /// of a long shift.
 const SESSION_TIMEOUT_MS: u64 = 12 * HOUR_MS;
+/// How long a new leader waits for the agents of a site that it cannot reach, in milliseconds. A client
+/// that is still there has connected through another site by then.
+const RECONNECT_MS: u64 = 2_000;
 
 /// Returns the conversation that an event belongs to, if any.
 pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
@@ -41,6 +44,7 @@ pub(crate) fn conversation(event: &Event) -> Option<ConversationId> {
         | Event::RoutingDecided { conversation, .. }
         | Event::MadeAsynchronous { conversation, .. }
         | Event::Routed { conversation, .. }
+        | Event::MatchResumed { conversation, .. }
         | Event::Unquarantined { conversation } => Some(*conversation),
         Event::OfferMade(offer) => Some(offer.conversation),
         _ => None,
@@ -98,6 +102,7 @@ pub(crate) fn changes_summary(event: &Event) -> bool {
             | Event::QueueEntered { .. }
             | Event::MadeAsynchronous { .. }
             | Event::Routed { .. }
+            | Event::MatchResumed { .. }
             | Event::Ended { .. }
             | Event::Rated { .. }
             | Event::Quarantined { .. }
@@ -191,13 +196,15 @@ pub(crate) fn sessions(
     let session_lease = |agent: &Agent| {
         let session = agent.session?;
         let our_fault = at_fault.contains(&agent.name);
+        let suspect_ms = state.suspect_timeout_ms(our_fault);
         Some(SessionLease {
             agent: agent.name.clone(),
             session,
             lease: Some(agent.lease).filter(|lease| *lease != LeaseState::Gone)?,
             timeouts: LeaseTimeouts {
                 heartbeat_ms: config.policy.heartbeat_ms,
-                suspect_ms: state.suspect_timeout_ms(our_fault),
+                suspect_ms,
+                unheard_ms: if our_fault { suspect_ms.min(RECONNECT_MS) } else { suspect_ms },
                 gone_ms: SESSION_TIMEOUT_MS,
             },
             overdue: our_fault && state.is_lost_work_due(&agent.name, now),

@@ -2,7 +2,8 @@
 //! lease (alive, suspect, lost or gone) from them.
 //!
 //! Only state changes are written to the log, and a new leader gives every lease its full timeout
-//! again. The state machine applies the changes, and the caller provides the time.
+//! again, except that it soon stops offering work to the agents of a site that it cannot reach. The state
+//! machine applies the changes, and the caller provides the time.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,8 @@ pub struct LeaseTimeouts {
     pub heartbeat_ms: u64,
     /// Time without a heartbeat after which the agent is suspect and gets no new offers.
     pub suspect_ms: u64,
+    /// Like `suspect_ms`, for an agent who has sent this leader no heartbeat at all.
+    pub unheard_ms: u64,
     /// Time after which the session ends.
     pub gone_ms: u64,
 }
@@ -96,10 +99,12 @@ impl LeaseTracker {
                 _ => LastHeartbeat { session: recorded.session, at_ms: now_ms, edge: None },
             };
             kept.insert(recorded.agent.clone(), last_heartbeat);
-            let due =
-                state_after(now_ms.saturating_sub(last_heartbeat.at_ms), recorded.timeouts, || {
-                    lost_ms(&recorded.agent)
-                });
+            let mut timeouts = recorded.timeouts;
+            if last_heartbeat.edge.is_none() {
+                timeouts.suspect_ms = timeouts.unheard_ms;
+            }
+            let silent_ms = now_ms.saturating_sub(last_heartbeat.at_ms);
+            let due = state_after(silent_ms, timeouts, || lost_ms(&recorded.agent));
             let report_again = recorded.overdue && due == LeaseState::Lost;
             if report_again || should_propose(recorded.lease, due, last_heartbeat.edge.is_some()) {
                 changes.push((recorded.agent.clone(), recorded.session, due));
@@ -138,8 +143,12 @@ fn should_propose(now: LeaseState, due: LeaseState, has_heartbeat: bool) -> bool
 mod tests {
     use super::*;
 
-    const TIMEOUTS: LeaseTimeouts =
-        LeaseTimeouts { heartbeat_ms: 5_000, suspect_ms: 15_000, gone_ms: 3_600_000 };
+    const TIMEOUTS: LeaseTimeouts = LeaseTimeouts {
+        heartbeat_ms: 5_000,
+        suspect_ms: 15_000,
+        unheard_ms: 15_000,
+        gone_ms: 3_600_000,
+    };
 
     const LOST_MS: u64 = 60_000;
     const EDGE: NodeId = NodeId(3);
@@ -193,6 +202,17 @@ mod tests {
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_000_000), None);
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_014_999), None);
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_015_000), Some(LeaseState::Suspect));
+    }
+
+    #[test]
+    fn agent_who_has_not_reached_the_new_leader_is_suspect_sooner() {
+        let timeouts = LeaseTimeouts { unheard_ms: 2_000, ..TIMEOUTS };
+        let sessions = [SessionLease { timeouts, ..ana(LeaseState::Alive) }];
+        let mut leases = LeaseTracker::default();
+        assert_eq!(leases.changes(&sessions, 0, |_| LOST_MS), []);
+        assert_eq!(leases.changes(&sessions, 2_000, |_| LOST_MS)[0].2, LeaseState::Suspect);
+        leases.record_heartbeat(&sessions[0].agent, Session(7), EDGE, 2_000);
+        assert_eq!(leases.changes(&sessions, 7_000, |_| LOST_MS), []);
     }
 
     #[test]

@@ -90,6 +90,7 @@ impl ReplicaShared {
         let mut same = skipped.iter().filter(|(_, known)| match (known, command) {
             // Any message in a batch may have caused the halt.
             (Command::SendBatch(sends), Command::Send(send)) => sends.contains(send),
+            (Command::Batch(parts), _) => command.parts().iter().any(|part| parts.contains(part)),
             _ => known == command,
         });
         same.next().map(|(index, _)| *index)

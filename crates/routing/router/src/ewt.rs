@@ -46,6 +46,17 @@ impl WaitTotals {
             waited_ms: self.waited_ms.saturating_sub(before.waited_ms),
         }
     }
+
+    /// Returns the sum of each counter.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            handled: self.handled.saturating_add(other.handled),
+            handle_ms: self.handle_ms.saturating_add(other.handle_ms),
+            abandoned: self.abandoned.saturating_add(other.abandoned),
+            waited_ms: self.waited_ms.saturating_add(other.waited_ms),
+        }
+    }
 }
 
 /// A queue's service rate and per-customer abandonment rate, both per millisecond.

@@ -1,20 +1,23 @@
-//! Estimates a queue's service and abandonment rates from the cell's state, for estimated wait
-//! times (EWT).
+//! Estimates a queue's service and abandonment rates from the cell's state and the other cells'
+//! reports, for estimated wait times (EWT).
 //!
 //! The rates cover the last 30 to 60 minutes, or the whole history if there is less recent data.
 //! The estimate is calibrated so that 80% of customers are served within the quoted 80th
 //! percentile. `ewt` has the queueing model, and `api` reports the estimates to customers.
 //!
-//! The model cannot predict how soon other cells will help, how long agents take to accept, or when
-//! lunch starts. The outcome of each prediction therefore adjusts the next ones: up by four steps
+//! The model cannot predict how long agents take to accept, or when lunch
+//! starts. The outcome of each prediction therefore adjusts the next ones: up by four steps
 //! if it was exceeded, and down by one if it was met. This converges when four in five are met (H.
 //! Robbins, S. Monro: "A Stochastic Approximation Method", 1951; I. Gibbs, E. Candes: "Adaptive
 //! Conformal Inference Under Distribution Shift", 2021).
 
+use std::collections::BTreeMap;
+
 use acd::State;
-use types::ids::{CellTime, QueueId};
+use types::ids::{CellId, CellTime, QueueId};
 
 use crate::ewt::{QueueRates, WaitTotals};
+use crate::reports::{QueueReport, RemoteQueues};
 
 /// Interval between samples of the queue's totals, in milliseconds. The estimate covers between one
 /// and two intervals.
@@ -27,11 +30,20 @@ const CALIBRATION_STEP: f64 = 0.01;
 /// corresponds to a factor of about 16.
 const LOG_CORRECTION_MAX: f64 = 2.8;
 
+/// How fast a queue advances. A rate is `None` if the queue is paused or no agent serves it.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct QueuePace {
+    /// The rates of this cell's conversations, which estimate the wait for a local agent.
+    pub own: Option<QueueRates>,
+    /// The rates of all cells together, which estimate a customer's wait.
+    pub all: Option<QueueRates>,
+}
+
 /// The sampled totals and calibration state for one queue's estimated wait time.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct EwtEstimator {
-    /// The two most recent samples of the queue's totals, oldest first.
-    samples: [Option<(CellTime, WaitTotals)>; 2],
+    /// The two most recent samples of the queue's totals in each cell, oldest first.
+    samples: BTreeMap<CellId, [Option<(CellTime, WaitTotals)>; 2]>,
     /// The natural logarithm of the correction factor: the ratio of actual to modeled wait.
     log_correction: f64,
 }
@@ -45,23 +57,43 @@ impl EwtEstimator {
             (self.log_correction + step).clamp(-LOG_CORRECTION_MAX, LOG_CORRECTION_MAX);
     }
 
-    /// Returns the queue's calibrated rates, or `None` if the queue is paused or unstaffed.
-    pub fn rates(&mut self, state: &State, now: CellTime, queue: &QueueId) -> Option<QueueRates> {
-        let mut seen = self.recent_totals(now, wait_totals(state, queue));
-        let slots = slots(state, queue)?;
-        let waited_ms = state.total_wait_ms(queue, now);
-        seen.waited_ms = seen.waited_ms.saturating_add(waited_ms);
-        Some(QueueRates::new(slots, seen).scale_waits(self.log_correction.exp()))
+    /// Returns the queue's calibrated rates.
+    pub fn rates(
+        &mut self,
+        state: &State,
+        remote: &RemoteQueues,
+        now: CellTime,
+        queue: &QueueId,
+    ) -> QueuePace {
+        let own = QueueReport::without_line(state, queue, now);
+        let mut totals = self.recent_totals(state.meta().cell, now, &own);
+        let mut slots = own.slots;
+        let mut is_served = slots > 0 || own.has_ready_agent;
+        let correction = self.log_correction.exp();
+        let rates = |is_served: bool, slots, totals| {
+            let is_moving = is_served && !state.is_paused(queue);
+            is_moving.then(|| QueueRates::new(slots, totals).scale_waits(correction))
+        };
+        // A cell without agents of its own has no wait for a local one, whatever others handle for it.
+        let own = rates(own.is_staffed && is_served, slots, totals);
+        for (cell, _, report) in remote.of(queue, now) {
+            totals = totals.plus(self.recent_totals(cell, now, report));
+            slots = slots.saturating_add(report.slots);
+            is_served |= report.slots > 0 || report.has_ready_agent;
+        }
+        QueuePace { own, all: rates(is_served, slots, totals) }
     }
 
-    /// Returns the growth of the totals over the recent window, and takes a new sample if one is
-    /// due.
-    fn recent_totals(&mut self, now: CellTime, wait_totals: WaitTotals) -> WaitTotals {
-        let [older, newer] = self.samples;
+    /// Returns the growth of a cell's totals over the recent window, with its current waits. Takes a
+    /// new sample if one is due.
+    fn recent_totals(&mut self, cell: CellId, now: CellTime, report: &QueueReport) -> WaitTotals {
+        let samples = self.samples.entry(cell).or_default();
+        let [older, newer] = *samples;
         if newer.is_none_or(|(at, _)| now.since_ms(at) >= SAMPLE_INTERVAL_MS) {
-            self.samples = [newer, Some((now, wait_totals))];
+            *samples = [newer, Some((now, report.totals))];
         }
-        older.map_or(wait_totals, |(_, before)| wait_totals.since(before))
+        let recent = older.map_or(report.totals, |(_, before)| report.totals.since(before));
+        recent.plus(WaitTotals { waited_ms: report.waiting_ms, ..WaitTotals::default() })
     }
 }
 
@@ -69,29 +101,6 @@ impl EwtEstimator {
 /// customer abandoned before the predicted time, because the outcome is then unknown.
 pub fn met(in_time: bool, was_served: bool) -> Option<bool> {
     (!in_time || was_served).then_some(in_time)
-}
-
-fn wait_totals(state: &State, queue: &QueueId) -> WaitTotals {
-    let totals = state.totals(queue);
-    WaitTotals {
-        // Counts everything that released an agent's capacity.
-        handled: totals.worked_on(),
-        handle_ms: totals.handle_ms,
-        abandoned: totals.abandoned + totals.left_message,
-        waited_ms: totals.answer_wait_ms.saturating_add(totals.abandon_wait_ms),
-    }
-}
-
-/// Returns the number of the queue's conversations that agents in any cell are handling, or `None`
-/// if the queue is paused or unstaffed.
-fn slots(state: &State, queue: &QueueId) -> Option<u64> {
-    let gauges = state.gauges(queue);
-    let slots = gauges.map(|(_, site)| {
-        (site.offered + site.active + site.wrap_up).saturating_sub(site.busy_asynchronous)
-    });
-    let slots = slots.sum();
-    let is_staffed = slots > 0 || state.has_ready_agent(queue);
-    (is_staffed && !state.is_paused(queue)).then_some(slots)
 }
 
 #[cfg(test)]

@@ -9,17 +9,15 @@
 //!
 //! Overflow based on a single conversation's wait is handled in `acd`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use acd::command::OverflowQueue;
 use acd::{CellLoad, State};
-use types::ids::{CellId, CellTime, QueueId};
-use types::routing_config::{
-    OverflowTrigger, Pool, Priority, QUEUE_REINFORCEMENT, QueueConfig, Residency,
-};
+use types::ids::{CellId, QueueId};
+use types::routing_config::{OverflowTrigger, Pool, QUEUE_REINFORCEMENT, QueueConfig, Residency};
 
-use crate::cell_selection::LoadReport;
 use crate::ewt::WaitDistribution;
+use crate::reports::{LoadReport, WorkCategory};
 use crate::step::{ROUND_MS, RouterInputs};
 
 /// Minimum time after raising the overflow level before it may be lowered, in milliseconds.
@@ -36,37 +34,17 @@ pub(crate) struct QueueLoad {
     /// The fewest overflow steps (each makes more agents eligible) after which an eligible agent is
     /// signed in, or `None` if no number of steps suffices.
     pub(crate) staffed_from: Option<u8>,
-    /// The fewest overflow steps (each makes more agents eligible) after which an eligible agent is
-    /// accepting work, immediately or after their current work.
-    pub(crate) served_from: Option<u8>,
-    /// The priority of the conversation at the head of the queue, or `None` if the queue is empty.
-    pub(crate) priority: Option<Priority>,
-    /// The wait of the conversation at the head of the queue, in milliseconds.
-    pub(crate) waited_ms: u64,
 }
 
 impl QueueLoad {
     /// Extracts the queue state from another cell's load report.
-    pub(crate) fn from_cell_load(cell_load: CellLoad) -> Self {
-        Self {
-            waiting: cell_load.waiting.into(),
-            staffed_from: cell_load.staffed_from,
-            served_from: cell_load.served_from,
-            priority: cell_load.priority,
-            waited_ms: cell_load.waited_ms,
-        }
+    pub(crate) fn from_cell_load(cell_load: &CellLoad) -> Self {
+        Self { waiting: cell_load.waiting.into(), staffed_from: cell_load.staffed_from }
     }
 
     fn merge(self, other: Self) -> Self {
-        let first = |one: Option<u8>, other: Option<u8>| one.into_iter().chain(other).min();
-        let priority = self.priority.into_iter().chain(other.priority).min();
-        Self {
-            waiting: self.waiting + other.waiting,
-            staffed_from: first(self.staffed_from, other.staffed_from),
-            served_from: first(self.served_from, other.served_from),
-            priority,
-            waited_ms: self.waited_ms.max(other.waited_ms),
-        }
+        let staffed_from = self.staffed_from.into_iter().chain(other.staffed_from).min();
+        Self { waiting: self.waiting + other.waiting, staffed_from }
     }
 }
 
@@ -75,7 +53,7 @@ impl QueueLoad {
 struct OverflowInputs {
     /// The queue's state combined across all cells.
     load: QueueLoad,
-    /// The estimated wait of the next customer to join the local queue, or `None` if no agent is
+    /// The estimated wait of the next customer to join the queue, or `None` if no agent is
     /// serving it.
     next_wait: Option<WaitDistribution>,
     /// True if this cell's site is unhealthy.
@@ -153,9 +131,34 @@ pub(crate) struct OverflowController {
 
 /// Returns true if a queue has overflow steps and either has waiting conversations or is currently
 /// overflowing.
-pub(crate) fn needs_overflow_check(state: &State, queue: &QueueId, rules: &QueueConfig) -> bool {
+fn needs_overflow_check(state: &State, queue: &QueueId, rules: &QueueConfig) -> bool {
     let current = || state.queue(queue).is_some_and(|record| record.overflow_steps > 0);
     !rules.overflow.is_empty() && (state.waiting(queue) > 0 || current())
+}
+
+/// Returns categories for the queues with overflow steps that are not among `waiting`. Overflow
+/// depends on a queue's total length across all cells, so these are queried as well.
+pub(crate) fn overflow_categories(
+    state: &State,
+    waiting: &BTreeSet<WorkCategory>,
+) -> Vec<WorkCategory> {
+    let requested: BTreeSet<&QueueId> = waiting.iter().map(|kind| &kind.queue).collect();
+    let Some((config, channel)) =
+        state.routing_config().and_then(|config| Some((config, config.channels.keys().next()?)))
+    else {
+        return Vec::new();
+    };
+    let queues = config.queues.iter();
+    let queues = queues.filter(|(queue, rules)| {
+        needs_overflow_check(state, queue, rules) && !requested.contains(queue)
+    });
+    let kinds = queues.map(|(queue, _)| WorkCategory {
+        queue: queue.clone(),
+        channel: channel.clone(),
+        overflow_level: 0,
+        residency: Residency::default(),
+    });
+    kinds.collect()
 }
 
 impl OverflowController {
@@ -221,7 +224,7 @@ impl OverflowController {
                 continue;
             }
             let current = state.queue(queue).map_or(0, |record| record.overflow_steps);
-            let here = local_load(state, queue, inputs.cell_now);
+            let here = local_load(state, queue);
             let load = inputs.cells.iter().fold(here, |load, cell| {
                 let report = reports.get(cell).filter(|report| report.is_fresh(now_ms));
                 let reported = report.and_then(|report| report.queue_load(queue));
@@ -232,12 +235,15 @@ impl OverflowController {
             // Conversations that wait for a specific agent can coexist with idle agents, in which
             // case the next customer does not wait.
             let is_free = |channel| state.is_idle_for(queue, channel, current);
-            let is_slow = by_wait && !config.channels.keys().any(is_free);
-            let rates = is_slow.then(|| (inputs.rates)(queue)).flatten();
+            let mut remote = reports.values().flat_map(|report| &report.loads);
+            let is_slow = by_wait
+                && !config.channels.keys().any(is_free)
+                && !remote.any(|(kind, load)| kind.queue == *queue && load.idle > 0);
+            let rates = is_slow.then(|| (inputs.rates)(queue).all).flatten();
             let observed = OverflowInputs {
                 load,
                 next_wait: rates
-                    .and_then(|rates| rates.waits_by_position().nth(here.waiting as usize)),
+                    .and_then(|rates| rates.waits_by_position().nth(load.waiting as usize)),
                 site_unhealthy: inputs.site_unhealthy,
             };
             let wanted = steps(rules, current, observed).max(reinforced_steps(state, queue, rules));
@@ -273,9 +279,8 @@ impl OverflowController {
         let changes = restrictions.filter_map(|(within, current)| {
             let reported = inputs.cells.iter().filter_map(|cell| {
                 let report = reports.get(cell).filter(|report| report.is_fresh(now_ms));
-                let of = (queue.clone(), within.clone());
-                let line = report.and_then(|report| report.queues.get(&of));
-                self.reported_or_assumed(*cell, line.copied(), now_ms)?.staffed_from
+                let line = report.and_then(|report| report.queue_load_within(queue, within));
+                self.reported_or_assumed(*cell, line, now_ms)?.staffed_from
             });
             let staffed_from = reported.chain(state.staffed_from(queue, within)).min();
             let steps = staffed_from.filter(|steps| *steps > current)?;
@@ -291,23 +296,11 @@ impl OverflowController {
 }
 
 /// The state assumed for a cell whose report is briefly missing: it may have eligible agents.
-const ASSUMED_LOAD: QueueLoad = QueueLoad {
-    waiting: 0,
-    staffed_from: Some(0),
-    served_from: Some(0),
-    priority: None,
-    waited_ms: 0,
-};
+const ASSUMED_LOAD: QueueLoad = QueueLoad { waiting: 0, staffed_from: Some(0) };
 
-fn local_load(state: &State, queue: &QueueId, now: CellTime) -> QueueLoad {
-    let head = state.queue_head(queue);
-    QueueLoad {
-        waiting: state.waiting(queue),
-        staffed_from: state.staffed_from(queue, Residency::ANYWHERE),
-        served_from: state.served_from(queue, Residency::ANYWHERE),
-        priority: head.map(|head| head.priority),
-        waited_ms: head.map_or(0, |head| head.waited_ms(now)),
-    }
+fn local_load(state: &State, queue: &QueueId) -> QueueLoad {
+    let staffed_from = state.staffed_from(queue, Residency::ANYWHERE);
+    QueueLoad { waiting: state.waiting(queue), staffed_from }
 }
 
 #[cfg(test)]
@@ -357,7 +350,7 @@ mod tests {
     }
 
     fn line(waiting: u64, staffed_from: Option<u8>) -> QueueLoad {
-        QueueLoad { waiting, staffed_from, served_from: staffed_from, priority: None, waited_ms: 0 }
+        QueueLoad { waiting, staffed_from }
     }
 
     #[test]

@@ -1,11 +1,9 @@
 //! Tests routing for customers with data residency restrictions.
 
-use acd::CellLoad;
-use acd::command::AgentStatus;
+use acd::command::{AgentStatus, Command};
 use types::ids::{AccountId, SiteId};
 use types::routing_config::{OverflowStep, OverflowTrigger, Residency};
 
-use super::step::{ActionOutcome, RouterAction};
 use super::step_test::RouterFixture;
 
 /// Agent Anna is eligible for the queue of customer `ann`, but data residency bars Anna's site from
@@ -29,22 +27,11 @@ fn overflow_starts_immediately_when_residency_excludes_all_staffed_agents() {
     fixture.log_in("anna-becker", AgentStatus::Ready);
     fixture.log_in("grace-miller", AgentStatus::Ready);
     fixture.open("ann");
-    let mut overflowed = Vec::new();
-    for _ in 0..2 {
-        for action in fixture.poll() {
-            let outcome = match &action {
-                RouterAction::QueryLoad(_, kinds) => {
-                    ActionOutcome::Load(vec![CellLoad::default(); kinds.len()])
-                }
-                RouterAction::SetOverflow(action) => {
-                    overflowed.push((action.steps, action.within.clone()));
-                    ActionOutcome::Done
-                }
-                _ => ActionOutcome::Done,
-            };
-            fixture.complete(action, outcome);
-        }
-        fixture.at_ms += 250;
-    }
-    assert_eq!(overflowed, [(1, within)]);
+    fixture.serves = |_| false;
+    fixture.run_ms(500);
+    let overflowed = fixture.proposed.iter().filter_map(|command| match command {
+        Command::OverflowQueue(set) => Some((set.steps, set.within.clone())),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(overflowed), [(1, within)]);
 }

@@ -1,20 +1,19 @@
 //! The router's event loop, which performs the actions that `step` decides on.
 //!
 //! It is only active on the serving leader, and every action completes or times out. `step` decides
-//! what to send and when, and `cell_selection` picks the target cell.
+//! what to send and when, and `placement` picks the cells.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use acd::command::{Command, RemoteAgentPresence, RemoteRequestAnswered, Reserve};
-use acd::cross_cell::{PRESENCE_QUERY_MAX, RemoteAgentSession, ReservationReply};
-use acd::{CellLoad, State};
+use acd::State;
+use acd::command::{Command, RemoteAgentPresence};
+use acd::cross_cell::{Exchange, PRESENCE_QUERY_MAX, RemoteAgentSession};
 use actors::CellHandle;
+use codec::cell::balancing::{cell_load, exchange_to_wire};
 use codec::cell::cross_cell::{
-    release_reservation_to_wire, remote_agent_presence, remote_agent_presence_to_wire,
-    reservation_reply, reserve_to_wire,
+    remote_agent_presence, remote_agent_presence_to_wire, reservation_reply,
 };
-use codec::routing_config::{priority, residency_to_wire};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, FuturesUnordered, StreamExt};
@@ -22,27 +21,26 @@ use platform::{Env, Task};
 use ports::LeaderClient;
 use proto_api::rpc::{Rpc, decode_response};
 use proto_internal::raft::v1::{
-    AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, WorkKind,
+    AgentPresenceQuery, AgentPresenceRequest, CellLoadRequest, ForwardCall, QueueReportsRequest,
 };
 use records::Records;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use types::ids::{AgentId, CellId, CellTime, QueueId, SiteId};
 
-use crate::cell_selection::WorkCategory;
-use crate::ewt::QueueRates;
+use crate::ewt_estimator::QueuePace;
+use crate::outbox::OutboxCache;
 use crate::pacing::Pacer;
 use crate::plans::AgentPlans;
+use crate::reports::{
+    CATEGORIES_PER_REQUEST_MAX, Loads, QueueReports, WorkCategory, queue_reports_from_wire,
+};
 use crate::step::{
     ActionOutcome, CompletionContext, POLL_INTERVAL_MS, Router, RouterAction, RouterInputs,
 };
-use crate::waiting::OutboxCache;
 
 /// Timeout for a request to another cell, in milliseconds.
 const CALL_TIMEOUT_MS: u64 = 2_000;
-/// Maximum number of work categories (such as a queue and channel) in one query for another cell's
-/// idle agent capacity.
-pub const CATEGORIES_PER_REQUEST_MAX: usize = 256;
 /// Interval between checks for cleanup commands to propose on behalf of abandoned cells, which were
 /// given up permanently after losing their quorum.
 const ABANDONED_CELL_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,10 +66,14 @@ pub trait CellDirectory: Send + Sync + 'static {
     fn control_records(&self) -> Option<Records>;
 }
 
-/// Provides the queue rates behind the wait estimates that a cell reports to customers.
+/// The positions and wait estimates that a cell gives to its customers.
 pub trait EwtSource: Send + Sync + 'static {
-    /// Returns a queue's service and abandonment rates, or `None` if no agent is serving it.
-    fn rates(&self, state: &State, now: CellTime, queue: &QueueId) -> Option<QueueRates>;
+    /// Returns a queue's service and abandonment rates.
+    fn rates(&self, state: &State, now: CellTime, queue: &QueueId) -> QueuePace;
+    /// Returns the number of live chats that wait in a queue in other cells.
+    fn waiting_elsewhere(&self, now: CellTime, queue: &QueueId) -> u64;
+    /// Records another cell's queues, which it read at `read_at` on this cell's clock.
+    fn record_queues(&self, cell: CellId, read_at: CellTime, reports: QueueReports);
 }
 
 /// The dependencies of a router.
@@ -167,6 +169,11 @@ impl RouterTask {
     fn complete(&mut self, action: RouterAction, outcome: ActionOutcome) {
         let (now_ms, random) = (self.now_ms(), self.deps.env.random.next_u64());
         let at = CompletionContext { now_ms, random };
+        if let (Some(cell), ActionOutcome::Queues(reports)) = (action.destination(), &outcome) {
+            let now = self.deps.handle.view().now();
+            let read_at = CellTime(now.0.saturating_sub(self.router.one_way_ms(cell)));
+            self.deps.ewt.record_queues(cell, read_at, reports.clone());
+        }
         self.router.complete(action, outcome, at);
     }
 
@@ -250,64 +257,46 @@ impl RouterDeps {
     }
 
     async fn perform(&self, action: &RouterAction) -> ActionOutcome {
-        match action {
-            RouterAction::QueryLoad(cell, kinds) => self.query_load(*cell, kinds).await,
-            RouterAction::Reserve(requested) => {
-                self.reserve(requested).await.unwrap_or(ActionOutcome::Failed)
+        let outcome = match action {
+            RouterAction::QueryLoad(cell, categories) => {
+                self.query_load(*cell, categories).await.map(ActionOutcome::Load)
             }
-            RouterAction::ReleaseReservation(payload) => {
-                let request = release_reservation_to_wire(*payload);
-                match self.call_cell(payload.offer.agent_cell, request).await {
-                    Some(_) => self.propose(Command::RemoteRequestReleased(payload.offer)).await,
-                    _ => ActionOutcome::Failed,
-                }
+            RouterAction::QueryQueues(cell) => {
+                let reported = self.call_cell(*cell, QueueReportsRequest {}).await;
+                reported.as_ref().and_then(queue_reports_from_wire).map(ActionOutcome::Queues)
             }
+            RouterAction::Exchange(cell, exchange) => self.exchange(*cell, exchange).await,
             RouterAction::ReportPresence(cell, away) => {
                 let request = remote_agent_presence_to_wire(away);
-                match self.call_cell(*cell, request).await {
-                    Some(_) => ActionOutcome::Done,
-                    _ => ActionOutcome::Failed,
-                }
+                self.call_cell(*cell, request).await.map(|_| ActionOutcome::Done)
             }
             RouterAction::QueryPresence(cell, requested) => {
-                self.query_agent_presence(*cell, requested).await
+                Some(self.query_agent_presence(*cell, requested).await)
             }
-            RouterAction::CreateRequest(start) => {
-                self.propose(Command::RequestRemoteAgent(start.clone())).await
-            }
-            RouterAction::SetLimits(set) => self.propose(Command::SetLimits(set.clone())).await,
-            RouterAction::SetShift(set) => self.propose(Command::SetShift(set.clone())).await,
-            RouterAction::SetOverflow(overflow) => {
-                self.propose(Command::OverflowQueue(overflow.clone())).await
-            }
-            RouterAction::AbandonRequest(offer) => {
-                self.propose(Command::CancelRemoteRequest(*offer)).await
-            }
-        }
+            RouterAction::Propose(command) => Some(self.propose(Command::clone(command)).await),
+        };
+        outcome.unwrap_or(ActionOutcome::Failed)
     }
 
     /// Queries a cell's load for all categories, splitting them into as many requests as necessary.
-    async fn query_load(&self, cell: CellId, kinds: &[WorkCategory]) -> ActionOutcome {
-        let batches = kinds.chunks(CATEGORIES_PER_REQUEST_MAX);
-        let answers = join_all(batches.map(|kinds| self.query_load_batch(cell, kinds))).await;
-        let loads: Option<Vec<Vec<CellLoad>>> = answers.into_iter().collect();
-        loads.map_or(ActionOutcome::Failed, |loads| ActionOutcome::Load(loads.concat()))
+    async fn query_load(&self, cell: CellId, categories: &[WorkCategory]) -> Option<Loads> {
+        let queries = categories.chunks(CATEGORIES_PER_REQUEST_MAX).map(|categories| {
+            let kinds = categories.iter().map(WorkCategory::to_wire).collect();
+            self.call_cell(cell, CellLoadRequest { kinds, cell: self.cell.0 })
+        });
+        let answers: Vec<_> = join_all(queries).await.into_iter().collect::<Option<_>>()?;
+        let loads =
+            answers.iter().flat_map(|answer| &answer.loads).map(|sent| cell_load(sent).ok());
+        Some(Loads {
+            loads: loads.collect::<Option<_>>()?,
+            last_request: answers.iter().map(|answer| answer.last_request).min()?,
+        })
     }
 
-    async fn query_load_batch(
-        &self,
-        cell: CellId,
-        kinds: &[WorkCategory],
-    ) -> Option<Vec<CellLoad>> {
-        let requested = kinds.iter().map(|kind| WorkKind {
-            queue: kind.queue.to_string(),
-            channel: kind.channel.to_string(),
-            overflow_level: kind.overflow_level.into(),
-            residency: residency_to_wire(&kind.residency),
-        });
-        let request = CellLoadRequest { kinds: requested.collect() };
-        let reported = self.call_cell(cell, request).await?;
-        Some(reported.loads.iter().map(cell_load_from_wire).collect())
+    async fn exchange(&self, cell: CellId, exchange: &Exchange) -> Option<ActionOutcome> {
+        let response = self.call_cell(cell, exchange_to_wire(exchange)).await?;
+        let replies = response.replies.iter().map(|reply| reservation_reply(reply).ok());
+        Some(ActionOutcome::Replies(replies.collect()))
     }
 
     /// Asks another cell whether its agents who have conversations on hold here are still
@@ -340,21 +329,6 @@ impl RouterDeps {
         ActionOutcome::Done
     }
 
-    /// Asks another cell to reserve an agent's capacity for a local conversation, and commits the
-    /// response. Returns `None` if there was no valid response or the commit failed.
-    async fn reserve(&self, requested: &Reserve) -> Option<ActionOutcome> {
-        let offer = requested.offer;
-        let request = reserve_to_wire(requested);
-        let payload = self.call_cell(offer.agent_cell, request).await?;
-        let answer = reservation_reply(&payload).ok()?;
-        if answer == ReservationReply::Queued {
-            return Some(ActionOutcome::ReservationAnswered(answer));
-        }
-        let answered = RemoteRequestAnswered { offer, reply: answer.clone() };
-        let proposed = self.handle.execute(Command::RemoteRequestAnswered(answered)).await;
-        proposed.ok().map(|_| ActionOutcome::ReservationAnswered(answer))
-    }
-
     /// Sends a request to another cell's leader. Returns `None` on a refusal or timeout.
     pub(crate) async fn call_cell<R: Rpc>(&self, cell: CellId, request: R) -> Option<R::Response> {
         let call = ForwardCall {
@@ -381,21 +355,8 @@ impl RouterDeps {
 
     async fn propose(&self, command: Command) -> ActionOutcome {
         match self.handle.execute(command).await {
-            Ok(_) => ActionOutcome::Done,
+            Ok(result) => ActionOutcome::of_proposal(&result),
             Err(_) => ActionOutcome::Failed,
         }
-    }
-}
-
-/// Converts another cell's load for one category of work from its wire format.
-fn cell_load_from_wire(reported: &proto_internal::raft::v1::CellLoad) -> CellLoad {
-    CellLoad {
-        idle: reported.idle,
-        waiting: reported.waiting,
-        staffed_from: reported.staffed_from_level.and_then(|steps| steps.try_into().ok()),
-        served_from: reported.ready_from_level.and_then(|steps| steps.try_into().ok()),
-        priority: priority(reported.priority).ok().flatten(),
-        waited_ms: reported.waited_ms,
-        cost_ms: reported.cost_ms,
     }
 }

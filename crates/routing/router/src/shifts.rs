@@ -1,7 +1,7 @@
 //! Derives each agent's shift state from the time zone database and the wall clock time that a
 //! majority of the nodes agree on.
 //!
-//! An agent is not offered work that is unlikely to finish within their shift. Schedules are parsed
+//! An agent ranks last for work that is unlikely to finish within their shift. Schedules are parsed
 //! once per routing configuration version by `hours`, and `acd` applies the resulting changes. A
 //! published schedule from `plans` takes precedence. Its breaks and the daily load limit stop new
 //! offers in the same way as the end of a shift, but never take conversations away.
@@ -28,8 +28,8 @@ const CHANGES_MAX: usize = 64;
 const GRACE_MS: u64 = 10 * 60 * 1_000;
 /// Handle time assumed for a queue with too little history, in milliseconds.
 const DEFAULT_HANDLE_MS: u64 = 5 * 60 * 1_000;
-/// Cap on the expected handle time, in milliseconds. An agent never stops receiving work earlier
-/// than this before the shift ends.
+/// Cap on the expected handle time, in milliseconds. An agent never ranks last earlier than this
+/// before the shift ends.
 const HANDLE_MS_MAX: u64 = HOUR_MS;
 
 /// Tracks agent shifts against the roster of the active routing configuration.
@@ -171,10 +171,8 @@ fn shift<'q>(
     if duty.has_time_for(now_ms, HANDLE_MS_MAX) {
         return (Shift::On, Vec::new());
     }
-    let work_ms = work_ms();
-    let late = work_ms.iter().filter(|(_, ms)| !duty.has_time_for(now_ms, *ms));
-    let late: Vec<QueueId> = late.map(|(queue, _)| (*queue).clone()).collect();
-    if late.len() == work_ms.len() { (Shift::Ending, Vec::new()) } else { (Shift::On, late) }
+    let late = work_ms().into_iter().filter(|(_, ms)| !duty.has_time_for(now_ms, *ms));
+    (Shift::On, late.map(|(queue, _)| queue.clone()).collect())
 }
 
 /// Returns the expected handle time of each queue's next conversation, based on the queue's average
@@ -214,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn agent_gets_work_from_shift_start_while_it_still_fits() {
+    fn agent_gets_work_for_the_whole_shift_and_ranks_last_near_its_end() {
         let roster = early("daily 06:00-14:00");
         let [chats, cases] = ["chats", "cases"].map(|name| QueueId::new(name).unwrap());
         let at = |hours: f64| {
@@ -228,8 +226,9 @@ mod tests {
         assert_eq!([at(5.0), at(12.75)], [(); 2].map(|()| unrestricted(Shift::On)));
         let only_chats = (Shift::On, vec![cases.clone()]);
         assert_eq!([at(12.76), at(12.91)], [only_chats.clone(), only_chats]);
-        let ending = [at(12.92), at(13.0), at(13.16)];
-        assert_eq!(ending, [(); 3].map(|()| unrestricted(Shift::Ending)));
+        assert_eq!(at(12.99), (Shift::On, vec![chats.clone(), cases.clone()]));
+        let ending = [at(13.0), at(13.16)];
+        assert_eq!(ending, [(); 2].map(|()| unrestricted(Shift::Ending)));
         let over = at(13.17);
         assert_eq!(over, unrestricted(Shift::Over), "ten minutes after the shift ended");
     }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use acd::agent::Shift;
 use acd::command::{
-    AgentStatus, AgentTarget, Assign, Command, Entry, LogIn, Open, RemoteRequestAnswered,
-    RequestRemoteAgent, Reserve, Route,
+    AgentStatus, AgentTarget, Assign, Command, Entry, LogIn, Open, RequestRemoteAgent, Reserve,
+    Route,
 };
 use acd::cross_cell::{AgentSelector, ReservationReply};
 use acd::reply::CommandResult;
+use acd::routing_decisions::{RankMetric, RankedCandidate};
 use acd::ticket_routing::Assignee;
-use acd::{Cell, CellLoad};
+use acd::{Cell, CellLoad, FreeAgent};
 use records::{Key, Record, Txn};
 use time_units::HOUR_MS;
 use types::ids::*;
@@ -20,12 +21,13 @@ use types::routing_config::{
     RoutingConfig, StickyCondition, StickyRouting, VersionedRoutingConfig,
 };
 
-use super::cell_selection::WorkCategory;
 use super::ewt::{QueueRates, WaitTotals};
+use super::ewt_estimator::QueuePace;
+use super::reports::{Loads, QueueReport, QueueReports, WorkCategory};
 use super::step::{ActionOutcome, CompletionContext, Router, RouterAction, RouterInputs};
 
 pub(super) const WEST: CellId = CellId(2);
-const SOUTH: CellId = CellId(3);
+pub(super) const SOUTH: CellId = CellId(3);
 
 /// A test fixture with a cell and its router.
 pub(super) struct RouterFixture {
@@ -35,6 +37,16 @@ pub(super) struct RouterFixture {
     pub(super) at_ms: u64,
     /// The rates reported for every queue.
     rates: Option<QueueRates>,
+    /// The idle slots of the west and the south cell, or `None` for a cell that does not respond.
+    pub(super) idle: [Option<u32>; 2],
+    /// Selects the work that the other cells have agents for.
+    pub(super) serves: fn(&WorkCategory) -> bool,
+    /// The cells that could keep an agent for a call.
+    can_keep_agent: Vec<CellId>,
+    /// The commands that the router has proposed, without their batches.
+    pub(super) proposed: Vec<Command>,
+    /// The requests that the router has sent, each of which was queued.
+    pub(super) sent: Vec<Reserve>,
 }
 
 impl RouterFixture {
@@ -60,6 +72,11 @@ impl RouterFixture {
             router: Router::default(),
             at_ms: 10_000,
             rates: None,
+            idle: [Some(0); 2],
+            serves: |_| true,
+            can_keep_agent: Vec::new(),
+            proposed: Vec::new(),
+            sent: Vec::new(),
         };
         fixture.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
             version: RoutingConfigVersion(1),
@@ -91,7 +108,7 @@ impl RouterFixture {
         }));
     }
 
-    fn open_in(&mut self, customer: &str, queue: Option<QueueId>) -> ConversationId {
+    pub(super) fn open_in(&mut self, customer: &str, queue: Option<QueueId>) -> ConversationId {
         let open = self.open_command(customer, queue);
         match self.apply(Command::Open(open)) {
             CommandResult::Opened(opened) => opened.conversation,
@@ -121,7 +138,7 @@ impl RouterFixture {
             cells: &[WEST, SOUTH],
             cell_of: &|agent| (agent.as_str() == "li-wei").then_some(WEST),
             site_of: &|cell| SiteId::new(if cell == WEST { "sha" } else { "iad" }).ok(),
-            rates: &|_| self.rates,
+            rates: &|_| QueuePace { own: self.rates, all: self.rates },
             site_unhealthy: false,
             plans: self.plans.as_ref(),
         })
@@ -132,60 +149,169 @@ impl RouterFixture {
         self.router.complete(action, outcome, at);
     }
 
-    /// Answers the load queries with the given idle slots, and returns the actions of the next
-    /// poll.
-    fn report_idle(&mut self, idle: [u32; 2]) -> Vec<RouterAction> {
-        for action in self.poll() {
-            let RouterAction::QueryLoad(cell, _) = action else { panic!("{action:?}") };
-            self.complete(action, idle_slots(idle[usize::from(cell == SOUTH)]));
+    /// Performs the router's actions until it has none left at the current time.
+    pub(super) fn settle(&mut self) {
+        loop {
+            let actions = self.poll();
+            if actions.is_empty() {
+                return;
+            }
+            for action in actions {
+                let outcome = self.perform(&action);
+                self.complete(action, outcome);
+            }
         }
-        self.poll()
     }
 
-    /// Commits the new remote agent requests, and returns the reservation requests of the next
-    /// poll.
-    fn commit_requests(&mut self, actions: Vec<RouterAction>) -> Vec<Reserve> {
-        for action in actions {
-            let RouterAction::CreateRequest(start) = &action else { panic!("{action:?}") };
-            self.apply(Command::RequestRemoteAgent(start.clone()));
-            self.complete(action, ActionOutcome::Done);
+    /// Lets time pass, one round at a time.
+    pub(super) fn run_ms(&mut self, ms: u64) {
+        for _ in 0..ms / 250 {
+            self.at_ms += 250;
+            self.settle();
         }
-        let asked = self.poll().into_iter().map(|action| match action {
-            RouterAction::Reserve(asked) => asked,
-            other => panic!("{other:?}"),
+    }
+
+    fn perform(&mut self, action: &RouterAction) -> ActionOutcome {
+        let Some(idle) =
+            action.destination().map_or(Some(0), |to| self.idle[usize::from(to == SOUTH)])
+        else {
+            return ActionOutcome::Failed;
+        };
+        match action {
+            RouterAction::Propose(command) => {
+                self.apply(Command::clone(command));
+                self.proposed.extend_from_slice(command.parts());
+                ActionOutcome::Done
+            }
+            RouterAction::QueryLoad(cell, kinds) => {
+                let can_keep_agent = self.can_keep_agent.contains(cell);
+                let staffed = CellLoad { can_keep_agent, ..idle_slots(idle) };
+                let load =
+                    |kind| if (self.serves)(kind) { staffed.clone() } else { CellLoad::default() };
+                ActionOutcome::Load(Loads {
+                    loads: kinds.iter().map(load).collect(),
+                    last_request: 0,
+                })
+            }
+            RouterAction::QueryQueues(_) => ActionOutcome::Queues(QueueReports::new()),
+            RouterAction::Exchange(_, exchange) => {
+                self.sent.extend_from_slice(&exchange.requests);
+                ActionOutcome::Replies(vec![
+                    Some(ReservationReply::Queued);
+                    exchange.requests.len()
+                ])
+            }
+            RouterAction::ReportPresence(..) | RouterAction::QueryPresence(..) => {
+                ActionOutcome::Done
+            }
+        }
+    }
+
+    /// Returns the requests that were proposed since the last call, with their cells.
+    fn requested(&mut self) -> Vec<(ConversationId, CellId)> {
+        self.settle();
+        let requests = self.proposed.drain(..).filter_map(|command| match command {
+            Command::RequestRemoteAgent(start) => Some((start.conversation, start.agent_cell)),
+            _ => None,
         });
-        asked.collect()
+        requests.collect()
+    }
+
+    /// Returns true if the router has proposed an overflow step.
+    pub(super) fn overflows(&mut self) -> bool {
+        self.settle();
+        let mut proposed = self.proposed.iter();
+        proposed.any(|command| matches!(command, Command::OverflowQueue(set) if set.steps > 0))
     }
 }
 
-/// Returns the load report of a cell with `idle` idle slots.
-fn idle_slots(idle: u32) -> ActionOutcome {
-    let load =
-        CellLoad { idle, staffed_from: Some(0), served_from: Some(0), ..CellLoad::default() };
-    ActionOutcome::Load(vec![load])
+/// Returns the load of a cell whose only agent has `idle` idle slots.
+fn idle_slots(idle: u32) -> CellLoad {
+    let rank = RankedCandidate {
+        agent: AgentId::new("remote").unwrap(),
+        metric: RankMetric::Idle,
+        count: 0,
+        idle_ms: 3_600_000,
+        is_short_on_time: false,
+    };
+    let free = Vec::from_iter((idle > 0).then_some(FreeAgent { rank, spare: idle, capacity: 100 }));
+    CellLoad { idle, staffed_from: Some(0), free, ..CellLoad::default() }
 }
 
 #[test]
-fn no_cell_is_queried_while_queues_are_empty() {
-    assert_eq!(RouterFixture::new().poll(), []);
-}
-
-#[test]
-fn request_goes_to_idle_cell_with_one_action_in_flight() {
+fn idle_cell_only_asks_for_the_queues_once_per_second() {
     let mut fixture = RouterFixture::new();
+    let queries = [WEST, SOUTH].map(RouterAction::QueryQueues);
+    assert_eq!(fixture.poll(), queries);
+    for query in queries.clone() {
+        fixture.complete(query, ActionOutcome::Queues(QueueReports::new()));
+    }
+    fixture.at_ms += 999;
+    assert_eq!(fixture.poll(), []);
+    fixture.at_ms += 1;
+    assert_eq!(fixture.poll(), queries);
+}
+
+#[test]
+fn queue_is_shared_while_a_responsive_cell_staffs_it() {
+    let english = QueueId::new("account-en").unwrap();
+    let shared_after = |fixture: &mut RouterFixture, is_up: bool| {
+        fixture.at_ms += 2_000;
+        let report = QueueReport { is_staffed: true, ..QueueReport::default() };
+        let staffed = ActionOutcome::Queues([(english.clone(), report)].into());
+        for query in fixture.poll() {
+            fixture.complete(query, if is_up { staffed.clone() } else { ActionOutcome::Failed });
+        }
+        fixture.settle();
+        fixture.cell.state().meta().shared_queues.len()
+    };
+    let mut fixture = RouterFixture::new();
+    assert_eq!(shared_after(&mut fixture, true), 1);
+    assert_eq!(shared_after(&mut fixture, false), 0);
+}
+
+#[test]
+fn request_goes_to_the_idle_cell_and_then_to_the_others_if_its_agent_was_taken() {
+    let mut fixture = RouterFixture::new();
+    fixture.idle = [Some(0), Some(1)];
     let ann = fixture.open("ann");
-    let actions = fixture.report_idle([0, 1]);
-    let [RouterAction::CreateRequest(start)] = &actions[..] else { panic!("{actions:?}") };
-    assert_eq!((start.conversation, start.agent_cell), (ann, SOUTH));
-    assert_eq!(fixture.poll(), [], "the proposal is in flight");
-    let asked = fixture.commit_requests(actions);
-    assert_eq!(asked.len(), 1);
-    assert_eq!(fixture.poll(), [], "the reservation request is in flight");
-    let unanswered = RouterAction::Reserve(asked[0].clone());
-    fixture.complete(unanswered.clone(), ActionOutcome::Failed);
-    assert_eq!(fixture.poll(), [], "a failed action backs off");
-    fixture.at_ms += 250;
-    assert!(fixture.poll().contains(&unanswered));
+    assert_eq!(fixture.requested(), [(ann, SOUTH), (ann, WEST)]);
+}
+
+#[test]
+fn deferred_match_returns_to_the_local_agent_if_the_remote_one_was_taken() {
+    let mut fixture = RouterFixture::new();
+    fixture.idle = [Some(1), None];
+    fixture.log_in("anna-becker", AgentStatus::Ready);
+    fixture.apply(Command::ShareQueues([QueueId::new("account-de").unwrap()].into()));
+    let ann = fixture.open("ann");
+    assert_eq!(fixture.requested(), [(ann, WEST)]);
+    let phase = &fixture.cell.state().conversation(ann).unwrap().phase;
+    assert_eq!(phase.holder().map(AgentId::as_str), Some("anna-becker"));
+}
+
+#[test]
+fn deferred_match_does_not_wait_for_a_slow_cell() {
+    let mut fixture = RouterFixture::new();
+    fixture.log_in("anna-becker", AgentStatus::Ready);
+    fixture.apply(Command::ShareQueues([QueueId::new("account-de").unwrap()].into()));
+    let ann = fixture.open("ann");
+    let _unanswered = fixture.poll();
+    fixture.run_ms(500);
+    assert!(fixture.cell.state().is_match_deferred(ann));
+    fixture.run_ms(250);
+    assert!(!fixture.cell.state().conversation(ann).unwrap().is_waiting());
+}
+
+#[test]
+fn backlog_waits_in_other_cells_only_with_its_first_conversations() {
+    let mut fixture = RouterFixture::new();
+    let waiting = Vec::from_iter((0..100).map(|n| fixture.open(&format!("customer {n}"))));
+    let expected = waiting[..12].iter().flat_map(|id| [(*id, WEST), (*id, SOUTH)]);
+    assert_eq!(fixture.requested(), Vec::from_iter(expected));
+    let applied = fixture.cell.applied();
+    fixture.run_ms(60_000);
+    assert_eq!(fixture.cell.applied(), applied);
 }
 
 /// With 100 concurrent conversations of five minutes each, one ends every three seconds.
@@ -194,24 +320,13 @@ fn short_local_wait_delays_remote_request_and_long_wait_does_not() {
     let mut fixture = RouterFixture::with_remote_cost(5_000);
     let past = WaitTotals { handled: 995, handle_ms: 995 * 300_000, ..WaitTotals::default() };
     fixture.rates = Some(QueueRates::new(100, past));
+    fixture.idle = [None, Some(2)];
     let (ann, ben) = (fixture.open("ann"), fixture.open("ben"));
-    let requested_for = |actions: Vec<RouterAction>| -> Vec<ConversationId> {
-        let started = actions.into_iter().filter_map(|action| match action {
-            RouterAction::CreateRequest(start) => Some(start.conversation),
-            _ => None,
-        });
-        started.collect()
-    };
-    assert_eq!(
-        requested_for(fixture.report_idle([0, 2])),
-        [ben],
-        "a 6 s wait exceeds the routing cost"
-    );
+    assert_eq!(fixture.requested(), [(ben, SOUTH)], "a 6 s wait exceeds the routing cost");
     fixture.at_ms += 4_999;
-    assert_eq!(requested_for(fixture.report_idle([0, 2])), []);
+    assert_eq!(fixture.requested(), []);
     fixture.at_ms += 1;
-    let later = requested_for(fixture.poll());
-    assert_eq!(later, [ann], "the actual wait has reached the routing cost");
+    assert_eq!(fixture.requested(), [(ann, SOUTH)], "the wait has reached the routing cost");
 }
 
 /// The previous agent of customer `zoe` is on a break, and the customer waits for that agent even
@@ -238,15 +353,12 @@ fn queue_overflows_on_estimated_wait_unless_an_agent_is_idle() {
     let mut open = fixture.open_command("zoe", None);
     open.last_agent = Some(AgentId::new("anna-becker").unwrap());
     fixture.apply(Command::Open(open));
-    let overflows = |actions: Vec<RouterAction>| {
-        actions.iter().any(|action| matches!(action, RouterAction::SetOverflow(_)))
-    };
-    assert!(!overflows(fixture.poll()), "jonas is free for the next customer");
+    assert!(!fixture.overflows(), "jonas is free for the next customer");
     for n in 0..4 {
         fixture.open(&format!("max-{n}"));
     }
     fixture.at_ms += 1_000;
-    assert!(overflows(fixture.poll()), "jonas now has four conversations");
+    assert!(fixture.overflows(), "jonas now has four conversations");
 }
 
 #[test]
@@ -270,12 +382,7 @@ fn reinforcement_holds_the_first_step_that_admits_its_pool_until_it_is_removed()
     let level_after = |fixture: &mut RouterFixture, command| {
         fixture.apply(command);
         fixture.at_ms += 1_000;
-        for action in fixture.poll() {
-            if let RouterAction::SetOverflow(overflow) = &action {
-                fixture.apply(Command::OverflowQueue(overflow.clone()));
-                fixture.complete(action, ActionOutcome::Done);
-            }
-        }
+        fixture.settle();
         let queue = QueueId::new("account-de").unwrap();
         fixture.cell.state().queue(&queue).unwrap().overflow_steps
     };
@@ -299,8 +406,9 @@ fn reinforcement_holds_the_first_step_that_admits_its_pool_until_it_is_removed()
 #[test]
 fn unstaffed_queue_requests_remote_agent_immediately() {
     let mut fixture = RouterFixture::with_remote_cost(5_000);
-    fixture.open("ann");
-    assert_eq!(requested(&fixture.report_idle([0, 2])), [SOUTH]);
+    fixture.idle = [None, Some(2)];
+    let ann = fixture.open("ann");
+    assert_eq!(fixture.requested(), [(ann, SOUTH)]);
 }
 
 /// With 100 concurrent conversations of five minutes each, customer `ann` waits 3 s for the next
@@ -313,259 +421,122 @@ fn cheap_site_is_preferred_over_site_with_more_idle_agents() {
     });
     let past = WaitTotals { handled: 995, handle_ms: 995 * 300_000, ..WaitTotals::default() };
     fixture.rates = Some(QueueRates::new(100, past));
-    fixture.open("ann");
-    fixture.open("ben");
-    assert_eq!(requested(&fixture.report_idle([1, 9])), [WEST], "ben waits for a local agent");
-}
-
-/// Returns the target cells of the new remote agent requests.
-fn requested(actions: &[RouterAction]) -> Vec<CellId> {
-    let started = actions.iter().filter_map(|action| match action {
-        RouterAction::CreateRequest(start) => Some(start.agent_cell),
-        _ => None,
-    });
-    started.collect()
+    fixture.idle = [Some(1), Some(9)];
+    let ann = fixture.open("ann");
+    assert_eq!(fixture.requested(), [(ann, WEST)]);
 }
 
 impl RouterFixture {
-    /// Commits a response that the other cell has no free agent for the request.
-    fn refuse(&mut self, asked: Reserve) {
-        let answer = ReservationReply::NoAgentAvailable;
-        self.apply(Command::RemoteRequestAnswered(RemoteRequestAnswered {
-            offer: asked.offer,
-            reply: answer.clone(),
+    /// Assigns a new conversation to li-wei, who works in the west cell.
+    pub(super) fn assign_to_li_wei(&mut self, wait: bool) -> ConversationId {
+        let conversation = self.open_in("ann", QueueId::new("travel-zh").ok());
+        let li_wei = AgentTarget::new(AgentId::new("li-wei").unwrap(), wait);
+        self.apply(Command::Assign(Assign {
+            conversation,
+            request_id: RequestId::new("00000000-0000-4000-8000-00000000a551").unwrap(),
+            supervisor: "mia".parse().unwrap(),
+            to: AgentTarget { cell: Some(WEST), ..li_wei },
+            reason: "knows the case".into(),
         }));
-        self.complete(RouterAction::Reserve(asked), ActionOutcome::ReservationAnswered(answer));
+        conversation
+    }
+
+    /// Returns true if the router has given up on a request.
+    pub(super) fn has_canceled(&self) -> bool {
+        self.proposed.iter().any(|command| matches!(command, Command::CancelRemoteRequest(_)))
     }
 }
 
 #[test]
-fn refusal_triggers_new_load_query_and_request_to_next_cell() {
+fn unanswered_request_for_a_specific_agent_is_abandoned_after_two_seconds() {
     let mut fixture = RouterFixture::new();
-    fixture.open("ann");
-    let actions = fixture.report_idle([1, 2]);
-    let asked = fixture.commit_requests(actions).remove(0);
-    assert_eq!(asked.offer.agent_cell, SOUTH);
-    fixture.refuse(asked);
-    let actions = fixture.poll();
-    assert_eq!(requested(&actions), [WEST]);
-    let queried_again =
-        actions.iter().any(|action| matches!(action, RouterAction::QueryLoad(SOUTH, _)));
-    assert!(queried_again, "{actions:?}");
+    fixture.idle = [None, Some(0)];
+    fixture.assign_to_li_wei(false);
+    fixture.settle();
+    fixture.run_ms(1_750);
+    assert!(!fixture.has_canceled());
+    fixture.run_ms(250);
+    assert!(fixture.has_canceled());
 }
 
 #[test]
-fn cell_is_backed_off_after_four_refusals() {
+fn request_for_a_personal_queue_outlasts_an_unresponsive_cell_without_log_entries() {
     let mut fixture = RouterFixture::new();
-    fixture.open("ann");
-    let mut refused = 0;
-    loop {
-        let actions = fixture.report_idle([1, 0]);
-        if requested(&actions).is_empty() {
-            break;
-        }
-        let asked = fixture.commit_requests(actions).remove(0);
-        fixture.refuse(asked);
-        refused += 1;
-        fixture.at_ms += 249;
-    }
-    assert_eq!(refused, 4);
-    fixture.at_ms += 1;
-    assert_eq!(requested(&fixture.poll()), [WEST], "after the minimum backoff");
-}
-
-#[test]
-fn unanswered_request_is_abandoned_after_two_seconds_plus_two_round_trips() {
-    let mut fixture = RouterFixture::new();
-    fixture.open("ann");
-    for action in fixture.poll() {
-        fixture.at_ms += 50;
-        fixture.complete(action, idle_slots(1));
-    }
-    let actions = fixture.poll();
-    let asked = fixture.commit_requests(actions).remove(0);
-    fixture.at_ms += 2_199;
-    fixture.complete(RouterAction::Reserve(asked.clone()), ActionOutcome::Failed);
-    let abandon = RouterAction::AbandonRequest(asked.offer);
-    assert!(!fixture.poll().contains(&abandon));
-    fixture.at_ms += 1;
-    let actions = fixture.poll();
-    assert!(actions.contains(&abandon));
-    assert!(!actions.contains(&RouterAction::Reserve(asked)), "the request is not sent again");
-}
-
-/// The cell of agent li-wei is unresponsive for a minute.
-#[test]
-fn named_agent_request_to_unresponsive_cell_is_retried_without_log_entries() {
-    let mut fixture = RouterFixture::new();
-    let ann = fixture.open_in("ann", QueueId::new("travel-zh").ok());
-    fixture.apply(Command::Assign(Assign {
-        conversation: ann,
-        request_id: RequestId::new("00000000-0000-4000-8000-00000000a551").unwrap(),
-        supervisor: "mia".parse().unwrap(),
-        to: AgentTarget {
-            cell: Some(WEST),
-            ..AgentTarget::new(AgentId::new("li-wei").unwrap(), true)
-        },
-        reason: "knows the case".into(),
-    }));
-    for action in fixture.poll() {
-        if let RouterAction::CreateRequest(start) = &action {
-            fixture.apply(Command::RequestRemoteAgent(start.clone()));
-        }
-        fixture.complete(action, ActionOutcome::Done);
-    }
-    let mut attempts = 0;
-    for _ in 0..60 {
-        for action in fixture.poll() {
-            match &action {
-                RouterAction::QueryLoad(..) => {}
-                RouterAction::Reserve(asked) => {
-                    assert_eq!(
-                        asked.criteria.selector,
-                        AgentSelector::Named("li-wei".parse().unwrap())
-                    );
-                    let is_queued = asked.criteria.queue_priority.is_some();
-                    assert!(is_queued, "queued in the agent's personal queue");
-                    attempts += 1;
-                }
-                logged => panic!("{logged:?}"),
-            }
-            fixture.complete(action, ActionOutcome::Failed);
-        }
-        fixture.at_ms += 1_000;
-    }
-    assert_eq!(attempts, 60);
-}
-
-#[test]
-fn stale_report_of_unresponsive_cell_is_not_used() {
-    let mut fixture = RouterFixture::new();
-    let ann = fixture.open("ann");
-    let actions = fixture.report_idle([0, 1]);
-    let asked = fixture.commit_requests(actions).remove(0);
-    assert_eq!(asked.offer.agent_cell, SOUTH);
-    fixture.at_ms += 2_000;
-    fixture.complete(RouterAction::Reserve(asked.clone()), ActionOutcome::Failed);
-    fixture.apply(Command::CancelRemoteRequest(asked.offer));
-    let actions = fixture.poll();
-    assert_eq!(requested(&actions), [], "{ann} waits for a cell that responds");
-    for action in actions {
-        if let RouterAction::QueryLoad(cell, _) = &action {
-            let idle = idle_slots(u32::from(*cell == WEST));
-            fixture.complete(action, idle);
-        }
-    }
-    assert_eq!(requested(&fixture.poll()), [WEST]);
+    fixture.idle = [None, Some(0)];
+    fixture.assign_to_li_wei(true);
+    fixture.settle();
+    let applied = fixture.cell.applied();
+    fixture.run_ms(60_000);
+    fixture.idle = [Some(0); 2];
+    fixture.run_ms(250);
+    assert_eq!(fixture.cell.applied(), applied);
+    assert_eq!(fixture.sent[0].criteria.selector, AgentSelector::Named("li-wei".parse().unwrap()));
 }
 
 /// The west cell has lost its quorum, and 300 requests to it have been abandoned.
 #[test]
 fn unresponsive_cell_does_not_block_messages_to_other_cells() {
     let mut fixture = RouterFixture::new();
+    fixture.idle = [None, Some(1)];
     for n in 0..300 {
         let conversation = fixture.open(&format!("customer {n}"));
-        fixture.apply(Command::RequestRemoteAgent(RequestRemoteAgent {
-            conversation,
-            agent_cell: WEST,
-            queued: false,
-            selection: None,
-        }));
+        let request =
+            RequestRemoteAgent { conversation, agent_cell: WEST, queued: true, selection: None };
+        fixture.apply(Command::RequestRemoteAgent(request));
         let offer = OfferId { cell: CellId(1), agent_cell: WEST, n: n + 1 };
         fixture.apply(Command::CancelRemoteRequest(offer));
     }
-    let releases = |actions: &[RouterAction]| {
-        let releases =
-            actions.iter().filter(|action| matches!(action, RouterAction::ReleaseReservation(_)));
-        releases.count()
-    };
-    let mut actions = fixture.poll();
-    assert_eq!(releases(&actions), 256);
-    let south = |action: &RouterAction| matches!(action, RouterAction::QueryLoad(SOUTH, _));
-    let asked = actions.iter().position(south).expect("the south cell is queried");
-    fixture.complete(actions.remove(asked), idle_slots(1));
-    assert!(requested(&fixture.poll()).contains(&SOUTH));
-    for action in actions.drain(1..) {
-        fixture.complete(action, ActionOutcome::Failed);
-    }
-    assert_eq!(releases(&fixture.poll()), 3, "one more is still in flight");
-    fixture.complete(actions.remove(0), ActionOutcome::Done);
-    assert!(releases(&fixture.poll()) > 3, "the cell has responded");
-}
-
-#[test]
-fn queue_with_overflow_steps_is_queried_despite_long_queues_ahead() {
-    let mut fixture = RouterFixture::new();
-    let state = fixture.cell.state();
-    let steps = |rules: &types::routing_config::QueueConfig| !rules.overflow.is_empty();
-    let config = state.routing_config().unwrap();
-    let found = config.queues.iter().find(|(_, rules)| steps(rules));
-    let overflow_queue = found.expect("the sample has a queue with overflow steps").0.clone();
-    for n in 0..100 {
-        fixture.open(&format!("before {n}"));
-    }
-    fixture.open_in("last", Some(overflow_queue.clone()));
-    let asked = fixture.poll().into_iter().find_map(|action| match action {
-        RouterAction::QueryLoad(_, kinds) => Some(kinds),
-        _ => None,
-    });
-    let asked = asked.expect("other cells are queried");
-    assert!(asked.iter().any(|kind| kind.queue == overflow_queue), "{asked:?}");
-}
-
-impl RouterFixture {
-    /// Reports one idle slot per cell for the categories that match `all_served`, and returns the
-    /// conversations that get a request.
-    fn requested_when_idle(
-        &mut self,
-        all_served: impl Fn(&WorkCategory) -> bool,
-    ) -> Vec<ConversationId> {
-        for action in self.poll() {
-            let RouterAction::QueryLoad(_, kinds) = &action else {
-                continue;
-            };
-            let loads = kinds
-                .iter()
-                .map(|kind| CellLoad { idle: u32::from(all_served(kind)), ..CellLoad::default() });
-            let loads = loads.collect();
-            self.complete(action, ActionOutcome::Load(loads));
-        }
-        let started = self.poll().into_iter().filter_map(|action| match action {
-            RouterAction::CreateRequest(start) => Some(start.conversation),
-            _ => None,
-        });
-        started.collect()
-    }
+    let requested = fixture.requested();
+    assert!(!requested.is_empty() && requested.iter().all(|(_, cell)| *cell == SOUTH));
+    fixture.idle = [Some(0); 2];
+    fixture.run_ms(10_000);
+    let mut open = fixture.cell.state().cross_cell().remote_requests[&WEST].live.keys();
+    assert!(open.all(|number| *number > 300), "the releases are confirmed");
 }
 
 #[test]
 fn long_unservable_queue_does_not_starve_other_queues() {
     let mut fixture = RouterFixture::new();
+    fixture.idle = [Some(1), None];
+    fixture.serves = |kind| kind.queue.as_str() == "account-en";
     for n in 0..100 {
         fixture.open(&format!("before {n}"));
     }
-    fixture.at_ms += 60_000;
-    let english = QueueId::new("account-en").unwrap();
-    let [ann, ben] = ["ann", "ben"].map(|name| fixture.open_in(name, Some(english.clone())));
-    fixture.open_in("cat", Some(english.clone()));
-    let requested = fixture.requested_when_idle(|kind| kind.queue == english);
-    assert_eq!(requested, [ann, ben], "one request per idle slot, in queue order");
+    let ann = fixture.open_in("ann", QueueId::new("account-en").ok());
+    assert_eq!(fixture.requested(), [(ann, WEST)]);
 }
 
 #[test]
-fn backlog_on_one_channel_does_not_starve_other_channels() {
-    let mut fixture = RouterFixture::new();
-    for n in 0..100 {
-        let mail = Open {
-            account: AccountId::new("mail-de").unwrap(),
-            ..fixture.open_command(&format!("before {n}"), None)
-        };
-        fixture.apply(Command::Open(mail));
+fn call_keeps_an_agent_in_one_cell_that_has_one_to_keep() {
+    for cells in [vec![WEST], vec![SOUTH], vec![WEST, SOUTH]] {
+        let mut fixture = RouterFixture::new();
+        fixture.can_keep_agent.clone_from(&cells);
+        let account = AccountId::new("phone-us").unwrap();
+        let thread = Some(ThreadId::new("call:1").unwrap());
+        fixture.apply(Command::Open(Open { account, thread, ..fixture.open_command("ann", None) }));
+        fixture.settle();
+        let keeping =
+            fixture.sent.iter().filter(|it| it.criteria.queue_priority.unwrap().keeps_agent);
+        let keeping = Vec::from_iter(keeping.map(|sent| sent.offer.agent_cell));
+        assert!(matches!(keeping[..], [cell] if cells.contains(&cell)), "{keeping:?} of {cells:?}");
     }
-    fixture.at_ms += 60_000;
-    let ann = fixture.open("ann");
-    let requested = fixture.requested_when_idle(|kind| kind.channel.as_str() == "web");
-    assert_eq!(requested, [ann]);
+}
+
+#[test]
+fn refused_part_of_a_batch_is_not_proposed_again_at_once() {
+    let mut fixture = RouterFixture::new();
+    fixture.settle();
+    fixture.open("ann");
+    for query in fixture.poll() {
+        let outcome = fixture.perform(&query);
+        fixture.complete(query, outcome);
+    }
+    let batch = fixture.poll().remove(0);
+    assert!(matches!(batch, RouterAction::Propose(_)), "{batch:?}");
+    fixture.complete(batch, ActionOutcome::Refused(vec![0]));
+    assert_eq!(fixture.requested(), []);
+    fixture.at_ms += 250;
+    assert_eq!(fixture.requested().len(), 2);
 }
 
 #[test]
@@ -574,41 +545,20 @@ fn remote_queue_position_reflects_current_wait_minus_site_cost() {
     let mut fixture = RouterFixture::with(|queue| {
         queue.local_wait_by_site_ms = BTreeMap::from([at("sha", 2_000), at("iad", 60_000)]);
     });
-    let ann = fixture.open("ann");
+    fixture.open("ann");
     fixture.at_ms += 20_000;
-    let actions = fixture.report_idle([0, 0]);
-    let [RouterAction::CreateRequest(start)] = &actions[..] else { panic!("{actions:?}") };
-    let to = (start.conversation, start.agent_cell, start.queued);
-    assert_eq!(to, (ann, WEST, true));
-    let asked = fixture.commit_requests(actions).remove(0);
-    let waited_ms =
-        |asked: &Reserve| asked.criteria.queue_priority.map(|position| position.waited_ms);
-    assert_eq!(waited_ms(&asked), Some(20_000 - 5_000 - 2_000));
-    fixture.complete(
-        RouterAction::Reserve(asked),
-        ActionOutcome::ReservationAnswered(ReservationReply::Queued),
-    );
+    fixture.settle();
     // No entries are committed in the meantime.
-    fixture.at_ms += 1_000;
-    let again = fixture.poll().into_iter().find_map(|action| match action {
-        RouterAction::Reserve(asked) => Some(asked),
-        _ => None,
-    });
-    assert_eq!(again.as_ref().and_then(waited_ms), Some(14_000));
+    fixture.run_ms(1_000);
+    let waits = fixture.sent.iter().map(|sent| sent.criteria.queue_priority.unwrap().waited_ms);
+    assert_eq!(Vec::from_iter(waits), [18_000, -40_000, 19_000, -39_000]);
 }
 
 impl RouterFixture {
     /// Advances time and commits any resulting changes of shifts and limits.
     pub(super) fn advance_ms(&mut self, ms: u64) {
         self.at_ms += ms;
-        for action in self.poll() {
-            match &action {
-                RouterAction::SetShift(set) => drop(self.apply(Command::SetShift(set.clone()))),
-                RouterAction::SetLimits(set) => drop(self.apply(Command::SetLimits(set.clone()))),
-                _ => {}
-            }
-            self.complete(action, ActionOutcome::Done);
-        }
+        self.settle();
     }
 }
 
@@ -663,7 +613,8 @@ fn request_follows_an_assignee_who_has_moved_to_another_cell() {
         |agent_cell| RequestRemoteAgent { conversation, agent_cell, queued: true, selection: None };
     fixture.apply(Command::RequestRemoteAgent(request_to(SOUTH)));
     let offer = OfferId { cell: CellId(1), agent_cell: SOUTH, n: 1 };
-    assert!(fixture.poll().contains(&RouterAction::AbandonRequest(offer)));
-    fixture.apply(Command::CancelRemoteRequest(offer));
-    assert!(fixture.poll().contains(&RouterAction::CreateRequest(request_to(WEST))));
+    fixture.settle();
+    let moved =
+        [Command::CancelRemoteRequest(offer), Command::RequestRemoteAgent(request_to(WEST))];
+    assert_eq!(fixture.proposed[..2], moved);
 }

@@ -1,32 +1,14 @@
 //! Tests routing when other cells are unresponsive or have not been queried yet.
 
-use acd::CellLoad;
-use acd::command::{AgentStatus, Command, RequestRemoteAgent};
+use acd::command::{AgentStatus, Command, Reserve};
+use acd::cross_cell::CrossCellMessage;
+use types::ids::{CellId, CellTime, OfferId};
 use types::routing_config::{OverflowStep, OverflowTrigger};
 
-use super::step::{ActionOutcome, Router, RouterAction};
+use super::step::Router;
 use super::step_test::{RouterFixture, WEST};
 
 impl RouterFixture {
-    /// Runs one poll in which the west cell does not respond and the south cell has no agents.
-    /// Returns true if a queue overflows.
-    fn overflows(&mut self) -> bool {
-        let mut overflows = false;
-        for action in self.poll() {
-            let outcome = match &action {
-                RouterAction::QueryLoad(WEST, _) => ActionOutcome::Failed,
-                RouterAction::QueryLoad(_, kinds) => {
-                    ActionOutcome::Load(vec![CellLoad::default(); kinds.len()])
-                }
-                _ => ActionOutcome::Done,
-            };
-            overflows |=
-                matches!(&action, RouterAction::SetOverflow(overflow) if overflow.steps == 1);
-            self.complete(action, outcome);
-        }
-        overflows
-    }
-
     /// Returns the time until a queue overflows, in milliseconds.
     fn time_to_overflow_ms(&mut self) -> u64 {
         let since_ms = self.at_ms;
@@ -49,8 +31,10 @@ fn unresponsive_cell_delays_overflow_by_ten_seconds() {
             callback: false,
         }];
     });
+    fixture.idle = [None, Some(0)];
+    fixture.serves = |_| false;
     fixture.log_in("grace-miller", AgentStatus::Ready);
-    // No cell is queried while the queues are empty, so this time does not count as silence.
+    // No load is queried while the queues are empty, so this time does not count as silence.
     for _ in 0..60 {
         assert!(!fixture.overflows());
         fixture.at_ms += 1_000;
@@ -62,25 +46,40 @@ fn unresponsive_cell_delays_overflow_by_ten_seconds() {
 #[test]
 fn new_leader_retries_inherited_request_before_abandoning_it() {
     let mut fixture = RouterFixture::with(|_| {});
-    let conversation = fixture.open("ann");
-    fixture.apply(Command::RequestRemoteAgent(RequestRemoteAgent {
-        conversation,
-        agent_cell: WEST,
-        queued: false,
-        selection: None,
-    }));
+    fixture.idle = [None, Some(0)];
+    fixture.assign_to_li_wei(false);
+    fixture.settle();
     // The election takes longer than the request timeout.
     fixture.at_ms += 3_000;
     fixture.router = Router::default();
-    let abandons = |actions: &[RouterAction]| {
-        actions.iter().any(|action| matches!(action, RouterAction::AbandonRequest(_)))
+    fixture.settle();
+    assert!(!fixture.has_canceled());
+    fixture.run_ms(2_000);
+    assert!(fixture.has_canceled(), "the request got no response");
+}
+
+#[test]
+fn requests_of_an_unreachable_cell_leave_the_queues_at_most_every_ten_seconds() {
+    let mut fixture = RouterFixture::with(|_| {});
+    fixture.open("ann");
+    fixture.settle();
+    let due = fixture.cell.state().pending_cross_cell_messages(CellTime(fixture.at_ms));
+    let CrossCellMessage::Reserve(own) = due[0].clone() else { panic!("{due:?}") };
+    let offer = OfferId { cell: WEST, agent_cell: CellId(1), n: 1 };
+    let request = Command::Reserve(Reserve { offer, ..own });
+    fixture.apply(request.clone());
+    let queued = |fixture: &RouterFixture| {
+        fixture.cell.state().cross_cell().all_queued_requests(CellId(1)).count()
     };
-    let actions = fixture.poll();
-    assert!(!abandons(&actions));
-    assert!(actions.iter().any(|action| matches!(action, RouterAction::Reserve(_))));
-    for action in actions {
-        fixture.complete(action, ActionOutcome::Failed);
-    }
-    fixture.at_ms += 2_000;
-    assert!(abandons(&fixture.poll()), "the request got no response");
+    fixture.run_ms(3_000);
+    assert_eq!(queued(&fixture), 1);
+    fixture.idle = [None, Some(0)];
+    fixture.run_ms(1_500);
+    assert_eq!(queued(&fixture), 0);
+    // The link works in the other direction.
+    fixture.apply(request);
+    fixture.run_ms(8_000);
+    assert_eq!(queued(&fixture), 1);
+    fixture.run_ms(2_500);
+    assert_eq!(queued(&fixture), 0);
 }

@@ -8,7 +8,10 @@
 //! As in the reports, each visit to a queue counts with its own wait, so a customer who is transferred
 //! counts in both queues. Asynchronous work meets the service level by its ticket's deadline.
 
+mod sites;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::thread;
 
@@ -20,8 +23,9 @@ use time_units::DAY_MS;
 use types::ids::{AccountId, AgentId, QueueId, Sequence};
 use types::routing_config::{RoutingConfig, ServiceLevel};
 
+pub use self::sites::SiteResults;
+use self::sites::results_by_site;
 use crate::accuracy;
-use crate::benchmark::join_thread;
 use crate::metrics::{RunResult, fairness, on_duty_ms};
 use crate::new_agents::add_new_agents;
 use crate::progress::{ProgressCallback, ProgressTracker};
@@ -114,6 +118,8 @@ pub struct RunSummary {
     pub fairness: f64,
     /// The results for each queue, by name.
     pub queues: BTreeMap<String, QueueResults>,
+    /// The results for each site, by ID.
+    pub sites: BTreeMap<String, SiteResults>,
     /// The results over time, in up to 48 equal slices from the first arrival to the last.
     pub timeline: Vec<TimeSlice>,
 }
@@ -201,7 +207,10 @@ pub fn analyze_with_progress(
     let workloads = ReplayWorkloads::new(recorder, &before, &changed);
     let objectives = ServiceObjectives { changed: &changed, before: &before };
     let baseline = &workloads.baseline;
-    let actual = summary(baseline, &baseline.actual, &baseline.actual_visits, objectives);
+    let actual = RunSummary {
+        sites: results_by_site(baseline, &baseline.actual_visits, &before),
+        ..summary(baseline, &baseline.actual, &baseline.actual_visits, objectives)
+    };
     let arrivals = baseline.workload.customers.iter();
     let measured = arrivals.filter(|customer| baseline.measured_period.contains(&customer.at_ms));
     let customers = measured.count() as u64;
@@ -215,7 +224,7 @@ pub fn analyze_with_progress(
             threads.spawn(|| replay(baseline, &before, latency, objectives, &progress, 0));
         let other = workloads.changed.as_ref().unwrap_or(baseline);
         let changed = replay(other, &changed, latency, objectives, &progress, 1);
-        (join_thread(replayed), changed)
+        (replayed.join().unwrap_or_else(|panic| resume_unwind(panic)), changed)
     });
     let duties = baseline.workload.duty_changes.iter();
     let on_duty = duties.filter(|duty| duty.status == DutyStatus::Ready);
@@ -281,7 +290,7 @@ impl ReplayWorkloads {
 /// Returns a copy of the routing configuration with idle timers disabled. Not every customer
 /// message is replayed, so customers must not time out as idle or disconnected unless the recording
 /// says so.
-fn replay_config(routing_config: &RoutingConfig) -> RoutingConfig {
+pub(crate) fn replay_config(routing_config: &RoutingConfig) -> RoutingConfig {
     let mut routing_config = routing_config.clone();
     for queue in routing_config.queues.values_mut() {
         (queue.timers.customer_idle_warning_ms, queue.timers.customer_idle_hold_ms) =
@@ -307,6 +316,7 @@ fn replay(
         routing_config: Arc::new(replay_config(routing_config)),
         cells: recording.cells,
         latency: Some(latency),
+        real_timing: false,
         seed: SEED,
         start_wall_ms: recording.start_wall_ms,
     };
@@ -323,7 +333,10 @@ fn replay(
             }
         }
     });
-    summary(recording, &replay, &replayed, objectives)
+    RunSummary {
+        sites: results_by_site(recording, &replayed, routing_config),
+        ..summary(recording, &replay, &replayed, objectives)
+    }
 }
 
 /// Selects the service level objectives. The actual results and both replays use the same ones, so

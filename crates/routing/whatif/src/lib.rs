@@ -6,8 +6,7 @@
 //! `metrics` summarizes the result. There are two entry points:
 //!
 //! - `analysis` replays recorded traffic under a changed routing configuration.
-//! - `benchmark` compares the real router with the ideal queues in `reference` and the formulas in
-//!   `erlang`.
+//! - `balance` compares one cell per site with a single cell.
 //!
 //! The simulation uses no async tasks, real clock or I/O, and a given seed always produces the same
 //! run. A week of traffic at four sites takes minutes at most. Clusters, networks and faults are
@@ -15,12 +14,10 @@
 
 mod accuracy;
 pub mod analysis;
-pub mod analytic;
 pub mod arrival_profile;
-pub mod benchmark;
+pub mod balance;
 pub mod distributions;
 pub mod event_queue;
-pub mod goals;
 pub mod metrics;
 mod new_agents;
 pub mod progress;
@@ -32,6 +29,8 @@ mod steady_state;
 mod visits;
 pub mod workload;
 
+#[cfg(test)]
+mod one_queue_test;
 #[cfg(test)]
 mod simulator_test;
 

@@ -24,7 +24,6 @@ use std::sync::Arc;
 use acd::command::{Entry, RoutingHookResult};
 use acd::{Applied, Cell};
 use router::intake_rules;
-use serde::Serialize;
 use ticket_clock::ReplyWait;
 use time_units::HOUR_MS;
 use topology::ControlStateMachine;
@@ -49,19 +48,6 @@ pub const WARM_UP_MS: u64 = HOUR_MS;
 /// How much time after the requested period is also replayed, in milliseconds, so that customers
 /// who are still waiting compete with later arrivals.
 const COOL_DOWN_MS: u64 = HOUR_MS;
-
-/// Counts of the routing decisions that were recomputed while reading the journal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ReplayedDecisions {
-    /// The number of offers to agents that replaying the log reproduced exactly.
-    pub offers: u64,
-    /// The number of choices of which other cell to ask for an agent, each recomputed from the
-    /// inputs that were logged with the request.
-    pub choices: u64,
-    /// The number of recomputed choices of another cell that differ from the logged choice.
-    pub choices_changed: u64,
-}
 
 /// Builds a recording from the log entries of all cells.
 #[derive(Debug)]
@@ -128,14 +114,9 @@ impl Recorder {
         ended.filter(|at_ms| covered_period.contains(*at_ms)).count() as u64
     }
 
-    /// Returns the counts of recomputed routing decisions, summed over all cells.
-    pub fn decisions(&self) -> ReplayedDecisions {
-        let all = self.cells.values().map(|history| history.decisions);
-        all.fold(ReplayedDecisions::default(), |sum, one| ReplayedDecisions {
-            offers: sum.offers + one.offers,
-            choices: sum.choices + one.choices,
-            choices_changed: sum.choices_changed + one.choices_changed,
-        })
+    /// Returns the number of offers to agents that replaying the logs reproduced exactly.
+    pub fn recomputed_offers(&self) -> u64 {
+        self.cells.values().map(|history| history.recomputed_offers).sum()
     }
 
     /// Returns the part of the requested period that the logs of all cells cover, in Unix

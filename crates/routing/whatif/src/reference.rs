@@ -15,11 +15,8 @@ use crate::workload::{DutyStatus, Workload};
 pub enum PoolingMode {
     /// Each cell has its own queue, and its agents serve only that queue.
     Isolated,
-    /// One queue for all cells, oldest customer first. An available agent in the customer's cell is
-    /// preferred.
+    /// One queue for all cells, oldest customer first, served by the least-loaded agent anywhere.
     Pooled,
-    /// One queue for all cells, served by the least-loaded agent regardless of location.
-    LocationBlind,
 }
 
 /// Defines which agents can serve which customers.
@@ -147,28 +144,19 @@ impl ReferenceModel<'_> {
         let contact = self.workload.customers[customer].contact;
         let cell = match self.mode {
             PoolingMode::Isolated => self.workload.contacts[contact].cell,
-            PoolingMode::Pooled | PoolingMode::LocationBlind => 0,
+            PoolingMode::Pooled => 0,
         };
         &mut self.waiting[cell][self.eligibility.kinds[contact]]
     }
 
-    /// Returns the best available agent for a customer, preferring the customer's cell unless the
-    /// mode is location-blind.
+    /// Returns the best available agent for a customer.
     fn agent_for(&self, customer: usize) -> Option<usize> {
         let contact = self.workload.customers[customer].contact;
         let (kind, home) = (self.eligibility.kinds[contact], self.workload.contacts[contact].cell);
-        let mut other = None;
-        for (_, _, agent) in &self.free {
-            if !self.eligibility.agents[*agent].contains(&kind) {
-                continue;
-            }
-            if self.workload.agents[*agent].cell == home || self.mode == PoolingMode::LocationBlind
-            {
-                return Some(*agent);
-            }
-            other = other.or(Some(*agent));
-        }
-        other.filter(|_| self.mode == PoolingMode::Pooled)
+        self.free.iter().map(|(_, _, agent)| *agent).find(|agent| {
+            self.eligibility.agents[*agent].contains(&kind)
+                && (self.mode == PoolingMode::Pooled || self.workload.agents[*agent].cell == home)
+        })
     }
 
     fn offer(&mut self, agent: usize, customer: usize) {
@@ -198,7 +186,7 @@ impl ReferenceModel<'_> {
     fn head_for(&self, agent: usize) -> Option<usize> {
         let cell = match self.mode {
             PoolingMode::Isolated => self.workload.agents[agent].cell,
-            PoolingMode::Pooled | PoolingMode::LocationBlind => 0,
+            PoolingMode::Pooled => 0,
         };
         let kinds = self.eligibility.agents[agent].iter();
         let heads = kinds.filter_map(|kind| self.waiting[cell].get(*kind)?.first().copied());

@@ -8,15 +8,15 @@
 mod cells;
 mod handling;
 mod monitor;
+mod routers;
 mod staffing;
 mod wait_estimates;
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use acd::command::{Command, Entry, IntakeMatches, Open, OutOfHours, Route};
-use acd::cross_cell::ReservationReply;
+use acd::command::{Command, Entry, HandOff, IntakeMatches, Open, OutOfHours, Route};
+use acd::conversation::Conversation;
 use acd::event::Event as AcdEvent;
 use acd::reply::{CommandResult, Reply};
 use acd::ticket_routing::Assignee;
@@ -24,19 +24,17 @@ use acd::{Applied, Cell};
 use opening_hours::Hours;
 use platform::Random;
 use router::parse_all_hours;
-use router::step::{
-    ActionOutcome, CompletionContext, POLL_INTERVAL_MS, RouterAction, RouterInputs,
-};
-use types::ids::{AgentId, CellId, CustomerKey, HoursId, RequestId};
+use router::step::{ActionOutcome, POLL_INTERVAL_MS, RouterAction};
+use types::ids::{AgentId, ConversationId, CustomerKey, HoursId, RequestId};
 use types::routing_config::RoutingConfig;
 
 use crate::event_queue::EventQueue;
 use crate::metrics::{CustomerOutcome, RunResult};
 use crate::workload::Workload;
-use cells::{SimulatedCell, action_outcome, response_command};
+use cells::SimulatedCell;
 use handling::{CustomerState, PendingOffer, ScheduledAction, ScriptPosition};
-use monitor::RoutingMonitor;
 pub use monitor::RoutingStats;
+use monitor::{EntryTimes, RoutingMonitor};
 use wait_estimates::{EwtHitCounts, WaitEstimators};
 
 /// The simulated latencies between cells.
@@ -57,6 +55,9 @@ pub struct SimulationConfig {
     pub cells: usize,
     /// The latencies between cells. `None` disables cross-cell routing.
     pub latency: Option<CellLatency>,
+    /// Whether the commands of customers and agents also take the time to commit, and each cell has a
+    /// clock of its own. A recording already contains these delays.
+    pub real_timing: bool,
     /// The random seed for the routers' backoff delays.
     pub seed: u64,
     /// The wall-clock time at which the run starts, in Unix milliseconds. Business hours and shifts
@@ -70,6 +71,8 @@ enum SimulationEvent {
     DutyChange(usize),
     Reassignment(usize),
     Arrival(usize),
+    /// A bot passes its customer to the queue.
+    HandOff(usize),
     PatienceExpired(usize),
     /// An agent responds to an offer.
     OfferResponse(Box<PendingOffer>),
@@ -79,7 +82,9 @@ enum SimulationEvent {
     RouterPoll(usize),
     /// A message from a cell's router, such as a request for an agent, reaches its target cell.
     ActionArrives(usize, Box<RouterAction>),
-    /// The result of a router action returns to the originating cell and is logged there.
+    /// The entry for an exchange commits in the cell that received it.
+    ExchangeCommits(usize, Box<(RouterAction, Vec<Command>)>),
+    /// The result of a router action returns to the originating cell.
     ActionReturns(usize, Box<(RouterAction, ActionOutcome)>),
 }
 
@@ -94,6 +99,8 @@ struct Simulator<'p> {
     agent_indexes: BTreeMap<AgentId, usize>,
     random: Random,
     now_ms: u64,
+    /// Until when the routers poll even if no work waits.
+    awake_until_ms: u64,
     requests: u64,
     event_queue: EventQueue<SimulationEvent>,
     cells: Vec<SimulatedCell>,
@@ -102,8 +109,7 @@ struct Simulator<'p> {
     /// Indexes of the agents who will log out once their current work ends.
     leaving: BTreeSet<usize>,
     result: RunResult,
-    /// Collects routing quality statistics, such as agents who are idle while work waits, if
-    /// monitoring is enabled.
+    /// Measures the order and the delay of offers, if monitoring is enabled.
     monitor: Option<RoutingMonitor>,
     estimators: Vec<WaitEstimators>,
     /// The estimated wait time (EWT) quoted to each customer, in milliseconds.
@@ -127,25 +133,33 @@ pub fn simulate_observed(
     simulator.result
 }
 
-/// Runs a simulation, calls `observer` with each applied log entry, and also returns routing
-/// statistics. This is slower, because the state machine's invariants are checked after every
-/// entry.
+/// Runs a simulation and also returns routing statistics. With `checks_invariants`, the state
+/// machine's invariants are checked after every entry, which is slow.
 pub fn simulate_monitored(
     workload: &Workload,
     config: &SimulationConfig,
-    observer: EntryObserver<'_>,
+    checks_invariants: bool,
 ) -> (RunResult, RoutingStats) {
-    let mut simulator = Simulator::new(workload, config, observer);
-    simulator.monitor = Some(RoutingMonitor::new(config));
-    simulator.cells.iter_mut().for_each(SimulatedCell::watch);
+    let mut observer = |_: &Cell, _: &Entry, _: &Applied| {};
+    let mut simulator = Simulator::new(workload, config, &mut observer);
+    simulator.monitor = Some(RoutingMonitor::default());
+    if checks_invariants {
+        simulator.cells.iter_mut().for_each(SimulatedCell::watch);
+    }
     simulator.run();
-    let watched = simulator.monitor.as_ref().map(RoutingMonitor::stats);
     let stats = RoutingStats {
         p80_hit_rate: simulator.ewt_accuracy.hit_rate(),
         broken_rules: simulator.cells.iter().map(|seat| seat.violations).sum(),
-        ..watched.unwrap_or_default()
+        ..simulator.monitor.unwrap_or_default().stats
     };
     (simulator.result, stats)
+}
+
+impl SimulationConfig {
+    /// Returns the time from a customer's or an agent's command to its commit, in milliseconds.
+    fn client_commit_ms(&self) -> u64 {
+        self.latency.filter(|_| self.real_timing).map_or(0, |latency| latency.commit_ms)
+    }
 }
 
 impl<'p> Simulator<'p> {
@@ -166,9 +180,10 @@ impl<'p> Simulator<'p> {
                 .collect(),
             random: Random::from_seed(config.seed),
             now_ms: 0,
+            awake_until_ms: 0,
             requests: 0,
             event_queue: EventQueue::default(),
-            cells: (0..config.cells).map(|at| SimulatedCell::new(at, config.cells)).collect(),
+            cells: (0..config.cells).map(|at| SimulatedCell::new(at, config)).collect(),
             customer_states: vec![CustomerState::Absent; workload.customers.len()],
             progress: vec![ScriptPosition::default(); workload.customers.len()],
             leaving: BTreeSet::new(),
@@ -210,9 +225,11 @@ impl Simulator<'_> {
         let reassignments = (0..).zip(reassignments);
         let reassignments =
             reassignments.map(|(at, grouped)| (grouped.at_ms, SimulationEvent::Reassignment(at)));
-        let customers = (0..).zip(customers);
-        let customers =
-            customers.map(|(at, customer)| (customer.at_ms, SimulationEvent::Arrival(at)));
+        let commit_ms = self.config.client_commit_ms();
+        let customers = (0..).zip(customers).map(|(at, customer)| {
+            let bot_ms = self.workload.scripts.get(at).map_or(0, |script| script.bot_ms);
+            (customer.at_ms - bot_ms + commit_ms, SimulationEvent::Arrival(at))
+        });
         let known = pauses.chain(duty_changes).chain(reassignments).chain(customers);
         self.event_queue.schedule_all(known);
     }
@@ -220,9 +237,13 @@ impl Simulator<'_> {
     fn step(&mut self, event: SimulationEvent) {
         match event {
             SimulationEvent::QueuePause(at) => self.on_queue_pause(at),
-            SimulationEvent::DutyChange(at) => self.on_duty_change(at),
+            SimulationEvent::DutyChange(at) => {
+                self.on_duty_change(at);
+                self.wake_routers();
+            }
             SimulationEvent::Reassignment(at) => self.on_reassignment(at),
             SimulationEvent::Arrival(customer) => self.on_arrival(customer),
+            SimulationEvent::HandOff(customer) => self.on_hand_off(customer),
             SimulationEvent::PatienceExpired(customer) => self.on_patience_expired(customer),
             SimulationEvent::OfferResponse(request) => self.on_offer_response(*request),
             SimulationEvent::ScriptedAction(doing) => self.on_scripted_action(*doing),
@@ -234,6 +255,10 @@ impl Simulator<'_> {
                 }
             }
             SimulationEvent::ActionArrives(from, action) => self.on_action_arrival(from, *action),
+            SimulationEvent::ExchangeCommits(from, message) => {
+                let (action, commands) = *message;
+                self.on_exchange_commit(from, action, commands);
+            }
             SimulationEvent::ActionReturns(cell, message) => {
                 let (action, outcome) = *message;
                 self.on_action_return(cell, action, outcome);
@@ -255,7 +280,9 @@ impl Simulator<'_> {
         let message = contact.attributes.iter();
         let message = message.filter(|message| config.check_attribute(message).is_ok());
         let ticket = self.workload.scripts.get(at).and_then(|script| script.ticket.clone());
+        let bot_ms = self.workload.scripts.get(at).map_or(0, |script| script.bot_ms);
         let mut open = Open {
+            bot_first: bot_ms > 0,
             asynchronous: ticket.is_some(),
             gets_ticket: ticket.is_some(),
             queue: contact.queue.clone(),
@@ -278,8 +305,11 @@ impl Simulator<'_> {
         if open.closed.is_none() {
             open.last_agent = self.previous_agent(at, contact.cell, &open);
         }
+        if bot_ms > 0 {
+            self.event_queue.schedule(self.now_ms + bot_ms, SimulationEvent::HandOff(at));
+        }
         // Schedule the abandonment before any offer, so that it wins a tie with an agent's accept.
-        let leaves_ms = self.now_ms + customer.patience_ms;
+        let leaves_ms = self.now_ms + bot_ms + customer.patience_ms;
         self.event_queue.schedule(leaves_ms, SimulationEvent::PatienceExpired(at));
         if let Ok(CommandResult::Opened(opened)) = self.propose(contact.cell, Command::Open(open)) {
             self.customer_states[at] = CustomerState::Waiting(opened.conversation);
@@ -298,16 +328,42 @@ impl Simulator<'_> {
                 debug_assert!(routed.is_ok(), "a route is never refused");
             }
             self.result.queues[at] = Some(opened.queue.clone());
-            let state = self.cells[contact.cell].cell.state();
-            let found = state.conversation(opened.conversation);
-            if found.is_some_and(|found| found.is_waiting()) {
-                let pace = self.estimators[contact.cell].pace(state, &opened.queue);
-                // This customer is last in the queue.
-                let ahead = (state.waiting(&opened.queue) as usize).saturating_sub(1);
-                let wait = pace.and_then(|pace| pace.waits_by_position().nth(ahead));
-                self.quoted_wait_ms[at] = wait.map(|wait| wait.p80_ms());
-            }
+            self.quote_wait(at, opened.conversation);
         }
+    }
+
+    fn on_hand_off(&mut self, at: usize) {
+        let CustomerState::Waiting(conversation) = self.customer_states[at] else {
+            return;
+        };
+        let cell = cells::cell_index(conversation.cell);
+        let found = self.cells[cell].cell.state().conversation(conversation);
+        if let Some(owner_epoch) = found.map(|found| found.owner_epoch) {
+            let hand_off =
+                HandOff { conversation, request_id: self.next_request_id(), owner_epoch };
+            let _ = self.propose(cell, Command::HandOff(hand_off));
+        }
+    }
+
+    /// Notes the wait estimate that a customer who has just arrived would be given.
+    fn quote_wait(&mut self, at: usize, conversation: ConversationId) {
+        let cell = cells::cell_index(conversation.cell);
+        let state = self.cells[cell].cell.state();
+        let found = state.conversation(conversation).filter(|found| {
+            found.is_waiting() && !found.is_behind_live_chats() && !self.has_free_agent(found)
+        });
+        if let Some(found) = found {
+            let pace = self.estimators[cell].pace(&self.cells, cell, self.now_ms, &found.queue).all;
+            let waiting = self.cells.iter().map(|other| other.cell.state().waiting(&found.queue));
+            let ahead = (waiting.sum::<u64>() as usize).saturating_sub(1);
+            let wait = pace.and_then(|pace| pace.waits_by_position().nth(ahead));
+            self.quoted_wait_ms[at] = wait.map(|wait| wait.p80_ms());
+        }
+    }
+
+    fn has_free_agent(&self, waiting: &Conversation) -> bool {
+        let mut states = self.cells.iter().map(|other| other.cell.state());
+        states.any(|state| state.is_idle_for(&waiting.queue, &waiting.channel, 0))
     }
 
     /// Returns the previous agent that a returning customer may wait for, using the same logic as a
@@ -341,9 +397,6 @@ impl Simulator<'_> {
         while self.cells[cell].cell.more_due() {
             let _ = self.apply(cell, Command::MatchMore);
         }
-        if let Some(monitor) = &mut self.monitor {
-            monitor.on_cell_changed(&self.cells, cell, self.now_ms);
-        }
         if let Some(at_ms) = self.cells[cell].next_tick(self.now_ms) {
             self.event_queue.schedule(at_ms, SimulationEvent::Tick(cell));
         }
@@ -356,6 +409,11 @@ impl Simulator<'_> {
     fn apply(&mut self, cell: usize, command: Command) -> Reply {
         let (entry, applied) = self.cells[cell].apply(self.now_ms, command);
         (self.observer)(&self.cells[cell].cell, &entry, &applied);
+        if let Some(monitor) = &mut self.monitor {
+            let proposed_ms = self.now_ms.saturating_sub(self.config.client_commit_ms());
+            let times = EntryTimes { proposed_ms, committed_ms: self.now_ms };
+            monitor.on_entry(&self.cells, &self.config.routing_config, &applied.events, times);
+        }
         for event in &applied.events {
             match event {
                 AcdEvent::OfferMade(made) => self.on_offer(made),
@@ -375,178 +433,5 @@ impl Simulator<'_> {
                 let _ = self.propose(cell, archived);
             }
         }
-    }
-
-    fn schedule_poll(&mut self, cell: usize, at_ms: u64) {
-        if self.config.latency.is_some() && self.cells[cell].try_schedule_poll(at_ms) {
-            self.event_queue.schedule(at_ms, SimulationEvent::RouterPoll(cell));
-        }
-    }
-
-    fn poll_router(&mut self, at: usize) {
-        let Some(latency) = self.config.latency else {
-            return;
-        };
-        let SimulatedCell { cell, router, errands, others, .. } = &mut self.cells[at];
-        let (workload, agent_indexes) = (self.workload, &self.agent_indexes);
-        let now = types::ids::CellTime(self.now_ms);
-        let due = errands.due_at(cell.applied(), || cell.state().pending_cross_cell_messages(now));
-        let is_due = !due.is_empty();
-        let estimators = RefCell::new(&mut self.estimators[at]);
-        let actions = router.poll(RouterInputs {
-            now_ms: self.now_ms,
-            cell_now: cell.now().max(now),
-            wall_ms: self.config.start_wall_ms + self.now_ms,
-            state: cell.state(),
-            due,
-            cells: others,
-            cell_of: &|agent| {
-                let home = workload.agents[*agent_indexes.get(agent)?].cell;
-                (home != at).then(|| cells::cell_id(home))
-            },
-            site_of: &|id| {
-                let mut agents = workload.agents.iter();
-                let there = agents.find(|agent| agent.cell == cells::cell_index(id));
-                there.map(|agent| agent.site.clone())
-            },
-            rates: &|queue| estimators.borrow_mut().pace(cell.state(), queue),
-            site_unhealthy: false,
-            plans: Some(&router::AgentPlans::default()),
-        });
-        if is_due || self.cells[at].has_remote_eligible_work() {
-            let next_ms = self.cells[at].router.next_poll_ms(self.now_ms);
-            self.schedule_poll(at, next_ms.max(self.now_ms + POLL_INTERVAL_MS));
-        }
-        for action in actions {
-            let half_ms = latency.round_trip_ms / 2;
-            let here_ms = match &action {
-                RouterAction::QueryLoad(..) | RouterAction::QueryPresence(..) => half_ms,
-                RouterAction::Reserve(_)
-                | RouterAction::ReleaseReservation(_)
-                | RouterAction::ReportPresence(..) => half_ms + latency.commit_ms,
-                RouterAction::CreateRequest(_)
-                | RouterAction::AbandonRequest(_)
-                | RouterAction::SetOverflow(_)
-                | RouterAction::SetLimits(_)
-                | RouterAction::SetShift(_) => latency.commit_ms,
-            };
-            let event = SimulationEvent::ActionArrives(at, Box::new(action));
-            self.event_queue.schedule(self.now_ms + here_ms, event);
-        }
-    }
-
-    /// Executes a router action at its target cell and schedules the response.
-    fn on_action_arrival(&mut self, from: usize, action: RouterAction) {
-        let there = |id: CellId| cells::cell_index(id);
-        let now = types::ids::CellTime(self.now_ms);
-        let outcome = match &action {
-            RouterAction::QueryLoad(to, kinds) => {
-                let cell = &self.cells[there(*to)].cell;
-                let loads = kinds.iter().map(|kind| {
-                    let kind = acd::KindOfWork {
-                        queue: &kind.queue,
-                        channel: &kind.channel,
-                        overflow_steps: kind.overflow_level,
-                        residency: &kind.residency,
-                    };
-                    cell.state().cell_load_for(kind, now)
-                });
-                ActionOutcome::Load(loads.collect())
-            }
-            RouterAction::Reserve(request) => {
-                let to = there(request.offer.agent_cell);
-                let cell = &self.cells[to].cell;
-                let before = cell.state().existing_reply(request, now);
-                let answer = match before {
-                    Some(answer) => Ok(CommandResult::Reservation(answer)),
-                    None => self.propose(to, Command::Reserve(request.clone())),
-                };
-                match answer {
-                    Ok(CommandResult::Reservation(answer)) => {
-                        ActionOutcome::ReservationAnswered(answer)
-                    }
-                    _ => ActionOutcome::Failed,
-                }
-            }
-            RouterAction::ReleaseReservation(message) => {
-                let to = there(message.offer.agent_cell);
-                action_outcome(&self.propose(to, Command::ReleaseReservation(*message)))
-            }
-            RouterAction::ReportPresence(to, presence) => action_outcome(
-                &self.propose(there(*to), Command::RemoteAgentPresence(presence.clone())),
-            ),
-            RouterAction::QueryPresence(to, request) => {
-                for request in request {
-                    let there = self.cells[there(*to)].cell.state();
-                    let report = there.presence_report(request.clone(), now);
-                    let here = self.cells[from].cell.state();
-                    if here.remote_lease_report_has_effect(&report) {
-                        drop(self.propose(from, Command::RemoteAgentPresence(report)));
-                    }
-                }
-                ActionOutcome::Done
-            }
-            RouterAction::CreateRequest(start) => {
-                action_outcome(&self.propose(from, Command::RequestRemoteAgent(start.clone())))
-            }
-            RouterAction::SetLimits(set) => {
-                action_outcome(&self.propose(from, Command::SetLimits(set.clone())))
-            }
-            RouterAction::SetShift(set) => {
-                action_outcome(&self.propose(from, Command::SetShift(set.clone())))
-            }
-            RouterAction::SetOverflow(overflow) => {
-                action_outcome(&self.propose(from, Command::OverflowQueue(overflow.clone())))
-            }
-            RouterAction::AbandonRequest(offer) => {
-                action_outcome(&self.propose(from, Command::CancelRemoteRequest(*offer)))
-            }
-        };
-        let back_ms = self.reply_latency_ms(&action);
-        let event = SimulationEvent::ActionReturns(from, Box::new((action, outcome)));
-        self.event_queue.schedule(self.now_ms + back_ms, event);
-    }
-
-    /// Returns how long the outcome of `action` takes to reach the router, in milliseconds.
-    fn reply_latency_ms(&self, action: &RouterAction) -> u64 {
-        self.config.latency.map_or(0, |latency| match action {
-            RouterAction::CreateRequest(_)
-            | RouterAction::AbandonRequest(_)
-            | RouterAction::SetOverflow(_)
-            | RouterAction::SetLimits(_)
-            | RouterAction::SetShift(_) => 0,
-            RouterAction::QueryLoad(..)
-            | RouterAction::ReportPresence(..)
-            | RouterAction::QueryPresence(..) => latency.round_trip_ms / 2,
-            RouterAction::Reserve(_) | RouterAction::ReleaseReservation(_) => {
-                latency.round_trip_ms / 2 + latency.commit_ms
-            }
-        })
-    }
-
-    /// Handles another cell's answer to a router's request: applies it to the requesting cell as a
-    /// log entry, and then passes it to that cell's router.
-    fn on_action_return(&mut self, cell: usize, action: RouterAction, mut outcome: ActionOutcome) {
-        let follow_up = match (&action, &outcome) {
-            (
-                RouterAction::Reserve(_),
-                ActionOutcome::ReservationAnswered(ReservationReply::Queued),
-            ) => None,
-            (RouterAction::Reserve(request), ActionOutcome::ReservationAnswered(answer)) => {
-                Some(response_command(request.offer, answer))
-            }
-            (RouterAction::ReleaseReservation(message), ActionOutcome::Done) => {
-                Some(Command::RemoteRequestReleased(message.offer))
-            }
-            _ => None,
-        };
-        if let Some(follow_up) = follow_up
-            && self.propose(cell, follow_up).is_err()
-        {
-            outcome = ActionOutcome::Failed;
-        }
-        let at = CompletionContext { now_ms: self.now_ms, random: self.random.next_u64() };
-        self.cells[cell].router.complete(action, outcome, at);
-        self.schedule_poll(cell, self.now_ms);
     }
 }

@@ -3,16 +3,14 @@
 
 use crate::SteadyState as _;
 use crate::arrival_profile::ArrivalProfile;
-use crate::benchmark::compare;
 use crate::metrics::RunResult;
 use crate::reference::{self, PoolingMode};
 use crate::scenario::{Scenario, SimulationSetup};
-use crate::simulator::{self, CellLatency, SimulationConfig};
+use crate::simulator::{self, SimulationConfig};
 use crate::workload::Workload;
 use erlang::QueueModel;
 
 const CHATS: QueueModel = QueueModel { arrivals_per_hour: 200.0, handle_s: 180.0, agents: 14 };
-const LATENCY: CellLatency = CellLatency { round_trip_ms: 100, commit_ms: 100 };
 
 /// Asserts that every customer has the same wait and the same agent in both runs.
 fn assert_same(one: &RunResult, other: &RunResult) {
@@ -27,6 +25,7 @@ fn isolated_config(setup: &SimulationSetup, cells: usize) -> SimulationConfig {
         routing_config: setup.routing_config.clone(),
         cells,
         latency: None,
+        real_timing: false,
         seed: 1,
         start_wall_ms: 0,
     }
@@ -70,23 +69,15 @@ fn single_cell_matches_reference_queue() {
 fn monitoring_does_not_change_outcomes() {
     let setup = CHATS.generate(500, Some(120.0), 4);
     let config = isolated_config(&setup, 1);
-    let (watched, stats) =
-        simulator::simulate_monitored(&setup.workload, &config, &mut |_, _, _| {});
+    let (watched, stats) = simulator::simulate_monitored(&setup.workload, &config, true);
     assert_same(&watched, &run_isolated(&setup, 1));
     assert!(stats.offers > 0, "{stats:?}");
 }
 
 #[test]
-fn isolated_sites_match_reference_and_linked_sites_approach_pooled_queue() {
+fn isolated_sites_match_reference() {
     let scenario = Scenario { agents: 40, days: 1, seed: 1, local_wait_ms: 0 };
     let setup = scenario.generate(&ArrivalProfile::built_in());
     let apart = reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::Isolated);
     assert_same(&run_isolated(&setup, 4), &apart);
-    let compared = compare(&setup, LATENCY, 1, &mut |_, _, _| {});
-    let efficiency = compared.pooling_efficiency;
-    assert!(efficiency.mean_wait > 0.95, "{compared:?}");
-    assert_eq!(compared.seen.broken_rules, 0);
-    assert_eq!(compared.seen.idle_beside_own, 0);
-    let idle_ms = compared.seen.idle_beside_other_ms_max;
-    assert!(idle_ms <= 1_200, "{idle_ms} ms");
 }

@@ -26,6 +26,8 @@ pub(crate) struct Visit {
     pub(crate) end: WaitEnd,
     /// The agent's time so far, without holds and wrap-up.
     pub(crate) handle_ms: u64,
+    /// True if the agent is still working. `handle_ms` then lacks the time since they started or resumed.
+    pub(crate) is_ongoing: bool,
 }
 
 impl Visit {
@@ -56,6 +58,7 @@ impl Reader {
                 waited_ms: at.since_ms(since),
                 end,
                 handle_ms: 0,
+                is_ongoing: false,
             });
         }
     }
@@ -121,6 +124,9 @@ pub(crate) fn visits(conversation: &Conversation, classified: Sequence) -> Vec<V
             ItemKind::Closed { by, .. } => reader.close(conversation, by, at),
             ItemKind::Message(_) | ItemKind::Notice { .. } => {}
         }
+    }
+    if let Some(last) = reader.visits.last_mut() {
+        last.is_ongoing = reader.working_since.is_some();
     }
     reader.visits
 }

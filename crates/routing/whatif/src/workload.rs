@@ -88,6 +88,8 @@ pub struct ConversationScript {
     pub previous_agent: Option<PreviousAgent>,
     /// What the ticket of an asynchronous conversation has decided. `None` for a live one.
     pub ticket: Option<TicketRoute>,
+    /// How long the customer talks to a bot before their arrival in the queue, in milliseconds.
+    pub bot_ms: u64,
 }
 
 /// The decisions of a ticket, which no routing configuration changes.

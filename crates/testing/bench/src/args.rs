@@ -46,10 +46,11 @@ pub enum BenchCommand {
     Import(BenchImportArgs),
     /// Measure the latency of reports about 90 days, without servers.
     Reports(BenchReportsArgs),
-    /// Compare routing across four sites with a single pooled site.
+    /// Compare one cell per site with a single cell, on the same traffic.
     ///
-    /// Reports wait times, abandonment and fairness, using simulated time.
-    Routing(BenchRoutingArgs),
+    /// Reports the worst difference in occupancy, waits, order, offer delay and log entries, using
+    /// simulated time.
+    Balance(BenchBalanceArgs),
     /// Plan a week of shifts for three sites, and play it through the router.
     ///
     /// Reports the solver's time, broken rules, paid hours against a lower bound, the night hours
@@ -299,26 +300,7 @@ pub struct BenchIdleArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct BenchRoutingArgs {
-    /// Arrival counts by time of day. Defaults to a small built-in sample.
-    ///
-    /// Each line covers one day: the date, followed by the arrival count for each equal interval of
-    /// that day.
-    #[arg(long, value_name = "FILE")]
-    pub arrivals: Option<PathBuf>,
-    /// Number of days to simulate.
-    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=366))]
-    pub days: u32,
-    /// Total number of agents at the four sites. Arrivals are scaled to match.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(32..=4_000))]
-    pub agents: u32,
-    /// Round-trip time between any two sites, in milliseconds.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(0..=1_000))]
-    pub round_trip_ms: u32,
-    /// Cost of using an agent at another site, in milliseconds of waiting. Sets each queue's
-    /// `local_wait`.
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=600_000))]
-    pub elsewhere_ms: u32,
+pub struct BenchBalanceArgs {
     /// Random seed. The same seed produces the same report.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,

@@ -20,6 +20,7 @@ mod archive;
 mod args;
 mod articles;
 mod backup;
+mod balance;
 mod closed_loop;
 mod company;
 mod failover;
@@ -30,7 +31,6 @@ mod load;
 mod messages;
 mod overload;
 mod reports;
-mod routing;
 mod scale;
 mod schedule;
 mod setup;
@@ -130,9 +130,17 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             let report = on_one_thread(async |_| reports::run(&args).await)?;
             print(&report, args.output, reports::lines)
         }
-        BenchCommand::Routing(args) => print(&routing::run(&args)?, args.output, routing::lines),
+        BenchCommand::Balance(args) => run_balance(&args),
         BenchCommand::Schedule(args) => print(&schedule::run(&args)?, args.output, schedule::lines),
     }
+}
+
+/// Runs the balance benchmark. It uses simulated time, so a missed limit fails it on any machine.
+fn run_balance(args: &args::BenchBalanceArgs) -> anyhow::Result<()> {
+    let report = balance::run(args);
+    print(&report, args.output, balance::lines)?;
+    anyhow::ensure!(report.worst.is_within_limits(), "a figure is beyond its limit");
+    Ok(())
 }
 
 /// Fails a run that lost messages. A slow run still succeeds, because speed depends on the machine.

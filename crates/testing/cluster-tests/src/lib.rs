@@ -21,6 +21,7 @@ mod assist_stories;
 mod attached_files;
 mod audit_log;
 mod backups;
+mod balancing;
 mod blocking;
 mod bots_stories;
 mod callback_requests;

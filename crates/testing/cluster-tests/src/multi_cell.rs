@@ -26,7 +26,7 @@ pub(crate) async fn start_with_cell_per_site(env: &Env) -> DevCluster {
     dev
 }
 
-fn sign_in(client: &Client, agent: &str) -> AgentSession {
+pub(crate) fn sign_in(client: &Client, agent: &str) -> AgentSession {
     client.agent().start_session(AgentLogin {
         agent: agent.to_owned(),
         device_id: String::new(),

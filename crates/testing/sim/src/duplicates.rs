@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use acd::command::Command;
-use codec::cell::cross_cell::{
-    release_reservation_to_wire, remote_agent_presence_to_wire, reserve_to_wire,
-};
+use acd::cross_cell::Exchange;
+use codec::cell::balancing::exchange_to_wire;
+use codec::cell::cross_cell::remote_agent_presence_to_wire;
 use codec::cell::migration::{give_agents_to_wire, take_region_to_wire};
 use platform::Random;
 use proto_internal::raft::v1::ForwardCall;
@@ -69,9 +69,16 @@ async fn pick_old_request(
 /// command.
 fn request_of(command: Command) -> Option<ForwardCall> {
     match command {
-        Command::Reserve(requested) => Some(ForwardCall::new(&reserve_to_wire(&requested))),
-        Command::ReleaseReservation(release) => {
-            Some(ForwardCall::new(&release_reservation_to_wire(release)))
+        Command::Batch(parts) => {
+            let mut exchange = Exchange::default();
+            for part in parts {
+                match part {
+                    Command::Reserve(request) => exchange.requests.push(request),
+                    Command::ReleaseReservation(release) => exchange.releases.push(release),
+                    _ => {}
+                }
+            }
+            (!exchange.is_empty()).then(|| ForwardCall::new(&exchange_to_wire(&exchange)))
         }
         Command::RemoteAgentPresence(away) => {
             Some(ForwardCall::new(&remote_agent_presence_to_wire(&away)))

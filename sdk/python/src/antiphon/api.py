@@ -6204,6 +6204,10 @@ class Overflow(Model):
     to_site: str = ""
     conversations: int = 0
 
+class RegionWait(Model):
+    region: str = ""
+    asa_ms: int = 0
+
 class Thresholds(Model):
     waiting: int = 0
     longest_wait_ms: int = 0
@@ -6240,6 +6244,7 @@ class GetWallboardResponse(Model):
     to_wall_ms: int = 0
     missing_sites: Sequence[str] = ()
     has_sample: bool = False
+    region_waits: Sequence[RegionWait] = ()
 
 class GetTrendRequest(Model):
     window_ms: int = 0

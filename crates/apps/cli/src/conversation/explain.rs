@@ -332,10 +332,8 @@ pub fn decision_lines(decision: &api::RoutingDecision) -> Vec<String> {
     if decision.excluded_omitted > 0 {
         lines.push(format!("  and {} more", decision.excluded_omitted));
     }
-    lines.extend(decision.cells.iter().map(|entry| {
-        let verdict = if entry.requested { "chose" } else { "skipped" };
-        format!("  {verdict} cell {}: {}", entry.cell, entry.reason)
-    }));
+    let cells = decision.cells.iter();
+    lines.extend(cells.map(|entry| format!("  cell {}: {}", entry.cell, entry.reason)));
     if decision.cells_omitted > 0 {
         let more = pluralize(decision.cells_omitted.into(), "more cell", "more cells");
         lines.push(format!("  and {more}"));

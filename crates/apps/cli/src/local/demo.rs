@@ -7,7 +7,8 @@
 //! `routing` extends the sample routing configuration, `seed` stores the sample data, and `model`
 //! describes the one company that the history, the schedules and the live traffic are derived from.
 //! `customer` and `agent` play the dialogues in `sample`, and `supervisor` follows up on their bad
-//! ratings. `shop` is the company's own system, which the sample procedures call.
+//! ratings. `shop` is the company's own system, which the sample procedures call. `surge` calls agents
+//! in when a newcomer starts a surge.
 
 mod agent;
 mod customer;
@@ -35,17 +36,19 @@ mod seed_voice;
 mod seed_workforce;
 mod shop;
 mod supervisor;
+mod surge;
 
 use std::time::Duration;
 
 use client::{CallError, Client, Options};
 use futures::StreamExt as _;
-use futures::future::{join_all, join3};
+use futures::future::{join_all, join4};
 use futures::stream::FuturesUnordered;
 use platform::real::SystemClock;
 use platform::{Random, WallClock as _};
 use reporting::sample_company::Company;
 use server::dev::SITES;
+use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 pub use routing::routing_config;
@@ -79,12 +82,17 @@ pub async fn play(addresses: Vec<String>, random: Random) {
         Ok(company) => company,
         Err(error) => return tracing::error!(%error, "cannot start the demo"),
     };
+    let (surge_sender, is_surging) = watch::channel(false);
+    let on_call = surge::agents_on_call();
     let mut agents = Vec::new();
     for member in company.members.iter().filter(|member| model::is_simulated(member)) {
-        agents.push(agent::work(nearest(&clients, member.profile.site.as_str()), member, &random));
+        let is_on_call = on_call.contains(&member.agent);
+        let duty = agent::Duty { member, is_on_call, is_surging: is_surging.clone() };
+        agents.push(agent::work(nearest(&clients, member.profile.site.as_str()), duty, &random));
     }
     let customers = admit_customers(&clients, &company, &random);
-    join3(join_all(agents), customers, supervisor::work(&clients[0])).await;
+    let surges = surge::detect(&clients[0], surge_sender);
+    join4(join_all(agents), customers, supervisor::work(&clients[0]), surges).await;
 }
 
 /// Returns a client that prefers one site and fails over to the others.

@@ -8,7 +8,7 @@ use cli_core::date::format_timestamp;
 use cli_core::table::{format_clock, format_number, format_percent};
 use whatif::analysis::{RunSummary, TimeSlice, WhatIfReport};
 
-use super::{SUMMARY_ROWS, UNRELIABLE, UNRELIABLE_HINT, format_mean_wait};
+use super::{SUMMARY_ROWS, UNRELIABLE, UNRELIABLE_HINT, format_mean_wait, site_rows};
 
 const STYLE: &str = "
 :root { color-scheme: light dark; font: 15px/1.45 system-ui, sans-serif; }
@@ -61,6 +61,8 @@ pub(super) fn render(report: &WhatIfReport, notes: &[String]) -> String {
     body += &list(notes);
     let rows = SUMMARY_ROWS.map(|(name, cell)| (name, runs.map(cell)));
     body += &table("All queues", rows);
+    let sites = site_rows(runs);
+    body += &table("By site", sites.iter().map(|(name, cells)| (name.as_str(), cells.clone())));
     for measure in &MEASURES {
         let slices = runs.iter().flat_map(|run| &run.timeline);
         let max = slices.map(measure.value).max().unwrap_or(0);

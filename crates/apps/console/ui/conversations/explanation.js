@@ -14,12 +14,25 @@ const EXCLUSIONS = {
   "backing off after a missed offer": "BACKOFF",
   "declined or was removed from this conversation": "DECLINED",
   retired: "NOT_CONFIGURED",
-  "off shift or near end of shift": "OFF_SHIFT",
+  "off shift or on a scheduled break": "OFF_SHIFT",
   "excluded by data residency": "RESIDENCY",
   "outsourcer contract limit reached": "CONTRACT_LIMIT",
   "ramping up after login": "LOGIN_RAMP_UP",
   "needed for a waiting call": "KEPT_FOR_CALL",
 };
+
+/** The text for each of the API's descriptions of a cell. A pattern's group is the cell's best free agent. */
+const VERDICTS = /** @type {const} */ ([
+  [/^had the best free agent: (\S*)/, "siteChosen"],
+  [/^its best free agent ranked lower: (\S*)/, "siteRankedLower"],
+  [/^all agents were busy/, "siteAwaited"],
+  [/^no idle agents/, "siteBusy"],
+  [/^cost /, "siteTooCostly"],
+  [/^no eligible agents/, "siteUnstaffed"],
+  [/^excluded by data residency/, "siteResidency"],
+  [/^too many open requests/, "siteTooManyRequests"],
+  [/^load not known/, "siteLoadUnknown"],
+]);
 
 /** @param {string[]} sites */
 const siteNames = (sites) => sites.map((site) => siteName(site.trim())).join(", ");
@@ -58,6 +71,16 @@ export function decisionTitle({ decision, agent, toQueue, rule }) {
   });
 }
 
+/** Says why a site was chosen or skipped. @param {api.CellConsidered} considered */
+function verdictText({ cell, reason }) {
+  const site = cellName(cell);
+  for (const [pattern, key] of VERDICTS) {
+    const match = pattern.exec(reason);
+    if (match) return t(key, { site, agent: agentName(match[1]) });
+  }
+  return `${site}: ${reason}`;
+}
+
 /** Says why it was decided, in short lines. @param {api.RoutingDecision} decision */
 export function decisionLines({
   decision,
@@ -80,7 +103,7 @@ export function decisionLines({
     decision === "offered" && candidates > 0 && t("candidates", { count: candidates }),
     author && (reason ? t("decidedByWithReason", { name: author, reason }) : t("decidedBy", { name: author })),
     overflowLevel > 0 && t("overflowLevel", { level: overflowLevel }),
-    ...cells.filter(({ requested }) => requested).map(({ cell }) => t("overflowCell", { cell: cellName(cell) })),
+    ...cells.map(verdictText),
     skipped.length > 0 &&
       t("skipped", { agents: [...skipped, ...(excludedOmitted > 0 ? [`+${excludedOmitted}`] : [])].join(", ") }),
     declineReason && t("declineReason", { reason: declineReason }),

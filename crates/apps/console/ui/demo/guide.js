@@ -8,6 +8,7 @@ import { ChannelDrill } from "./channel-drill.js";
 import { Drill } from "./drill.js";
 import { PageLink, SignInLink, openChat } from "./links.js";
 import { t } from "./messages.js";
+import { Surge } from "./surge.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 
@@ -47,6 +48,7 @@ function Steps() {
       </div>
     <//>
     <${Step} number=${5} title=${t("channelTitle")} text=${t("channelText")}><${ChannelDrill} /><//>
+    <${Step} number=${6} title=${t("surgeTitle")} text=${t("surgeText")}><${Surge} /><//>
   </ol>`;
 }
 

@@ -1,4 +1,4 @@
-// The sites and the overflow between them, and the banner for a site that is down.
+// The sites and the work that flows between them, and the banner for a site that is down.
 
 import { hasRole } from "../app/session.js";
 import { ExportButton } from "../components/export.js";
@@ -15,7 +15,7 @@ import { METRICS, figuresOf, linkOf, textOf } from "./metrics.js";
 /** @typedef {{sites: api.SiteView[], board: wallboard.GetWallboardResponse}} SitesData */
 
 /** The size of the map, in the units of its coordinates. */
-const [WIDTH, HEIGHT] = [564, 262];
+const [WIDTH, HEIGHT] = [564, 284];
 /** The top left corners of the three sites. */
 const CORNERS = [
   [184, 6],
@@ -63,6 +63,11 @@ function factsOf(site, board) {
   ];
 }
 
+const waitLabel = () => linkOf(METRICS.asa, t("customerWait"));
+
+/** The mean wait of a site's customers, wherever they were answered. @param {api.SiteView} site @param {wallboard.GetWallboardResponse} board */
+const waitOf = ({ site }, board) => METRICS.asa.format(board.regionWaits.find(({ region }) => region === site)?.asaMs);
+
 /** @param {SitesData} props */
 function SiteMap({ sites, board }) {
   const indexOf = (/** @type {string} */ name) => sites.findIndex(({ site }) => site === name);
@@ -84,13 +89,14 @@ function SiteMap({ sites, board }) {
         aria-label=${siteName(site.site)} style=${position(CORNERS[at]?.[0] ?? 0, CORNERS[at]?.[1] ?? 0)}>
         <div class="row"><b class="grow clip">${plain(siteName(site.site))}</b>${stateBadge(site)}</div>
         <dl>${factsOf(site, board).map(([label, value]) => html`<div><dt>${label}</dt><dd class="num">${value}</dd></div>`)}</dl>
+        <dl class="wait"><dt>${waitLabel()}</dt><dd class="num">${waitOf(site, board)}</dd></dl>
       </div>`,
     )}
     ${flows.map(
       ({ arrow: [, x, y], count, label }) =>
         html`<span class="rate num" role="img" aria-label=${label} title=${label} style=${position(x, y)}>${number(count)}</span>`,
     )}
-    ${flows.length === 0 && html`<p class="calm muted" style=${position(WIDTH / 2, 130)}>${t("noOverflow")}</p>`}
+    ${flows.length === 0 && html`<p class="calm muted" style=${position(WIDTH / 2, 142)}>${t("noOverflow")}</p>`}
   </div></div>`;
 }
 
@@ -107,7 +113,7 @@ function SiteTable({ sites, board }) {
   return html`<div class="scroll" role="group" aria-label=${t("siteTable")} tabindex="0"><table class="table">
     <thead><tr>
       <th>${t("site")}</th><th>${t("status")}</th><th class="n">${linkOf(METRICS.waiting)}</th><th class="n">${t("agents")}</th>
-      <th class="n">${linkOf(METRICS.occupancy)}</th><th>${t("overflowTo")}</th>
+      <th class="n">${linkOf(METRICS.occupancy)}</th><th class="n wait">${waitLabel()}</th><th>${t("overflowTo")}</th>
     </tr></thead>
     <tbody>
       ${sites.map(
@@ -115,6 +121,7 @@ function SiteTable({ sites, board }) {
           <th scope="row"><b class="clip name">${plain(siteName(site.site))}</b></th>
           <td>${stateBadge(site)}</td>
           ${factsOf(site, board).map(([, value]) => html`<td class="n">${value}</td>`)}
+          <td class="n">${waitOf(site, board)}</td>
           <td>${overflow(site).length > 0 ? overflow(site) : UNKNOWN}</td>
         </tr>`,
       )}

@@ -21,7 +21,7 @@ use crate::cell_selection::CellSelection;
 use crate::command::{ReleaseReservation, RemoteRequestAnswered, RequestRemoteAgent, Reserve};
 use crate::conversation::{Conversation, Exclusivity, OnHold, Phase, Waiting};
 use crate::cross_cell::{
-    AgentSelector, InboundReservations, QUEUED_REQUESTS_MAX, QueuedRemoteRequest,
+    AgentSelector, FIRST_REQUEST_INDEX, InboundReservations, QueuedRemoteRequest,
     REMOTE_REQUESTS_MAX, RemoteAgent, RemoteAgentCriteria, RemoteRequestStage, Reservation,
     ReservationOutcome, ReservationReply,
 };
@@ -34,7 +34,7 @@ use crate::reply::CommandResult;
 use crate::routing_decisions::{RoutingAlternatives, RoutingMethod};
 use crate::state::State;
 use crate::transcript::{Author, HoldReason, RequeueReason};
-use types::ids::{AgentId, CellId, OfferId};
+use types::ids::{AgentId, CellId, LogIndex, OfferId};
 
 /// Retry delay in milliseconds for a remote agent request that this cell refuses because it is too
 /// busy.
@@ -46,16 +46,9 @@ pub(super) fn start_request(
 ) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, action.conversation)?;
     if action.agent_cell == batch.state.meta.cell
-        || !batch.state.may_request_remote_agent(conversation)
+        || !batch.state.may_request_remote_agent(conversation, action.agent_cell)
     {
         return Err(wrong_state(conversation));
-    }
-    if let Some(offer) = batch.state.queued_remote_request(conversation) {
-        if action.queued {
-            return Err(wrong_state(conversation));
-        }
-        let end = ReservationOutcome::Released;
-        batch.push(Event::RemoteRequestEnded { offer, outcome: end });
     }
     if conversation.waits_for_assignee() {
         withdraw_overtaken_requests(batch, conversation);
@@ -65,8 +58,8 @@ pub(super) fn start_request(
     Ok(CommandResult::Nothing)
 }
 
-/// Withdraws the requests for the assignee's other work of the same queue and channel. Their cell
-/// queues only a few, and would keep refusing the one that is due first.
+/// Withdraws the requests for the assignee's other work of the same queue and channel. Only the
+/// one that is due first needs to wait in their cell.
 fn withdraw_overtaken_requests(batch: &mut EventBatch<'_>, head: &Conversation) {
     let state = batch.state;
     let Some(index) = head.exclusive_agent().and_then(|name| state.indexes.agents.get(name)) else {
@@ -346,7 +339,9 @@ pub(super) fn reserve(
         return Ok(CommandResult::Reservation(ReservationReply::AlreadyReleased));
     }
     let live = of_cell.map_or(0, |of_cell| of_cell.live.len());
-    if live >= REMOTE_REQUESTS_MAX || state.meta.more_due {
+    let waiting = of_cell.map_or(0, |of_cell| of_cell.queued.len());
+    let is_new = of_cell.is_none_or(|of_cell| !of_cell.queued.contains_key(&offer.n));
+    if (is_new && live + waiting >= REMOTE_REQUESTS_MAX) || state.meta.more_due {
         return Err(Refusal::TooManyRemoteRequests {
             cell: offer.cell,
             retry_after_ms: BUSY_RETRY_MS,
@@ -361,15 +356,6 @@ pub(super) fn reserve(
     let lowest_open = offer.n.min(held.unwrap_or(u64::MAX));
     let released_below = request.released_below.min(lowest_open);
     if let Some(position) = queue_position(state, request).filter(|_| slot.is_none()) {
-        if let Some((n, _)) = eviction_candidate(state, request) {
-            // Evict the last queued request. Its cell learns that the request is released and tries
-            // other cells.
-            batch.push(Event::ReservationAnswered {
-                offer: OfferId { n, ..offer },
-                released_below,
-                reservation: None,
-            });
-        }
         batch.push(Event::RemoteRequestQueued {
             offer,
             released_below,
@@ -401,50 +387,30 @@ fn check_targets_this_cell(state: &State, offer: OfferId) -> Result<(), Refusal>
     }
 }
 
-/// Returns the request that a new one would have to displace: the last of the requesting cell's
-/// queued requests for the same queue and target agent, if that cell already has
-/// `QUEUED_REQUESTS_MAX` of them.
-fn eviction_candidate<'s>(
-    state: &'s State,
-    asked: &Reserve,
-) -> Option<(u64, &'s QueuedRemoteRequest)> {
-    let (offer, needs) = (asked.offer, &asked.criteria);
-    let of_cell = state.cross_cell.reservations.get(&offer.cell)?;
-    let others = of_cell.queued.iter().filter(|(n, other)| {
-        **n != offer.n
-            && other.queue == needs.queue
-            && other.only_agent.as_ref() == needs.only_agent()
-    });
-    let others: Vec<(&u64, &QueuedRemoteRequest)> = others.collect();
-    let is_full = others.len() >= QUEUED_REQUESTS_MAX;
-    let last = others.into_iter().max_by_key(|(_, other)| other.key);
-    last.filter(|_| is_full).map(|(n, other)| (*n, other))
+/// Removes another cell's requests from the queues.
+pub(super) fn dequeue_requests(batch: &mut EventBatch<'_>, cell: CellId) -> CommandResult {
+    batch.push(Event::RemoteRequestsDequeued { cell });
+    CommandResult::Nothing
 }
 
 /// Returns the queue position for a remote agent request, or `None` if it cannot wait in this cell.
-/// If the requesting cell is at its limit, the request can only replace one of lower priority.
 fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest> {
     let (offer, needs) = (asked.offer, &asked.criteria);
     let position = needs
         .queue_priority
-        .filter(|_| matches!(needs.selector, AgentSelector::Any | AgentSelector::Named(_)))?;
-    let last = eviction_candidate(state, asked);
-    let class = (position.asynchronous, position.priority);
-    let is_full = last.is_some_and(|(_, last)| (last.key.asynchronous, last.key.priority) <= class);
-    if is_full || !state.may_become_available(needs) {
-        return None;
-    }
+        .filter(|_| matches!(needs.selector, AgentSelector::Any | AgentSelector::Named(_)))
+        .filter(|_| state.may_become_available(needs))?;
     // A repeated request keeps its queue position.
     let of_cell = state.cross_cell.reservations.get(&offer.cell);
     let same = of_cell.and_then(|of_cell| of_cell.queued.get(&offer.n));
-    let same = same.filter(|existing| existing.matches_criteria(needs));
-    let since = state.meta.now.0.saturating_sub(position.waited_ms);
+    let same = same.filter(|existing| existing.matches_criteria(needs, state.meta.now));
+    let last = state.indexes.queued_requests.keys().next_back();
     let new_key = QueueSortKey {
         asynchronous: position.asynchronous,
         priority: position.priority,
         due_wall_ms: position.due_wall_ms,
-        rank: i64::try_from(since).unwrap_or(i64::MAX),
-        index: state.meta.applied,
+        rank: position.rank(state.meta.now),
+        index: last.map_or(FIRST_REQUEST_INDEX, |last| LogIndex(last.0.saturating_add(1))),
     };
     Some(QueuedRemoteRequest {
         conversation: needs.conversation,
@@ -456,7 +422,8 @@ fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest>
         only_agent: needs.only_agent().cloned(),
         skipped_agents: needs.skipped_agents.clone(),
         key: same.map_or(new_key, |existing| existing.key),
-        refreshed_at: state.meta.now,
+        max_cost_ms: needs.max_cost_ms,
+        keeps_agent: position.keeps_agent,
     })
 }
 
@@ -467,13 +434,14 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
     let is_known =
         state.routing_config().is_some_and(|config| config.queues.contains_key(&needs.queue));
     let for_wrap_up = matches!(needs.selector, AgentSelector::WrapUp(_));
-    if !for_wrap_up && (!is_known || state.meta.config_version < needs.config_version) {
+    if !for_wrap_up && state.meta.config_version < needs.config_version {
         return Err(Refusal::RoutingConfigBehind {
             version: state.meta.config_version.0,
             retry_after_ms: RETRY_MS,
         });
     }
     let chosen = match &needs.selector {
+        _ if !is_known && !for_wrap_up => None,
         AgentSelector::Any => select_available_agent(state, needs),
         AgentSelector::Named(name) => select_named_agent(state, name, |agent| {
             state.check_can_take(agent, &state.load_of(name), needs.work()).ok()
@@ -504,6 +472,7 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
             for_wrap_up,
             for_take_over: matches!(needs.selector, AgentSelector::TakeOver(_)),
             deferred: needs.deferred,
+            previous_offer: agent.last_offer,
         })
     }))
 }
@@ -545,11 +514,12 @@ fn select_available_agent<'s>(
     needs: &RemoteAgentCriteria,
 ) -> Option<SelectedAgent<'s>> {
     let (id, class) = state.existing_class(needs.kind())?;
-    let preferred = needs.prefer.as_ref().filter(|agent| {
-        !needs.skipped_agents.contains(agent) && state.is_available_in(id, agent, &needs.queue)
-    });
+    let preferred = needs
+        .prefer
+        .as_ref()
+        .filter(|agent| !needs.skipped_agents.contains(agent) && state.is_available_in(id, agent));
     let cheapest =
-        || state.cheapest_agent(class, &needs.queue, &needs.skipped_agents, needs.cost_budget());
+        || state.cheapest_agent(class, &needs.queue, &needs.skipped_agents, needs.max_cost_ms);
     let chosen = preferred.or_else(cheapest)?;
     let passed: Vec<&AgentId> = needs.skipped_agents.iter().collect();
     let others = state.alternatives_in(id, class, &needs.queue, &passed);
@@ -582,7 +552,15 @@ fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: R
     let current_session = batch.pending_agent(&slot.agent).and_then(|agent| agent.session);
     let same_login = current_session == Some(slot.session);
     match end {
-        ReservationOutcome::Released => batch.free_local_agent(&slot.agent, false),
+        ReservationOutcome::Released => {
+            // Another cell was faster, so the agent keeps their turn.
+            if let Some(agent) = batch.agent_mut(&slot.agent)
+                && agent.last_offer.at == slot.since
+            {
+                agent.last_offer = slot.previous_offer;
+            }
+            batch.free_local_agent(&slot.agent, false);
+        }
         ReservationOutcome::Missed => {
             batch.free_local_agent(&slot.agent, false);
             // Do not count a miss after a leader change. Without a leader, this cell could not tell

@@ -118,7 +118,7 @@ impl State {
         self.check_eligible(agent, work, can_take_back(self, agent, load, work.channel))
     }
 
-    /// Returns `units` if the agent is also qualified for the work and has time for it.
+    /// Returns `units` if the agent is also qualified for the work.
     fn check_eligible(
         &self,
         agent: &Agent,
@@ -126,7 +126,6 @@ impl State {
         units: Result<u32, Exclusion>,
     ) -> Result<u32, Refusal> {
         self.check_qualified(agent, work)?;
-        let units = if agent.has_time_for(work.queue) { units } else { Err(Exclusion::OffShift) };
         units.map_err(|reason| self.exclusion_refusal(&agent.name, work.channel, reason))
     }
 
@@ -167,9 +166,7 @@ impl State {
     /// Returns true if a local agent could take the work later in their current session, so that
     /// it may wait for them.
     pub(crate) fn may_wait_for(&self, agent: &Agent, work: Work<'_>) -> bool {
-        agent.is_present()
-            && agent.has_time_for(work.queue)
-            && self.check_qualified(agent, work).is_ok()
+        agent.is_present() && self.check_qualified(agent, work).is_ok()
     }
 
     fn exclusion_refusal(&self, name: &AgentId, channel: &ChannelId, reason: Exclusion) -> Refusal {

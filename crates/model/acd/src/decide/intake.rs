@@ -20,6 +20,7 @@ use crate::archived::replay_archived_open;
 use crate::capacity::{can_take, is_eligible};
 use crate::command::{Actor, ClientInstance, CustomerThread, HandOff, Open};
 use crate::conversation::{Conversation, Exclusivity, Phase, Waiting};
+use crate::deadlines::MATCH_DEFERRAL_MS;
 use crate::defects;
 use crate::event::{CounterDelta, Event, IdempotencyScope};
 use crate::event_batch::{EventBatch, IdempotentRequest};
@@ -633,8 +634,11 @@ pub(super) fn last_agent_wait(
         StickyCondition::Ready => agent.is_reachable() && agent.wants_work(),
         StickyCondition::LoggedIn => agent.is_reachable(),
     };
-    let exclusivity = if is_available && sticky.wait_ms > 0 {
-        Exclusivity::For { since: state.meta.now, ms: sticky.wait_ms }
+    // Even a queue that does not wait for the agent needs the time to ask their cell.
+    let may_be_remote = agent.session.is_none() && !state.meta.shared_queues.is_empty();
+    let wait_ms = sticky.wait_ms.max(if may_be_remote { MATCH_DEFERRAL_MS } else { 0 });
+    let exclusivity = if is_available && wait_ms > 0 {
+        Exclusivity::For { since: state.meta.now, ms: wait_ms }
     } else {
         Exclusivity::No
     };
@@ -706,5 +710,8 @@ pub(super) fn leave_bot(
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
     batch.set_owner(conversation, None, epoch);
     batch.count(conversation, CounterDelta::Entered);
-    add_greeting(batch, conversation, rules, false);
+    // The other cells' agents may be at sites that residency excludes.
+    let elsewhere = batch.state.meta.shared_queues.contains(&conversation.queue)
+        && batch.state.residency_of(&conversation.account).is_anywhere();
+    add_greeting(batch, conversation, rules, elsewhere);
 }

@@ -169,7 +169,9 @@ pub(super) fn lease(batch: &mut EventBatch<'_>, lease: &Lease) -> Result<Command
     if agent.session != Some(lease.session) || (agent.lease == lease.state && !sooner) {
         return Ok(CommandResult::Nothing);
     }
-    if lease.state != LeaseState::Alive {
+    // Suspicion takes no accepted work from an agent, and customers must not wait for a lost site.
+    let is_site_suspect = lease.state == LeaseState::Suspect && lease.our_fault;
+    if lease.state != LeaseState::Alive && !is_site_suspect {
         check_leader_grace_period(batch)?;
     }
     match lease.state {
@@ -466,10 +468,8 @@ pub(super) fn set_shift(batch: &mut EventBatch<'_>, set: &SetShift) -> CommandRe
     {
         return CommandResult::Nothing;
     }
-    if set.shift != Shift::Over {
-        release_waiting_where(batch, name, |conversation| {
-            set.shift == Shift::Ending || set.no_time_queues.contains(&conversation.queue)
-        });
+    if set.shift == Shift::Ending {
+        release_waiting_where(batch, name, |_| true);
     }
     if set.shift == Shift::Over {
         let state = batch.state;

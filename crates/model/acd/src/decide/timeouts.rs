@@ -69,6 +69,9 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
         (Timer::PreferenceEnds, Phase::Queued(waiting)) => {
             batch.return_to_queue(conversation, waiting.prefer.clone())
         }
+        (Timer::DeferralEnds, _) => {
+            super::balancing::match_locally(batch, conversation.id, None);
+        }
         (Timer::SkipEnds, _) => {
             batch.push(Event::SkipsExpired { conversation: conversation.id, upto: batch.now() });
         }

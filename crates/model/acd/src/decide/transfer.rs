@@ -272,11 +272,8 @@ pub(super) fn route_to_named_agent(
     to: &AgentTarget,
 ) -> Result<DirectRouting, Refusal> {
     let state = batch.state;
-    // Conversations never wait for an agent who has too little of their shift left.
-    let is_off_shift = state
-        .agents
-        .get(&to.agent)
-        .is_some_and(|agent| agent.shift != Shift::On || !agent.has_time_for(&conversation.queue));
+    // Conversations never wait for an agent whose shift has ended.
+    let is_off_shift = state.agents.get(&to.agent).is_some_and(|agent| agent.shift != Shift::On);
     let free = supervisor::check_not_paused(state, conversation, to)
         .and_then(|()| check_target(batch, conversation, to));
     let held = match free {
@@ -314,8 +311,7 @@ pub(super) fn initial_wait_for_agent(
         return Err(Refusal::AgentNotSkilled { agent: agent.name.clone(), queue: queue.clone() });
     }
     check_can_ever_take(batch, conversation, &agent.name)?;
-    let is_working =
-        agent.session.is_some() && agent.shift == Shift::On && agent.has_time_for(queue);
+    let is_working = agent.session.is_some() && agent.shift == Shift::On;
     // An agent who places a call picks it, which they may do until their shift is over.
     let is_placing = conversation.outgoing_call && !conversation.synthetic && !agent.is_off_shift();
     let exclusivity = if is_working || to.is_remote(state.meta.cell) {
@@ -466,8 +462,8 @@ fn check_target(
     }
     let (agent, work) = (find_agent(state, &to.agent)?, state.work_of(conversation));
     let load = state.load_of(&agent.name);
-    let only_contract_is_full = agent.has_time_for(work.queue)
-        && can_take(state, agent, &load, work.channel) == Err(Exclusion::Contract);
+    let only_contract_is_full =
+        can_take(state, agent, &load, work.channel) == Err(Exclusion::Contract);
     // The previous agent's wrap-up would keep counting toward the contract.
     let frees_previous = wrap_up::owed(batch, conversation, Exit::Other).is_none();
     if only_contract_is_full && frees_previous && state.shares_contract_with(agent, conversation) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mutants::mutant;
 
-use crate::agent::Agent;
+use crate::agent::{Agent, Turn};
 use crate::capacity::{LoadRatio, is_eligible};
 use crate::command::LeaseState;
 use crate::conversation::Phase;
@@ -113,11 +113,12 @@ impl State {
         queue: &QueueId,
         channel: Option<&ChannelId>,
     ) {
-        let (index, now) = (self.meta.applied, self.meta.now);
+        let now = self.meta.now;
+        let turn = Turn { index: self.meta.applied, at: now };
         // Interruptible work must not delay the next chat, so it leaves the ramp-up alone.
         if channel.is_some_and(|channel| self.channel(channel).interruptible) {
             if let Some(agent) = self.agent_mut(name) {
-                agent.last_offer_index = index;
+                agent.last_offer = turn;
             }
             return;
         }
@@ -127,7 +128,7 @@ impl State {
         let keeps_ramping =
             ramps && ramp_ms > 0 && !self.has_reached_average_load(name, queue, cost);
         if let Some(agent) = self.agent_mut(name) {
-            agent.last_offer_index = index;
+            agent.last_offer = turn;
             agent.ramp = keeps_ramping.then(|| now.plus_ms(ramp_ms));
         }
         if ramps {

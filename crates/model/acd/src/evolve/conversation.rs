@@ -195,7 +195,7 @@ impl State {
             return;
         };
         let widened = self.queues.get(queue).map_or(0, |record| record.overflow_steps);
-        self.cancel_pending_request(conversation.index);
+        self.cancel_pending_requests(conversation.index);
         self.update_conversation(conversation.index, |record| {
             record.queue = queue.clone();
             record.pinned = *pinned;
@@ -306,7 +306,7 @@ impl State {
     }
 
     /// Marks the queue in which this conversation waits for another matching pass.
-    fn schedule_matching(&mut self, index: LogIndex) {
+    pub(super) fn schedule_matching(&mut self, index: LogIndex) {
         let Some(record) = self.conversations.get(&index).cloned() else {
             return;
         };

@@ -7,6 +7,7 @@
 
 use mutants::mutant;
 
+use crate::conversation::{Phase, Waiting};
 use crate::cross_cell::{
     InboundReservations, QueuedRemoteRequest, RemoteAgent, RemoteAgentRequest, RemoteRequestStage,
     Reservation, ReservationOutcome,
@@ -25,7 +26,7 @@ impl State {
                     selection: selection.clone(),
                 };
                 self.start_remote_request(*offer, conversation.index, stage);
-                self.indexes.pending_requests.insert(conversation.index, *offer);
+                self.indexes.pending_requests.entry(conversation.index).or_default().insert(*offer);
             }
             Event::RemoteAgentReserved { offer, conversation, agent, session } => {
                 let guest = RemoteAgent {
@@ -56,7 +57,30 @@ impl State {
                 self.enqueue_remote_request(*offer, *released_below, position)
             }
             Event::ReservationReleased { offer, .. } => self.free_reservation(*offer),
+            Event::RemoteRequestsDequeued { cell } => {
+                self.dequeue_remote_requests(|offer| offer.cell == *cell);
+            }
+            Event::QueuesShared { queues } => self.meta.shared_queues.clone_from(queues),
+            Event::MatchDeferred { conversation } => {
+                self.meta.deferred_matches.insert(conversation.index, self.meta.now);
+                self.refresh_deadline(conversation.index);
+            }
+            Event::MatchResumed { conversation, selection } => {
+                let selection = selection.clone().map(|cells| (conversation.index, cells));
+                self.indexes.resumed_matches.extend(selection);
+                self.end_deferral(conversation.index);
+                self.schedule_matching(conversation.index);
+            }
             _ => {}
+        }
+    }
+
+    /// Ends the deferral of a conversation's match, if any. Its deadline goes too, because it would
+    /// cost a log entry for nothing.
+    fn end_deferral(&mut self, index: LogIndex) {
+        if self.meta.deferred_matches.remove(&index).is_some() {
+            self.set_deadline(index, None);
+            self.refresh_deadline(index);
         }
     }
 
@@ -103,8 +127,11 @@ impl State {
             } else {
                 self.indexes.requests_to_send.remove(&offer)
             };
-            if self.indexes.pending_requests.get(&conversation) == Some(&offer) {
-                self.indexes.pending_requests.remove(&conversation);
+            if let Some(pending) = self.indexes.pending_requests.get_mut(&conversation) {
+                pending.remove(&offer);
+                if pending.is_empty() {
+                    self.indexes.pending_requests.remove(&conversation);
+                }
             }
         }
     }
@@ -162,7 +189,7 @@ impl State {
             let class = self.class_for(&kind);
             self.indexes.classes.join(class, &kind, position.key);
         }
-        if position.channel.is_voice() {
+        if position.keeps_agent {
             self.indexes.waiting_calls.insert(position.key);
         }
         self.indexes.queued_requests.insert(position.key.index, offer);
@@ -188,11 +215,13 @@ impl State {
         }
     }
 
-    /// Removes all requests of other cells from the queues because the routing rules changed. Those
-    /// cells send them again.
-    pub(super) fn dequeue_all_remote_requests(&mut self) {
-        let all: Vec<OfferId> = self.indexes.queued_requests.values().copied().collect();
-        all.into_iter().for_each(|offer| self.dequeue_remote_request(offer));
+    /// Removes requests of other cells from the queues without answering them. Those cells send them
+    /// again.
+    pub(super) fn dequeue_remote_requests(&mut self, is_selected: impl Fn(&OfferId) -> bool) {
+        let all = self.indexes.queued_requests.values().copied();
+        for offer in Vec::from_iter(all.filter(is_selected)) {
+            self.dequeue_remote_request(offer);
+        }
     }
 
     fn record_reservation_response(
@@ -240,26 +269,29 @@ impl State {
         self.reindex_agent(&slot.agent);
     }
 
-    /// Abandons a conversation's unanswered remote agent request, which was made for its previous
-    /// queue.
-    pub(super) fn cancel_pending_request(&mut self, index: LogIndex) {
-        if let Some(offer) = self.indexes.pending_requests.get(&index).copied() {
+    /// Abandons a conversation's unanswered remote agent requests and its deferred match, which were
+    /// for its previous queue.
+    pub(super) fn cancel_pending_requests(&mut self, index: LogIndex) {
+        self.end_deferral(index);
+        for offer in self.indexes.pending_requests.get(&index).cloned().unwrap_or_default() {
             self.end_remote_request(offer, ReservationOutcome::Released);
         }
     }
 
-    /// Releases the pending request or the reservation of a conversation that has changed and no
-    /// longer needs it.
+    /// Releases the pending requests or the reservation of a conversation that has changed and no
+    /// longer needs them.
     pub(super) fn sync_remote_requests(&mut self, index: LogIndex) {
         let Some(found) = self.conversations.get(&index).cloned() else {
             return;
         };
-        if let Some(offer) = self.indexes.pending_requests.get(&index).copied()
-            && let Some(RemoteRequestStage::Pending { only_agent, .. }) =
-                self.cross_cell.remote_request(offer).map(|remote_request| &remote_request.stage)
-            && !self.needs_agent(&found, only_agent.as_ref())
-            && !mutant!(GrantForWhoIsServed)
-        {
+        if found.phase != Phase::Queued(Waiting::FOR_ANY_AGENT) || found.quarantined.is_some() {
+            self.end_deferral(index);
+        }
+        let unneeded = self.pending_requests(index).filter(|(_, request)| {
+            matches!(&request.stage, RemoteRequestStage::Pending { only_agent, .. }
+                if !self.needs_agent(&found, only_agent.as_ref()) && !mutant!(GrantForWhoIsServed))
+        });
+        for offer in Vec::from_iter(unneeded.map(|(offer, _)| offer)) {
             if mutant!(GrantForgotten) {
                 self.remove_remote_request(offer);
             } else {
@@ -286,7 +318,8 @@ impl State {
         let across = self.cross_cell.clone();
         for (offer, remote_request) in across.all_remote_requests(self.meta.cell) {
             if matches!(remote_request.stage, RemoteRequestStage::Pending { .. }) {
-                self.indexes.pending_requests.insert(remote_request.conversation, offer);
+                let pending = self.indexes.pending_requests.entry(remote_request.conversation);
+                pending.or_default().insert(offer);
             }
             if !remote_request.stage.is_reserved() {
                 self.indexes.requests_to_send.insert(offer);

@@ -16,7 +16,7 @@ use types::routing_config::{Residency, RoutingConfig, VersionedRoutingConfig};
 
 impl State {
     pub(super) fn adopt_routing_config(&mut self, adopted: &VersionedRoutingConfig) {
-        self.dequeue_all_remote_requests();
+        self.dequeue_remote_requests(|_| true);
         let bounds = self.retained_residencies(&adopted.config);
         let revived = self.restored_queues(&adopted.config);
         let moved = self.unindex_waiting(&revived);

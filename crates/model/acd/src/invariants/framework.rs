@@ -135,6 +135,8 @@ impl<'e> TouchedRecords<'e> {
             Event::ItemAdded { conversation, .. }
             | Event::OwnerChanged { conversation, .. }
             | Event::QueueEntered { conversation, .. }
+            | Event::MatchDeferred { conversation }
+            | Event::MatchResumed { conversation, .. }
             | Event::SkipsExpired { conversation, .. }
             | Event::AgentSkipped { conversation, .. }
             | Event::CustomerPresence { conversation, .. }

@@ -110,11 +110,10 @@ fn check_staffing(state: &State) -> CheckResult {
                 let first = steps.find(|(_, requires)| {
                     let mut agents = state.agents.values();
                     agents.any(|agent| {
-                        let has_time = !agent.no_time_queues.contains(queue);
                         let resides = sites.is_empty() || sites.contains(&agent.profile.site);
                         let may_serve = reference::meets_requirements(agent, requires)
                             && reference::is_member(state, &agent.name, queue);
-                        is_there(agent) && has_time && resides && may_serve
+                        is_there(agent) && resides && may_serve
                     })
                 });
                 first.map(|(step, _)| step)
@@ -168,7 +167,7 @@ fn availability_matches_index(whole: &FullState<'_>, class: &RoutingClass) -> bo
         reference::compare_agents(&class.key, one, of_one, other, of_other)
     });
     let classes = &state.indexes.classes;
-    let indexed = classes.available_in(class).map(|key| &key.agent);
+    let indexed = class.available.in_order(classes.full_contracts()).map(|key| &key.agent);
     let indexed_room = class.available.unblocked(classes.full_contracts());
     let room = free.iter().map(|agent| {
         let more =

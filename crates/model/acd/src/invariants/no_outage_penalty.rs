@@ -134,7 +134,9 @@ impl Invariant for NoOutagePenalty {
             Event::AgentChanged { agent } => {
                 self.check_missed(agent)?;
                 self.track_misses(agent);
-                return check_lease_expiry(known, at.state, agent);
+                if !suspends_offers_for_outage(&at.entry.command) {
+                    return check_lease_expiry(known, at.state, agent);
+                }
             }
             _ => {}
         }
@@ -197,6 +199,12 @@ fn check_abandoned(known: &ShadowState, state: &State, id: ConversationId) -> Ch
         known.now.0, due.0
     );
     fail(id, what)
+}
+
+/// Returns true if a command only stops the offers to an agent whose site is unreachable. That is no
+/// penalty, so a new leader may do it at once.
+fn suspends_offers_for_outage(command: &Command) -> bool {
+    matches!(command, Command::Lease(lease) if lease.our_fault && lease.state == LeaseState::Suspect)
 }
 
 /// Checks that an agent is marked as suspect or lost only after the leader has had time to receive

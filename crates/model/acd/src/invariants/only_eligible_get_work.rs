@@ -97,11 +97,7 @@ fn is_eligible(state: &State, agent: &Agent, found: &Conversation) -> bool {
     let rules = reference::rules(state, found.class_config_version, found);
     let is_skilled = reference::is_skilled(state, agent, found)
         || reference::meets_requirements(agent, reference::requires(rules, found));
-    !agent.retired
-        && agent.wants_work()
-        && agent.shift == Shift::On
-        && reference::fits_in_shift(agent, found)
-        && is_skilled
+    !agent.retired && agent.wants_work() && agent.shift == Shift::On && is_skilled
 }
 
 #[cfg(test)]

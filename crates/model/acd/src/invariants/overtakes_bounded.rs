@@ -67,6 +67,7 @@ fn check(
         if other.id != winner.id
             && other.is_call() == winner.is_call()
             && !passed
+            && !state.is_match_deferred(other.id)
             && cache.compute(other, || could_take(state, agent, held, other))
         {
             let what = format!(
@@ -87,7 +88,6 @@ fn could_take(state: &State, agent: &Agent, held: &AgentWorkload, other: &Conver
     rules.is_some()
         && !is_paused(state, other)
         && !reference::awaits_pick(state, other)
-        && reference::fits_in_shift(agent, other)
         && reference::meets_requirements(agent, reference::requires(rules, other))
         && reference::is_member(state, &agent.name, &other.queue)
         && reference::satisfies_residency(state, other.class_config_version, agent, other)

@@ -184,11 +184,6 @@ pub(crate) fn remaining_capacity(
     held.len() - work.len()
 }
 
-/// Returns true if the conversation is expected to end within the agent's shift.
-pub fn fits_in_shift(agent: &Agent, conversation: &Conversation) -> bool {
-    !agent.no_time_queues.contains(&conversation.queue)
-}
-
 /// Returns true if an agent has capacity for one more conversation on a channel.
 fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &ChannelId) -> bool {
     let channel_config = state.channel(channel);
@@ -419,7 +414,7 @@ pub(crate) fn compare_agents(
     };
     let by_strategy = match class.strategy {
         Strategy::LongestIdle => Ordering::Equal,
-        Strategy::RoundRobin => one.last_offer_index.cmp(&other.last_offer_index),
+        Strategy::RoundRobin => one.last_offer.index.cmp(&other.last_offer.index),
         Strategy::BestSkill => level(other).cmp(&level(one)),
         Strategy::TierOrder => one.profile.tier.cmp(&other.profile.tier),
         Strategy::Weighted => {

@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::InvariantKind;
 use super::framework::{CheckResult, FullState, Invariant, ViolationSubject, violated};
 use crate::conversation::Phase;
-use crate::cross_cell::{
-    InboundReservations, QUEUED_REQUESTS_MAX, RANGES_MAX, REMOTE_REQUESTS_MAX, RemoteRequestStage,
-};
+use crate::cross_cell::{InboundReservations, RANGES_MAX, REMOTE_REQUESTS_MAX, RemoteRequestStage};
 use crate::state::State;
+use types::ids::CellId;
 
 #[derive(Default)]
 pub(super) struct RemoteRequestsConsistent;
@@ -31,7 +30,7 @@ fn fail(about: impl Into<ViolationSubject>, what: impl Into<String>) -> CheckRes
 }
 
 fn check_requests(state: &State) -> CheckResult {
-    let mut wanted = BTreeSet::new();
+    let mut wanted = BTreeMap::new();
     for (offer, claim) in state.cross_cell.all_remote_requests(state.meta.cell) {
         let index = claim.conversation;
         let counted = state.cross_cell.remote_requests.get(&offer.agent_cell);
@@ -60,11 +59,18 @@ fn check_requests(state: &State) -> CheckResult {
                 ),
             );
         }
-        let live = matches!(
-            claim.stage,
-            RemoteRequestStage::Pending { .. } | RemoteRequestStage::Reserved
-        );
-        if live && !wanted.insert(index) {
+        // Only a conversation that waits for any agent may ask several cells.
+        let is_shared = match &claim.stage {
+            RemoteRequestStage::Pending { only_agent, .. } => only_agent.is_none(),
+            RemoteRequestStage::Reserved => false,
+            RemoteRequestStage::Releasing(_) | RemoteRequestStage::WrapUp { .. } => continue,
+        };
+        let others: &mut Vec<(CellId, bool)> = wanted.entry(index).or_default();
+        let collides =
+            |other: &(CellId, bool)| other.0 == offer.agent_cell || !other.1 || !is_shared;
+        let is_second = others.iter().any(collides);
+        others.push((offer.agent_cell, is_shared));
+        if is_second {
             return fail(
                 ViolationSubject::Cell,
                 format!(
@@ -156,9 +162,8 @@ fn check_reservations(state: &State) -> CheckResult {
     }
     let mut all = state.cross_cell.reservations.values();
     let is_too_much = |of_cell: &&InboundReservations| {
-        of_cell.live.len() > REMOTE_REQUESTS_MAX
+        of_cell.live.len() + of_cell.queued.len() > REMOTE_REQUESTS_MAX
             || of_cell.released.len() > RANGES_MAX
-            || max_queued_per_queue(of_cell) > QUEUED_REQUESTS_MAX
     };
     match all.find(is_too_much) {
         None => Ok(()),
@@ -169,23 +174,13 @@ fn check_reservations(state: &State) -> CheckResult {
     }
 }
 
-/// Returns the largest number of another cell's requests that wait for the same queue and target
-/// agent.
-fn max_queued_per_queue(of_cell: &InboundReservations) -> usize {
-    let mut by_queue = BTreeMap::new();
-    for position in of_cell.queued.values() {
-        *by_queue.entry((&position.queue, &position.only_agent)).or_default() += 1;
-    }
-    by_queue.into_values().max().unwrap_or(0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::fixtures::*;
     use super::*;
     use crate::cross_cell::{RemoteAgent, RemoteAgentRequest, ReservationOutcome};
     use crate::testing::agent;
-    use types::ids::{CellId, CellTime, Session};
+    use types::ids::{CellTime, Session};
 
     const REMOTE_CELL: CellId = CellId(2);
 

@@ -7,8 +7,8 @@ use super::leader_history::LeaderHistory;
 use super::reference;
 use crate::agent::Agent;
 use crate::command::LeaseState;
-use crate::conversation::{Active, Conversation, Exclusivity, OnHold, Phase};
-use crate::deadlines::{REMOTE_CALL_POLL_MS, Timer};
+use crate::conversation::{Active, Conversation, Exclusivity, OnHold, Phase, Waiting};
+use crate::deadlines::{MATCH_DEFERRAL_MS, REMOTE_CALL_POLL_MS, Timer};
 use crate::idempotency::IDEMPOTENCY_TTL_MS;
 use crate::state::State;
 use crate::transcript::HoldReason;
@@ -76,20 +76,7 @@ pub(super) fn armed(
     };
     match &found.phase {
         Phase::Bot | Phase::Closed(_) => {}
-        Phase::Queued(waiting) => {
-            if let Exclusivity::For { since, ms } = waiting.exclusivity {
-                timers.add_extendable(Timer::PreferenceEnds, since, ms);
-            }
-            let passes = found.skipped_agents.iter();
-            passes.for_each(|passed| timers.add_fixed(Timer::SkipEnds, passed.until, 0));
-            let classed = reference::rules(state, found.class_config_version, found);
-            let next =
-                classed.and_then(|rules| rules.overflow.get(usize::from(found.overflow_steps)));
-            if let (Some(next), Exclusivity::No) = (next, waiting.exclusivity) {
-                let at = found.entered_at.plus_ms(next.after_ms);
-                timers.add_fixed(Timer::Overflow, at, 0);
-            }
-        }
+        Phase::Queued(waiting) => add_queued_timers(state, found, waiting, &mut timers),
         Phase::Offered(offer) => {
             timers.add_extendable(Timer::OfferExpiry, offer.made_at, offer.period_ms);
         }
@@ -123,6 +110,28 @@ pub(super) fn armed(
         timers.add_extendable(Timer::AbandonTimeout, since, rules.timers.hold_close_ms);
     }
     timers.all
+}
+
+fn add_queued_timers(
+    state: &State,
+    found: &Conversation,
+    waiting: &Waiting,
+    timers: &mut TimerCollector<'_>,
+) {
+    if let Exclusivity::For { since, ms } = waiting.exclusivity {
+        timers.add_extendable(Timer::PreferenceEnds, since, ms);
+    }
+    if let Some(since) = state.meta.deferred_matches.get(&found.id.index) {
+        timers.add_fixed(Timer::DeferralEnds, *since, MATCH_DEFERRAL_MS);
+    }
+    let passes = found.skipped_agents.iter();
+    passes.for_each(|passed| timers.add_fixed(Timer::SkipEnds, passed.until, 0));
+    let classed = reference::rules(state, found.class_config_version, found);
+    let next = classed.and_then(|rules| rules.overflow.get(usize::from(found.overflow_steps)));
+    if let (Some(next), Exclusivity::No) = (next, waiting.exclusivity) {
+        let at = found.entered_at.plus_ms(next.after_ms);
+        timers.add_fixed(Timer::Overflow, at, 0);
+    }
 }
 
 fn add_silence_close(found: &Conversation, periods: &QueueTimers, timers: &mut TimerCollector<'_>) {

@@ -1,5 +1,5 @@
 //! Invariant: routing is work-conserving. No eligible agent is available while a conversation could
-//! be offered to them, unless matching is still in progress.
+//! be offered to them, unless matching is still in progress or its match is deferred.
 
 use super::InvariantKind;
 use super::eligibility_cache::EligibilityCache;
@@ -137,7 +137,6 @@ fn could_be_offered(
         None => reference::meets_requirements(agent, requires),
     };
     reference::is_ready(agent)
-        && reference::fits_in_shift(agent, found)
         && fits()
         && reference::is_member(state, &agent.name, &found.queue)
         && reference::is_available(state, agent, &held(), &found.channel)
@@ -153,7 +152,8 @@ fn check_pair(
 ) -> CheckResult {
     let (found, name) = (wanted.found, &agent.name);
     let passed = found.skipped_agents.iter().any(|passed| passed.agent == *name);
-    if passed || !could_be_offered(state, wanted, agent, held) {
+    if passed || state.is_match_deferred(found.id) || !could_be_offered(state, wanted, agent, held)
+    {
         return Ok(());
     }
     let what = format!(

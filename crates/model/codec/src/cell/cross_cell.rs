@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use acd::agent::Turn;
 use acd::cell_selection::CellSelection;
 use acd::command::{
     AgentTarget, ReleaseReservation, RemoteAgentPresence, RemoteRequestAnswered,
@@ -59,7 +60,7 @@ pub(super) fn request_remote_agent(
     })
 }
 
-fn shared_cell_selection(
+pub(super) fn shared_cell_selection(
     stored: Option<&pb::CellChoice>,
 ) -> DecodeResult<Option<Arc<CellSelection>>> {
     let choice = stored.map(cell_selection).transpose()?;
@@ -184,6 +185,7 @@ pub fn reserve_to_wire(request: &Reserve) -> pb::ReserveAgent {
             due_wall_ms: position.due_wall_ms,
             for_assignee: position.for_assignee,
             waited_ms: position.waited_ms,
+            keeps_agent: position.keeps_agent,
         }),
         cost_budget_ms: criteria.max_cost_ms,
         deferred: criteria.deferred,
@@ -239,6 +241,7 @@ pub fn reserve(stored: &pb::ReserveAgent) -> DecodeResult<Reserve> {
                     due_wall_ms: position.due_wall_ms,
                     for_assignee: position.for_assignee,
                     waited_ms: position.waited_ms,
+                    keeps_agent: position.keeps_agent,
                 }),
             },
             max_cost_ms: stored.cost_budget_ms,
@@ -409,6 +412,8 @@ pub(super) fn reservation_to_wire(number: u64, reservation: &Reservation) -> pb:
         for_wrap_up: reservation.for_wrap_up,
         for_take_over: reservation.for_take_over,
         deferred: reservation.deferred,
+        previous_offer_index: reservation.previous_offer.index.0,
+        previous_offer_at_ms: reservation.previous_offer.at.0,
     }
 }
 
@@ -424,6 +429,10 @@ fn reservation(stored: &pb::Reservation) -> DecodeResult<Reservation> {
         for_wrap_up: stored.for_wrap_up,
         for_take_over: stored.for_take_over,
         deferred: stored.deferred,
+        previous_offer: Turn {
+            index: LogIndex(stored.previous_offer_index),
+            at: CellTime(stored.previous_offer_at_ms),
+        },
         alternatives: Arc::new(alternatives(stored.others.as_ref())?),
     })
 }
@@ -463,7 +472,8 @@ pub(super) fn queued_request_to_wire(
         overflow_level: position.overflow_steps.into(),
         excluded_agents: position.skipped_agents.iter().map(ToString::to_string).collect(),
         sort_key: Some(queue_sort_key_to_wire(position.key)),
-        refreshed_at_ms: position.refreshed_at.0,
+        cost_budget_ms: position.max_cost_ms,
+        keeps_agent: position.keeps_agent,
         residency: residency_to_wire(&position.residency),
         only_agent: position.only_agent.as_ref().map(ToString::to_string),
     }
@@ -483,7 +493,8 @@ fn queued_request(stored: &pb::QueuedRemoteRequest) -> DecodeResult<QueuedRemote
             .map(|agent| name(agent, "queued.excluded_agents"))
             .collect::<DecodeResult<_>>()?,
         key: queue_sort_key(required(stored.sort_key.as_ref(), "queued.sort_key")?)?,
-        refreshed_at: CellTime(stored.refreshed_at_ms),
+        max_cost_ms: stored.cost_budget_ms,
+        keeps_agent: stored.keeps_agent,
     })
 }
 

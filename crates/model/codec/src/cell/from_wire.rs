@@ -22,7 +22,11 @@ use types::ids::{
 };
 use types::routing_config::VersionedRoutingConfig;
 
-use super::{assignment, cross_cell, migration, ticket};
+use super::balancing::shared_queues;
+use super::cross_cell::{
+    release_reservation, remote_request_answered as answered, request_remote_agent,
+};
+use super::{assignment, balancing, cross_cell, migration, ticket};
 use crate::error::{CodecError, check_machine_version};
 use crate::ids::{
     actor, attributes, bad_enum, body, checkpoint_hashes, conversation, digest, instance, name,
@@ -93,18 +97,16 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::SetAgentLimits(set) => Command::SetLimits(super::limits::set_limits(set)?),
         Stored::SetShift(set) => Command::SetShift(set_shift(set)?),
         Stored::OverflowQueue(action) => Command::OverflowQueue(overflow_queue(action)?),
-        Stored::StartRemoteRequest(action) => {
-            Command::RequestRemoteAgent(cross_cell::request_remote_agent(action)?)
-        }
-        Stored::RemoteRequestAnswered(answered) => {
-            Command::RemoteRequestAnswered(cross_cell::remote_request_answered(answered)?)
-        }
+        Stored::StartRemoteRequest(cmd) => Command::RequestRemoteAgent(request_remote_agent(cmd)?),
+        Stored::RemoteRequestAnswered(cmd) => Command::RemoteRequestAnswered(answered(cmd)?),
         Stored::AbandonRemoteRequest(found) => Command::CancelRemoteRequest(offer(Some(found))?),
         Stored::ReservationReleased(found) => Command::RemoteRequestReleased(offer(Some(found))?),
         Stored::ReserveAgent(cmd) => Command::Reserve(cross_cell::reserve(cmd)?),
-        Stored::ReleaseReservation(answered) => {
-            Command::ReleaseReservation(cross_cell::release_reservation(answered)?)
-        }
+        Stored::ReleaseReservation(cmd) => Command::ReleaseReservation(release_reservation(cmd)?),
+        Stored::ShareQueues(cmd) => Command::ShareQueues(shared_queues(&cmd.queues)?),
+        Stored::MatchLocally(cmd) => Command::MatchLocally(balancing::match_locally(cmd)?),
+        Stored::DequeueRemoteRequests(cell) => Command::DequeueRemoteRequests(CellId(*cell)),
+        Stored::Batch(parts) => Command::Batch(batch(parts)?),
         Stored::RemoteAgentPresence(away) => {
             Command::RemoteAgentPresence(cross_cell::remote_agent_presence(away)?)
         }
@@ -113,6 +115,16 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
         Stored::HandOverAgents(given) => Command::GiveAgents(migration::give_agents(given)?),
         Stored::Txn(txn) => Command::Txn(shared_txn(txn)?),
     })
+}
+
+fn batch(stored: &pb::CommandBatch) -> DecodeResult<Vec<Command>> {
+    balancing::check_batch_size(stored.commands.len())?;
+    let parts = stored.commands.iter().zip(0..).map(|(part, position)| {
+        let part = command(required(part.command.as_ref(), "batch.command")?)?;
+        let refused = CodecError::BadValue { field: "batch.commands", value: position };
+        if part.may_be_batched() { Ok(part) } else { Err(refused) }
+    });
+    parts.collect()
 }
 
 /// Decodes the list of queues whose conversations would not finish before the agent's shift ends.

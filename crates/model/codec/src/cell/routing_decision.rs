@@ -5,15 +5,13 @@
 //! are encoded in `snapshot`, and the remote agent requests that carry these inputs in
 //! `cell::cross_cell`.
 
-use acd::cell_selection::{AgentQuery, CELLS_MAX, CellLoadSample, CellSelection, RemoteQueueState};
+use acd::cell_selection::{CELLS_MAX, CellLoadSample, CellSelection, CellVerdict};
 use acd::routing_decisions::{Exclusion, RankMetric, RankedCandidate, RoutingAlternatives};
-use proto_internal::store::v1 as pb;
-use types::ids::{AgentId, CellId, CellTime, LogIndex};
+use proto_internal::store::v1::{self as pb, considered_agent::Criterion};
+use types::ids::{AgentId, CellId};
 
 use crate::error::CodecError;
 use crate::ids::{bad_enum, name, narrow_u8, required};
-use crate::routing_config::from_wire::{optional_priority, priority};
-use crate::routing_config::priority_to_wire;
 
 type DecodeResult<T> = Result<T, CodecError>;
 
@@ -34,48 +32,55 @@ pub(crate) fn excluded(stored: &[pb::ExcludedAgent]) -> DecodeResult<Vec<(AgentI
 }
 
 pub(crate) fn considered_to_wire(considered: &[RankedCandidate]) -> Vec<pb::ConsideredAgent> {
-    use pb::considered_agent::Criterion;
-    let rows = considered.iter().map(|one| pb::ConsideredAgent {
+    considered.iter().map(candidate_to_wire).collect()
+}
+
+pub(crate) fn considered(stored: &[pb::ConsideredAgent]) -> DecodeResult<Vec<RankedCandidate>> {
+    let mut rows = Vec::with_capacity(stored.len());
+    for row in stored {
+        rows.push(candidate(row)?);
+    }
+    Ok(rows)
+}
+
+pub(super) fn candidate_to_wire(one: &RankedCandidate) -> pb::ConsideredAgent {
+    pb::ConsideredAgent {
         agent: one.agent.to_string(),
         count: one.count,
-        idle_since_ms: one.idle_since.0,
+        idle_ms: one.idle_ms,
+        short_on_time: one.is_short_on_time,
         criterion: match one.metric {
             RankMetric::Idle => None,
             RankMetric::Load { used, capacity } => {
                 Some(Criterion::Load(pb::UnitsInUse { used, capacity }))
             }
-            RankMetric::LastOffer(index) => Some(Criterion::LastOfferIndex(index.0)),
+            RankMetric::SinceOffer(ms) => Some(Criterion::SinceOfferMs(ms.unwrap_or(u64::MAX))),
             RankMetric::Levels(levels) => Some(Criterion::Levels(levels)),
             RankMetric::Tier(tier) => Some(Criterion::Tier(tier.into())),
-            RankMetric::Weighted(since_ms) => Some(Criterion::WeightedIdleSinceMs(since_ms)),
+            RankMetric::Weighted(idle_ms) => Some(Criterion::WeightedIdleMs(idle_ms)),
         },
-    });
-    rows.collect()
+    }
 }
 
-pub(crate) fn considered(stored: &[pb::ConsideredAgent]) -> DecodeResult<Vec<RankedCandidate>> {
-    use pb::considered_agent::Criterion;
-    let mut rows = Vec::with_capacity(stored.len());
-    for row in stored {
-        rows.push(RankedCandidate {
-            agent: name(&row.agent, "considered.agent")?,
-            count: row.count,
-            idle_since: CellTime(row.idle_since_ms),
-            metric: match &row.criterion {
-                None => RankMetric::Idle,
-                Some(Criterion::Load(load)) => {
-                    RankMetric::Load { used: load.used, capacity: load.capacity }
-                }
-                Some(Criterion::LastOfferIndex(index)) => RankMetric::LastOffer(LogIndex(*index)),
-                Some(Criterion::Levels(levels)) => RankMetric::Levels(*levels),
-                Some(Criterion::Tier(tier)) => {
-                    RankMetric::Tier(narrow_u8(*tier, "considered.tier")?)
-                }
-                Some(Criterion::WeightedIdleSinceMs(since_ms)) => RankMetric::Weighted(*since_ms),
-            },
-        });
-    }
-    Ok(rows)
+pub(super) fn candidate(row: &pb::ConsideredAgent) -> DecodeResult<RankedCandidate> {
+    Ok(RankedCandidate {
+        agent: name(&row.agent, "considered.agent")?,
+        count: row.count,
+        idle_ms: row.idle_ms,
+        is_short_on_time: row.short_on_time,
+        metric: match &row.criterion {
+            None => RankMetric::Idle,
+            Some(Criterion::Load(load)) => {
+                RankMetric::Load { used: load.used, capacity: load.capacity }
+            }
+            Some(Criterion::SinceOfferMs(ms)) => {
+                RankMetric::SinceOffer(Some(*ms).filter(|ms| *ms != u64::MAX))
+            }
+            Some(Criterion::Levels(levels)) => RankMetric::Levels(*levels),
+            Some(Criterion::Tier(tier)) => RankMetric::Tier(narrow_u8(*tier, "considered.tier")?),
+            Some(Criterion::WeightedIdleMs(idle_ms)) => RankMetric::Weighted(*idle_ms),
+        },
+    })
 }
 
 fn exclusion_to_wire(reason: Exclusion) -> pb::ExclusionReason {
@@ -140,22 +145,13 @@ pub(crate) fn cell_selection_to_wire(cell_selection: &CellSelection) -> pb::Cell
         age_ms: sample.age_ms,
         idle: sample.idle,
         cost_ms: sample.cost_ms,
-        backed_off: sample.backing_off,
-        outside_residency: sample.outside_residency,
-        queue: sample.queue.map(|remote_queue_state| pb::RemoteQueueSample {
-            queued_requests: remote_queue_state.own_queued,
-            waited_ms: remote_queue_state.waited_ms,
-            priority: priority_to_wire(remote_queue_state.priority),
-        }),
+        verdict: verdict_to_wire(sample.verdict).into(),
+        best: sample.best.as_ref().map(candidate_to_wire),
     });
     pb::CellChoice {
-        local_cell: cell_selection.query.own_cell.0,
-        queued: cell_selection.query.queued,
-        cost_budget_ms: cell_selection.query.max_cost_ms,
-        waited_ms: cell_selection.query.waited_ms,
+        cost_budget_ms: cell_selection.max_cost_ms,
         cells: cells.collect(),
         cells_omitted: cell_selection.more,
-        priority: priority_to_wire(Some(cell_selection.query.priority)),
     }
 }
 
@@ -173,28 +169,38 @@ pub(crate) fn cell_selection(stored: &pb::CellChoice) -> DecodeResult<CellSelect
             age_ms: sample.age_ms,
             idle: sample.idle,
             cost_ms: sample.cost_ms,
-            backing_off: sample.backed_off,
-            outside_residency: sample.outside_residency,
-            queue: sample.queue.map(remote_queue_state).transpose()?,
+            verdict: verdict(sample.verdict)?,
+            best: sample.best.as_ref().map(candidate).transpose()?,
         });
     }
-    Ok(CellSelection {
-        query: AgentQuery {
-            own_cell: CellId(stored.local_cell),
-            queued: stored.queued,
-            priority: priority(stored.priority)?,
-            max_cost_ms: stored.cost_budget_ms,
-            waited_ms: stored.waited_ms,
-        },
-        cells,
-        more: stored.cells_omitted,
-    })
+    Ok(CellSelection { max_cost_ms: stored.cost_budget_ms, cells, more: stored.cells_omitted })
 }
 
-fn remote_queue_state(stored: pb::RemoteQueueSample) -> DecodeResult<RemoteQueueState> {
-    Ok(RemoteQueueState {
-        own_queued: stored.queued_requests,
-        priority: optional_priority(stored.priority)?,
-        waited_ms: stored.waited_ms,
-    })
+fn verdict_to_wire(verdict: CellVerdict) -> pb::CellVerdict {
+    match verdict {
+        CellVerdict::Chosen => pb::CellVerdict::Chosen,
+        CellVerdict::Awaited => pb::CellVerdict::Awaited,
+        CellVerdict::RankedLower => pb::CellVerdict::RankedLower,
+        CellVerdict::NoIdleAgent => pb::CellVerdict::NoIdleAgent,
+        CellVerdict::TooCostly => pb::CellVerdict::TooCostly,
+        CellVerdict::NoEligibleAgent => pb::CellVerdict::NoEligibleAgent,
+        CellVerdict::Residency => pb::CellVerdict::Residency,
+        CellVerdict::TooManyRequests => pb::CellVerdict::TooManyRequests,
+        CellVerdict::NoRecentReport => pb::CellVerdict::NoRecentReport,
+    }
+}
+
+fn verdict(stored: i32) -> DecodeResult<CellVerdict> {
+    match pb::CellVerdict::try_from(stored) {
+        Ok(pb::CellVerdict::Chosen) => Ok(CellVerdict::Chosen),
+        Ok(pb::CellVerdict::Awaited) => Ok(CellVerdict::Awaited),
+        Ok(pb::CellVerdict::RankedLower) => Ok(CellVerdict::RankedLower),
+        Ok(pb::CellVerdict::NoIdleAgent) => Ok(CellVerdict::NoIdleAgent),
+        Ok(pb::CellVerdict::TooCostly) => Ok(CellVerdict::TooCostly),
+        Ok(pb::CellVerdict::NoEligibleAgent) => Ok(CellVerdict::NoEligibleAgent),
+        Ok(pb::CellVerdict::Residency) => Ok(CellVerdict::Residency),
+        Ok(pb::CellVerdict::TooManyRequests) => Ok(CellVerdict::TooManyRequests),
+        Ok(pb::CellVerdict::NoRecentReport) => Ok(CellVerdict::NoRecentReport),
+        Ok(pb::CellVerdict::Unspecified) | Err(_) => Err(bad_enum("choice.verdict", stored)),
+    }
 }

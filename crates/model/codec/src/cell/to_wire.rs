@@ -2,6 +2,8 @@
 //!
 //! Every field is written. The reverse conversion is in `from_wire`.
 
+use std::collections::BTreeSet;
+
 use acd::archive::ArchivedUpto;
 use acd::command::{
     Accept, AgentStatus, Assign, Classify, Close, Command, CustomerPresence, Decline, Entry,
@@ -11,11 +13,16 @@ use acd::command::{
 };
 use proto_internal::store::v1::{self as pb, entry::Command as Stored};
 use types::buckets::OwnedBuckets;
-use types::ids::SiteId;
+use types::ids::{QueueId, SiteId};
 use types::routing_config::VersionedRoutingConfig;
 
 use super::assignment::reassign_agent_to_wire;
-use super::{ENTRY_FORMAT, cross_cell, migration, ticket};
+use super::cross_cell::{
+    release_reservation_to_wire as release_to_wire,
+    remote_request_answered_to_wire as answer_to_wire,
+    request_remote_agent_to_wire as start_to_wire,
+};
+use super::{ENTRY_FORMAT, balancing, cross_cell, migration, ticket};
 use crate::error::required_version_to_wire;
 use crate::ids::{
     actor_to_wire, attributes_to_wire, body_to_wire, checkpoint_to_wire, conversation_to_wire,
@@ -87,18 +94,16 @@ fn command(command: &Command) -> Stored {
         Command::SetLimits(set) => Stored::SetAgentLimits(super::limits::set_limits_to_wire(set)),
         Command::SetShift(set) => Stored::SetShift(set_shift(set)),
         Command::OverflowQueue(cmd) => Stored::OverflowQueue(overflow_queue(cmd)),
-        Command::RequestRemoteAgent(cmd) => {
-            Stored::StartRemoteRequest(cross_cell::request_remote_agent_to_wire(cmd))
-        }
-        Command::RemoteRequestAnswered(cmd) => {
-            Stored::RemoteRequestAnswered(cross_cell::remote_request_answered_to_wire(cmd))
-        }
+        Command::RequestRemoteAgent(cmd) => Stored::StartRemoteRequest(start_to_wire(cmd)),
+        Command::RemoteRequestAnswered(cmd) => Stored::RemoteRequestAnswered(answer_to_wire(cmd)),
         Command::CancelRemoteRequest(offer) => Stored::AbandonRemoteRequest(offer_to_wire(*offer)),
         Command::RemoteRequestReleased(offer) => Stored::ReservationReleased(offer_to_wire(*offer)),
         Command::Reserve(cmd) => Stored::ReserveAgent(cross_cell::reserve_to_wire(cmd)),
-        Command::ReleaseReservation(cmd) => {
-            Stored::ReleaseReservation(cross_cell::release_reservation_to_wire(*cmd))
-        }
+        Command::ReleaseReservation(cmd) => Stored::ReleaseReservation(release_to_wire(*cmd)),
+        Command::ShareQueues(queues) => Stored::ShareQueues(share_queues(queues)),
+        Command::MatchLocally(cmd) => Stored::MatchLocally(balancing::match_locally_to_wire(cmd)),
+        Command::DequeueRemoteRequests(cell) => Stored::DequeueRemoteRequests(cell.0),
+        Command::Batch(commands) => Stored::Batch(batch(commands)),
         Command::RemoteAgentPresence(cmd) => {
             Stored::RemoteAgentPresence(cross_cell::remote_agent_presence_to_wire(cmd))
         }
@@ -107,6 +112,15 @@ fn command(command: &Command) -> Stored {
         Command::GiveAgents(given) => Stored::HandOverAgents(migration::give_agents_to_wire(given)),
         Command::Txn(txn) => Stored::Txn(txn_to_wire(txn)),
     }
+}
+
+fn share_queues(queues: &BTreeSet<QueueId>) -> pb::ShareQueues {
+    pb::ShareQueues { queues: balancing::shared_queues_to_wire(queues) }
+}
+
+fn batch(commands: &[Command]) -> pb::CommandBatch {
+    let part = |part| pb::Entry { command: Some(command(part)), ..pb::Entry::default() };
+    pb::CommandBatch { commands: commands.iter().map(part).collect() }
 }
 
 fn overflow_queue(cmd: &acd::command::OverflowQueue) -> pb::OverflowQueue {

@@ -29,6 +29,7 @@ use super::CELL_FORMAT;
 use super::chunks::{ChunkReader, corrupt_snapshot};
 use super::conversation_from_wire::conversation;
 use crate::cell::assignment::assignment_override;
+use crate::cell::balancing::shared_queues;
 use crate::cell::cross_cell::{
     inbound_reservations, outbound_requests, remote_agent, reservation_reply,
 };
@@ -137,6 +138,10 @@ fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
             .map(|alias| (RoutingConfigVersion(alias.from), RoutingConfigVersion(alias.to)))
             .collect(),
         retained_residency: retained_residency(&stored.retained_residency)?,
+        shared_queues: shared_queues(&stored.shared_queues)?,
+        deferred_matches: (stored.deferred_matches.iter())
+            .map(|one| (LogIndex(one.conversation), CellTime(one.since_ms)))
+            .collect(),
         leader: LeaderRecord {
             starts: stored.leader_starts,
             started_at: CellTime(stored.leader_started_at_ms),
@@ -300,7 +305,10 @@ fn agent(stored: &pb::AgentRecord) -> DecodeResult<Agent> {
         deadline: stored.deadline_ms.map(CellTime),
         status_override: stored.status_override.as_ref().map(status_override).transpose()?,
         departed_placement: stored.ended_placement.map(LogIndex),
-        last_offer_index: LogIndex(stored.last_offer_index),
+        last_offer: acd::agent::Turn {
+            index: LogIndex(stored.last_offer_index),
+            at: CellTime(stored.last_offer_at_ms),
+        },
         ramp: stored.ramp_up_until_ms.map(CellTime),
         shift: shift(stored.shift)?,
         no_time_queues: blocked_queues(&stored.blocked_queues)?,

@@ -20,6 +20,7 @@ use types::ids::SiteId;
 use super::CELL_FORMAT;
 use super::conversation_to_wire::conversation;
 use crate::cell::assignment::assignment_override_to_wire;
+use crate::cell::balancing::shared_queues_to_wire;
 use crate::cell::cross_cell::{
     inbound_reservations_to_wire, outbound_requests_to_wire, remote_agent_to_wire,
     reservation_reply_to_wire,
@@ -100,6 +101,10 @@ fn head(meta: &Meta) -> pb::CellHead {
         checkpoint_at_ms: meta.checkpoint.map_or(0, |value| value.at.0),
         checkpoint_entry_index: meta.checkpoint.map_or(0, |value| value.logged.0),
         retained_residency: retained_residency(meta),
+        shared_queues: shared_queues_to_wire(&meta.shared_queues),
+        deferred_matches: (meta.deferred_matches.iter())
+            .map(|(index, since)| pb::DeferredMatch { conversation: index.0, since_ms: since.0 })
+            .collect(),
     }
 }
 
@@ -227,7 +232,8 @@ pub(crate) fn agent(agent: &Agent) -> pb::AgentRecord {
         deadline_ms: agent.deadline.map(|deadline| deadline.0),
         status_override: agent.status_override.as_deref().map(status_override),
         ended_placement: agent.departed_placement.map(|seat| seat.0),
-        last_offer_index: agent.last_offer_index.0,
+        last_offer_index: agent.last_offer.index.0,
+        last_offer_at_ms: agent.last_offer.at.0,
         ramp_up_until_ms: agent.ramp.map(|until| until.0),
         shift: shift(agent.shift).into(),
         blocked_queues: agent.no_time_queues.iter().map(ToString::to_string).collect(),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use acd::Cell;
-use acd::cell_selection::{AgentQuery, CellLoadSample, CellSelection};
+use acd::cell_selection::{CellLoadSample, CellSelection, CellVerdict};
 use acd::checkpoint::{ChainHashes, Digest};
 use acd::command::{
     Accept, Actor, AgentAssignment, AgentStatus, AgentTarget, Assign, ClientInstance, Close,
@@ -28,8 +28,8 @@ use types::ids::{
     RoutingConfigVersion, Session,
 };
 use types::routing_config::{
-    AttributeConfig, AttributeType, CustomerAttribute, Level, Pool, Priority, Residency,
-    RoutingConfig, VersionedRoutingConfig,
+    AttributeConfig, AttributeType, CustomerAttribute, Level, Pool, Residency, RoutingConfig,
+    VersionedRoutingConfig,
 };
 use types::version::NEWEST_VERSION;
 
@@ -150,10 +150,15 @@ impl History {
                 let outcome = ReservationOutcome::Answered { handled: true };
                 Some(Command::ReleaseReservation(ReleaseReservation { offer, outcome }))
             }
+            (4, _) if pick.is_multiple_of(11) => {
+                let queues = state.routing_config()?.queues.keys().cloned();
+                Some(Command::ShareQueues(queues.take(pick as usize % 4).collect()))
+            }
             (4, _) => self.reserve(agent, pick),
             _ => {
-                let waiting =
-                    self.pick_conversation(pick, |found| state.may_request_remote_agent(found))?;
+                let waiting = self.pick_conversation(pick, |found| {
+                    state.may_request_remote_agent(found, CellId(2))
+                })?;
                 Some(Command::RequestRemoteAgent(RequestRemoteAgent {
                     conversation: waiting.id,
                     agent_cell: CellId(2),
@@ -186,7 +191,8 @@ impl History {
                 queue_priority: pick.is_multiple_of(3).then_some(RemoteQueuePriority {
                     asynchronous: found.asynchronous,
                     priority: found.priority,
-                    waited_ms: pick,
+                    waited_ms: pick.cast_signed(),
+                    keeps_agent: found.is_call(),
                     due_wall_ms: pick,
                     for_assignee: false,
                 }),
@@ -473,22 +479,15 @@ impl History {
 
 /// Returns the recorded reason for requesting an agent from cell 2.
 fn choice(pick: u64) -> CellSelection {
-    let query = AgentQuery {
-        own_cell: CellId(1),
-        queued: pick.is_multiple_of(2),
-        priority: Priority::Normal,
-        max_cost_ms: pick,
-        waited_ms: pick,
-    };
-    query.selection(vec![CellLoadSample {
+    let sample = CellLoadSample {
         cell: CellId(2),
+        verdict: CellVerdict::Awaited,
         age_ms: Some(pick % 5_000),
         idle: 1,
         cost_ms: 0,
-        backing_off: false,
-        outside_residency: false,
-        queue: None,
-    }])
+        best: None,
+    };
+    CellSelection::new(pick, vec![sample])
 }
 
 /// Returns a command that assigns the cell one customer hash bucket of one region (a site's

@@ -12,20 +12,20 @@ use types::ids::{AgentId, CellTime, SiteId};
 use types::routing_config::Requirement;
 
 use super::{
-    AuthorCache, CellNameFn, StateAt, agent_display_name, agent_summary, conversation_summary,
-    item, routing_decision,
+    AuthorCache, CellNameFn, StateAt, agent_display_name, agent_summary, item, routing_decision,
 };
 
 /// Explains why a conversation is waiting and lists its routing decisions.
 pub(crate) fn explain_conversation(
     state: StateAt<'_>,
     found: &Conversation,
+    summary: api::ConversationSummary,
     names: CellNameFn<'_>,
 ) -> api::ExplainConversationResponse {
     let waits = state.explain_wait(found);
     let receipts = found.routing_decisions.iter();
     let mut explained = api::ExplainConversationResponse {
-        conversation: Some(conversation_summary(state, found)),
+        conversation: Some(summary),
         time_in_state_ms: state.now().since_ms(state_entered_at(found)),
         routing_decisions: receipts.map(|one| routing_decision(one, names)).collect(),
         changes: changes(state, found),

@@ -3,14 +3,14 @@
 //! Each decision names the rule that applied, who or what made the decision, and why other agents
 //! were excluded. The decisions themselves are made by the ACD.
 
-use acd::cell_selection::{AgentQuery, CellLoadSample, CellSelection, SkipReason};
+use acd::cell_selection::{CellLoadSample, CellSelection, CellVerdict};
 use acd::routing_decisions::{
     Exclusion, RankMetric, RankedCandidate, RoutingDecision, RoutingMethod,
 };
 use acd::transcript::Author as By;
 use proto_api::v1::author::Kind;
 use proto_api::v1::{self as api, Author};
-use types::ids::{CellId, CellTime, LogIndex};
+use types::ids::CellId;
 use types::routing_config::Strategy;
 
 /// Looks up the display name of a cell.
@@ -28,7 +28,7 @@ pub(crate) fn routing_decision(
     let considered = routing_decision.considered.iter();
     let considered = considered.map(|one| api::AgentConsidered {
         agent: one.agent.to_string(),
-        reason: candidate_text(one, routing_decision.at),
+        reason: candidate_text(one),
     });
     let ordered = routing_decision.directive.as_deref();
     let to = ordered.and_then(|order| order.to.as_ref());
@@ -56,42 +56,34 @@ pub(crate) fn routing_decision(
 }
 
 /// Describes the values by which the routing strategy ranked an available agent.
-fn candidate_text(one: &RankedCandidate, at: CellTime) -> String {
-    let since = seconds(at.since_ms(one.idle_since));
+fn candidate_text(one: &RankedCandidate) -> String {
+    let since = seconds(one.idle_ms);
     let idle = match one.count {
         0 => format!("idle for {since}"),
         count => format!("{count} active, last conversation ended {since} ago"),
     };
-    match one.metric {
+    let compared = match one.metric {
         RankMetric::Idle => idle,
         RankMetric::Load { used, capacity } => {
             format!(
                 "{used} of {capacity} capacity units in use, last conversation ended {since} ago"
             )
         }
-        RankMetric::LastOffer(LogIndex(0)) => "no previous offer".to_owned(),
-        RankMetric::LastOffer(index) => format!("last offer at log index {}", index.0),
+        RankMetric::SinceOffer(None) => "no previous offer".to_owned(),
+        RankMetric::SinceOffer(Some(ms)) => format!("last offer {} ago", seconds(ms)),
         RankMetric::Levels(levels) => format!("total skill level {levels}, {idle}"),
         RankMetric::Tier(tier) => format!("tier {tier}, {idle}"),
-        RankMetric::Weighted(counted_ms) => {
-            let now_ms = i64::try_from(at.0).unwrap_or(i64::MAX);
-            let for_s = now_ms.saturating_sub(counted_ms) / 1_000;
-            format!("weighted idle time {for_s} s")
-        }
-    }
+        RankMetric::Weighted(idle_ms) => format!("weighted idle time {} s", idle_ms / 1_000),
+    };
+    if one.is_short_on_time { format!("{compared}, shift ends soon") } else { compared }
 }
 
-/// Converts the cells that were considered when looking for an agent outside the conversation's own
-/// cell, starting with the chosen one.
+/// Converts the cells that were compared for a conversation, starting with the chosen one.
 fn cells(choice: &CellSelection, names: CellNameFn<'_>) -> Vec<api::CellConsidered> {
-    let chosen = choice.chosen();
     let cells = choice.cells.iter().map(|sample| api::CellConsidered {
         cell: names(sample.cell),
-        requested: chosen == Some(sample.cell),
-        reason: match choice.query.skip_reason(sample) {
-            Some(why) => skip_reason_text(why, sample, &choice.query),
-            None => eligible_cell_text(sample, &choice.query),
-        },
+        requested: matches!(sample.verdict, CellVerdict::Chosen | CellVerdict::Awaited),
+        reason: verdict_text(sample, choice.max_cost_ms),
         idle_capacity: sample.idle,
         report_age_ms: sample.age_ms,
         cost_ms: sample.cost_ms,
@@ -99,38 +91,26 @@ fn cells(choice: &CellSelection, names: CellNameFn<'_>) -> Vec<api::CellConsider
     cells.collect()
 }
 
-/// Describes the availability and cost by which a cell was ranked when looking for an agent in
-/// other cells.
-fn eligible_cell_text(sample: &CellLoadSample, query: &AgentQuery) -> String {
-    let known = match sample.queue.filter(|_| query.queued) {
-        Some(ahead) if ahead.priority.is_some_and(|first| query.priority < first) => {
-            "no idle agents, head of queue had lower priority".to_owned()
+/// Describes why a cell was chosen or skipped.
+fn verdict_text(sample: &CellLoadSample, max_cost_ms: u64) -> String {
+    let cost = seconds(sample.cost_ms);
+    let best = sample.best.as_ref().map_or_else(String::new, |best| {
+        let costs = if sample.cost_ms > 0 { format!(", cost {cost}") } else { String::new() };
+        format!("{} ({}{costs})", best.agent, candidate_text(best))
+    });
+    match sample.verdict {
+        CellVerdict::Chosen => format!("had the best free agent: {best}"),
+        CellVerdict::RankedLower => format!("its best free agent ranked lower: {best}"),
+        CellVerdict::Awaited => "all agents were busy, so it waited there too".to_owned(),
+        CellVerdict::NoIdleAgent => "no idle agents".to_owned(),
+        CellVerdict::TooCostly => {
+            format!("cost {cost}, compared with a local wait of {}", seconds(max_cost_ms))
         }
-        Some(ahead) => {
-            format!("no idle agents, head of queue had waited {}", seconds(ahead.waited_ms))
-        }
-        None => format!("{} idle", sample.idle),
-    };
-    match sample.cost_ms {
-        0 => known,
-        cost_ms => format!("{known}, cost {}", seconds(cost_ms)),
-    }
-}
-
-fn skip_reason_text(why: SkipReason, sample: &CellLoadSample, query: &AgentQuery) -> String {
-    match why {
-        SkipReason::Residency => "excluded by data residency".to_owned(),
+        CellVerdict::NoEligibleAgent => "no eligible agents".to_owned(),
+        CellVerdict::Residency => "excluded by data residency".to_owned(),
+        CellVerdict::TooManyRequests => "too many open requests to this cell".to_owned(),
         // A healthy cell's first report may still have been on its way.
-        SkipReason::NoRecentReport => "load not known at the time".to_owned(),
-        SkipReason::NoIdleAgent => "no idle agents".to_owned(),
-        SkipReason::BackingOff => "backing off after repeated refusals".to_owned(),
-        SkipReason::TooCostly => {
-            let (cost, worth) = (seconds(sample.cost_ms), seconds(query.max_cost_ms));
-            format!("cost {cost}, compared with a local wait of {worth}")
-        }
-        SkipReason::NoEligibleAgent => "no eligible agents".to_owned(),
-        SkipReason::QueueFull => "too many remote requests already queued".to_owned(),
-        SkipReason::NotSooner => "queue is no shorter".to_owned(),
+        CellVerdict::NoRecentReport => "load not known at the time".to_owned(),
     }
 }
 
@@ -187,7 +167,7 @@ fn rule_text(found: RoutingMethod) -> &'static str {
         RoutingMethod::UnknownDetailsDropped => {
             "without values unknown to the routing configuration"
         }
-        RoutingMethod::RemoteCell(_) => "selected by another cell",
+        RoutingMethod::RemoteCell(_) => "best free agent of another cell",
     }
 }
 
@@ -202,7 +182,7 @@ fn exclusion_text(why: Exclusion) -> &'static str {
         // here.
         Exclusion::RecentlyDeclined => "declined or was removed from this conversation",
         Exclusion::Retired => "retired",
-        Exclusion::OffShift => "off shift or near end of shift",
+        Exclusion::OffShift => "off shift or on a scheduled break",
         Exclusion::Residency => "excluded by data residency",
         Exclusion::Contract => "outsourcer contract limit reached",
         Exclusion::Ramp => "ramping up after login",
@@ -221,36 +201,30 @@ mod tests {
                 agent: "ana".parse().unwrap(),
                 metric,
                 count,
-                idle_since: CellTime(10_000),
+                idle_ms: 60_000,
+                is_short_on_time: false,
             };
-            candidate_text(&one, CellTime(70_000))
+            candidate_text(&one)
         };
         assert_eq!(describe(RankMetric::Idle, 0), "idle for 60 s");
         assert_eq!(
             describe(RankMetric::Tier(2), 1),
             "tier 2, 1 active, last conversation ended 60 s ago"
         );
-        assert_eq!(describe(RankMetric::Weighted(-5_000), 0), "weighted idle time 75 s");
+        assert_eq!(describe(RankMetric::Weighted(75_000), 0), "weighted idle time 75 s");
     }
 
     #[test]
     fn cell_without_a_load_report_is_not_called_unreachable() {
-        let query = AgentQuery {
-            own_cell: CellId(1),
-            queued: false,
-            priority: types::routing_config::Priority::Normal,
-            max_cost_ms: 0,
-            waited_ms: 0,
-        };
-        let choice = query.selection(vec![CellLoadSample {
+        let sample = CellLoadSample {
             cell: CellId(2),
+            verdict: CellVerdict::NoRecentReport,
             age_ms: None,
             idle: 0,
             cost_ms: 0,
-            backing_off: false,
-            outside_residency: false,
-            queue: None,
-        }]);
+            best: None,
+        };
+        let choice = CellSelection::new(0, vec![sample]);
         let considered = cells(&choice, &CellId::name);
         assert_eq!(considered[0].reason, "load not known at the time");
     }

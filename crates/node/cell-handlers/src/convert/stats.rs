@@ -102,8 +102,9 @@ fn next_wait(
     if waiting == 0 && view.free > 0 && !view.paused {
         return Some(WaitEstimate::default());
     }
-    let pace = waits.rates(&state, state.now(), &view.queue)?;
-    let next = pace.waits_by_position().nth(usize::try_from(waiting).ok()?)?;
+    let pace = waits.rates(&state, state.now(), &view.queue).all?;
+    let ahead = waiting + waits.waiting_elsewhere(state.now(), &view.queue);
+    let next = pace.waits_by_position().nth(usize::try_from(ahead).ok()?)?;
     Some(WaitEstimate { p50_ms: next.p50_ms(), p80_ms: next.p80_ms() })
 }
 
@@ -226,7 +227,12 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
             None => theirs.clone(),
         });
     }
-    sum.estimated_wait = longer_wait(sum.estimated_wait, more.estimated_wait);
+    // An agent who is free at any site takes the next customer.
+    sum.estimated_wait = if sum.waiting == 0 && sum.agents_free > 0 && !sum.paused {
+        Some(WaitEstimate::default())
+    } else {
+        longer_wait(sum.estimated_wait, more.estimated_wait)
+    };
     sum.offer_expiry_spike_ms = sum.offer_expiry_spike_ms.max(more.offer_expiry_spike_ms);
     // One cell may not have applied a pause or resume yet, so the most recent override wins.
     let last = |view: &QueueView| view.supervisor_override.as_ref().map(|steered| steered.wall_ms);
@@ -401,6 +407,16 @@ mod tests {
             (4, Some(8_269), 8_000)
         );
         assert_eq!(level.threshold_ms, 20_000);
+    }
+
+    #[test]
+    fn next_customer_does_not_wait_if_another_cell_has_a_free_agent() {
+        let wait = WaitEstimate { p50_ms: 60_000, p80_ms: 90_000 };
+        let busy = QueueView { estimated_wait: Some(wait), ..QueueView::default() };
+        let no_wait = Some(WaitEstimate::default());
+        let free = QueueView { agents_free: 1, estimated_wait: no_wait, ..QueueView::default() };
+        let merged = merge_queues([vec![busy.clone()], vec![free], vec![busy]]);
+        assert_eq!(merged[0].estimated_wait, no_wait);
     }
 
     #[test]

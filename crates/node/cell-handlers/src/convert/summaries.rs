@@ -56,10 +56,12 @@ pub(crate) fn wrap_up_summary(
 }
 
 /// Returns the summaries of several conversations, in the given order. Scans each queue once to
-/// find the queue positions, rather than once per conversation.
+/// find the queue positions, rather than once per conversation. `ahead_elsewhere` counts the chats of
+/// other cells that are served before a conversation.
 pub(crate) fn conversation_summaries(
     state: StateAt<'_>,
     ids: &[ConversationId],
+    ahead_elsewhere: &dyn Fn(&Conversation) -> u64,
 ) -> Vec<ConversationSummary> {
     let found = ids.iter().filter_map(|id| state.conversation(*id));
     let mut waiting: BTreeMap<&QueueId, BTreeSet<ConversationId>> = BTreeMap::new();
@@ -75,7 +77,7 @@ pub(crate) fn conversation_summaries(
         let ranks = line.filter(|(_, id)| wanted.contains(id));
         positions.extend(ranks.take(wanted.len()).map(|(rank, id)| (id, rank)));
     }
-    let position = |conversation: &Conversation| positions.get(&conversation.id).copied();
+    let position = |found: &Conversation| Some(positions.get(&found.id)? + ahead_elsewhere(found));
     found
         .map(|conversation| summary_at(state, conversation, position(conversation).unwrap_or(0)))
         .collect()

@@ -82,6 +82,7 @@ fn config(setup: &SimulationSetup, cells: usize) -> SimulationConfig {
         routing_config: setup.routing_config.clone(),
         cells,
         latency: Some(LATENCY),
+        real_timing: false,
         seed: SEED,
         start_wall_ms: 0,
     }
@@ -150,9 +151,48 @@ fn unchanged_config_reproduces_actual_outcomes() {
     assert_eq!(report.warnings, [""; 0]);
     let slices = report.actual.timeline.iter();
     assert_eq!(slices.map(|it| it.arrived).sum::<u64>(), report.customers);
-    let decisions = recorder.decisions();
-    assert!(decisions.choices > 0);
-    assert_eq!(decisions.choices_changed, 0, "each request logs the inputs of its decision");
+    assert!(recorder.recomputed_offers() >= report.actual.served);
+}
+
+#[test]
+fn sites_add_up_to_the_whole_run() {
+    let actual = &shared_report().actual;
+    let sites = || actual.sites.values();
+    assert_eq!(sites().map(|site| site.arrived).sum::<u64>(), shared_report().customers);
+    assert_eq!(sites().flat_map(|site| site.served_by.values()).sum::<u64>(), actual.served);
+    let served_locally = actual.sites.iter().filter_map(|(id, site)| site.served_by.get(id));
+    assert_eq!(actual.served - served_locally.sum::<u64>(), actual.served_remotely);
+}
+
+#[test]
+fn work_for_another_site_is_in_the_occupancy_of_the_agents_site() {
+    let setup = overloaded_queue(|_, _| {});
+    let mut recording = record_period(HOUR_MS..7 * HOUR_MS, &setup, 1).recording(None, SEED);
+    let by_site = |recording: &Recording| {
+        results_by_site(recording, &recording.actual_visits, &setup.routing_config)
+    };
+    let (region, local) = by_site(&recording).pop_first().unwrap();
+    assert!(local.occupancy > Some(7_000), "{local:?}");
+
+    recording.workload.agents.iter_mut().for_each(|agent| agent.site = "far".parse().unwrap());
+    let sites = by_site(&recording);
+    assert_eq!((sites["far"].occupancy, sites["far"].arrived), (local.occupancy, 0));
+    assert_eq!((sites[&region].occupancy, sites[&region].mean_wait_ms), (None, local.mean_wait_ms));
+    assert_eq!(sites[&region].served_by["far"], local.served_by[&region]);
+}
+
+#[test]
+fn chat_that_is_still_open_occupies_its_agent_until_the_period_ends() {
+    let setup = overloaded_queue(|_, _| {});
+    let recording = record_workload(&setup, 1).recording(None, SEED);
+    let mut visits = recording.actual_visits.clone();
+    for visit in visits.iter_mut().flatten() {
+        visit.handle_ms = 0;
+        visit.is_ongoing = true;
+    }
+    let (_, site) =
+        results_by_site(&recording, &visits, &setup.routing_config).pop_first().unwrap();
+    assert_eq!(site.occupancy, Some(10_000));
 }
 
 #[test]

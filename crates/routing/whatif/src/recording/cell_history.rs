@@ -22,7 +22,6 @@ use types::ids::{
 };
 use types::routing_config::{CustomerAttribute, Priority, RoutingConfig};
 
-use super::ReplayedDecisions;
 use super::customer_history::CustomerHistory;
 use super::merge::PeerLogProgress;
 use super::tickets::RecordedTicket;
@@ -194,7 +193,8 @@ pub(super) struct CellHistory {
     /// Every routing configuration version that was active, with the time at which it was first
     /// observed.
     pub(super) config_versions: Vec<(u64, RoutingConfigVersion)>,
-    pub(super) decisions: ReplayedDecisions,
+    /// The number of offers that replaying the log reproduced.
+    pub(super) recomputed_offers: u64,
 }
 
 impl CellHistory {
@@ -225,7 +225,7 @@ impl CellHistory {
             agents: BTreeMap::new(),
             routing_config: None,
             config_versions: Vec::new(),
-            decisions: ReplayedDecisions::default(),
+            recomputed_offers: 0,
         }
     }
 
@@ -242,7 +242,7 @@ impl CellHistory {
         self.wall_ms = self.wall_ms.max(entry.wall_ms);
         let wall_ms = self.wall_ms;
         self.applied = state.meta().applied;
-        self.peer_progress.observe(&entry.command, wall_ms);
+        entry.command.parts().iter().for_each(|part| self.peer_progress.observe(part, wall_ms));
         self.waits.follow(state.records(), &self.recorded_period);
         let is_first = !std::mem::replace(&mut self.is_started, true);
         if is_first {
@@ -250,13 +250,6 @@ impl CellHistory {
         }
         if is_first || matches!(entry.command, Command::ActivateRoutingConfig(_)) {
             self.on_config_change(state);
-        }
-        if let Command::RequestRemoteAgent(claim) = &entry.command
-            && let Some(choice) = &claim.selection
-        {
-            self.decisions.choices += 1;
-            let is_other = choice.chosen() != Some(claim.agent_cell);
-            self.decisions.choices_changed += u64::from(is_other);
         }
         if let (Command::Open(open), Err(refusal)) = (&entry.command, &applied.reply) {
             self.on_refused(state, open, refusal, wall_ms);
@@ -276,7 +269,7 @@ impl CellHistory {
                 {
                     self.pauses.push((wall_ms, queue.clone(), queue_override.paused));
                 }
-                Event::OfferMade(_) => self.decisions.offers += 1,
+                Event::OfferMade(_) => self.recomputed_offers += 1,
                 Event::WorkEnded { conversation, .. } => worked = Some(*conversation),
                 Event::Counted { delta: CounterDelta::Worked { ms, wrap_up }, .. } => {
                     self.record_work(worked.take(), *ms, *wrap_up)

@@ -98,6 +98,7 @@ impl BehaviorSampler {
             patience_ms: extra_patience_ms.min(PATIENCE_MS_MAX),
         };
         let script = ConversationScript {
+            bot_ms: 0,
             abandons_silently: record.abandoned_silently,
             previous_agent: record.previous_agent.clone(),
             ticket: record.ticket.as_ref().map(|ticket| ticket.route.clone().unwrap_or_default()),

@@ -271,6 +271,7 @@ impl ConversationTimeline {
         });
         let segments = self.segments.iter().enumerate();
         ConversationScript {
+            bot_ms: 0,
             offer_responses: answers.collect(),
             segments: segments
                 .map(|(nth, segment)| segment_actions(nth, segment, defaults))

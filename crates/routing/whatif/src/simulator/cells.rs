@@ -8,16 +8,18 @@ use std::sync::Arc;
 
 use acd::archive::ArchivedUpto;
 use acd::checkpoint::Digest;
-use acd::command::{Command, Entry, RemoteRequestAnswered};
-use acd::cross_cell::ReservationReply;
+use acd::command::{Command, Entry};
 use acd::invariants::InvariantChecker;
-use acd::reply::Reply;
 use acd::{Applied, Cell};
 use router::OutboxCache;
-use router::step::{ActionOutcome, Router};
-use types::ids::{CellId, CellTime, LogIndex, OfferId, RoutingConfigVersion};
+use router::step::Router;
+use types::ids::{CellId, CellTime, LogIndex, RoutingConfigVersion};
 use types::routing_config::{RoutingConfig, VersionedRoutingConfig};
 
+use super::SimulationConfig;
+
+/// How far apart the clocks of neighboring cells are under real timing, in milliseconds.
+const CLOCK_GAP_MS: u64 = 7 * time_units::HOUR_MS + 1_234;
 /// The version of the run's only routing configuration.
 pub(super) const CONFIG_VERSION: RoutingConfigVersion = RoutingConfigVersion(1);
 /// Number of timer ticks between removals of ended conversations from the state, as if they had
@@ -41,6 +43,10 @@ pub(super) struct SimulatedCell {
     next_poll_ms: Option<u64>,
     tick_ms: Option<u64>,
     ticks: u32,
+    /// How far the cell's clock is ahead of simulated time, in milliseconds.
+    clock_offset_ms: u64,
+    /// The time between an entry's timestamp and its commit, in milliseconds.
+    commit_ms: u64,
 }
 
 /// Returns the ID of the cell at a zero-based index.
@@ -59,19 +65,26 @@ pub(super) fn adopt_config(config: Arc<RoutingConfig>) -> Command {
 }
 
 impl SimulatedCell {
-    pub(super) fn new(at: usize, cells: usize) -> Self {
+    pub(super) fn new(at: usize, config: &SimulationConfig) -> Self {
         Self {
             cell: Cell::new(cell_id(at)),
             watch: None,
             violations: 0,
             router: Router::default(),
             errands: OutboxCache::default(),
-            others: (0..cells).filter(|other| *other != at).map(cell_id).collect(),
+            others: (0..config.cells).filter(|other| *other != at).map(cell_id).collect(),
             last_poll_ms: 0,
             next_poll_ms: None,
             tick_ms: None,
             ticks: 0,
+            clock_offset_ms: if config.real_timing { at as u64 * CLOCK_GAP_MS } else { 0 },
+            commit_ms: config.client_commit_ms(),
         }
+    }
+
+    /// Returns what the cell's clock shows at the simulated time `now_ms`.
+    pub(super) fn clock(&self, now_ms: u64) -> CellTime {
+        CellTime(now_ms + self.clock_offset_ms)
     }
 
     /// Enables invariant checks after every later entry.
@@ -81,7 +94,8 @@ impl SimulatedCell {
 
     pub(super) fn apply(&mut self, now_ms: u64, command: Command) -> (Entry, Applied) {
         let index = LogIndex(self.cell.applied().0 + 1);
-        let entry = Entry { at: CellTime(now_ms), wall_ms: now_ms, command, txn: None };
+        let proposed_ms = now_ms.saturating_sub(self.commit_ms);
+        let entry = Entry { at: self.clock(proposed_ms), wall_ms: proposed_ms, command, txn: None };
         let applied = self.cell.apply(index, &entry);
         // No worker consumes the feed.
         self.cell.records_mut().clear_feed();
@@ -95,7 +109,8 @@ impl SimulatedCell {
     /// Returns the time of the next tick (the log entry that fires timers), unless one is already
     /// scheduled by then.
     pub(super) fn next_tick(&mut self, now_ms: u64) -> Option<u64> {
-        let at_ms = self.cell.next_deadline()?.0.max(now_ms);
+        let due_ms = self.cell.next_deadline()?.0.saturating_sub(self.clock_offset_ms);
+        let at_ms = (due_ms + self.commit_ms).max(now_ms);
         let is_earlier = self.tick_ms.is_none_or(|scheduled| at_ms < scheduled);
         is_earlier.then(|| {
             self.tick_ms = Some(at_ms);
@@ -160,19 +175,5 @@ impl SimulatedCell {
     pub(super) fn has_remote_eligible_work(&self) -> bool {
         let mut lines = self.cell.state().remote_candidates();
         lines.any(|(_, mut line)| line.next().is_some())
-    }
-}
-
-/// Returns the command that logs the response to a remote agent request.
-pub(super) fn response_command(offer: OfferId, answer: &ReservationReply) -> Command {
-    Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply: answer.clone() })
-}
-
-/// Converts the state machine's reply into the outcome of a router action that consists of one log
-/// entry.
-pub(super) fn action_outcome(reply: &Reply) -> ActionOutcome {
-    match reply {
-        Ok(_) => ActionOutcome::Done,
-        Err(_) => ActionOutcome::Failed,
     }
 }

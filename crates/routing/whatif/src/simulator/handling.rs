@@ -187,9 +187,6 @@ impl<'p> Simulator<'p> {
         };
         let offer =
             OfferRef { offer: made.offer, agent: made.agent.clone(), session: offer.session };
-        if let Some(watching) = &mut self.monitor {
-            watching.on_offer(&self.cells, made);
-        }
         let ScriptedOfferResponse { after_ms, response } = self.next_offer_response(customer);
         let pending_offer = PendingOffer {
             customer,
@@ -198,7 +195,7 @@ impl<'p> Simulator<'p> {
             since_ms: self.now_ms,
             response,
         };
-        let at_ms = self.now_ms + after_ms;
+        let at_ms = self.now_ms + after_ms + self.config.client_commit_ms();
         self.event_queue.schedule(at_ms, SimulationEvent::OfferResponse(Box::new(pending_offer)));
     }
 

@@ -1,125 +1,166 @@
-//! Monitors routing quality during a run: agents who are idle while work waits, and conversations
-//! served out of order.
+//! Measures the order and the delay of offers, across all cells.
 //!
-//! It reads only the cell states, after each entry. Customer outcomes are in `metrics`.
+//! The monitor keeps one queue of its own, in simulated time, so it shares neither the cells' clocks
+//! nor their ordering code. Customer outcomes are in `metrics`.
 
-use acd::event::OfferMade;
-use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+use acd::conversation::{Conversation, Exclusivity, Phase};
+use acd::event::{Event, OfferMade};
 use types::ids::{ChannelId, ConversationId, QueueId};
+use types::routing_config::{Priority, RoutingConfig};
 
-use super::SimulationConfig;
-use super::cells::SimulatedCell;
+use super::cells::{SimulatedCell, cell_index};
 
-/// Routing quality statistics collected during a run.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+/// How long a conversation must have waited for an offer to count as passing it, in milliseconds.
+const KNOWN_AFTER_MS: u64 = 2_000;
+
+/// What the monitor has measured in a run.
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct RoutingStats {
-    /// The number of log entries that left a state machine invariant violated, such as those on
-    /// idle agents, ordering, capacity and ownership.
+    /// The number of log entries in all cells.
+    pub entries: u64,
+    /// The number of entries that left a state machine invariant violated, if they were checked.
     pub broken_rules: u64,
-    /// The number of log entries that left an agent idle while eligible work waited in the same
-    /// cell.
-    pub idle_beside_own: u64,
-    /// The longest time that an agent was idle while one eligible conversation waited in another
-    /// cell, in milliseconds.
-    pub idle_beside_other_ms_max: u64,
     /// The number of offers made.
     pub offers: u64,
-    /// The number of offers made while an older conversation waited in the same queue of another
-    /// cell.
-    pub overtakes: u64,
-    /// Among offers that overtook an older conversation in another cell, the largest difference in
-    /// waiting time, in milliseconds.
-    pub overtaken_ms_max: u64,
-    /// The fraction of customers who were answered within their 80th-percentile wait estimate.
-    pub p80_hit_rate: f64,
+    /// The number of offers that passed a better-ranked conversation of the same channel, which had
+    /// waited two seconds and which the agent could have served. A conversation for which an agent is
+    /// already reserved cannot be passed.
+    pub offers_out_of_order: u64,
+    /// The milliseconds from arrival to the committed offer, for each conversation that arrived while
+    /// there was a free slot for it and for all others in its queue.
+    pub offer_delays_ms: Vec<u64>,
+    /// The fraction of customers who were answered within their 80th-percentile wait estimate, or
+    /// `None` if few were given one.
+    pub p80_hit_rate: Option<f64>,
 }
 
-/// The state of one queue and channel in one cell.
-#[derive(Clone, Copy, Default)]
-struct QueueObservation {
-    /// Whether an eligible agent is idle.
-    idle: bool,
-    /// The conversation at the head of the queue.
-    head: Option<ConversationId>,
-    /// Since when the head of the queue has been waiting while an agent in another cell was idle.
-    since_ms: Option<u64>,
+/// The order in which one queue would serve conversations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    priority: Priority,
+    due_wall_ms: Option<u64>,
+    arrived_ms: u64,
 }
 
+/// A conversation that has had no offer yet.
+struct Waiter {
+    rank: Rank,
+    /// Whether a slot was free for it when it arrived.
+    had_slot: bool,
+}
+
+type Line = BTreeSet<(Rank, ConversationId)>;
+
+#[derive(Default)]
 pub(super) struct RoutingMonitor {
-    kinds: Vec<(QueueId, ChannelId)>,
-    /// The state of each queue and channel, indexed by cell and then by position in `kinds`.
-    observations: Vec<Vec<QueueObservation>>,
-    stats: RoutingStats,
+    waiters: BTreeMap<ConversationId, Waiter>,
+    /// The waiters that have no reserved agent, by channel and queue.
+    lines: BTreeMap<(ChannelId, QueueId), Line>,
+    pub(super) stats: RoutingStats,
+}
+
+/// When an entry was proposed and committed, in simulated milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EntryTimes {
+    pub(super) proposed_ms: u64,
+    pub(super) committed_ms: u64,
 }
 
 impl RoutingMonitor {
-    pub(super) fn new(config: &SimulationConfig) -> Self {
-        let queues = config.routing_config.queues.keys();
-        let kinds = queues.flat_map(|queue| {
-            let channels = config.routing_config.channels.keys();
-            channels.map(|channel| (queue.clone(), channel.clone()))
-        });
-        let kinds: Vec<_> = kinds.collect();
-        Self {
-            observations: vec![vec![QueueObservation::default(); kinds.len()]; config.cells],
-            kinds,
-            stats: RoutingStats::default(),
-        }
-    }
-
-    pub(super) fn stats(&self) -> RoutingStats {
-        self.stats
-    }
-
-    /// Updates the statistics after a cell has applied an entry and finished matching.
-    pub(super) fn on_cell_changed(&mut self, cells: &[SimulatedCell], cell: usize, now_ms: u64) {
-        let state = cells[cell].cell.state();
-        for (at, (queue, channel)) in self.kinds.iter().enumerate() {
-            let observation = &mut self.observations[cell][at];
-            observation.idle = state.is_idle_for(queue, channel, 0);
-            let head = state.queued_conversations(queue).next();
-            if head != observation.head {
-                (observation.head, observation.since_ms) = (head, None);
+    /// Follows the events of an entry that one of the cells has just applied.
+    pub(super) fn on_entry(
+        &mut self,
+        cells: &[SimulatedCell],
+        config: &RoutingConfig,
+        events: &[Event],
+        times: EntryTimes,
+    ) {
+        self.stats.entries += 1;
+        let find = |id: ConversationId| cells[cell_index(id.cell)].cell.state().conversation(id);
+        for event in events {
+            let id = match event {
+                Event::Opened { conversation } => conversation.id,
+                Event::PhaseChanged { conversation, .. } => *conversation,
+                Event::OfferMade(made) => made.conversation,
+                Event::ReservationAnswered { reservation: Some(slot), .. } => slot.conversation,
+                _ => continue,
+            };
+            let Some(found) = find(id) else {
+                continue;
+            };
+            match event {
+                Event::Opened { conversation } if is_offerable(&conversation.phase) => {
+                    self.on_arrival(cells, found, times);
+                }
+                Event::PhaseChanged { phase, .. } if is_offerable(phase) => {
+                    self.on_arrival(cells, found, times);
+                }
+                Event::PhaseChanged { .. } => {
+                    self.leave_line(found);
+                    self.waiters.remove(&id);
+                }
+                Event::OfferMade(made) => self.on_offer(config, found, made, times),
+                _ => self.leave_line(found),
             }
-            self.stats.idle_beside_own += u64::from(observation.idle && head.is_some());
-        }
-        for kind in 0..self.kinds.len() {
-            self.track_remote_idle(kind, now_ms);
         }
     }
 
-    /// Tracks how long each queue's head has waited while an agent in another cell was idle.
-    fn track_remote_idle(&mut self, kind: usize, now_ms: u64) {
-        let idle = self.observations.iter().filter(|observations| observations[kind].idle).count();
-        for cell in &mut self.observations {
-            let observation = &mut cell[kind];
-            let idle_elsewhere = idle > usize::from(observation.idle);
-            let since_ms = observation.since_ms.unwrap_or(now_ms);
-            let longest = &mut self.stats.idle_beside_other_ms_max;
-            if observation.since_ms.is_some() {
-                *longest = (*longest).max(now_ms - since_ms);
-            }
-            observation.since_ms =
-                (idle_elsewhere && observation.head.is_some()).then_some(since_ms);
+    fn on_arrival(&mut self, cells: &[SimulatedCell], found: &Conversation, times: EntryTimes) {
+        if self.waiters.contains_key(&found.id) {
+            return;
+        }
+        let rank = Rank {
+            priority: found.priority,
+            due_wall_ms: found.routing.due_wall_ms,
+            arrived_ms: times.proposed_ms,
+        };
+        let line = self.lines.entry((found.channel.clone(), found.queue.clone())).or_default();
+        let states = cells.iter().map(|cell| cell.cell.state());
+        let free: u32 = states.map(|state| state.idle_slots(&found.queue, &found.channel, 0)).sum();
+        let had_slot = !found.is_waiting() || free as usize > line.len();
+        line.insert((rank, found.id));
+        self.waiters.insert(found.id, Waiter { rank, had_slot });
+    }
+
+    fn leave_line(&mut self, found: &Conversation) {
+        let line = self.lines.get_mut(&(found.channel.clone(), found.queue.clone()));
+        if let Some((line, waiter)) = line.zip(self.waiters.get(&found.id)) {
+            line.remove(&(waiter.rank, found.id));
         }
     }
 
-    /// Records an offer and checks whether it overtook the head of the same queue in another cell.
-    pub(super) fn on_offer(&mut self, cells: &[SimulatedCell], made: &OfferMade) {
-        self.stats.offers += 1;
-        let own = cells[super::cells::cell_index(made.conversation.cell)].cell.state();
-        let Some(own) = own.conversation(made.conversation) else {
+    fn on_offer(
+        &mut self,
+        config: &RoutingConfig,
+        found: &Conversation,
+        made: &OfferMade,
+        times: EntryTimes,
+    ) {
+        let Some((waiter, profile)) =
+            self.waiters.get(&found.id).zip(config.agents.get(&made.agent))
+        else {
             return;
         };
-        let heads = cells.iter().filter_map(|cell_entry| {
-            let state = cell_entry.cell.state();
-            let head = state.conversation(state.queued_conversations(&made.queue).next()?)?;
-            Some(own.first_queued_at.since_ms(head.first_queued_at))
+        let is_passed = self.lines.iter().any(|((channel, queue), line)| {
+            let rules = config.queues.get(queue);
+            let mut ahead = line.iter().take_while(|(rank, _)| *rank < waiter.rank);
+            *channel == found.channel
+                && rules.is_some_and(|rules| rules.is_eligible(profile))
+                && ahead.any(|(rank, _)| rank.arrived_ms + KNOWN_AFTER_MS <= times.committed_ms)
         });
-        let older_ms = heads.max().unwrap_or(0);
-        if older_ms > 0 {
-            self.stats.overtakes += 1;
-            self.stats.overtaken_ms_max = self.stats.overtaken_ms_max.max(older_ms);
+        self.stats.offers += 1;
+        self.stats.offers_out_of_order += u64::from(is_passed);
+        if waiter.had_slot {
+            self.stats.offer_delays_ms.push(times.committed_ms - waiter.rank.arrived_ms);
         }
     }
+}
+
+fn is_offerable(phase: &Phase) -> bool {
+    let Phase::Queued(waiting) = phase else {
+        return false;
+    };
+    waiting.exclusivity == Exclusivity::No
 }

@@ -117,6 +117,7 @@ impl Simulator<'_> {
                 device: None,
             };
             let _ = self.propose(cell, Command::LogOut(log_out));
+            self.wake_routers();
         }
     }
 }

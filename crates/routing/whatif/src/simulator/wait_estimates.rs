@@ -5,13 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use acd::State;
-use router::ewt::QueueRates;
-use router::ewt_estimator::{EwtEstimator, met};
+use router::ewt_estimator::{EwtEstimator, QueuePace, met};
+use router::reports::{QueueReport, RemoteQueues};
 use types::ids::{CellTime, QueueId};
+
+use super::cells::{SimulatedCell, cell_id};
 
 /// How long a queue scan is cached, in milliseconds.
 const SCAN_CACHE_MS: u64 = 1_000;
+/// The fewest estimates from which their accuracy is reported.
+const ESTIMATES_MIN: u64 = 500;
 
 /// The wait time estimators of one cell, by queue.
 #[derive(Default)]
@@ -21,23 +24,33 @@ pub(super) struct WaitEstimators(BTreeMap<QueueId, QueueEstimator>);
 struct QueueEstimator {
     scanned_at: Option<CellTime>,
     recent: EwtEstimator,
-    pace: Option<QueueRates>,
+    pace: QueuePace,
 }
 
 impl WaitEstimators {
-    /// Returns the rate at which a queue is moving, or `None` if it has no agents.
-    pub(super) fn pace(&mut self, state: &State, queue: &QueueId) -> Option<QueueRates> {
+    /// Returns the rates at which a queue of the cell at the index `own` is moving.
+    pub(super) fn pace(
+        &mut self,
+        cells: &[SimulatedCell],
+        own: usize,
+        now_ms: u64,
+        queue: &QueueId,
+    ) -> QueuePace {
         let estimator = self.0.entry(queue.clone()).or_default();
-        let now = state.now();
+        let now = cells[own].clock(now_ms);
         if estimator.scanned_at.is_none_or(|at| now.since_ms(at) >= SCAN_CACHE_MS) {
+            // The routers sleep while no work waits, so the reports are read here.
+            let mut remote = RemoteQueues::default();
+            for (at, other) in cells.iter().enumerate().filter(|(at, _)| *at != own) {
+                let reports = QueueReport::read_all(other.cell.state(), other.clock(now_ms));
+                remote.update(cell_id(at), now, reports);
+            }
             estimator.scanned_at = Some(now);
-            estimator.pace = estimator.recent.rates(state, now, queue);
+            estimator.pace = estimator.recent.rates(cells[own].cell.state(), &remote, now, queue);
         }
         estimator.pace
     }
-}
 
-impl WaitEstimators {
     /// Feeds back whether an estimate was met, to calibrate later ones.
     pub(super) fn calibrate(&mut self, queue: &QueueId, within_estimate: bool) {
         let estimator = self.0.get_mut(queue);
@@ -69,8 +82,9 @@ impl EwtHitCounts {
         Some(within_estimate)
     }
 
-    /// Returns the fraction of estimates that were met.
-    pub(super) fn hit_rate(&self) -> f64 {
-        self.met as f64 / (self.met + self.missed).max(1) as f64
+    /// Returns the fraction of estimates that were met, or `None` if there are too few to tell.
+    pub(super) fn hit_rate(&self) -> Option<f64> {
+        let all = self.met + self.missed;
+        (all >= ESTIMATES_MIN).then(|| self.met as f64 / all as f64)
     }
 }

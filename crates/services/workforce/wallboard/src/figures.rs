@@ -8,14 +8,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join5;
 use proto_api::v1::{GetStatusRequest, GetStatusResponse, RealtimeStats, Refusal, SiteState};
 use requests::errors::quorum_lost;
 use service_kit::{CELL_WAIT_MS, Dimension, MeasureQuery, MeasureRow, ServiceContext};
 use tokio::time::timeout;
 
 use crate::model::window;
-use crate::v1::{Figures, GetWallboardResponse, NamedFigures, Overflow};
+use crate::v1::{Figures, GetWallboardResponse, NamedFigures, Overflow, RegionWait};
 
 /// How long the history may take. It outlasts the wait for a silent cell, and a client allows 5 s.
 const HISTORY_WAIT: Duration = Duration::from_millis(CELL_WAIT_MS + 1_000);
@@ -49,6 +48,7 @@ pub(crate) struct Measured {
     pub(crate) total: MeasureRow,
     pub(crate) sites: Vec<MeasureRow>,
     pub(crate) queues: Vec<MeasureRow>,
+    pub(crate) regions: Vec<MeasureRow>,
     /// The rows by customer region and site.
     pub(crate) flows: Vec<MeasureRow>,
     /// What is waiting or overdue now, of any age, by queue and site.
@@ -81,15 +81,16 @@ impl Measured {
         let by_site = query(&[Dimension::Site]);
         let by_queue = query(&[Dimension::Queue]);
         let by_flow = query(&[Dimension::Region, Dimension::Site]);
-        let (mut total, sites, queues, flows, overdue) = try_join5(
+        let by_region = query(&[Dimension::Region]);
+        let (mut total, sites, queues, regions, flows, overdue) = futures::try_join!(
             history.measures(&ungrouped),
             history.measures(&by_site),
             history.measures(&by_queue),
+            history.measures(&by_region),
             history.measures(&by_flow),
             history.overdue(&[Dimension::Queue, Dimension::Site]),
-        )
-        .await?;
-        let results = [&total, &sites, &queues, &flows, &overdue];
+        )?;
+        let results = [&total, &sites, &queues, &regions, &flows, &overdue];
         let missing = results.into_iter().flat_map(|result| &result.missing_sites);
         let missing_sites = missing.cloned().collect();
         Ok(Self {
@@ -97,6 +98,7 @@ impl Measured {
             total: total.rows.pop().unwrap_or_default(),
             sites: sites.rows,
             queues: queues.rows,
+            regions: regions.rows,
             flows: flows.rows,
             overdue: overdue.rows,
             missing_sites,
@@ -151,6 +153,7 @@ pub(crate) fn board(
         sites: named(sites),
         queues: named(queues),
         overflow: measured.flows.iter().filter_map(overflow).collect(),
+        region_waits: region_waits(&measured.regions),
         missing_cells: stats.missing_cells.clone(),
         missing_sites: measured.missing_sites.iter().cloned().collect(),
         has_sample: measured.has_sample,
@@ -171,6 +174,13 @@ fn named(rows: BTreeMap<&str, Figures>) -> Vec<NamedFigures> {
         list.push(NamedFigures { name: name.to_owned(), figures: Some(figures) });
     }
     list
+}
+
+fn region_waits(rows: &[MeasureRow]) -> Vec<RegionWait> {
+    let waits = by_name(rows).into_iter().filter_map(|(region, figures)| {
+        Some(RegionWait { region: region.to_owned(), asa_ms: figures.asa_ms? })
+    });
+    waits.collect()
 }
 
 fn overflow(row: &MeasureRow) -> Option<Overflow> {

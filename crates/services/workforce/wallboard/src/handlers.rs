@@ -92,6 +92,7 @@ impl Service {
         }
         board.total = board.total.filter(|_| scope.is_unlimited());
         board.sites.retain(|row| scope.covers_site(&row.name));
+        board.region_waits.retain(|wait| scope.covers_site(&wait.region));
         board.queues.retain(|row| scope.covers_queue(&row.name));
         (board.overflow)
             .retain(|flow| scope.covers_site(&flow.from_site) || scope.covers_site(&flow.to_site));

@@ -173,7 +173,21 @@ async fn figures_are_the_measures_of_the_history_and_not_the_engines_counters() 
     let period = now_ms - 25 * MINUTE_MS..now_ms + 5 * MINUTE_MS;
     assert_eq!(board.from_wall_ms..board.to_wall_ms, period);
     let asked = fixture.history.asked.lock();
-    assert_eq!(asked.iter().filter(|query| query.wall_ms == period).count(), 4);
+    assert_eq!(asked.iter().filter(|query| query.wall_ms == period).count(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_belongs_to_the_customers_region_although_another_site_answered() {
+    let fixture = Fixture::start();
+    *fixture.history.rows.lock() = vec![
+        (vec![Site], row(&["iad"], &[("asa", 4.0)])),
+        (vec![Region], row(&["fra"], &[("asa", 4.0)])),
+        (vec![Region], row(&["iad"], &[("abandoned", 1.0)])),
+    ];
+    let board = fixture.call(GetWallboardRequest {}).await.unwrap();
+    assert_eq!(board.region_waits, [RegionWait { region: "fra".into(), asa_ms: 4_000 }]);
+    let limited = fixture.call_limited(GetWallboardRequest {}, &["iad"], &[]).await.unwrap();
+    assert_eq!(limited.region_waits, []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -204,7 +218,7 @@ async fn viewers_share_one_reading_of_the_history() {
     let fixture = Fixture::start();
     for readings in 1..=2 {
         join_all((0..100).map(|_| fixture.call(GetWallboardRequest {}))).await;
-        assert_eq!(fixture.history.asked.lock().len(), 4 * readings);
+        assert_eq!(fixture.history.asked.lock().len(), 5 * readings);
         fixture.advance(0).await;
     }
 }

@@ -216,7 +216,7 @@ fn kept_agent_gets_more_urgent_chats_and_their_own_back_from_hold() {
 }
 
 #[test]
-fn call_queued_in_another_cell_keeps_an_agent_there_until_it_expires() {
+fn call_queued_in_another_cell_keeps_an_agent_there_until_its_cell_is_unreachable() {
     let mut pair = CellPair::new();
     chats(&mut pair.west, "ana", 1);
     let id = call(&mut pair.east, "zoe");
@@ -224,9 +224,21 @@ fn call_queued_in_another_cell_keeps_an_agent_there_until_it_expires() {
     pair.exchange();
     let chat = pair.west.open("yan");
     assert_eq!(pair.west.offered_to(chat), None);
-    pair.west.now_ms += acd::cross_cell::QUEUED_REQUEST_TTL_MS + 1;
-    pair.west.apply(Command::tick());
+    pair.west.apply(Command::DequeueRemoteRequests(id.cell));
     assert_eq!(pair.west.offered_to(chat).as_deref(), Some("ana"));
+}
+
+#[test]
+fn call_that_keeps_a_local_agent_keeps_none_in_another_cell() {
+    let mut pair = CellPair::new();
+    chats(&mut pair.west, "ana", 1);
+    chats(&mut pair.east, "ben", 1);
+    let id = call(&mut pair.east, "zoe");
+    pair.request_agent_or_queue(id, true).unwrap();
+    pair.exchange();
+    let (west_chat, east_chat) = (pair.west.open("yan"), pair.east.open("xin"));
+    assert_eq!(pair.west.offered_to(west_chat).as_deref(), Some("ana"));
+    assert_eq!(pair.east.offered_to(east_chat), None);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::pair::{CellPair, PeerMessage, WEST};
 use acd::Cell;
-use acd::cell_selection::{AgentQuery, CellLoadSample};
+use acd::cell_selection::CellSelection;
 use acd::command::*;
 use acd::cross_cell::{CrossCellMessage, RemoteQueuePriority, ReservationReply};
 use acd::reply::CommandResult;
@@ -35,27 +35,11 @@ fn with_ana(others: &[&str]) -> CellPair {
 /// a routing penalty of at most `max_cost_ms`.
 fn reserve_request(pair: &mut CellPair, max_cost_ms: u64) -> Reserve {
     let conversation = pair.east.open("ann");
-    let query = AgentQuery {
-        own_cell: CELL,
-        queued: false,
-        priority: Priority::Normal,
-        max_cost_ms,
-        waited_ms: 0,
-    };
-    let sample = CellLoadSample {
-        cell: WEST,
-        age_ms: Some(0),
-        idle: 1,
-        cost_ms: 1_000,
-        backing_off: false,
-        outside_residency: false,
-        queue: None,
-    };
     let start = RequestRemoteAgent {
         conversation,
         agent_cell: WEST,
         queued: false,
-        selection: Some(Arc::new(query.selection(vec![sample]))),
+        selection: Some(Arc::new(CellSelection::new(max_cost_ms, Vec::new()))),
     };
     pair.east.submit(Command::RequestRemoteAgent(start)).unwrap();
     match pair.pending_messages().pop() {
@@ -66,12 +50,13 @@ fn reserve_request(pair: &mut CellPair, max_cost_ms: u64) -> Reserve {
 
 /// Returns a normal priority for waiting in the other cell's queue, with `waited_ms` already
 /// credited.
-fn remote_priority(waited_ms: u64) -> Option<RemoteQueuePriority> {
+fn remote_priority(waited_ms: i64) -> Option<RemoteQueuePriority> {
     Some(RemoteQueuePriority {
         asynchronous: false,
         priority: Priority::Normal,
         due_wall_ms: acd::ticket_routing::NO_DEADLINE,
         for_assignee: false,
+        keeps_agent: false,
         waited_ms,
     })
 }
@@ -117,11 +102,12 @@ fn cost_ties_go_to_first_agent_who_is_not_excluded() {
 #[test]
 fn queued_remote_request_gets_agent_once_wait_covers_cost() {
     let mut pair = with_ana(&[]);
-    let mut request = reserve_request(&mut pair, 30_000);
+    let mut request = reserve_request(&mut pair, 5_000);
     request.criteria.queue_priority = remote_priority(5_000);
     assert_eq!(reserved_agent(&mut pair, request.clone()), None);
     pair.west.wait_ms(15_001);
     request.criteria.queue_priority = remote_priority(20_001);
+    request.criteria.max_cost_ms = Some(21_000);
     assert_eq!(reserved_agent(&mut pair, request).as_deref(), Some("ana"));
 }
 
@@ -135,7 +121,7 @@ fn queued_remote_request_gets_agent_whose_reassignment_lowers_cost() {
         }];
     });
     pair.west.log_in("ana");
-    let mut request = reserve_request(&mut pair, 30_000);
+    let mut request = reserve_request(&mut pair, 5_000);
     request.criteria.queue_priority = remote_priority(5_000);
     assert_eq!(reserved_agent(&mut pair, request), None);
     let reassign_agent = ReassignAgent {
@@ -152,7 +138,7 @@ fn queued_remote_request_gets_agent_whose_reassignment_lowers_cost() {
 #[test]
 fn restored_replica_reserves_no_earlier_than_others() {
     let mut pair = with_ana(&[]);
-    let mut request = reserve_request(&mut pair, 30_000);
+    let mut request = reserve_request(&mut pair, 5_000);
     request.criteria.queue_priority = remote_priority(5_000);
     assert_eq!(reserved_agent(&mut pair, request), None);
     let west = &mut pair.west;

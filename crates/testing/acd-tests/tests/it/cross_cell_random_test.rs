@@ -82,14 +82,11 @@ impl CrossCellRun {
 
     fn request_agent(&mut self, a: u8) {
         let east = self.pair.east.state();
-        let waiting = east.conversations().filter(|found| east.may_request_remote_agent(found));
+        let waiting =
+            east.conversations().filter(|found| east.may_request_remote_agent(found, WEST));
         let waiting: Vec<ConversationId> = waiting.map(|found| found.id).collect();
         if let Some(id) = waiting.get(usize::from(a) % waiting.len().max(1)) {
-            // A conversation that is already queued in the other cell can still request an idle
-            // agent.
-            let is_queued_remotely = east.is_queued_remotely(self.pair.east.conversation(*id));
-            let queued = a >= 128 && !is_queued_remotely;
-            self.pair.request_agent_or_queue(*id, queued).unwrap();
+            self.pair.request_agent_or_queue(*id, a >= 128).unwrap();
         }
     }
 

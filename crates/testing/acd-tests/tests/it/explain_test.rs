@@ -220,7 +220,7 @@ fn routing_decision_lists_top_four_candidates_and_appears_in_their_explanations(
     let ben = &decision.considered[0];
     let idle_since = acd.state().agent(&agent("ben")).unwrap().idle_since;
     assert_eq!((ben.metric, ben.count), (RankMetric::Idle, 0));
-    assert_eq!(ben.idle_since, idle_since);
+    assert_eq!(ben.idle_ms, acd.state().now().since_ms(idle_since));
     let of_eva = explain_idle(&acd, "eva").mentions;
     assert_eq!(of_eva, [(second, decision)]);
 }

@@ -31,6 +31,7 @@ mod cross_cell_random_test;
 mod cross_cell_test;
 mod dedup_test;
 mod defect_test;
+mod deferred_match_test;
 mod eligibility_test;
 mod explain_test;
 mod inbox_test;

@@ -115,7 +115,7 @@ fn cell_load_reports_first_staffed_overflow_step() {
             residency: Residency::ANYWHERE,
         };
         let load = acd.state().cell_load_for(kind, acd.cell.now());
-        (load.staffed_from, load.served_from)
+        (load.staffed_from, acd.state().served_from(&queue, Residency::ANYWHERE))
     };
     assert_eq!(from(&acd), (None, None));
     acd.log_in("cem");

@@ -130,8 +130,7 @@ fn check_offer(
         let eligible = rules.is_some()
             && reference::meets_requirements(agent, requires)
             && reference::is_member(after, &agent.name, &other.queue)
-            && reference::satisfies_residency(after, other.class_config_version, agent, other)
-            && reference::fits_in_shift(agent, other);
+            && reference::satisfies_residency(after, other.class_config_version, agent, other);
         if !offerable || !eligible || !reference::is_available(after, agent, held, &other.channel) {
             continue;
         }

@@ -2,9 +2,7 @@
 
 use super::pair::*;
 use acd::command::*;
-use acd::cross_cell::{
-    CrossCellMessage, QUEUED_REQUEST_TTL_MS, QUEUED_REQUESTS_MAX, ReservationReply,
-};
+use acd::cross_cell::{CrossCellMessage, Exchange, ReservationReply};
 use acd::testing::*;
 use types::ids::*;
 use types::routing_config::Priority;
@@ -115,70 +113,79 @@ fn transfer_to_another_queue_cancels_queued_request() {
 }
 
 #[test]
-fn request_is_not_queued_if_no_agent_can_become_available() {
-    for leave in [
-        (|west| west.not_ready("ana")) as fn(&mut TestAcd),
-        |west| drop(west.lease("ana", LeaseState::Lost)),
-        |west| drop(west.lease("ana", LeaseState::Gone)),
-    ] {
-        let (mut pair, _) = with_ana_at_capacity();
-        open_queued_remotely(&mut pair, "ann");
-        assert!(has_pending_request(&pair));
-        leave(&mut pair.west);
-        pair.exchange();
-        assert!(!has_pending_request(&pair), "the request ends so that other cells can be tried");
-        open_queued_remotely(&mut pair, "bob");
-        assert!(!has_pending_request(&pair));
-    }
-}
-
-#[test]
-fn no_reservation_is_made_for_unrefreshed_request() {
-    for (silent_ms, gets) in [(QUEUED_REQUEST_TTL_MS, true), (QUEUED_REQUEST_TTL_MS + 1, false)] {
-        let (mut pair, mut work) = with_ana_at_capacity();
-        open_queued_remotely(&mut pair, "ann");
-        let before = pair.west.used_units("ana");
-        pair.west.now_ms += silent_ms;
-        finish(&mut pair, &mut work);
-        assert_eq!(pair.west.used_units("ana") == before, gets);
-    }
-}
-
-#[test]
-fn refreshed_request_keeps_queue_position() {
+fn queued_request_outlasts_its_agents_and_is_served_when_one_returns() {
     let (mut pair, mut work) = with_ana_at_capacity();
-    let [ann, bob] = ["ann", "bob"].map(|customer| open_queued_remotely(&mut pair, customer));
-    pair.west.now_ms += QUEUED_REQUEST_TTL_MS;
-    pair.exchange();
-    pair.west.now_ms += QUEUED_REQUEST_TTL_MS;
+    let id = open_queued_remotely(&mut pair, "ann");
+    pair.west.not_ready("ana");
     finish(&mut pair, &mut work);
     pair.exchange();
-    assert_eq!(pair.east.offered_to(ann).as_deref(), Some("ana"));
-    assert_eq!(pair.east.offered_to(bob), None);
+    pair.west.log_in("ben");
+    pair.exchange();
+    assert_eq!(pair.east.offered_to(id).as_deref(), Some("ben"));
 }
 
 #[test]
-fn queued_request_limit_is_per_queue() {
-    let (mut pair, _) = with_ana_at_capacity();
-    for n in 0..=QUEUED_REQUESTS_MAX {
+fn requests_of_an_unreachable_cell_get_no_agent_until_it_repeats_them() {
+    let (mut pair, mut work) = with_ana_at_capacity();
+    let id = open_queued_remotely(&mut pair, "ann");
+    let before = pair.west.used_units("ana");
+    pair.west.submit(Command::DequeueRemoteRequests(CELL)).unwrap();
+    finish(&mut pair, &mut work);
+    assert!(pair.west.used_units("ana") < before);
+    pair.exchange();
+    assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
+}
+
+/// Returns the east cell's pending requests as one exchange.
+fn pending_exchange(pair: &CellPair) -> Exchange {
+    let requests = pair.pending_messages().into_iter().filter_map(|message| match message {
+        PeerMessage::Outbound(CrossCellMessage::Reserve(request)) => Some(request),
+        _ => None,
+    });
+    Exchange { requests: requests.collect(), ..Exchange::default() }
+}
+
+#[test]
+fn requests_of_one_entry_keep_their_order_and_need_no_further_entry() {
+    let (mut pair, mut work) = with_ana_at_capacity();
+    let waiting = ["ann", "bob", "cat"].map(|customer| pair.east.open(customer));
+    for id in waiting {
+        pair.request_agent_or_queue(id, true).unwrap();
+    }
+    let exchange = pending_exchange(&pair);
+    let commands =
+        |west: &TestAcd| west.state().commands_for_exchange(&exchange, CellTime(west.now_ms));
+    pair.west.submit(Command::Batch(commands(&pair.west))).unwrap();
+    pair.west.now_ms += 86_400_000;
+    assert_eq!(commands(&pair.west), []);
+    for id in waiting {
+        assert_eq!(pair.east.offered_to(id), None);
+        finish(&mut pair, &mut work);
+        pair.exchange();
+        assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
+    }
+}
+
+#[test]
+fn grant_for_a_reused_request_number_is_ignored() {
+    let (mut pair, mut work) = with_ana_at_capacity();
+    open_queued_remotely(&mut pair, "ann");
+    let offer = pending_exchange(&pair).requests[0].offer;
+    finish(&mut pair, &mut work);
+    let mut exchange = Exchange::default();
+    exchange.grants.extend(pair.west.state().grant(offer));
+    let east = pair.east.state();
+    assert_eq!(east.commands_for_exchange(&exchange, east.now()).len(), 1);
+    exchange.grants[0].conversation.index.0 += 1;
+    assert_eq!(east.commands_for_exchange(&exchange, east.now()), []);
+}
+
+#[test]
+fn urgent_work_is_served_before_the_requests_that_were_queued_first() {
+    let (mut pair, mut work) = with_ana_at_capacity();
+    for n in 0..5 {
         open_queued_remotely(&mut pair, &format!("sales-{n}"));
     }
-    let queued_count = |pair: &CellPair| {
-        let reservations = pair.west.state().cross_cell().reservations.get(&CELL);
-        reservations.map_or(0, |reservations| reservations.queued.len())
-    };
-    assert_eq!(queued_count(&pair), QUEUED_REQUESTS_MAX);
-    let other = pair.east.open_in("zoe", "billing");
-    pair.request_agent_or_queue(other, true).unwrap();
-    pair.exchange();
-    assert_eq!(queued_count(&pair), QUEUED_REQUESTS_MAX + 1);
-}
-
-#[test]
-fn urgent_work_evicts_last_queued_request_and_is_served_first() {
-    let (mut pair, mut work) = with_ana_at_capacity();
-    let names = (0..QUEUED_REQUESTS_MAX).map(|n| format!("sales-{n}"));
-    let normal: Vec<_> = names.map(|name| open_queued_remotely(&mut pair, &name)).collect();
     let mut open = pair.east.open_command("zoe");
     open.hook_result = Some(Box::new(RoutingHookResult {
         queue: None,
@@ -188,14 +195,6 @@ fn urgent_work_evicts_last_queued_request_and_is_served_first() {
     let urgent = pair.east.opened(open).conversation;
     pair.request_agent_or_queue(urgent, true).unwrap();
     pair.exchange();
-    // The east cell learns of the eviction when it next refreshes its requests.
-    pair.exchange();
-    let is_queued = |id: &ConversationId| {
-        let east = &pair.east;
-        east.state().is_queued_remotely(east.conversation(*id))
-    };
-    let evicted: Vec<_> = normal.iter().filter(|id| !is_queued(id)).collect();
-    assert_eq!(evicted, [&normal[QUEUED_REQUESTS_MAX - 1]]);
     finish(&mut pair, &mut work);
     pair.exchange();
     assert_eq!(pair.east.offered_to(urgent).as_deref(), Some("ana"));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::pair::{CellPair, WEST};
 use acd::agent::Shift;
-use acd::cell_selection::{AgentQuery, CellLoadSample};
+use acd::cell_selection::CellSelection;
 use acd::command::*;
 use acd::routing_decisions::Exclusion;
 use acd::testing::*;
@@ -13,7 +13,7 @@ use types::ids::*;
 use types::routing_config::{Priority, Residency};
 
 #[test]
-fn remote_candidates_are_in_service_order_and_requested_once() {
+fn remote_candidates_are_in_service_order_and_ask_each_cell_once() {
     let mut pair = CellPair::new();
     let mut urgent = test_config();
     urgent.queues.get_mut(&queue("billing")).unwrap().priority = Priority::Urgent;
@@ -22,7 +22,9 @@ fn remote_candidates_are_in_service_order_and_requested_once() {
     let sooner = pair.east.open_in("cat", "billing");
     assert_eq!(pair.remote_candidates(), [sooner, first, second]);
     pair.request_agent(sooner).unwrap();
-    assert_eq!(pair.remote_candidates(), [first, second]);
+    assert!(pair.request_agent(sooner).is_err());
+    let waiting = pair.east.conversation(sooner);
+    assert!(pair.east.state().may_request_remote_agent(waiting, CellId(3)));
 }
 
 #[test]
@@ -110,31 +112,14 @@ fn agent_short_on_shift_time_is_not_reported_for_queue() {
                 residency: Residency::ANYWHERE,
             };
             let load = state.cell_load_for(kind, state.now());
-            (load.idle, load.served_from)
+            (load.idle, state.served_from(&queue, Residency::ANYWHERE))
         })
     };
     assert_eq!(reported(&pair), [(7, Some(0)); 2]);
-    for (name, left) in [("ben", (3, Some(0))), ("ana", (0, None))] {
-        let set =
-            SetShift { agent: agent(name), shift: Shift::On, no_time_queues: vec![queue("sales")] };
-        pair.west.submit(Command::SetShift(set)).unwrap();
-        assert_eq!(reported(&pair), [left, (7, Some(0))]);
-    }
-}
-
-#[test]
-fn request_age_uses_cell_time() {
-    let mut pair = CellPair::new();
-    let id = pair.east.open("ann");
-    pair.request_agent(id).unwrap();
-    let began = pair.east.now_ms;
-    pair.east.wait_ms(5_000);
-    let older = |pair: &CellPair, then| {
-        let state = pair.east.state();
-        let pending = state.redirectable_requests();
-        pending.filter(|(_, since)| *since <= CellTime(then)).count()
-    };
-    assert_eq!((older(&pair, began - 1), older(&pair, began)), (0, 1));
+    let set =
+        SetShift { agent: agent("ben"), shift: Shift::On, no_time_queues: vec![queue("sales")] };
+    pair.west.submit(Command::SetShift(set)).unwrap();
+    assert_eq!(reported(&pair), [(7, Some(0)); 2]);
 }
 
 #[test]
@@ -145,22 +130,7 @@ fn remote_routing_decision_records_cell_selection_and_alternatives() {
     }
     pair.west.not_ready("cem");
     let id = pair.east.open("ann");
-    let query = AgentQuery {
-        own_cell: CELL,
-        queued: false,
-        priority: Priority::Normal,
-        max_cost_ms: 0,
-        waited_ms: 0,
-    };
-    let selection = Arc::new(query.selection(vec![CellLoadSample {
-        cell: WEST,
-        age_ms: Some(40),
-        idle: 8,
-        cost_ms: 0,
-        backing_off: false,
-        outside_residency: false,
-        queue: None,
-    }]));
+    let selection = Arc::new(CellSelection::new(0, Vec::new()));
     let start = RequestRemoteAgent {
         conversation: id,
         agent_cell: WEST,

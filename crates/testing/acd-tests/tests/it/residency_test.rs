@@ -107,7 +107,7 @@ fn remote_cell_enforces_residency_missing_from_its_own_config() {
         let kind =
             acd::KindOfWork { queue: &queue, channel: &channel, overflow_steps: 0, residency };
         let load = state.cell_load_for(kind, state.now());
-        (load.idle, load.staffed_from, load.served_from)
+        (load.idle, load.staffed_from, state.served_from(&queue, residency))
     };
     assert_eq!(load(&pair, Residency::ANYWHERE), (4, Some(0), Some(0)));
     assert_eq!(load(&pair, &fra_and_muc()), (0, None, None));
@@ -116,17 +116,8 @@ fn remote_cell_enforces_residency_missing_from_its_own_config() {
     assert_eq!(pair.east.offered_to(id), None);
     pair.request_agent_or_queue(id, true).unwrap();
     pair.exchange();
-    let queued_count = |pair: &CellPair| {
-        let reservations = pair.west.state().cross_cell().reservations.get(&CELL);
-        reservations.map_or(0, |reservations| reservations.queued.len())
-    };
-    assert_eq!(
-        queued_count(&pair),
-        0,
-        "the request is not queued because no eligible agent is signed in"
-    );
+    assert_eq!(pair.east.offered_to(id), None);
     pair.west.log_in("ana");
-    pair.request_agent(id).unwrap();
     pair.exchange();
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
     let decision = pair.east.conversation(id).routing_decisions.last().unwrap();

@@ -12,7 +12,7 @@ fn set_shift(acd: &mut TestAcd, name: &str, shift: Shift) {
 }
 
 #[test]
-fn near_shift_end_agent_only_gets_work_that_fits() {
+fn near_shift_end_agent_ranks_last_for_work_that_does_not_fit() {
     // Both queues have the same requirements, so their conversations share a routing class.
     let mut acd = TestAcd::new();
     acd.log_in("ana");
@@ -25,11 +25,13 @@ fn near_shift_end_agent_only_gets_work_that_fits() {
         acd.submit(Command::SetShift(set)).unwrap();
     };
     has_no_time_for(&mut acd, &["sales"]);
-    let (long, short) = (acd.open("zoe"), acd.open_in("max", "billing"));
-    assert_eq!(acd.offered_to(long), None);
+    let alone = acd.open("ann");
+    assert_eq!(acd.offered_to(alone).as_deref(), Some("ana"));
+    acd.log_in("ben");
+    let long = ["zoe", "bob", "cat"].map(|customer| acd.open(customer));
+    assert!(long.iter().all(|id| acd.offered_to(*id).as_deref() == Some("ben")));
+    let short = acd.open_in("max", "billing");
     assert_eq!(acd.offered_to(short).as_deref(), Some("ana"));
-    has_no_time_for(&mut acd, &[]);
-    assert_eq!(acd.offered_to(long).as_deref(), Some("ana"));
 }
 
 #[test]

@@ -34,24 +34,14 @@ enum Bar {
     SkillRemoved,
     Reassigned,
     ShiftEnding,
-    NoTimeForQueue,
 }
 
-const BARS: [Bar; 6] = [
-    Bar::NotReady,
-    Bar::Removed,
-    Bar::SkillRemoved,
-    Bar::Reassigned,
-    Bar::ShiftEnding,
-    Bar::NoTimeForQueue,
-];
+const BARS: [Bar; 5] =
+    [Bar::NotReady, Bar::Removed, Bar::SkillRemoved, Bar::Reassigned, Bar::ShiftEnding];
 
 fn impose(acd: &mut TestAcd, bar: Bar) {
     let mut config = test_config();
     skilled(&mut config);
-    let shift = |shift, no_time_queues| {
-        Command::SetShift(SetShift { agent: agent("ana"), shift, no_time_queues })
-    };
     match bar {
         Bar::NotReady => acd.not_ready("ana"),
         Bar::Removed => {
@@ -75,8 +65,11 @@ fn impose(acd: &mut TestAcd, bar: Bar) {
             };
             acd.submit(Command::ReassignAgent(action)).unwrap();
         }
-        Bar::ShiftEnding => drop(acd.apply(shift(Shift::Ending, Vec::new()))),
-        Bar::NoTimeForQueue => drop(acd.apply(shift(Shift::On, vec![queue("sales")]))),
+        Bar::ShiftEnding => {
+            let ending =
+                SetShift { agent: agent("ana"), shift: Shift::Ending, no_time_queues: Vec::new() };
+            acd.apply(Command::SetShift(ending));
+        }
     }
 }
 

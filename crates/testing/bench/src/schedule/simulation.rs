@@ -40,6 +40,7 @@ pub fn play(week: &Week, shifts: &[Shift], seed: u64) -> anyhow::Result<(usize, 
         routing_config: Arc::new(routing_config.map_err(|error| anyhow::anyhow!("{error:?}"))?),
         cells: SITES.len(),
         latency: Some(LATENCY),
+        real_timing: false,
         seed,
         start_wall_ms: problem.start_wall_ms,
     };

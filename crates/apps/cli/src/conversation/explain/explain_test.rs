@@ -179,7 +179,7 @@ fn history_is_chronological() {
 }
 
 #[test]
-fn remote_offer_lists_considered_cells() {
+fn offer_lists_the_cells_that_were_compared() {
     let cell = |cell: &str, requested, reason: &str| api::CellConsidered {
         cell: cell.into(),
         requested,
@@ -191,10 +191,10 @@ fn remote_offer_lists_considered_cells() {
         routing_config_version: 4,
         decision: "offered".into(),
         agent: "li-wei".into(),
-        rule: "selected by another cell".into(),
+        rule: "longest idle".into(),
         candidates: 3,
         cells: vec![
-            cell("sha-c1", true, "3 idle, cost 2 s"),
+            cell("sha-c1", true, "had the best free agent: li-wei (idle for 9 s)"),
             cell("iad-c1", false, "no idle agents"),
         ],
         cells_omitted: 1,
@@ -203,9 +203,9 @@ fn remote_offer_lists_considered_cells() {
     assert_eq!(
         decision_lines(&decision),
         [
-            "offered to li-wei: selected by another cell, 3 available (log index 90, routing v4)",
-            "  chose cell sha-c1: 3 idle, cost 2 s",
-            "  skipped cell iad-c1: no idle agents",
+            "offered to li-wei: longest idle, 3 available (log index 90, routing v4)",
+            "  cell sha-c1: had the best free agent: li-wei (idle for 9 s)",
+            "  cell iad-c1: no idle agents",
             "  and 1 more cell",
         ]
     );

@@ -12,10 +12,11 @@ use platform::real::SystemClock;
 use platform::{Random, WallClock as _};
 use reporting::sample_company::{Activity, HANDLE_MS, Member, WRAP_UP_MS};
 use scripted::{AgentScript, Assignment, ScriptedAgent};
-use tokio::time::{Instant, sleep};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::customer;
 use super::sample::{TRANSFERRED_VISITOR, Turn, farewell, late_answer};
+use super::{customer, surge};
 
 /// The average time to accept an offer.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(3);
@@ -43,24 +44,46 @@ const SPREAD: f64 = 0.4;
 /// that an agent joined.
 const ITEMS_BEFORE_TURNS: u64 = 3;
 
+/// When an agent works: in their shifts and, if they are on call, during a surge.
+pub struct Duty<'a> {
+    pub member: &'a Member,
+    pub is_on_call: bool,
+    pub is_surging: watch::Receiver<bool>,
+}
+
+impl Duty<'_> {
+    fn activity(&self, now_ms: u64) -> Activity {
+        if self.is_on_call && *self.is_surging.borrow() {
+            Activity::Ready
+        } else {
+            self.member.activity(now_ms)
+        }
+    }
+
+    /// Waits for `pause`, or until a surge starts or ends.
+    async fn wait(&mut self, pause: Duration) {
+        timeout(pause, self.is_surging.changed()).await.ok();
+    }
+}
+
 /// Works an agent's shifts until the future is dropped.
-pub async fn work(client: &Client, member: &Member, random: &Random) {
+pub async fn work(client: &Client, mut duty: Duty<'_>, random: &Random) {
     let started = Instant::now();
     loop {
-        if member.activity(SystemClock.now_ms()) != Activity::Off {
-            run_session(client, member, started, random).await;
+        if duty.activity(SystemClock.now_ms()) != Activity::Off {
+            run_session(client, &mut duty, started, random).await;
         }
-        sleep(SIGN_IN_PAUSE).await;
+        duty.wait(SIGN_IN_PAUSE).await;
     }
 }
 
 /// Works until the shift has ended and the last conversation is finished.
-async fn run_session(client: &Client, member: &Member, started: Instant, random: &Random) {
-    let login = AgentLogin { agent: member.agent.clone(), ..AgentLogin::default() };
+async fn run_session(client: &Client, duty: &mut Duty<'_>, started: Instant, random: &Random) {
+    let login = AgentLogin { agent: duty.member.agent.clone(), ..AgentLogin::default() };
     let mut session = client.agent().start_session(login);
     let script = DemoAgent { client, handle: session.handle(), started, random };
     let mut agent = ScriptedAgent::new(&script);
-    if let Err(error) = agent.work(&mut session, follow_shift(&script.handle, member)).await {
+    if let Err(error) = agent.work(&mut session, follow_shift(&script.handle, duty)).await {
         return tracing::info!(%error, "a simulated agent was signed out");
     }
     agent.finish(&mut session).await;
@@ -68,11 +91,11 @@ async fn run_session(client: &Client, member: &Member, started: Instant, random:
 }
 
 /// Sets the agent's status as their shift requires, until it has ended.
-async fn follow_shift(handle: &AgentSessionHandle, member: &Member) {
+async fn follow_shift(handle: &AgentSessionHandle, duty: &mut Duty<'_>) {
     let mut last_status = None;
     loop {
         let now_ms = SystemClock.now_ms();
-        let activity = member.activity(now_ms);
+        let activity = duty.activity(now_ms);
         let status = Some((activity, now_ms / STATUS_REPEAT_MS));
         if status != last_status {
             match handle.set_status(status_during(activity)).await {
@@ -83,7 +106,7 @@ async fn follow_shift(handle: &AgentSessionHandle, member: &Member) {
         if activity == Activity::Off {
             return;
         }
-        sleep(SHIFT_CHECK_INTERVAL).await;
+        duty.wait(SHIFT_CHECK_INTERVAL).await;
     }
 }
 
@@ -153,8 +176,8 @@ impl AgentScript for DemoAgent<'_> {
             return; // The offer expired or was withdrawn.
         };
         let pause = match customer::dialogue_of(&summary.customer) {
-            Some(_) => reply_pause(&turns, time),
-            None => REPLY_PAUSE_MIN,
+            Some(_) if !surge::includes(&summary) => reply_pause(&turns, time),
+            _ => REPLY_PAUSE_MIN,
         };
         let (id, epoch) = (summary.conversation_id, accepted.owner_epoch);
         sleep(random.jitter(pause, SPREAD)).await;

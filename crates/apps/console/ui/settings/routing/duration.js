@@ -28,6 +28,9 @@ function split(text) {
   return { amount: String(ms / unit.ms), unit };
 }
 
+/** Returns true if a duration is empty or has no length. @param {string} text */
+export const isZero = (text) => Number(split(text).amount) === 0;
+
 /** Words a duration such as `20s` in the reader's language. @param {string} text */
 export function durationText(text) {
   const { amount, unit } = split(text);
@@ -35,7 +38,7 @@ export function durationText(text) {
 }
 
 /** @param {import("../../components/form-controls.js").ControlProps<string>} props */
-function Duration({ spec, value, onChange }) {
+export function Duration({ spec, value, onChange }) {
   const id = useId();
   const fallback = String(spec.attributes?.placeholder ?? "");
   const standard = split(fallback || "1m");
@@ -53,7 +56,8 @@ function Duration({ spec, value, onChange }) {
   return html`<div class="field">
     <label for=${id}>${spec.label}</label>
     <div class="row duration">
-      <span class="input"><input id=${id} type="number" min="0" step="any" value=${amount}
+      <span class="input"><input id=${id} type="number" min=${spec.attributes?.min ?? 0} step="any" value=${amount}
+        required=${!!spec.attributes?.required}
         placeholder=${fallback && code === standard.unit.code ? standard.amount : ""}
         aria-describedby=${spec.hint ? `${id}-note` : undefined}
         onInput=${(/** @type {InputEvent} */ event) => change(event.currentTarget.value, code)} /></span>

@@ -8,6 +8,7 @@ import { entryName, namesIn } from "./config.js";
 import { duration } from "./duration.js";
 import { staffFields } from "./members.js";
 import { t } from "./messages.js";
+import { siteChoiceFields } from "./site-choice.js";
 
 /** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
 /** @typedef {import("../../components/draft.js").Option} Option */
@@ -166,6 +167,7 @@ function queueGroups(config, queue, users, id) {
       fields: [
         keyword(queue, "distribution", "distribution", DISTRIBUTIONS),
         keyword(queue, "strategy", "strategy", STRATEGIES),
+        ...siteChoiceFields(config, queue),
         keyword(queue, "priority", "priority", PRIORITIES),
         integer("waiting_max", "waitingMax", "1000"),
         lastOverflowStep(queue),

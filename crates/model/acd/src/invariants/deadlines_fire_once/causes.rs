@@ -24,6 +24,7 @@ pub(super) struct TimerEffects {
     exclusions_changed: bool,
     entered: bool,
     overflowed: bool,
+    match_resumed: bool,
     sealed: bool,
     request_recorded: bool,
     owner_changed: bool,
@@ -46,6 +47,7 @@ impl TimerEffects {
             }
             Event::QueueEntered { .. } => (self.exclusions_changed, self.entered) = (true, true),
             Event::Overflowed { .. } => self.overflowed = true,
+            Event::MatchResumed { .. } => self.match_resumed = true,
             Event::Sealed { .. } => self.sealed = true,
             Event::ReplyRecorded { .. } => self.request_recorded = true,
             Event::AgentChanged { .. } => self.owner_changed = true,
@@ -78,6 +80,7 @@ pub(super) fn cancels_timer(causes: &TimerEffects, timer: Timer) -> bool {
         Timer::OwnerLost => causes.phase_changed || causes.warned || causes.owner_changed,
         Timer::AbandonTimeout => causes.phase_changed || causes.presence || causes.item_added,
         Timer::PreferenceEnds => causes.phase_changed,
+        Timer::DeferralEnds => causes.phase_changed || causes.entered || causes.match_resumed,
         Timer::SkipEnds => causes.exclusions_changed || causes.phase_changed,
         Timer::Overflow => causes.phase_changed || causes.entered || causes.overflowed,
         Timer::HoldTimeout | Timer::WrapUpTimeout => causes.phase_changed,
@@ -140,6 +143,7 @@ pub(super) fn conversation_of(event: &Event) -> Option<ConversationId> {
         | Event::OfferEnded { conversation, .. }
         | Event::AgentSkipped { conversation, .. }
         | Event::SkipsExpired { conversation, .. }
+        | Event::MatchResumed { conversation, .. }
         | Event::Overflowed { conversation, .. }
         | Event::Sealed { conversation, .. }
         | Event::CustomerPresence { conversation, .. }

@@ -1,0 +1,124 @@
+//! What the router knows about each other cell, and when it asks again.
+//!
+//! Queues are polled once per second. Free agents are polled as often while work waits, and at once
+//! when a conversation needs a decision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::ids::{CellId, QueueId};
+
+use crate::reports::{LoadReport, Loads, QueueReports, WorkCategory};
+
+/// Interval between queries that no conversation waits for, in milliseconds.
+pub(crate) const REPORT_INTERVAL_MS: u64 = 1_000;
+/// Age from which a load report is renewed for a conversation that needs a decision, in milliseconds.
+const RENEW_AFTER_MS: u64 = 250;
+/// Age up to which a report's free agents are believed, in milliseconds.
+const FREE_AGENTS_TTL_MS: u64 = 500;
+/// The longest round trip for which a decision waits, in milliseconds.
+const ROUND_TRIP_MAX_MS: u64 = 700;
+
+/// The router's knowledge of one other cell.
+#[derive(Debug, Default)]
+pub(crate) struct Peer {
+    /// The queues for which the cell has agents, or `None` until it has answered or failed to.
+    pub(crate) staffed: Option<BTreeSet<QueueId>>,
+    /// The time that the latest query took, in milliseconds.
+    pub(crate) round_trip_ms: u64,
+    /// Whether the latest call to the cell failed.
+    pub(crate) is_failing: bool,
+    /// When the load query that is in flight was sent.
+    pub(crate) load_asked_ms: Option<u64>,
+}
+
+/// The other cells, and their latest load reports.
+#[derive(Debug, Default)]
+pub(crate) struct Peers {
+    known: BTreeMap<CellId, Peer>,
+    pub(crate) reports: BTreeMap<CellId, LoadReport>,
+}
+
+impl Peers {
+    pub(crate) fn get(&self, cell: CellId) -> &Peer {
+        const UNKNOWN: &Peer =
+            &Peer { staffed: None, round_trip_ms: 0, is_failing: false, load_asked_ms: None };
+        self.known.get(&cell).unwrap_or(UNKNOWN)
+    }
+
+    pub(crate) fn get_mut(&mut self, cell: CellId) -> &mut Peer {
+        self.known.entry(cell).or_default()
+    }
+
+    pub(crate) fn is_failing(&self, cell: CellId) -> bool {
+        self.get(cell).is_failing
+    }
+
+    /// Returns how long a message takes to reach a cell, in milliseconds.
+    pub(crate) fn one_way_ms(&self, cell: CellId) -> u64 {
+        self.get(cell).round_trip_ms.min(ROUND_TRIP_MAX_MS) / 2
+    }
+
+    /// Forgets what a cell has reported, so that it attracts no more requests.
+    pub(crate) fn on_failure(&mut self, cell: CellId) {
+        let peer = self.get_mut(cell);
+        peer.is_failing = true;
+        peer.staffed = Some(BTreeSet::new());
+        self.reports.remove(&cell);
+    }
+
+    pub(crate) fn on_queues(&mut self, cell: CellId, reports: &QueueReports) {
+        let staffed = reports.iter().filter(|(_, report)| report.is_staffed);
+        self.get_mut(cell).staffed = Some(staffed.map(|(queue, _)| queue.clone()).collect());
+    }
+
+    pub(crate) fn on_loads(
+        &mut self,
+        cell: CellId,
+        categories: Vec<WorkCategory>,
+        loads: Loads,
+        at_ms: u64,
+    ) {
+        let Loads { loads, last_request } = loads;
+        let loads = categories.into_iter().zip(loads).collect();
+        self.reports.insert(cell, LoadReport { at_ms, last_request, loads });
+    }
+
+    /// Returns the age of a cell's report of a category, in milliseconds.
+    fn age_ms(&self, cell: CellId, category: &WorkCategory, now_ms: u64) -> Option<u64> {
+        let report =
+            self.reports.get(&cell).filter(|report| report.loads.contains_key(category))?;
+        Some(now_ms.saturating_sub(report.at_ms))
+    }
+
+    /// Returns true if a cell's report of its free agents for a category can be believed.
+    pub(crate) fn is_current(&self, cell: CellId, category: &WorkCategory, now_ms: u64) -> bool {
+        self.age_ms(cell, category, now_ms).is_some_and(|age_ms| age_ms <= FREE_AGENTS_TTL_MS)
+    }
+
+    /// Returns true if a decision should wait for a cell's next report. It never waits for a cell
+    /// that is slow or down.
+    pub(crate) fn is_report_due(&self, cell: CellId, category: &WorkCategory, now_ms: u64) -> bool {
+        let peer = self.get(cell);
+        let asked_ms = peer.load_asked_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms));
+        !self.is_current(cell, category, now_ms)
+            && !peer.is_failing
+            && peer.round_trip_ms.max(asked_ms) <= ROUND_TRIP_MAX_MS
+    }
+
+    /// Returns true if a cell should be asked for its load. `undecided` are the categories in which a
+    /// conversation needs a decision.
+    pub(crate) fn needs_loads(
+        &self,
+        cell: CellId,
+        undecided: &BTreeSet<WorkCategory>,
+        now_ms: u64,
+    ) -> bool {
+        let is_older =
+            |age_ms: Option<u64>, limit_ms| age_ms.is_none_or(|age_ms| age_ms >= limit_ms);
+        let age_ms = self.reports.get(&cell).map(|report| now_ms.saturating_sub(report.at_ms));
+        is_older(age_ms, REPORT_INTERVAL_MS)
+            || undecided
+                .iter()
+                .any(|kind| is_older(self.age_ms(cell, kind, now_ms), RENEW_AFTER_MS))
+    }
+}
