@@ -20,7 +20,7 @@ pub const TICK_MAX: usize = 256;
 /// How often a conversation that is held during a remote agent's call asks their cell to resume it,
 /// in milliseconds.
 pub const REMOTE_CALL_POLL_MS: u64 = 3_000;
-/// The longest time for which a conversation passes up a local agent, in milliseconds. With its commit,
+/// The longest time for which a conversation skips a local agent, in milliseconds. With its commit,
 /// this bounds what a slow cell can cost a customer at 3 s.
 pub const MATCH_DEFERRAL_MS: u64 = 2_500;
 

@@ -76,7 +76,7 @@ pub struct Meta {
     pub checkpoint: Option<Checkpoint>,
     /// The queues for which other cells have agents, as the leader last found.
     pub shared_queues: BTreeSet<QueueId>,
-    /// The conversations that pass up local agents until the router has compared cells, and since
+    /// The conversations that skip local agents until the router has compared cells, and since
     /// when.
     pub deferred_matches: BTreeMap<LogIndex, CellTime>,
 }

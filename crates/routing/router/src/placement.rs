@@ -61,7 +61,7 @@ pub(crate) struct Knowledge<'k> {
     pub(crate) placing: &'k BTreeMap<ConversationId, Option<(CellId, AgentId)>>,
 }
 
-/// The result of one pass over the waiting conversations.
+/// What one poll of the router has decided for the waiting conversations.
 #[derive(Debug, Default)]
 pub(crate) struct Placement {
     /// The commands to propose, in service order.
